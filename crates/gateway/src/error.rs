@@ -3,6 +3,7 @@
 pub(crate) mod details;
 pub(crate) mod fault;
 
+use crate::blobs::space_wait::SpaceVerdict;
 use crate::blobs::{read, volumes, write};
 use fault::{store_fault, store_fault_because};
 use http::StatusCode;
@@ -197,6 +198,10 @@ pub fn of_write(error: write::Error) -> S3Error {
         write::Error::Busy => slow_down(),
         error @ write::Error::Standstill { .. } => store_fault_because(slow_down(), error.to_string()),
         write::Error::Volumes(error) => of_volumes(error),
+        write::Error::NoSpace { missing, verdict: SpaceVerdict::Full { obstacle } } => store_full(&missing, obstacle.as_deref()),
+        write::Error::NoSpace { verdict: SpaceVerdict::Returning, .. } => {
+            s3_error!(SlowDown, "Nothing was stored: the drives are full for now, but space may be on its way back. Please try again.")
+        }
         write::Error::Late { waiting } => store_fault(s3_error!(
             ServiceUnavailable,
             "Writing to the drives timed out; nothing was stored. Please try again. Waiting for: {waiting}."
@@ -276,11 +281,13 @@ pub fn slow_down() -> S3Error {
 }
 
 /// 507, because clients retry 500, 502, 503 and 504 automatically, and space does not come back within seconds.
-fn store_full(missing: &str) -> S3Error {
-    let message = format!(
-        "Nothing was stored: {missing}. Objects can still be read and deleted. If a backup holds deleted data, the operator frees it \
-         with `keepstone backup release`."
-    );
+fn store_full(missing: &str, obstacle: Option<&str>) -> S3Error {
+    let cause = match obstacle {
+        Some(obstacle) => format!("{}. {obstacle}", placement::scheme_choice::without_advice_to_delete(missing)),
+        None => missing.to_owned(),
+    };
+    let message =
+        format!("Nothing was stored: {cause}. Reads and deletions still work, and `keepstone status` shows what takes the space.");
     let mut error = S3Error::with_message(S3ErrorCode::Custom("InsufficientStorage".into()), message);
     error.set_status_code(StatusCode::INSUFFICIENT_STORAGE);
     error
@@ -288,7 +295,7 @@ fn store_full(missing: &str) -> S3Error {
 
 fn cannot_place(scheme: &str, missing: &str) -> S3Error {
     if placement::scheme_choice::says_full(missing) {
-        return store_full(missing);
+        return store_full(missing, None);
     }
     let error = s3_error!(ServiceUnavailable, "Objects cannot currently be stored as {scheme}; nothing was stored. Missing: {missing}");
     // Clients can fill a drive.
@@ -313,6 +320,18 @@ mod tests {
         let full = told("the store is full: it needs 6 drives, 5 of 6 are usable");
         assert_eq!((full.code().as_str(), full.status_code()), ("InsufficientStorage", Some(StatusCode::INSUFFICIENT_STORAGE)));
         assert_eq!(told("needs 6 drives, 5 of 6 are usable: bring back /d3").status_code(), Some(StatusCode::SERVICE_UNAVAILABLE));
+    }
+
+    #[test]
+    fn a_507_advises_deleting_objects_only_if_nothing_else_is_in_the_way() {
+        let missing =
+            "the store is full: it needs 1 drive, 0 of 1 are usable; delete objects, or add drives with `keepstone drive add`: /d";
+        let told = |verdict| of_write(write::Error::NoSpace { missing: missing.to_owned(), verdict });
+        let message = |obstacle: Option<&str>| told(SpaceVerdict::Full { obstacle: obstacle.map(str::to_owned) }).to_string();
+        assert!(message(None).contains("delete objects"));
+        let held = message(Some("A backup holds it"));
+        assert!(!held.contains("delete objects") && held.contains("`keepstone drive add`: /d. A backup holds it"), "{held}");
+        assert_eq!(*told(SpaceVerdict::Returning).code(), S3ErrorCode::SlowDown);
     }
 
     #[test]

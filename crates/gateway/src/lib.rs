@@ -36,6 +36,7 @@ pub use access_log::Spool;
 pub use auth::{identity, imported_keys, oidc, secret_keys};
 pub use blobs::copier::{Copier, MoveOutcome};
 pub use blobs::reads::Reads;
+pub use blobs::space_wait::SpaceOutlook;
 pub use buckets::restoring::restoring_commands;
 pub use buckets::takeover;
 pub use health::Health;
@@ -243,6 +244,15 @@ impl Gateway {
     /// Keep the keys of OIDC providers up to date while `leads_root` says so, for ever.
     pub async fn refresh_provider_keys(&self, leads_root: impl Fn() -> bool) {
         oidc::refresh_all(&self.delivery.cluster.placement, leads_root).await;
+    }
+
+    /// Lets writes that a full store refuses wait while `outlook` says that space is returning. Without this call they get 507 at once.
+    /// `outlook` must end within a few seconds. Only the first call counts.
+    pub fn await_returning_space<F: Future<Output = SpaceOutlook> + Send + 'static>(
+        &self,
+        outlook: impl Fn() -> F + Send + Sync + 'static,
+    ) {
+        self.log_writer.write_path().space.follow(Box::new(move || Box::pin(outlook())));
     }
 
     /// The spool for this gateway's access logs, on the drives that `disks` names. No log is written unless it is run.

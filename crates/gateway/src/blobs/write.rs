@@ -13,10 +13,12 @@
 mod blob;
 mod laggards;
 mod pipeline;
+mod repeating;
 mod shards;
 mod stages;
 
 use super::orphans::{Commit, OrphanQueue, WrittenBlobs};
+use super::space_wait::{SpaceVerdict, SpaceWait};
 use super::suspects::Suspects;
 use super::throttle::Throttle;
 use super::volumes::{self, ClassVolumes};
@@ -86,6 +88,7 @@ pub struct WritePath {
     /// Blobs that have become durable so far.
     durable_blobs: AtomicU64,
     throttle: Throttle,
+    pub(crate) space: SpaceWait,
     laggards: Laggards,
     hedges: Budget,
     hashing_threads: Arc<HashingThreads>,
@@ -122,6 +125,9 @@ pub enum Error {
     /// No volume could be had, or the store is full.
     #[error(transparent)]
     Volumes(volumes::Error),
+    /// The store is full, and the write has waited as long as it may.
+    #[error("{missing}")]
+    NoSpace { missing: String, verdict: SpaceVerdict },
     /// No volume had all its slots working.
     #[error("the write timed out, waiting for {waiting}")]
     Late { waiting: String },
@@ -143,6 +149,7 @@ impl WritePath {
     ) -> WritePath {
         let (orphans, deleting) = OrphanQueue::new(cluster.clone());
         WritePath {
+            space: SpaceWait::new(admission.large_bytes() / 3 * 2),
             cluster,
             admission,
             volumes,
@@ -244,13 +251,25 @@ impl WritePath {
         let whole = incoming.end_blob(whole).await.pieces.concat();
         incoming.end().await.map_err(Error::Body)?;
         let digested = incoming.verify().await.map_err(Error::Body)?;
-        let _turn = Tenant::turn(tenant.as_deref(), "commit", 0).await;
-        let ready = now();
-        // An inline body needs no volume, but on a full store it would take the space that deletions need.
-        self.volumes[&ClassName::Standard].writable(ready + STALL_MAX - TICK).await.map_err(Error::Volumes)?;
+        let mut _turn = Tenant::turn(tenant.as_deref(), "commit", 0).await;
+        let mut ready = now();
+        let written = self.orphans.body();
+        match self.admit_inline(ready).await {
+            Err(refusal) if refusal.lack_of_space().is_some() => {
+                _turn = None;
+                Box::pin(self.admit_inline_once_space_returns(refusal, bytes_held, &written)).await?;
+                ready = now();
+            }
+            outcome => outcome?,
+        }
         let body = Body::Inline(protocol::record::run::Bytes(whole.into()));
-        let commit = Commit { deadline: ready + WORK_MAX, written: self.orphans.body() };
+        let commit = Commit { deadline: ready + WORK_MAX, written };
         Ok(StoredBody { body, bytes, digested, commit, _turn })
+    }
+
+    /// An inline body needs no volume, but on a full store it would take the space that deletions need.
+    async fn admit_inline(&self, begun: Instant) -> Result<(), Error> {
+        self.volumes[&ClassName::Standard].writable(begun + STALL_MAX - TICK).await.map_err(Error::Volumes)
     }
 
     /// Under a low rate limit a client's blobs shrink, and so do the pauses between them.

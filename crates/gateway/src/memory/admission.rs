@@ -275,6 +275,16 @@ impl Admission {
         }
     }
 
+    /// Whether the gateway has closed its port, and waits for the running requests to end.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop.get().is_some_and(OrderlyStop::is_closing)
+    }
+
+    /// The size of [`Share::Large`], from which both reads and writes take their blobs.
+    pub(crate) fn large_bytes(&self) -> usize {
+        self.large.units as usize * UNIT
+    }
+
     /// Whether reads lack memory because of the `fetching_bytes` that wait for drives, and not because of clients or uploads.
     pub(crate) fn do_reads_wait_for_drives(&self, fetching_bytes: usize) -> bool {
         let (reads, large) = (self.reads.leased.count.load(Ordering::Relaxed), self.large.leased.count.load(Ordering::Relaxed));

@@ -166,6 +166,10 @@ impl Operations {
         self.under(Permit::of_store(account))
     }
 
+    pub(crate) fn write_path(&self) -> &WritePath {
+        &self.write
+    }
+
     /// The same store, allowed nothing.
     pub(crate) fn without_permit(&self) -> Operations {
         self.under(Permit::default())

@@ -12,10 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The prefix of `missing` in [`Error::CannotPlace`] when only space is lacking. It is text, because older builds decode this error too.
 const STORE_FULL: &str = "the store is full";
 const NEARLY_FULL: &str = "nearly full";
+const DELETE_OBJECTS: &str = "delete objects, or ";
 
 /// Whether an [`Error::CannotPlace`] is due only to lack of space.
 pub fn says_full(missing: &str) -> bool {
     missing.starts_with(STORE_FULL)
+}
+
+/// The text of an error that [`says_full`], for a caller that knows of another obstacle than the stored objects.
+pub fn without_advice_to_delete(missing: &str) -> String {
+    missing.replacen(DELETE_OBJECTS, "", 1)
 }
 
 /// Whether an [`Error::CannotPlace`] names a drive that lacks space, perhaps among drives that are away.
@@ -137,7 +143,7 @@ pub(crate) fn missing(map: &ClusterMap, needed: usize, usable: usize, unusable: 
     let rest = if more > 0 { format!(", and {more} more") } else { String::new() };
     let names = names.join(", ");
     match full {
-        true => format!("{STORE_FULL}: it {head}; delete objects, or add drives with `keepstone drive add`: {names}{rest}"),
+        true => format!("{STORE_FULL}: it {head}; {DELETE_OBJECTS}add drives with `keepstone drive add`: {names}{rest}"),
         false => format!("{head}: bring back {names}{rest}"),
     }
 }

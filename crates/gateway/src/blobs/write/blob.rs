@@ -63,12 +63,23 @@ impl WritePath {
         deadline: Instant,
         written: Arc<WrittenBlobs>,
     ) -> Result<BlobRef, Error> {
-        let bytes = u32::try_from(blob.bytes).expect("a blob has at most 32 MiB");
+        self.place_shards(home, to, &mut Shards::new(blob), deadline, &written).await
+    }
+
+    /// The same for a caller that keeps the blob, to try again after a failure.
+    pub(super) async fn place_shards(
+        &self,
+        home: Home,
+        to: Destination<'_>,
+        shards: &mut Shards,
+        deadline: Instant,
+        written: &WrittenBlobs,
+    ) -> Result<BlobRef, Error> {
+        let bytes = u32::try_from(shards.bytes).expect("a blob has at most 32 MiB");
         // The throttle limits the bytes in flight. A body with no durable blob yet waits less: refusing it wastes little, and a late
         // start would leave its slots too little time.
         let launch_by = if written.is_empty() { deadline.min(now() + BACKLOG_MAX) } else { deadline };
-        let ticket = self.throttle.launch(blob.bytes, launch_by).await.ok_or(Error::Busy)?;
-        let shards = Shards::new(blob);
+        let ticket = self.throttle.launch(shards.bytes, launch_by).await.ok_or(Error::Busy)?;
         let checksum = shards.block_checksums.blob();
         // Each blob earns a fraction of a hedge, which keeps hedges to a small share of the traffic.
         self.hedges.earn();
@@ -116,7 +127,7 @@ struct BlobWrite<'a> {
     home: Home,
     bytes: u32,
     checksum: u64,
-    shards: Shards,
+    shards: &'a mut Shards,
     deadline: Instant,
     /// The blob's share of the throttle's window. It is released early if the write is stuck.
     ticket: Option<Ticket<'a>>,

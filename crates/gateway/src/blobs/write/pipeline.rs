@@ -10,7 +10,7 @@ use protocol::BlobRef;
 use std::pin::pin;
 
 /// Most blobs of a body that are being read or sent. With 8 MiB each they fill a link of 1 Gbit/s and 100 ms.
-const BLOBS_MAX: usize = 4;
+pub(super) const BLOBS_MAX: usize = 4;
 
 /// Blobs make progress only while one of its methods is awaited. After an error the caller drops it.
 #[derive(Default)]

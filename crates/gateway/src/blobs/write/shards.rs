@@ -10,7 +10,7 @@ use erasure::{BlockChecksums, Code};
 pub(super) struct Shards {
     /// The pieces of the blob, until the first encoding.
     whole: Option<Vec<Bytes>>,
-    bytes: usize,
+    pub bytes: usize,
     pub block_checksums: BlockChecksums,
     code: Option<Code>,
     pub shards: Vec<Bytes>,

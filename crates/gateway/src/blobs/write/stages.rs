@@ -4,6 +4,7 @@
 //! after the length and signatures of the body were verified. No body is returned for a commit before its digests were.
 
 use super::pipeline::Pipeline;
+use super::shards::Shards;
 use super::{BEGINNING_BYTES, Error, Memory, StoredBody, WritePath, admission_deadline, fill, pace};
 use crate::blobs::orphans::{Commit, WrittenBlobs};
 use crate::blobs::throttle::Ticket;
@@ -179,10 +180,21 @@ impl<'a> BodyWriter<'a> {
         let turn = self.pipeline.alongside(Tenant::turn(self.tenant.as_deref(), "write", filled.blob.bytes)).await?;
         let ready = ready + turn.as_ref().map_or(Duration::ZERO, |turn| turn.waited);
         let FilledBlob { backlog, upload, admitted, blob } = filled;
-        let placing = self.path.place(self.home, self.to, blob, ready + WORK_MAX - COMMIT_RESERVE, self.written.clone());
+        let BodyWriter { path, home, to, .. } = *self;
+        let written = self.written.clone();
+        let body_bytes = self.incoming.taken().1 + self.incoming.remaining_stored();
+        let mut shards = Shards::new(blob);
         self.pipeline.send(async move {
-            let _held_until_safe = (admitted, upload, turn, backlog);
-            placing.await
+            let _held_until_safe = (admitted, upload);
+            let placed = path.place_shards(home, to, &mut shards, ready + WORK_MAX - COMMIT_RESERVE, &written).await;
+            // A blob that waits for space is no load on the drives, and must not keep out smaller objects that still fit.
+            drop((turn, backlog));
+            match placed {
+                Err(refusal) if refusal.lack_of_space().is_some() => {
+                    Box::pin(path.place_once_space_returns(refusal, (home, to), &mut shards, body_bytes, &written)).await
+                }
+                placed => placed,
+            }
         });
         Ok(ready)
     }
@@ -206,7 +218,9 @@ impl<'a> BodyWriter<'a> {
         let safe_bytes: u64 = safe.iter().map(|blob| u64::from(blob.bytes)).sum();
         let (bytes, stored_bytes) = self.incoming.taken();
         assert_eq!(safe_bytes, stored_bytes, "every byte taken from the body went into exactly one durable blob");
-        let commit = Commit { deadline: ready + WORK_MAX, written: self.written };
+        // A wait for space may have taken longer than a write otherwise has.
+        let deadline = (ready + WORK_MAX).max(now() + COMMIT_RESERVE);
+        let commit = Commit { deadline, written: self.written };
         Ok(StoredBody { body: Body::Blobs(safe), bytes, digested, commit, _turn: None })
     }
 }

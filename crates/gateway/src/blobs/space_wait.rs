@@ -1,0 +1,271 @@
+//! Lets a write that a full store has refused wait for space that is on its way back.
+//!
+//! Deleted objects keep their space for a minute or more, and clients do not retry 507. So a refused write asks the node for a
+//! [`SpaceOutlook`]. If space is returning, the write is repeated for up to [`WAIT_MAX`], and then gets `SlowDown`, which clients do retry.
+//! It keeps its durable blobs meanwhile: their deletion would end the shortage, and the metadata copy would hold the garbage again.
+//!
+//! Always holds:
+//! - A write that is not refused does nothing here.
+//! - At most [`WAITERS_MAX`] bodies wait, with a bounded part of the memory that reads need too.
+//! - Only an outlook that was fetched after a write's refusal can make that refusal final.
+//! - The gateway's own failed writes are no part of an outlook. Otherwise an upload that is too large for the store would never get 507.
+
+use futures::future::BoxFuture;
+use runtime::time::{Instant, now, sleep, sleep_until, timeout_at};
+use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
+
+/// The longest wait of one write. Three attempts of a client cover the minute for which deleted blobs stay, and a round of the collector.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// Once writes have waited this long while nothing was freed, the returning space counts as held.
+const STALL_MAX: Duration = Duration::from_secs(180);
+/// After a time without refused writes, the collector gets at least this long again. It may have had no reason to hurry meanwhile.
+const SECOND_CHANCE: Duration = Duration::from_secs(20);
+/// Most bodies that wait at once.
+const WAITERS_MAX: usize = 8;
+/// The pause between two attempts of a write, and the shortest between two outlooks.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Space that was just freed is in no outlook, and the root leader learns of it only by the next heartbeat. This covers that gap.
+const SETTLE: Duration = Duration::from_secs(2);
+/// An outlook asks every node and partition. So the next one waits this many times as long as the last took, up to a limit.
+const REST_FACTOR: u32 = 4;
+const REST_MAX: Duration = Duration::from_secs(10);
+
+/// Whether a full store will have more room without anybody's help.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct SpaceOutlook {
+    /// Some space is on its way back, or could not be counted yet.
+    pub is_returning: bool,
+    /// How much of it was counted. A fall shows progress.
+    pub returning_bytes: u64,
+    /// Changes when garbage is collected. That shows progress in queues that are too long to be counted.
+    pub queue_position: u64,
+    /// What keeps space that no object uses, and what to do about it. `None` if only deleting objects or adding drives would help.
+    pub obstacle: Option<String>,
+}
+
+/// Fetches an outlook, within a few seconds.
+pub(crate) type OutlookSource = Box<dyn Fn() -> BoxFuture<'static, SpaceOutlook> + Send + Sync>;
+
+/// The answer to a write that gives up.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SpaceVerdict {
+    /// The client should try again.
+    Returning,
+    /// Trying again is useless until somebody acts.
+    Full { obstacle: Option<String> },
+}
+
+/// The refused writes of one gateway, and what they have learned.
+pub(crate) struct SpaceWait {
+    source: OnceLock<OutlookSource>,
+    /// Locked while an outlook is fetched, so that all writes share it.
+    latest: runtime::sync::Mutex<Option<Observation>>,
+    waiters: Mutex<Vec<WaitingBody>>,
+    memory_bytes_max: usize,
+}
+
+/// A body of which some blobs wait.
+struct WaitingBody {
+    id: usize,
+    memory_bytes: usize,
+    blobs: usize,
+}
+
+/// An outlook, and what the outlooks before it add.
+#[derive(Clone)]
+struct Observation {
+    outlook: SpaceOutlook,
+    begun: Instant,
+    ended: Instant,
+    /// For how long writes have waited without progress.
+    stalled: Duration,
+    /// Since when each verdict has been `Full`.
+    full_since: Option<Instant>,
+}
+
+/// One refused write: a blob, or an inline body.
+pub(crate) struct RefusedWrite<'a> {
+    wait: &'a SpaceWait,
+    /// The id of its body, if that is among the waiters.
+    body: Option<usize>,
+    refused: Instant,
+    /// Its verdict, should its next attempt be refused too.
+    pending: Option<SpaceVerdict>,
+}
+
+impl SpaceWait {
+    /// The waiting bodies may hold `memory_bytes_max` together. One body may always wait.
+    pub fn new(memory_bytes_max: usize) -> SpaceWait {
+        SpaceWait { source: OnceLock::new(), latest: Default::default(), waiters: Mutex::default(), memory_bytes_max }
+    }
+
+    /// Sets the source of outlooks, once.
+    pub fn follow(&self, source: OutlookSource) {
+        self.source.get_or_init(|| source);
+    }
+
+    /// Notes the first refusal of a write. `body` tells its body from others, and `memory_bytes` is the most that the body holds. `None`
+    /// if the gateway has no source of outlooks: the refusal is final then.
+    pub fn note_refusal(&self, body: usize, memory_bytes: usize) -> Option<RefusedWrite<'_>> {
+        self.source.get()?;
+        let mut waiters = self.waiters();
+        let held_bytes: usize = waiters.iter().map(|waiter| waiter.memory_bytes).sum();
+        let has_room = waiters.is_empty() || (waiters.len() < WAITERS_MAX && held_bytes + memory_bytes <= self.memory_bytes_max);
+        let mut may_wait = true;
+        match waiters.iter_mut().find(|waiter| waiter.id == body) {
+            Some(waiter) => waiter.blobs += 1,
+            None if has_room => waiters.push(WaitingBody { id: body, memory_bytes, blobs: 1 }),
+            None => may_wait = false,
+        }
+        Some(RefusedWrite { wait: self, body: may_wait.then_some(body), refused: now(), pending: None })
+    }
+
+    /// A recent observation. If it says `Full`, it was begun after `refused`: the client may have deleted objects just before.
+    async fn observe(&self, refused: Instant) -> Observation {
+        let mut latest = self.latest.lock().await;
+        if let Some(last) = &*latest {
+            let rests_until = last.ended + (last.ended.saturating_duration_since(last.begun) * REST_FACTOR).clamp(RETRY_PAUSE, REST_MAX);
+            if now() < rests_until && (last.full_since.is_none() || last.begun >= refused) {
+                return last.clone();
+            }
+            sleep_until(rests_until).await;
+        }
+        let begun = now();
+        let outlook = self.source.get().expect("a write waits only if there is a source")().await;
+        let next = Observation::after(latest.as_ref(), outlook, begun, now());
+        latest.insert(next).clone()
+    }
+
+    fn waiters(&self) -> MutexGuard<'_, Vec<WaitingBody>> {
+        self.waiters.lock().expect("nothing panics under this lock")
+    }
+}
+
+impl RefusedWrite<'_> {
+    /// Returns when the write should be tried again, or with the verdict if it must give up.
+    pub async fn await_next_attempt(&mut self) -> Result<(), SpaceVerdict> {
+        if let Some(verdict) = self.pending.take() {
+            return Err(verdict);
+        }
+        let deadline = self.refused + if self.body.is_some() { WAIT_MAX } else { SETTLE };
+        let seen = timeout_at(deadline, self.wait.observe(self.refused)).await.map_err(|_| SpaceVerdict::Returning)?;
+        if self.body.is_none() {
+            // This write cannot stay for a last attempt. So its refusal counts only if nothing had been freed just before.
+            let is_settled = seen.full_since.is_some_and(|since| since + SETTLE <= self.refused);
+            return Err(if is_settled { seen.verdict() } else { SpaceVerdict::Returning });
+        }
+        let verdict = seen.verdict();
+        let pause = if verdict == SpaceVerdict::Returning { RETRY_PAUSE } else { SETTLE };
+        if verdict != SpaceVerdict::Returning || now() + pause >= deadline {
+            self.pending = Some(verdict);
+        }
+        sleep(pause).await;
+        Ok(())
+    }
+}
+
+impl Drop for RefusedWrite<'_> {
+    fn drop(&mut self) {
+        let mut waiters = self.wait.waiters();
+        waiters.iter_mut().filter(|waiter| Some(waiter.id) == self.body).for_each(|waiter| waiter.blobs -= 1);
+        waiters.retain(|waiter| waiter.blobs > 0);
+    }
+}
+
+impl Observation {
+    fn after(last: Option<&Observation>, outlook: SpaceOutlook, begun: Instant, ended: Instant) -> Observation {
+        let mut stalled = Duration::ZERO;
+        let mut full_since = None;
+        if let Some(last) = last {
+            let gap = ended.saturating_duration_since(last.ended);
+            let has_progress =
+                outlook.returning_bytes < last.outlook.returning_bytes || outlook.queue_position != last.outlook.queue_position;
+            if last.outlook.is_returning && outlook.is_returning && !has_progress {
+                // While no write is refused, space may not be short, and the metadata copy may rightly hold all garbage.
+                stalled = if gap <= WAIT_MAX { last.stalled + gap } else { last.stalled.min(STALL_MAX - SECOND_CHANCE) };
+            }
+            full_since = last.full_since.filter(|_| gap <= WAIT_MAX);
+        }
+        let is_full = !outlook.is_returning || stalled >= STALL_MAX;
+        Observation { outlook, begun, ended, stalled, full_since: is_full.then(|| full_since.unwrap_or(ended)) }
+    }
+
+    fn verdict(&self) -> SpaceVerdict {
+        match self.full_since {
+            Some(_) => SpaceVerdict::Full { obstacle: self.outlook.obstacle.clone() },
+            None => SpaceVerdict::Returning,
+        }
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    fn returning(returning_bytes: u64, queue_position: u64) -> SpaceOutlook {
+        SpaceOutlook { is_returning: true, returning_bytes, queue_position, obstacle: Some("a long read".to_owned()) }
+    }
+
+    /// The first of these seconds at which the verdict is `Full`.
+    fn first_full_s(seconds: impl Iterator<Item = u64>, outlook_at: impl Fn(u64) -> SpaceOutlook) -> Option<u64> {
+        let start = now();
+        let mut last = None;
+        seconds.into_iter().find(|second| {
+            let at = start + Duration::from_secs(*second);
+            let next = Observation::after(last.as_ref(), outlook_at(*second), at, at);
+            last.insert(next).verdict() != SpaceVerdict::Returning
+        })
+    }
+
+    #[test]
+    fn the_store_is_full_if_nothing_returns_or_nothing_was_freed_for_three_minutes() {
+        assert_eq!(first_full_s(0..999, |_| SpaceOutlook::default()), Some(0));
+        assert_eq!(first_full_s(0..999, |_| returning(9, 1)), Some(180));
+        assert_eq!(first_full_s(0..999, |second| returning(9 + second, 1)), Some(180), "more deletions are no progress");
+        assert_eq!(first_full_s(0..999, |second| returning(if second < 100 { 9 } else { 8 }, 1)), Some(280));
+        assert_eq!(first_full_s(0..999, |second| returning(9, second / 100)), None);
+    }
+
+    #[test]
+    fn time_in_which_no_write_waits_is_no_stall() {
+        assert_eq!(first_full_s((0..=30).chain(3000..9999), |_| returning(9, 1)), Some(3150));
+        assert_eq!(first_full_s((0..=179).chain(3000..9999), |_| returning(9, 1)), Some(3020));
+    }
+
+    #[test]
+    fn eight_bodies_wait_within_their_memory_and_the_blobs_of_one_share_a_place() {
+        let wait = SpaceWait::new(100);
+        assert!(wait.note_refusal(0, 1).is_none(), "without a source nothing waits");
+        wait.follow(Box::new(|| std::future::pending().boxed()));
+        let refuse = |body, memory_bytes| wait.note_refusal(body, memory_bytes).unwrap();
+        let mut writes = Vec::from_iter((0..8).map(|body| refuse(body, 1)));
+        assert!(writes.iter().all(|write| write.body.is_some()));
+        assert_eq!([refuse(8, 1).body, refuse(7, 1).body, refuse(8, 1).body], [None, Some(7), None]);
+        writes.pop();
+        assert_eq!([refuse(8, 94).body, refuse(8, 93).body], [None, Some(8)]);
+        writes.clear();
+        assert_eq!(refuse(9, 1000).body, Some(9));
+    }
+
+    #[test]
+    fn a_deletion_between_two_refusals_is_seen_by_the_second() {
+        let wait = SpaceWait::new(100);
+        let has_garbage = Arc::new(AtomicBool::new(false));
+        let seen = has_garbage.clone();
+        wait.follow(Box::new(move || {
+            std::future::ready(SpaceOutlook { is_returning: seen.load(Ordering::Relaxed), ..SpaceOutlook::default() }).boxed()
+        }));
+        runtime::process::block_on(async {
+            assert_eq!(wait.observe(now()).await.verdict(), SpaceVerdict::Full { obstacle: None });
+            has_garbage.store(true, Ordering::Relaxed);
+            sleep(Duration::from_millis(1)).await;
+            assert_eq!(wait.observe(now()).await.verdict(), SpaceVerdict::Returning);
+        });
+    }
+}

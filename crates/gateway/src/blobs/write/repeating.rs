@@ -1,0 +1,75 @@
+//! Repeats a client's write that a full store has refused, for as long as its [wait for space](crate::blobs::space_wait) lasts.
+//!
+//! Always holds: each attempt gets the full time of a write. Any failure but a lack of space ends the wait, and so does the gateway's stop.
+
+use super::pipeline::BLOBS_MAX;
+use super::shards::Shards;
+use super::{Error, WritePath};
+use crate::blobs::orphans::WrittenBlobs;
+use crate::blobs::space_wait::RefusedWrite;
+use crate::blobs::volumes::{self, Destination};
+use protocol::{BlobRef, Home};
+use runtime::rpc::flow::{COMMIT_RESERVE, WORK_MAX};
+use runtime::time::now;
+use std::sync::Arc;
+
+impl Error {
+    /// The root leader's description of the full drives, if the write has failed only for lack of space.
+    pub(super) fn lack_of_space(&self) -> Option<&str> {
+        match self {
+            Error::Volumes(volumes::Error::CannotPlace { missing, .. }) if placement::scheme_choice::says_full(missing) => Some(missing),
+            _ => None,
+        }
+    }
+}
+
+impl WritePath {
+    /// Repeats the write of a blob after its `refusal`. The blob's body has `body_bytes`, and its other blobs are `written`.
+    pub(super) async fn place_once_space_returns(
+        &self,
+        refusal: Error,
+        (home, to): (Home, Destination<'_>),
+        shards: &mut Shards,
+        body_bytes: u64,
+        written: &Arc<WrittenBlobs>,
+    ) -> Result<BlobRef, Error> {
+        let blobs = body_bytes.div_ceil(self.blob_bytes as u64).min(BLOBS_MAX as u64) as usize;
+        let Some(mut write) = self.space.note_refusal(body_id(written), blobs * self.blob_memory(body_bytes)) else { return Err(refusal) };
+        let mut outcome = Err(refusal);
+        while self.await_next_attempt(&mut write, &outcome).await? {
+            outcome = self.place_shards(home, to, shards, now() + WORK_MAX - COMMIT_RESERVE, written).await;
+        }
+        outcome
+    }
+
+    /// Asks again, after a `refusal`, whether an inline body that holds `memory_bytes` may be stored.
+    pub(super) async fn admit_inline_once_space_returns(
+        &self,
+        refusal: Error,
+        memory_bytes: usize,
+        written: &Arc<WrittenBlobs>,
+    ) -> Result<(), Error> {
+        let Some(mut write) = self.space.note_refusal(body_id(written), memory_bytes) else { return Err(refusal) };
+        let mut outcome = Err(refusal);
+        while self.await_next_attempt(&mut write, &outcome).await? {
+            outcome = self.admit_inline(now()).await;
+        }
+        outcome
+    }
+
+    /// Whether to try again after this `outcome` of the last attempt. Fails if the store is still full when the write must give up.
+    async fn await_next_attempt<T: Sync>(&self, write: &mut RefusedWrite<'_>, outcome: &Result<T, Error>) -> Result<bool, Error> {
+        let Some(missing) = outcome.as_ref().err().and_then(Error::lack_of_space) else { return Ok(false) };
+        if self.admission.is_stopping() {
+            return Err(Error::Busy);
+        }
+        runtime::probe!("gateway: a refused write asks whether space is returning");
+        write.await_next_attempt().await.map_err(|verdict| Error::NoSpace { missing: missing.to_owned(), verdict })?;
+        Ok(true)
+    }
+}
+
+/// Tells a body from all others that are being written.
+fn body_id(written: &Arc<WrittenBlobs>) -> usize {
+    Arc::as_ptr(written).addr()
+}
