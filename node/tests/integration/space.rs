@@ -8,6 +8,7 @@ use runtime::process::block_on;
 use std::cell::{Cell, RefCell};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 struct SmallStore {
@@ -30,7 +31,11 @@ impl SmallStore {
 
     /// Returns the numbers of the objects that were taken.
     fn fill(&self, bytes: u64) -> Vec<u64> {
-        let (client, next, taken) = (self.zones.clients().remove(0), Cell::new(0), RefCell::new(Vec::new()));
+        self.fill_from(0, bytes)
+    }
+
+    fn fill_from(&self, first_number: u64, bytes: u64) -> Vec<u64> {
+        let (client, next, taken) = (self.zones.clients().remove(0), Cell::new(first_number), RefCell::new(Vec::new()));
         let write = async |_| loop {
             let number = next.replace(next.get() + 1);
             match put_with_retries(&client, "small", &number.to_string(), Content::new(number, bytes)).await {
@@ -56,6 +61,16 @@ impl SmallStore {
                 client.get_stream("small", &number.to_string()).await.unwrap().verify(Content::new(*number, bytes)).await.unwrap();
             }
         });
+    }
+
+    /// The free and the total bytes of the fullest drive.
+    fn least_space(&self) -> (u64, u64) {
+        let space = |node| {
+            let printed = Command::new("stat").args(["-f", "-c", "%a %b %S"]).arg(self.zones.drive(node, 1)).output().unwrap().stdout;
+            let numbers: Vec<u64> = String::from_utf8(printed).unwrap().split_whitespace().map(|word| word.parse().unwrap()).collect();
+            (numbers[0] * numbers[2], numbers[1] * numbers[2])
+        };
+        (1..=3).map(space).min().unwrap()
     }
 
     /// The most bytes that this folder takes of any drive.
@@ -105,6 +120,32 @@ mod slow {
         await_shrinking("the length of the slots", length, full_length * 85 / 100);
         await_shrinking("the space of the slots", || store.taken_by("slots"), full * 65 / 100);
         store.verify(&kept, 10_000);
+    }
+
+    #[test]
+    fn a_store_that_was_filled_to_its_last_inline_object_starts_deletes_and_has_its_space_back() {
+        let Some(store) = SmallStore::start("rs(2,1)") else { return };
+        let (deleted, kept): (Vec<u64>, Vec<u64>) = store.fill(20_000).into_iter().partition(|number| number % 3 == 0);
+        let (free, total) = store.least_space();
+        assert!(!protocol::limits::takes_large_shard(free, total, 1), "small objects have stopped with {free} bytes free");
+        let inline = store.fill_from(1 << 32, 8000);
+        assert!(!inline.is_empty(), "inline objects have stopped together with the others");
+        // Half of the margin is a sixteenth of these drives. The metadata's files grow some time after the writes that they hold.
+        let room = protocol::limits::room_for_shards(store.least_space().0, total);
+        assert!(room + (2 << 20) >= total / 16, "only {room} bytes of the margin are left");
+
+        let full = store.taken_by("slots");
+        (1..=3).for_each(|node| store.zones.kill(node));
+        (1..=3).for_each(|node| store.zones.start(node));
+        (1..=3).for_each(|node| store.zones.serves(node));
+        store.delete(&deleted);
+        store.delete(&Vec::from_iter(inline.iter().copied().step_by(3)));
+        // Holes free the whole blocks within each deleted shard, which are more than half of it.
+        await_shrinking("the space of the slots", || store.taken_by("slots"), full * 85 / 100);
+        let client = store.zones.clients().remove(0);
+        let is_taken = || block_on(client.put("small", "again", Content::new(1, 20_000))).is_ok();
+        assert!((0..60).inspect(|_| std::thread::sleep(Duration::from_secs(1))).any(|_| is_taken()));
+        store.verify(&kept, 20_000);
     }
 
     #[test]
