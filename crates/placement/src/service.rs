@@ -264,7 +264,7 @@ impl Service {
             job("replace-replicas").spawn_vital(replace_lost(root_leader.clone())),
             runtime::task::spawn(heal(root_leader.clone(), job("plan-rebuilds"))),
             runtime::task::spawn(scanning::follow_volumes(root_leader.clone(), job("follow-volumes"))),
-            runtime::task::spawn(slot_count::count(root_leader.clone(), job("count-slots"))),
+            runtime::task::spawn(slot_count::count(root_leader.clone(), job(slot_count::JOB))),
             runtime::task::spawn(regrouping::regroup(root_leader.clone(), job("move-voters"))),
             runtime::task::spawn(following::watch_silent_nodes(root_leader.clone(), job("watch-silent-nodes"))),
             runtime::task::spawn(dialling::check_doubted_nodes(root_leader.clone(), job("check-connections"))),

@@ -15,11 +15,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// A partition is checked when this node begins to lead it, and then at this interval.
 const CHECK_EVERY: Duration = Duration::from_secs(3600);
 const BUCKET_PAGE: u32 = 500;
+const JOB: &str = "name-buckets";
 
 impl Inventory {
     /// Names the buckets in the partitions that `led` returns, from level 6 on. Never ends.
     pub async fn name_buckets(self, led: impl Fn() -> Vec<GroupId>) {
-        let job = self.placement.job("name-buckets");
+        let job = self.placement.job(JOB);
         let round = async move |checked: &mut BTreeMap<GroupId, Instant>| {
             let (mut partitions, mut outcome) = (if self.placement.level() >= feature::BUCKET_NAMES { led() } else { Vec::new() }, Ok(()));
             checked.retain(|partition, at| partitions.contains(partition) && since(*at) < CHECK_EVERY);
@@ -47,6 +48,7 @@ impl Inventory {
             after.clone_from(&last.name);
             for placement::Bucket { id, name, owner, created_ms, .. } in page {
                 if unnamed.remove(&id) {
+                    self.placement.job(JOB).note_page();
                     self.walks.name_bucket(partition, id, BucketName { name, owner, created_ms }, now() + REPLY_TIMEOUT).await?;
                 }
             }

@@ -27,6 +27,7 @@ use runtime::time::{Backoff, Instant, now};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+const JOB: &str = "collect-garbage";
 /// How long one request to a metadata group or a slot may wait for its reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest interval between two rounds.
@@ -90,7 +91,7 @@ impl Collector {
         led_partitions: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
         recovered_groups: impl Fn() -> BTreeSet<GroupId> + Send + Sync + 'static,
     ) -> Task<()> {
-        let job = self.placement.job("collect-garbage");
+        let job = self.placement.job(JOB);
         let pace = JobPace::every((self.after / ROUNDS_PER_GRACE_PERIOD).min(ROUND_INTERVAL_MAX));
         spawn(job.repeat(pace, async move |states: &mut BTreeMap<GroupId, LedPartition>| {
             let partitions = collectable(&recovered_groups(), led_partitions());
@@ -117,7 +118,10 @@ impl Collector {
         led.forget_former_life(revision, self.walks.recoveries(&[partition]).remove(&partition));
         let oldest_read_age = self.placement.reading(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         // Without a bound on the age of reads, any queued blob may still be in use.
-        let Some(oldest_read_age) = oldest_read_age else { return Ok(()) };
+        let Some(oldest_read_age) = oldest_read_age else {
+            self.placement.job(JOB).note_skipped("a node does not report its reads to the root leader, or still compares its drives");
+            return Ok(());
+        };
         let grace_period = oldest_read_age + self.after;
 
         // One slow download can stretch the grace period to hours. The samples are spaced in proportion, so that they stay few.
@@ -143,6 +147,7 @@ impl Collector {
     async fn collect(&self, partition: GroupId, due: Revision, led: &mut LedPartition) -> Result<(), String> {
         let mut has_more_steps = false;
         for _ in 0..PAGES_PER_ROUND {
+            self.placement.job(JOB).note_page();
             let page_max = runtime::shrinkable("garbage-page", PAGE_ENTRIES, 16);
             let mut entries = match self.walks.garbage(partition, led.cursor, page_max, now() + REPLY_TIMEOUT).await {
                 // A split blocks the queue only for a while, which is no failure of this job.
@@ -185,7 +190,7 @@ impl Collector {
         }
         match trust {
             Err(Distrust::Unknown(error)) => Err(error.to_string()),
-            trust => Ok(trust.ok()),
+            trust => Ok(trust.inspect_err(|distrust| self.placement.job(JOB).note_skipped(distrust)).ok()),
         }
     }
 
@@ -247,6 +252,8 @@ impl Collector {
 
     /// Delete the shards of these blobs on all slots of their volume, for good. The error says why that is not certain.
     async fn delete_shards(&self, trust: &Trust, id: VolumeId, blobs: &[BlobId]) -> Result<(), String> {
+        // One page may span hundreds of volumes, and a silent drive costs a timeout in each.
+        self.placement.job(JOB).note_page();
         let (volume, _) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         trust
             .permit(self.storage.patient().delete_everywhere(&volume, blobs, REPLY_TIMEOUT))

@@ -10,7 +10,7 @@ use metadata::{Cursor, Cutoff, Error, ExpiredItem, Walks};
 use placement::feature;
 use placement::trust::{Basis, Purpose, Trust};
 use protocol::{BucketId, GroupId, Revision};
-use runtime::jobs::{JobPace, RoundFailure};
+use runtime::jobs::{Job, JobPace, RoundFailure};
 use runtime::probe;
 use runtime::sync;
 use runtime::task::Task;
@@ -51,7 +51,8 @@ pub fn carry_out_lifecycles_and_tiers(
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
 ) -> (Task<()>, Expiries) {
     let (reports, expiries) = sync::channel(REPORTS_MAX);
-    let (job, walker) = (placement.job("lifecycles"), Walker { placement, walks, day_ms, reports });
+    let job = placement.job("lifecycles");
+    let walker = Walker { job: job.clone(), placement, walks, day_ms, reports };
     let task = runtime::task::spawn(job.repeat(JobPace::every(every), async move |pending: &mut PendingMarks| {
         let partitions = led();
         if partitions.is_empty() { Ok(()) } else { walker.round(partitions, pending).await }
@@ -60,6 +61,7 @@ pub fn carry_out_lifecycles_and_tiers(
 }
 
 struct Walker {
+    job: Job,
     placement: placement::Client,
     walks: Walks,
     day_ms: u64,
@@ -72,15 +74,23 @@ impl Walker {
         let mut outcome = Ok(());
         // Read revisions first: every row up to them then exists before the time is read.
         let mut seen: Vec<(GroupId, Revision)> = Vec::new();
+        let mut has_rules = false;
         for partition in partitions {
             match self.walks.lifecycles(partition, None, now() + REPLY_TIMEOUT).await {
-                Ok((_, revision)) => seen.push((partition, revision)),
+                Ok((buckets, revision)) => {
+                    has_rules |= !buckets.is_empty();
+                    seen.push((partition, revision));
+                }
                 Err(error) => outcome = Err(format!("partition {partition} does not answer: {error}")),
             }
         }
         let (now_ms, settled) = self.read_time().await?;
         // After the time, so that an accepted time never comes without its acceptance.
         let status = self.placement.stored_clock_status(now() + REPLY_TIMEOUT).await?;
+        // Without rules, a store whose cluster time lags after each stop has nothing that its owner must know.
+        if has_rules && !settled {
+            self.job.note_skipped("cluster time is not current, so new objects get no age, and rules that count days do not expire them");
+        }
         pending.retain(|(at_ms, _)| *at_ms <= now_ms);
         if settled && pending.len() < PENDING_MAX {
             pending.push((now_ms, seen.clone()));
@@ -189,7 +199,7 @@ impl Walker {
         loop {
             let (walks, begun) = (self.for_step().await?, now());
             let ahead = walks.ahead(partition, bucket, at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT).await?;
-            rest(begun).await;
+            self.rest(begun).await;
             if !ahead.due && !ahead.end {
                 at = ahead.at;
                 continue;
@@ -202,7 +212,7 @@ impl Walker {
             let (begun, walk) = (now(), cursor.walk);
             let expired =
                 trust.permit(walks.expire(partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT)).await?;
-            rest(begun).await;
+            self.rest(begun).await;
             *removed += expired.gone.len();
             self.report(partition, bucket, expired.gone).await;
             if expired.cursor.walk != walk {
@@ -242,7 +252,7 @@ impl Walker {
                     self.report(partition, bucket, of_bucket.iter().map(|(_, item)| item.clone()).collect()).await;
                 }
             }
-            rest(begun).await;
+            self.rest(begun).await;
             next = page.next;
         }
         Ok(())
@@ -266,7 +276,7 @@ impl Walker {
                 runtime::probe::waypoint("expiry-rows-found").await;
                 trust.permit(self.walks.retier(partition, page.rows, rules, now() + REPLY_TIMEOUT)).await?;
             }
-            rest(begun).await;
+            self.rest(begun).await;
             next = page.next;
         }
         Ok(())
@@ -275,7 +285,14 @@ impl Walker {
     /// A loss may have brought back a withdrawn rule, or undone a lock or the completion of an upload.
     async fn trust(&self, partition: GroupId) -> Option<Trust> {
         let basis = Basis::new(self.walks.recoveries(&[partition]));
-        self.placement.trust(Purpose::Expiry(partition), basis, now() + REPLY_TIMEOUT).await.ok()
+        let trust = self.placement.trust(Purpose::Expiry(partition), basis, now() + REPLY_TIMEOUT).await;
+        trust.inspect_err(|distrust| self.job.note_skipped(distrust)).ok()
+    }
+
+    /// Rests after a page whose work has `begun` then.
+    async fn rest(&self, begun: Instant) {
+        self.job.note_page();
+        sleep((since(begun) * REST).max(REST_MIN)).await;
     }
 
     async fn report(&self, partition: GroupId, bucket: BucketId, items: Vec<ExpiredItem>) {
@@ -294,8 +311,4 @@ fn take_reached(pending: &mut PendingMarks, clock_ms: u64) -> Vec<(GroupId, Revi
 
 fn unavailable(error: placement::Error) -> Error {
     Error::Unavailable(error.to_string())
-}
-
-async fn rest(begun: Instant) {
-    sleep((since(begun) * REST).max(REST_MIN)).await;
 }

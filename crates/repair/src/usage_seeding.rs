@@ -3,7 +3,7 @@
 use metadata::{Error, Walks};
 use placement::feature;
 use protocol::{BucketId, GroupId};
-use runtime::jobs::JobPace;
+use runtime::jobs::{Job, JobPace};
 use runtime::time::{Instant, now, since, sleep};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,6 +18,7 @@ const REST: u32 = 4;
 /// Seed the usage rows of the partitions that `led` names, from level 5 on, and their weight rows from level 8 on. Never ends.
 pub async fn seed_usage(placement: placement::Client, walks: Walks, led: impl Fn() -> Vec<GroupId>) {
     let job = placement.job("count-old-usage");
+    let pages = job.clone();
     let round = async move |done: &mut BTreeSet<(GroupId, bool)>| {
         let (partitions, mut outcome) = (if placement.level() >= feature::QUOTAS { led() } else { Vec::new() }, Ok(()));
         let weighs = placement.level() >= feature::METADATA_QUOTAS;
@@ -25,7 +26,7 @@ pub async fn seed_usage(placement: placement::Client, walks: Walks, led: impl Fn
         done.retain(|(partition, _)| partitions.contains(partition));
         for partition in partitions {
             if done.insert((partition, weighs))
-                && let Err(error) = seed(&walks, partition, weighs).await
+                && let Err(error) = seed(&pages, &walks, partition, weighs).await
             {
                 outcome = Err(format!("partition {partition}: {error}").into());
                 done.remove(&(partition, weighs));
@@ -36,17 +37,21 @@ pub async fn seed_usage(placement: placement::Client, walks: Walks, led: impl Fn
     job.repeat(JobPace::every(POLL_INTERVAL), round).await;
 }
 
-async fn seed(walks: &Walks, partition: GroupId, weighs: bool) -> Result<(), Error> {
-    walk(|from, deadline| walks.seed_usage(partition, from, deadline)).await?;
-    if weighs { walk(|from, deadline| walks.seed_weights(partition, from, deadline)).await } else { Ok(()) }
+async fn seed(job: &Job, walks: &Walks, partition: GroupId, weighs: bool) -> Result<(), Error> {
+    walk(job, |from, deadline| walks.seed_usage(partition, from, deadline)).await?;
+    if weighs { walk(job, |from, deadline| walks.seed_weights(partition, from, deadline)).await } else { Ok(()) }
 }
 
-async fn walk<Fut: Future<Output = Result<Option<BucketId>, Error>>>(step: impl Fn(BucketId, Instant) -> Fut) -> Result<(), Error> {
+async fn walk<Fut: Future<Output = Result<Option<BucketId>, Error>>>(
+    job: &Job,
+    step: impl Fn(BucketId, Instant) -> Fut,
+) -> Result<(), Error> {
     let mut from = BucketId(0);
     loop {
         let begun = now();
         let Some(next) = step(from, begun + WAIT).await? else { return Ok(()) };
         from = next;
+        job.note_page();
         sleep(since(begun) * REST).await;
     }
 }

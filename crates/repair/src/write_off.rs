@@ -10,13 +10,14 @@ use crate::references::trust;
 use metadata::{Partitions, StoredPosition};
 use placement::trust::Purpose;
 use protocol::{DriveId, Volume, VolumeId, VolumeState};
-use runtime::jobs::JobPace;
+use runtime::jobs::{Job, JobPace};
 use runtime::task::{Task, spawn};
 use runtime::time::{now, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+const JOB: &str = "write-off-volumes";
 /// The pause between two passes, and the multiple of a page's duration for which a walk rests.
 const PAUSE: Duration = Duration::from_secs(10);
 const REST: u32 = 4;
@@ -28,7 +29,7 @@ pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 impl Inventory {
     /// Looks for volumes beyond repair while this node leads the root group, until the task is dropped. Has `losses` seek their objects.
     pub fn write_off_volumes(self, losses: Arc<Losses>, leads_root: impl Fn() -> bool + Send + Sync + 'static) -> Task<()> {
-        let job = self.placement.job("write-off-volumes");
+        let job = self.placement.job(JOB);
         spawn(
             job.repeat(
                 JobPace::every(PAUSE),
@@ -47,7 +48,7 @@ impl Inventory {
         if !sought.is_subset(&before) {
             losses.seek();
         }
-        self.retain_unreferenced(&mut volumes, losses).await?;
+        self.retain_unreferenced(&mut volumes, losses, &self.placement.job(JOB)).await?;
         for volume in volumes.values() {
             runtime::probe::waypoint("repair-volume-unreferenced").await;
             self.placement.write_off(volume, now() + REPLY_TIMEOUT).await?;
@@ -56,7 +57,12 @@ impl Inventory {
     }
 
     /// Drops from `volumes` those that a record or an upload references. Fails if references may have been lost.
-    pub(crate) async fn retain_unreferenced<T>(&self, volumes: &mut BTreeMap<VolumeId, T>, losses: &Losses) -> Result<(), Failure> {
+    pub(crate) async fn retain_unreferenced<T>(
+        &self,
+        volumes: &mut BTreeMap<VolumeId, T>,
+        losses: &Losses,
+        job: &Job,
+    ) -> Result<(), Failure> {
         let partitions = Partitions::new(&self.walks, &self.placement.founding(now() + REPLY_TIMEOUT).await?.partitions);
         // Twice, because an upload that completes during a walk moves behind its cursor.
         for mut cover in [partitions.cover_in_turn(), partitions.cover_in_turn()] {
@@ -72,6 +78,7 @@ impl Inventory {
                         .await?;
                     page.entries.iter().flat_map(|stored| &stored.blobs).for_each(|blob| _ = volumes.remove(&blob.volume));
                     next = page.next;
+                    job.note_page();
                     sleep(since(begun) * REST).await;
                 }
             }

@@ -6,10 +6,15 @@
 //! Always holds: no panic of a job goes unseen. It is recorded in the job's [`JobStatus`], and then either the job starts again or
 //! [`Jobs::fatal_panic`] tells the node's owner to end the process.
 
+mod progress;
+
+pub use progress::OverdueWork;
+
 use crate::sync::watch;
 use crate::task::{self, Task};
 use crate::time::{Backoff, Instant, now, since, sleep};
 use futures::FutureExt;
+use progress::JobProgress;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -73,6 +78,11 @@ pub struct JobStatus {
     pub panics: u64,
     /// The message of the last panic, if that was within a day.
     pub recent_panic: Option<String>,
+    /// For how long its round has hung, its rounds have skipped work, or its work has been far overdue. `None` until that is 15 minutes
+    /// of running time.
+    pub stalled_s: Option<u64>,
+    /// Why it is stalled.
+    pub stall_reason: Option<String>,
 }
 
 #[derive(Default)]
@@ -84,6 +94,7 @@ struct JobRecord {
     failures: Option<(Instant, u64)>,
     panics: u64,
     last_panic: Option<(Instant, String)>,
+    progress: JobProgress,
 }
 
 /// The pause to take between two rounds of periodic work: `wanted`, but no longer than this process has been running, or than a minute if
@@ -148,6 +159,8 @@ impl Jobs {
 impl Job {
     /// Runs rounds for ever. `Memory` is what a round leaves to the next; a panic resets it.
     ///
+    /// A round that may last for minutes [reports its pages](Self::note_page), or the job counts as stalled.
+    ///
     /// Pass an `async move` closure that owns what it uses: the compiler cannot prove that one which borrows is `Send`.
     pub async fn repeat<Memory: Default>(self, pace: JobPace, mut round: impl AsyncFnMut(&mut Memory) -> Result<(), RoundFailure>) {
         self.edit(|record| record.pace = Some(pace));
@@ -157,7 +170,9 @@ impl Job {
         }
         loop {
             let begun = now();
+            let running = self.edit(|record| record.progress.begin_round(begun));
             let outcome = self.guard(round(&mut memory)).await;
+            drop(running);
             // The rest is never cut: it bounds the share of time that the job takes.
             let mut pause = pause_by_uptime(pace.pause).max(since(begun) * pace.rest);
             match outcome {
@@ -212,8 +227,12 @@ impl Job {
 
     /// Records how a round ended.
     pub fn note<E: std::fmt::Display>(&self, outcome: Result<(), E>) {
+        let has_succeeded = self.edit(|record| record.progress.end_round(outcome.is_ok(), now()));
         let Err(error) = outcome.map_err(|error| shortened(&error.to_string())) else {
-            return self.edit(|record| (record.succeeded, record.failures) = (Some(now()), None));
+            return self.edit(|record| {
+                record.succeeded = has_succeeded.then(now).or(record.succeeded);
+                record.failures = None;
+            });
         };
         tracing::debug!(job = self.name, error, "a round of a background job failed; it will be retried");
         self.edit(|record| {
@@ -227,6 +246,24 @@ impl Job {
         self.note(Ok::<(), RoundFailure>(()));
     }
 
+    /// Records that a long round has finished one more page of its work.
+    pub fn note_page(&self) {
+        self.edit(|record| record.progress.note_page(now()));
+    }
+
+    /// Records that the running round leaves work undone, and why. It then counts neither as a success nor as a failure.
+    ///
+    /// Do not call it for a wait that clients can prolong, such as for a running read.
+    pub fn note_skipped(&self, reason: impl std::fmt::Display) {
+        let reason = shortened(&reason.to_string());
+        self.edit(|record| record.progress.note_skipped(reason));
+    }
+
+    /// Records that work is far overdue by a stored date, until the result is dropped. Successful rounds do not change that.
+    pub fn note_overdue(&self, reason: &str) -> OverdueWork {
+        self.edit(|record| record.progress.note_overdue(shortened(reason), now()))
+    }
+
     /// The output of `work`, or the message of its panic.
     async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
         AssertUnwindSafe(work).catch_unwind().await.map_err(|panic| {
@@ -238,8 +275,8 @@ impl Job {
         })
     }
 
-    fn edit(&self, edit: impl FnOnce(&mut JobRecord)) {
-        edit(self.jobs.records().entry(self.name).or_default());
+    fn edit<T>(&self, edit: impl FnOnce(&mut JobRecord) -> T) -> T {
+        edit(self.jobs.records().entry(self.name).or_default())
     }
 }
 
@@ -247,7 +284,10 @@ impl JobRecord {
     fn status(&self, name: &str) -> JobStatus {
         let patience = self.pace.map_or(PATIENCE, |pace| pace.patience);
         let failing = self.failures.filter(|(first, failures)| *failures >= FAILURES_MIN && since(*first) >= patience);
+        let (stalled_for, stall_reason) = self.progress.stall(now()).unzip();
         JobStatus {
+            stalled_s: stalled_for.map(|lasted| lasted.as_secs()),
+            stall_reason,
             name: name.to_owned(),
             pause_ms: self.pace.map(|pace| u64::try_from(pace.pause.as_millis()).unwrap_or(u64::MAX)),
             success_age_s: self.succeeded.map(|at| since(at).as_secs()),
@@ -324,6 +364,17 @@ mod tests {
             hasty.note_success();
             assert_eq!((failing(), jobs.statuses()[0].last_error.as_deref()), (vec![false, false], Some("no quorum")));
         });
+    }
+
+    #[test]
+    fn a_round_that_skips_its_work_is_neither_a_success_nor_a_failure() {
+        let jobs = Jobs::default();
+        let job = jobs.job("waiting");
+        job.note_skipped("deletions wait");
+        job.note_success();
+        assert_eq!(jobs.statuses(), [JobStatus { name: "waiting".to_owned(), ..JobStatus::default() }]);
+        job.note_success();
+        assert!(jobs.statuses()[0].success_age_s.is_some());
     }
 
     #[test]

@@ -88,6 +88,7 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
         let begun = now();
         let within = place.filter(|place| place.after.is_some()).and_then(|place| drive.slot(place.slot).ok());
         let Some(slot) = within.or_else(|| drive.slot_behind(place.map(|place| place.slot))) else {
+            schedule.report_lateness();
             job.note_success();
             sleep(LOOK).await;
             continue;
@@ -123,6 +124,7 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
         let mut is_saved = false;
         // The pause is computed again and again: what the drive holds may grow or is not all known yet, and the round may fall due.
         while drive.disk().closed().is_none() {
+            schedule.report_lateness();
             let share = round.mul_f64((bytes as f64 / round_bytes(&drive).max(1) as f64).min(1.0));
             let left = if schedule.is_overdue() { Duration::ZERO } else { share.saturating_sub(since(begun)) };
             if !is_saved && since(noted).max(left) >= NOTE_EVERY {

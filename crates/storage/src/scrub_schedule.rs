@@ -11,6 +11,7 @@ use crate::scrub_note::ScrubNote;
 use drive::Drive;
 use protocol::DriveId;
 use runtime::disk;
+use runtime::jobs::OverdueWork;
 use runtime::note::{self, Note};
 use runtime::time::wall_ms;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,8 @@ use std::time::Duration;
 const NOTE: Note<ScrubDates> = Note::framed("scrub-dates", note::first);
 /// A date may be this far ahead before it counts as being in the future. Clocks are often set back a little.
 const AHEAD_MS_MAX: u64 = 3_600_000;
+/// The status warns of a drive that has had no complete scrub for this many rounds. A machine that is mostly off needs up to two.
+const LATE_ROUNDS: u64 = 3;
 
 /// In milliseconds since 1970, by the node's clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -37,6 +40,7 @@ pub(crate) struct ScrubSchedule<'a> {
     dates: ScrubDates,
     /// When the last scrub before this process ended. The full scrubs know that too, but only once their own job has started.
     earlier_end_ms: u64,
+    late: Option<OverdueWork>,
 }
 
 impl<'a> ScrubSchedule<'a> {
@@ -46,7 +50,7 @@ impl<'a> ScrubSchedule<'a> {
         let dates = stored.unwrap_or(ScrubDates { first_seen_ms: wall_ms(), incomplete_ms: 0 });
         let earlier_end_ms = ScrubNote::read(drive.disk()).await.ended_ms;
         let round_ms = u64::try_from(round.as_millis()).unwrap_or(u64::MAX);
-        let schedule = ScrubSchedule { id, drive, round_ms, server, dates, earlier_end_ms };
+        let schedule = ScrubSchedule { id, drive, round_ms, server, dates, earlier_end_ms, late: None };
         if stored.is_none() && earlier_end_ms == 0 {
             schedule.write().await;
         }
@@ -56,6 +60,18 @@ impl<'a> ScrubSchedule<'a> {
     /// Whether the scrub must go on without pauses.
     pub fn is_overdue(&self) -> bool {
         self.dates.is_overdue(self.ended_ms(), self.round_ms, wall_ms())
+    }
+
+    /// Tells the node's status whether the drive has had no complete scrub for [`LATE_ROUNDS`].
+    pub fn report_lateness(&mut self) {
+        let age_ms = wall_ms().saturating_sub(self.ended_ms().unwrap_or(self.dates.first_seen_ms));
+        if age_ms / LATE_ROUNDS <= self.round_ms || self.drive.usage().shards == 0 {
+            self.late = None;
+        } else if self.late.is_none() {
+            let reason =
+                format!("drive {} has had no complete scrub for {LATE_ROUNDS} times `scrub_days`, so rot may go unnoticed", self.id);
+            self.late = Some(self.server.jobs.job("scrub").note_overdue(&reason));
+        }
     }
 
     /// The scrub has read the drive's last slot. The round `is_complete` if it has skipped none.

@@ -31,6 +31,7 @@ use std::time::Duration;
 
 /// How often the leader checks whether a count is due.
 const LOOK: Duration = Duration::from_secs(1);
+pub(super) const JOB: &str = "count-slots";
 /// The least pause after a count: while slots move or drives drain, and otherwise.
 const BUSY_PAUSE: Duration = Duration::from_secs(3);
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
@@ -138,6 +139,7 @@ impl RootLeader {
             let Some(last) = page.last() else { return Ok(()) };
             walk.uses = self.read_uses(after, PAGE_MAX, now() + STEP).await?.uses;
             after = last.id;
+            self.rpc.jobs().job(JOB).note_page();
             walk.is_doubtful |=
                 !self.retire_volumes(walk.cluster, &walk.counted, &walk.files, &mut survived, &mut page, &mut walk.uses).await?;
             if looked.is_none_or(|at| since(at) >= LOOK) {

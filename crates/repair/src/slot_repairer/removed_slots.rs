@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::{Drive, Slot};
 
+const JOB: &str = "delete-removed-slots";
 /// The pause between two passes, and the longest pass: a drive may hang for ever.
 const PAUSE: Duration = Duration::from_secs(10);
 const PASS_MAX: Duration = Duration::from_secs(600);
@@ -25,9 +26,10 @@ const PAUSE_PER_RANGE: Duration = Duration::from_millis(10);
 
 impl SlotRepairer {
     pub(super) async fn delete_removed_slots(self: Arc<SlotRepairer>) {
-        let job = self.placement.job("delete-removed-slots");
+        let job = self.placement.job(JOB);
         let round = async move |ranges: &mut u32| {
             sleep((PAUSE_PER_RANGE * *ranges).saturating_sub(PAUSE)).await;
+            self.placement.job(JOB).note_page();
             let removed = self.placement.removed_volumes(now() + REPLY_TIMEOUT).await?;
             *ranges = u32::try_from(removed.range_count()).unwrap_or(u32::MAX);
             let each = self.server.open_drives().into_iter().map(|(id, drive)| self.delete_on(id, drive, &removed));
@@ -51,7 +53,10 @@ impl SlotRepairer {
             }
             probe::waypoint("repair-before-removing-a-stray").await;
             let trust = match trust(&self.placement, Purpose::Unreferenced, &self.partitions(), self.losses.held_orphans()).await {
-                Err(Distrust::Deferred | Distrust::ManyOrphans) => return Ok(()),
+                Err(distrust @ (Distrust::Deferred | Distrust::ManyOrphans)) => {
+                    self.placement.job(JOB).note_skipped(distrust);
+                    return Ok(());
+                }
                 trust => trust?,
             };
             probe::tell("repair-removes-a-stray", &[at.volume.0]);

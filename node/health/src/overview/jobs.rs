@@ -34,15 +34,34 @@ impl Overview {
         panics.collect()
     }
 
-    /// Failures are expected in an upgrade, which waits for the status, and while writes are paused.
     pub(super) fn failing_jobs(&self, root: &Root) -> Vec<Finding> {
-        let should_work = !matches!(root.obstacle, Some(Obstacle::Older(_))) && self.paused_writes().is_empty();
+        let should_work = self.should_jobs_work(root);
         let failing = self.jobs().filter(|(_, job)| should_work && job.name != mirror::JOB).filter_map(|(node, job)| {
             let (name, lasted, error) = (&job.name, lasting(Duration::from_secs(job.failing_s?)), last_error(job));
             let effect = "so its work is not done: fix the other problems first, then see the node's log with `--log debug`";
             Some(Finding::failed(node, format!("the job {name} of node {node} has been failing for {lasted} ({error}), {effect}")))
         });
         failing.collect()
+    }
+
+    /// A job that keeps failing has its line already. Nodes of 0.4.0 and older report no stalls.
+    pub(super) fn stalled_jobs(&self, root: &Root) -> Vec<Finding> {
+        let should_work = self.should_jobs_work(root);
+        let stalled = self.jobs().filter(|(_, job)| should_work && job.failing_s.is_none()).filter_map(|(node, job)| {
+            let lasted = lasting(Duration::from_secs(job.stalled_s?));
+            let reason = job.stall_reason.as_deref().unwrap_or("no reason was reported");
+            let advice = "fix the other problems first, and leave the node running. If this stays, see its log with `--log debug`";
+            Some(Finding::failed(
+                node,
+                format!("the job {} of node {node} has been behind with its work for {lasted} ({reason}): {advice}", job.name),
+            ))
+        });
+        stalled.collect()
+    }
+
+    /// Jobs are expected to fail or wait in an upgrade, which waits for the status, and while writes are paused.
+    fn should_jobs_work(&self, root: &Root) -> bool {
+        !matches!(root.obstacle, Some(Obstacle::Older(_))) && self.paused_writes().is_empty()
     }
 
     fn jobs(&self) -> impl Iterator<Item = (NodeId, &JobStatus)> {

@@ -342,6 +342,14 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such job")
         .says("no background job keeps failing, except during an upgrade", "fix the other problems first, then see the node's log")
         .see("status.md#background-jobs"),
+    Check::new("jobs-current", Warning, WithRoot(Overview::stalled_jobs))
+        .needs(&[Nodes])
+        .counts("such job")
+        .says(
+            "no background job hangs, keeps skipping its work, or is far overdue",
+            "fix the other problems first, and leave the node running",
+        )
+        .see("status.md#background-jobs"),
     Check::new("voters-settled", Notice, WithRoot(Overview::moving_voters))
         .forbids_stopping("the voters of a metadata group are changing: wait until that has ended")
         .says("no voter is being replaced or moved", "wait before you stop a node"),

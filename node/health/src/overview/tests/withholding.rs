@@ -124,6 +124,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("requests-resumed", |seen| failing_requests(seen).is_recent = false),
     ("job-stable", |seen| job(seen, "scrub").recent_panic = Some(why())),
     ("job-succeeds", |seen| job(seen, "scrub").failing_s = Some(600)),
+    ("jobs-current", |seen| job(seen, "lifecycles").stalled_s = Some(900)),
     ("voters-settled", |seen| root(seen).voters_move = true),
     ("records-checked", |seen| seen.facts.entry(NODE).or_default().is_checking_records = Some(true)),
     ("release-reports", |seen| drop(seen.nodes.insert(NODE, ReportAnswer::Older))),
