@@ -299,7 +299,11 @@ impl Edge {
         // Close the S3 port before draining, so that new clients fail at once and can try another node.
         drop(listener);
         drop(waiting);
-        while connections.next().await.is_some() {}
+        runtime::select! {
+            () = async { while connections.next().await.is_some() {} } => {}
+            () = self.stop.reached(StopPhase::Cutting) => {}
+        }
+        drop(connections);
         self.stop.advance(StopPhase::Closed);
     }
 

@@ -35,6 +35,7 @@ pub use access::Network;
 pub use access_log::Spool;
 pub use auth::{identity, imported_keys, oidc, secret_keys};
 pub use blobs::copier::{Copier, MoveOutcome};
+pub use blobs::orphans::FailedWrites;
 pub use blobs::reads::Reads;
 pub use blobs::space_wait::SpaceOutlook;
 pub use buckets::restoring::restoring_commands;
@@ -278,6 +279,11 @@ impl Gateway {
     /// Stops this gateway without cutting requests.
     pub fn stop(&self) -> &OrderlyStop {
         &self.health.stop
+    }
+
+    /// Follows the deletion of the blobs that this gateway's failed writes have left.
+    pub fn failed_writes(&self) -> FailedWrites {
+        self.log_writer.failed_writes()
     }
 
     /// The metrics of this gateway.

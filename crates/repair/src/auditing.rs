@@ -23,9 +23,11 @@
 //!
 //! Each round asks about every blob anew. A split relies on that: it drops garbage without a key from the queues, and deletes no blob.
 //!
-//! The delay `after` protects slow writers; safety does not depend on it. Candidates are kept only in memory.
+//! The delay `after` protects slow writers; safety does not depend on it. Candidates are kept only in memory. The orphans of writers that
+//! have ended need not wait for this audit: [another job](crate::cut_uploads) finds them sooner, and deletes them by the same steps.
 
 use crate::bulk_limit::{BulkLimit, Excess, VolumeTally};
+use crate::inventory::slots;
 use crate::losses::Losses;
 use crate::references::{by_home, check_founding, check_trusted, trust};
 use crate::sources::{ListedBlob, Sources};
@@ -45,19 +47,22 @@ use std::time::Duration;
 /// How long one request to a metadata group or a slot may wait for its reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Blobs per page of a search, and per query for references before a deletion.
-const QUERY_BLOBS_MAX: usize = 1000;
+pub(crate) const QUERY_BLOBS_MAX: usize = 1000;
 /// After each page the search pauses for this multiple of the time that the page took, to leave drives and partitions to clients.
-const PAUSE_FACTOR: u32 = 4;
+pub(crate) const PAUSE_FACTOR: u32 = 4;
 /// Most candidates over all volumes, a few MiB. The rest are found in a later round.
-const CANDIDATES_MAX: usize = 250_000;
+pub(crate) const CANDIDATES_MAX: usize = 250_000;
 /// The longest interval between checks for due candidates, or for sealed volumes when there were none.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The longest pause between two volumes, so that a node that restarts often still reaches all of them.
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// Attempts to delete the candidates of a volume. After that they are dropped, and a later round finds them again.
 const DELETE_ATTEMPTS: u32 = 5;
+/// No page of a slot's list comes after this blob. Asking for that empty page shows whether the slot answers.
+const LAST_BLOB: BlobId = BlobId { writer: WriterId(u64::MAX), counter: u64::MAX };
 
 /// Audits each volume whose first responding slot is on this node.
+#[derive(Clone)]
 pub struct Auditor {
     /// The node that it runs on.
     pub node: NodeId,
@@ -81,6 +86,15 @@ struct OrphanCandidates {
     since: Instant,
     attempts_left: u32,
     blobs: Vec<(BlobId, u64)>,
+}
+
+/// How a deletion reaches the slots of its volume.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum VolumeAccess {
+    /// The volume must be sealed, and its slots are fenced once more.
+    Fenced,
+    /// The volume may be open. A fence would stop its writers, so its slots are only asked whether they answer.
+    Unfenced,
 }
 
 impl Auditor {
@@ -118,7 +132,7 @@ impl Auditor {
             let pause = self.round / u32::try_from(volumes.len()).unwrap_or(u32::MAX);
             for id in volumes {
                 self.wait_and_delete(pause.min(PAUSE_MAX), &mut candidates, &limit, losses).await;
-                if losses.held_orphans() > 0 || losses.kept_orphan_bytes() > 0 {
+                if losses.is_audit_blocked() {
                     // The bulk limit blocks deletion. Search anew: if the lost references are back, only a new tally shows it.
                     candidates.remove(&id);
                 }
@@ -179,7 +193,7 @@ impl Auditor {
                 candidates.iter().filter(|(_, found)| excess.is_none() && since(found.since) >= self.after).map(|(id, _)| *id).collect();
             for id in due {
                 let Some(OrphanCandidates { attempts_left, blobs, .. }) = candidates.remove(&id) else { continue };
-                if let Err(error) = self.delete_shards(id, &blobs).await {
+                if let Err(error) = self.delete_shards(id, &blobs, VolumeAccess::Fenced).await {
                     tracing::debug!(volume = %id, error, "orphan blobs could not be deleted yet");
                     if attempts_left > 1 {
                         candidates.insert(id, OrphanCandidates { since: now(), attempts_left: attempts_left - 1, blobs });
@@ -195,7 +209,7 @@ impl Auditor {
     }
 
     /// The cached row will do: the doubt that voids it also stops the deletion.
-    async fn counted_orphans(&self) -> Arc<CountedOrphans> {
+    pub(crate) async fn counted_orphans(&self) -> Arc<CountedOrphans> {
         self.placement.directory(now() + REPLY_TIMEOUT).await.map(|directory| CountedOrphans::of(&directory)).unwrap_or_default()
     }
 
@@ -226,6 +240,17 @@ impl Auditor {
             return Ok(Vec::new());
         }
         let mut sources = Sources::open(self.storage.clone(), &volume, Vec::new()).await;
+        self.unreferenced_among(&volume, &mut sources, room, tally).await
+    }
+
+    /// Up to `room` unreferenced blobs among those that the `sources` of a volume list.
+    pub(crate) async fn unreferenced_among(
+        &self,
+        volume: &Volume,
+        sources: &mut Sources,
+        room: usize,
+        tally: &mut VolumeTally,
+    ) -> Result<Vec<(BlobId, u64)>, String> {
         let page_max = runtime::shrinkable("audit-page", QUERY_BLOBS_MAX, 16);
         let mut unreferenced = Vec::new();
         let mut not_at_home = BTreeMap::new();
@@ -236,7 +261,7 @@ impl Auditor {
             while listed.len() < page_max
                 && let Some(found) = sources.next().await
             {
-                listed.insert(found.blob, (shard_bytes(&volume, &found), found.holders[0].header.home));
+                listed.insert(found.blob, (shard_bytes(volume, &found), found.holders[0].header.home));
             }
             is_last_page = listed.len() < page_max;
             tally.blobs += listed.len() as u64;
@@ -264,8 +289,8 @@ impl Auditor {
     }
 
     /// Delete the candidates that are not referenced and never can be. The error says why that is uncertain or incomplete.
-    async fn delete_shards(&self, id: VolumeId, candidates: &[(BlobId, u64)]) -> Result<(), String> {
-        self.stable_volume(id).await?;
+    pub(crate) async fn delete_shards(&self, id: VolumeId, candidates: &[(BlobId, u64)], access: VolumeAccess) -> Result<(), String> {
+        self.volume_for(id, access).await?;
         // If this node's list lacked a partition, all blobs referenced there would pass for orphans.
         check_founding(&self.placement, &self.partitions, now() + REPLY_TIMEOUT).await?;
         // A floor would keep a recovered partition from taking back the copies that it has forgotten.
@@ -302,8 +327,9 @@ impl Auditor {
         }
 
         // Step 3: delete, but begin only if all slots of the current layout respond. Otherwise the deletion would stay incomplete.
-        let volume = self.stable_volume(id).await?;
-        if let Some(error) = self.fence(&volume).await.into_iter().find_map(Result::err) {
+        let volume = self.volume_for(id, access).await?;
+        let answers = if access == VolumeAccess::Fenced { self.fence(&volume).await } else { self.probe(&volume).await };
+        if let Some(error) = answers.into_iter().find_map(Result::err) {
             return Err(error.to_string());
         }
         let trust = trust(&self.placement, Purpose::Unreferenced, &self.partitions(), 0).await.map_err(|why| why.to_string())?;
@@ -318,33 +344,42 @@ impl Auditor {
     }
 
     /// Which of these blobs some partition references. Fails if a partition does not answer, or may have lost references.
-    async fn referenced(&self, batch: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
+    pub(crate) async fn referenced(&self, batch: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
         let referenced = self.partitions().references(&batch, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         // This check comes second, because only the answers reveal that a group was recovered or rolled back.
         check_trusted(&self.placement, &self.partitions()).await?;
         Ok(referenced)
     }
 
-    fn partitions(&self) -> Partitions {
+    pub(crate) fn partitions(&self) -> Partitions {
         Partitions::new(&self.walks, &self.partitions)
     }
 
     /// The volume's current layout. Fails unless the volume is sealed, and none of its slots is being rebuilt or moved.
-    async fn stable_volume(&self, id: VolumeId) -> Result<Volume, String> {
+    pub(crate) async fn stable_volume(&self, id: VolumeId) -> Result<Volume, String> {
+        self.volume_for(id, VolumeAccess::Fenced).await
+    }
+
+    /// The volume's current layout. Fails if one of its slots is being rebuilt or moved, or if it is to be fenced and is not sealed.
+    async fn volume_for(&self, id: VolumeId, access: VolumeAccess) -> Result<Volume, String> {
         let (volume, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-        let is_stable = volume.state == VolumeState::Sealed && work.is_none();
+        let is_stable = work.is_none() && (volume.state == VolumeState::Sealed || access == VolumeAccess::Unfenced);
         is_stable.then_some(volume).ok_or_else(|| "its layout changes, or it takes blobs again".to_owned())
     }
 
     /// Fence all slots once more: whether each of them answers, and is at the epoch of its volume.
     async fn fence(&self, volume: &Volume) -> Vec<Result<(), storage::Error>> {
-        // A fence also returns a page of the slot's blobs. Asking for those after the highest possible id keeps that page empty.
-        let last = BlobId { writer: WriterId(u64::MAX), counter: u64::MAX };
         let fenced = volume.slots.iter().zip(0..).map(async |(place, slot)| {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
-            self.storage.fence_page(*place, at, volume.epoch, Some(last), now() + REPLY_TIMEOUT).await.map(|_| ())
+            self.storage.fence_page(*place, at, volume.epoch, Some(LAST_BLOB), now() + REPLY_TIMEOUT).await.map(|_| ())
         });
         join_all(fenced).await
+    }
+
+    /// Whether each slot answers. This changes nothing, so the volume may be open.
+    pub(crate) async fn probe(&self, volume: &Volume) -> Vec<Result<(), storage::Error>> {
+        let pages = join_all(slots(volume).map(|(at, place)| self.storage.ids(place, at, Some(LAST_BLOB), now() + REPLY_TIMEOUT))).await;
+        pages.into_iter().map(|page| page.map(drop)).collect()
     }
 }
 

@@ -68,6 +68,10 @@ struct State {
     /// The last call of [`Losses::await_verdict`].
     awaited_verdict: Option<(Instant, DeletionDeferral)>,
     kept_orphan_bytes: u64,
+    /// The shard bytes of the remains of cut uploads: those that will go by themselves, and those that wait for an operator.
+    returning_remains_bytes: u64,
+    kept_remains_bytes: u64,
+    is_counting_orphans: bool,
     /// Alive while the records are checked after the start.
     first_look: Weak<()>,
     /// Alive while that check goes on in the background, because the store is too large to wait for it.
@@ -115,9 +119,38 @@ impl Losses {
         self.state().held_orphans
     }
 
-    /// The shard bytes of the orphan blobs that this node's audit has found, if they are few but too large to delete unasked; else 0.
+    /// The shard bytes of the orphan blobs that this node keeps until an operator confirms their deletion; else 0. They are few but too
+    /// large, or they are too many remains of cut uploads.
     pub fn kept_orphan_bytes(&self) -> u64 {
-        self.state().kept_orphan_bytes
+        let state = self.state();
+        // Both jobs search the sealed volumes, so a sum would count those twice.
+        state.kept_orphan_bytes.max(state.kept_remains_bytes)
+    }
+
+    /// The shard bytes of cut uploads that this node will delete without an operator: after a day, or as soon as a drive refuses writes.
+    pub fn returning_orphan_bytes(&self) -> u64 {
+        self.state().returning_remains_bytes
+    }
+
+    /// Whether this node is searching for cut uploads, as after its start. More bytes may then be returning than it says.
+    pub fn is_counting_orphans(&self) -> bool {
+        self.state().is_counting_orphans
+    }
+
+    pub(crate) fn note_counting_orphans(&self, is_counting: bool) {
+        self.state().is_counting_orphans = is_counting;
+    }
+
+    pub(crate) fn note_remains(&self, returning_bytes: u64, kept_bytes: u64) {
+        let mut state = self.state();
+        state.returning_remains_bytes = returning_bytes;
+        state.kept_remains_bytes = kept_bytes;
+    }
+
+    /// Whether the audit's last look at the bulk limit has found it exceeded.
+    pub(crate) fn is_audit_blocked(&self) -> bool {
+        let state = self.state();
+        state.held_orphans > 0 || state.kept_orphan_bytes > 0
     }
 
     pub(crate) fn keep_orphan_bytes(&self, bytes: u64) {

@@ -388,6 +388,14 @@ impl DriveTable {
         self.state().disks.values().filter(|disk| !times(disk).is_hung()).cloned().collect()
     }
 
+    /// The open drives that do not hang, and have room for a note.
+    pub fn disks_for_notes(&self) -> Vec<Arc<dyn Disk>> {
+        let state = self.state();
+        let has_room = |drive: &DriveId| state.spaces.get(drive).is_some_and(|(free, _)| *free >= drive_watch::SYNC_FREE_BYTES_MIN);
+        let usable = state.disks.iter().filter(|(drive, disk)| disk.closed().is_none() && !times(disk).is_hung() && has_room(drive));
+        usable.map(|(_, disk)| disk.clone()).collect()
+    }
+
     /// The drives that are open, hung ones included.
     pub fn open_disks(&self) -> BTreeMap<DriveId, Arc<dyn Disk>> {
         self.state().disks.iter().filter(|(_, disk)| disk.closed().is_none()).map(|(drive, disk)| (*drive, disk.clone())).collect()

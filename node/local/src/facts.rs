@@ -94,6 +94,12 @@ pub struct NodeFacts {
     pub kept_orphan_bytes: Option<u64>,
     /// See [`repair::Losses::is_first_look_continued`].
     pub is_checking_records: Option<bool>,
+    /// See [`repair::Losses::returning_orphan_bytes`].
+    pub returning_orphan_bytes: Option<u64>,
+    /// See [`repair::Losses::is_counting_orphans`].
+    pub is_counting_orphans: Option<bool>,
+    /// The writer of its gateway, once it has one. A writer is named here before it writes its first blob.
+    pub writers: Option<Vec<protocol::WriterId>>,
     /// Why the copies were not renewed, if it leads the root group.
     pub copy_failures: Option<Vec<String>>,
     /// The open drives whose metadata copy is ahead of a group, or was not compared with all groups yet.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use gateway::encryption::transit::TransitKeys;
 use gateway::{RequestOutcomes, SlashScan};
 use placement::stand_in::StandIns;
-use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
+use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId, WriterId};
 use runtime::jobs::{JobPace, JobStatus};
 use runtime::rpc::{Method, Reply, Request, Rpc};
 use runtime::sync::watch;
@@ -247,6 +247,7 @@ pub struct Reporter {
     store_secret: Mutex<Option<Result<(), String>>>,
     stand_ins: OnceLock<StandIns>,
     single_copy: OnceLock<bool>,
+    writer: OnceLock<WriterId>,
     drops_leading_slash: OnceLock<bool>,
     outcomes: OnceLock<Arc<RequestOutcomes>>,
     slash_scan: OnceLock<watch::Receiver<SlashScan>>,
@@ -280,6 +281,7 @@ impl Reporter {
             store_secret: Mutex::default(),
             stand_ins: OnceLock::new(),
             single_copy: OnceLock::new(),
+            writer: OnceLock::new(),
             drops_leading_slash: OnceLock::new(),
             outcomes: OnceLock::new(),
             slash_scan: OnceLock::new(),
@@ -355,6 +357,9 @@ impl Reporter {
             filled_bytes_per_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes_per_s())),
             kept_orphan_bytes: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.losses().kept_orphan_bytes())),
             is_checking_records: Some(self.repairer.upgrade().is_some_and(|repairer| repairer.losses().is_first_look_continued())),
+            returning_orphan_bytes: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.losses().returning_orphan_bytes())),
+            is_counting_orphans: Some(self.repairer.upgrade().is_some_and(|repairer| repairer.losses().is_counting_orphans())),
+            writers: Some(self.writer.get().copied().into_iter().collect()),
             fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
             allows_single_copy: Some(self.single_copy.get() == Some(&true)),
             drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),
@@ -389,6 +394,11 @@ impl Reporter {
     /// Sets [`NodeFacts::allows_single_copy`], once.
     pub fn note_single_copy(&self, is_allowed: bool) {
         self.single_copy.get_or_init(|| is_allowed);
+    }
+
+    /// Sets [`NodeFacts::writers`], once.
+    pub fn note_writer(&self, writer: WriterId) {
+        self.writer.get_or_init(|| writer);
     }
 
     /// Sets [`NodeFacts::drops_leading_slash`], once.

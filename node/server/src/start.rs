@@ -16,6 +16,7 @@ mod recollection;
 mod rejoining;
 mod renewal;
 mod returning;
+mod roll_call;
 pub mod serving;
 mod skipping;
 mod stores;
@@ -324,10 +325,12 @@ impl Roles {
         HeldBytes::now(&self.ready, &self.rpc, &self.host, &self.storage)
     }
 
-    /// Give running requests 5 s, unless [`finish_requests`](Self::finish_requests) has, hand leadership away, checkpoint, index the slots, and end.
+    /// Give running requests 5 s, unless [`finish_requests`](Self::finish_requests) has, and cut the rest. Then hand leadership away,
+    /// checkpoint, index the slots, and end.
     #[runtime::boxed]
     pub async fn shut_down(self) {
         self.finish_requests(Duration::ZERO, departure::REQUESTS_WAIT).await;
+        self.cut_requests().await;
         let spool = self.ready.borrow().iter().flatten().find_map(|served| served.spool.upgrade());
         if let Some(spool) = spool
             && time::timeout(SPOOL_WAIT, spool.flush()).await.is_err()

@@ -6,6 +6,9 @@ use jepsen_like::s3::{Auth, Request};
 use runtime::process::block_on;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -15,12 +18,12 @@ fn start(data: &TempDir, flags: &[&str]) -> Up {
     up
 }
 
-/// A PUT of four bytes that the node has asked for its body.
-fn running_put(up: &Up) -> TcpStream {
+/// A PUT of so many bytes that the node has asked for its body.
+fn running_put(up: &Up, bytes: usize) -> TcpStream {
     let url = up.client().presigned_url(&Request::object("PUT", "bucket", "key").auth(Auth::Query { expires_s: 600 }));
     let mut stream = TcpStream::connect(up.address).unwrap();
     let target = &url[url.find("/bucket").unwrap()..];
-    write!(stream, "PUT {target} HTTP/1.1\r\nHost: {}\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n", up.address).unwrap();
+    write!(stream, "PUT {target} HTTP/1.1\r\nHost: {}\r\nContent-Length: {bytes}\r\nExpect: 100-continue\r\n\r\n", up.address).unwrap();
     let mut asked = [0; 25];
     stream.read_exact(&mut asked).unwrap();
     assert_eq!(&asked, b"HTTP/1.1 100 Continue\r\n\r\n");
@@ -43,7 +46,7 @@ fn until_ended(up: &Up) {
 fn a_running_request_is_answered_and_an_idle_connection_is_not_waited_for() {
     let data = TempDir::new().unwrap();
     let up = start(&data, &["--stop-wait", "600"]);
-    let (_idle, mut put) = (TcpStream::connect(up.address).unwrap(), running_put(&up));
+    let (_idle, mut put) = (TcpStream::connect(up.address).unwrap(), running_put(&up, 4));
     let begun = Instant::now();
     up.process.signal("TERM");
     until_health_says(&up.address.to_string(), "no answer");
@@ -67,11 +70,32 @@ fn a_node_serves_on_while_it_is_unready_until_a_second_signal() {
 }
 
 #[test]
-fn a_request_that_outlasts_the_wait_is_cut() {
+fn an_upload_that_outlasts_the_wait_is_cut_and_its_data_is_deleted() {
     let data = TempDir::new().unwrap();
     let up = start(&data, &["--stop-wait", "1"]);
-    let mut put = running_put(&up);
+    let mut put = running_put(&up, 64 << 20);
+    put.write_all(&vec![7; 20 << 20]).unwrap();
+    let until_slots_hold = |wanted: Range<u64>| {
+        eventually(|| {
+            Some(slot_bytes(data.path())).filter(|bytes| !wanted.contains(bytes)).map_or(Ok(()), |bytes| Err(format!("{bytes} bytes")))
+        });
+    };
+    until_slots_hold(16 << 20..u64::MAX);
     up.process.signal("TERM");
     assert_eq!(put.read(&mut [0]).unwrap_or(0), 0, "a body that stalls would be refused after 30 s");
     until_ended(&up);
+    up.stop();
+
+    // A start that found the data would keep it for a day.
+    let _up = Up::try_start_with(data.path(), &["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY], &[]).unwrap();
+    until_slots_hold(0..4 << 20);
+}
+
+/// The disk space of all slot files below `path`.
+fn slot_bytes(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| slot_bytes(&entry.path())).sum(),
+        Err(_) if path.extension().is_some_and(|extension| extension == "slot") => path.metadata().map_or(0, |file| file.blocks() * 512),
+        Err(_) => 0,
+    }
 }

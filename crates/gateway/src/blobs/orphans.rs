@@ -15,6 +15,7 @@ use runtime::sync::{Receiver, Sender, channel};
 use runtime::task::Task;
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -26,17 +27,37 @@ const GATHER: Duration = Duration::from_secs(1);
 const GATHER_PER_PARTITION: Duration = Duration::from_millis(100);
 /// The longest wait for a reply from a partition, the root group or a slot.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a node that stops looks whether the queue is worked off.
+const DELETED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The queue of orphan blobs to delete.
 #[derive(Clone)]
 pub struct OrphanQueue(Sender<(VolumeId, BlobId)>);
 
+/// Tells a node that stops when its gateway has deleted the blobs of its failed writes.
+#[derive(Clone)]
+pub struct FailedWrites {
+    queue: OrphanQueue,
+    /// A batch has left the queue, and is not deleted yet.
+    is_deleting: Arc<AtomicBool>,
+}
+
+impl FailedWrites {
+    /// Waits until every blob that was queued is deleted, or left to the audit. The caller bounds the wait.
+    pub async fn deleted(&self) {
+        while self.queue.0.capacity() < self.queue.0.max_capacity() || self.is_deleting.load(Ordering::Relaxed) {
+            sleep(DELETED_POLL_INTERVAL).await;
+        }
+    }
+}
+
 impl OrphanQueue {
-    /// Also returns the task that deletes them. Dropping the task stops it.
-    pub fn new(cluster: Cluster) -> (OrphanQueue, Task<()>) {
+    /// Also returns the task that deletes them, and a view of its progress. Dropping the task stops it.
+    pub fn new(cluster: Cluster) -> (OrphanQueue, Task<()>, FailedWrites) {
         let (sender, waiting) = channel(WAITING_MAX);
         let job = cluster.placement.job("delete-failed-writes");
-        (OrphanQueue(sender), job.spawn_vital(delete_orphans(cluster, waiting)))
+        let progress = FailedWrites { queue: OrphanQueue(sender.clone()), is_deleting: Arc::default() };
+        (OrphanQueue(sender), job.spawn_vital(delete_orphans(cluster, waiting, progress.is_deleting.clone())), progress)
     }
 
     /// Queue a blob that no record references or ever will.
@@ -135,9 +156,12 @@ async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -
 }
 
 /// Delete what comes, volume after volume.
-async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobId)>) {
+async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobId)>, is_deleting: Arc<AtomicBool>) {
     let (walks, mut knows_partitions) = (cluster.metadata.walks(), false);
-    while let Some((volume, blob)) = waiting.recv().await {
+    loop {
+        is_deleting.store(!waiting.is_empty(), Ordering::Relaxed);
+        let Some((volume, blob)) = waiting.recv().await else { return };
+        is_deleting.store(true, Ordering::Relaxed);
         let asked = Partitions::new(&walks, &cluster.partitions).known().len();
         sleep(GATHER.max(GATHER_PER_PARTITION * u32::try_from(asked).unwrap_or(u32::MAX))).await;
         let mut volumes = BTreeMap::from([(volume, vec![blob])]);

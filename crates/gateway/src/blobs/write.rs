@@ -17,7 +17,7 @@ mod repeating;
 mod shards;
 mod stages;
 
-use super::orphans::{Commit, OrphanQueue, WrittenBlobs};
+use super::orphans::{Commit, FailedWrites, OrphanQueue, WrittenBlobs};
 use super::space_wait::{SpaceVerdict, SpaceWait};
 use super::suspects::Suspects;
 use super::throttle::Throttle;
@@ -81,6 +81,7 @@ pub struct WritePath {
     suspects: Arc<Suspects>,
     orphans: OrphanQueue,
     _deleting: Task<()>,
+    pub failed_writes: FailedWrites,
     blob_bytes: usize,
     inline_bytes_max: usize,
     /// Blob ids given out so far.
@@ -147,7 +148,7 @@ impl WritePath {
         blob_bytes: usize,
         inline_bytes_max: usize,
     ) -> WritePath {
-        let (orphans, deleting) = OrphanQueue::new(cluster.clone());
+        let (orphans, deleting, failed_writes) = OrphanQueue::new(cluster.clone());
         WritePath {
             space: SpaceWait::new(admission.large_bytes() / 3 * 2),
             cluster,
@@ -156,6 +157,7 @@ impl WritePath {
             suspects,
             orphans,
             _deleting: deleting,
+            failed_writes,
             blob_bytes: blob_bytes.clamp(1, protocol::limits::BLOB_BYTES_MAX),
             inline_bytes_max,
             counter: AtomicU64::new(0),

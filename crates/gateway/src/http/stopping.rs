@@ -1,6 +1,10 @@
 //! The orderly stop of a gateway: it turns unready, closes its port, and lets the running requests end.
 
 use runtime::sync::watch;
+use std::time::Duration;
+
+/// The tasks of a connection that is cut drop their uploads a moment later, each on its own thread.
+const CANCELLATION_TIME: Duration = Duration::from_millis(100);
 
 /// How far a stop is. It never goes back.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
@@ -11,6 +15,8 @@ pub(crate) enum StopPhase {
     Unready,
     /// No connection is accepted, and idle ones are closed.
     Closing,
+    /// The connections that are left are dropped, with their requests.
+    Cutting,
     /// No connection is left.
     Closed,
 }
@@ -34,6 +40,15 @@ impl OrderlyStop {
     pub async fn close(&self) {
         self.advance(StopPhase::Closing);
         self.reached(StopPhase::Closed).await;
+    }
+
+    /// Closes the S3 port, and ends the requests that are still running without an answer.
+    pub async fn cut(&self) {
+        if !self.has_reached(StopPhase::Closed) {
+            self.advance(StopPhase::Cutting);
+            self.reached(StopPhase::Closed).await;
+            runtime::time::sleep(CANCELLATION_TIME).await;
+        }
     }
 
     pub(crate) fn advance(&self, phase: StopPhase) {

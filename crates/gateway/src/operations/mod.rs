@@ -184,6 +184,10 @@ impl Operations {
         self.under(extensions.get::<Arc<Permit>>().cloned().unwrap_or_else(|| Arc::new(self.permit.renewed())))
     }
 
+    pub(crate) fn failed_writes(&self) -> crate::FailedWrites {
+        self.write.failed_writes.clone()
+    }
+
     /// What moves blobs under this gateway's writer id, in the turns that `pace` gives.
     pub fn copier(&self, pace: Arc<storage::Pace>) -> crate::Copier {
         crate::Copier::new(&self.cluster, self.write.clone(), self.admission.clone(), self.reads().clone(), pace)

@@ -6,6 +6,7 @@ use crate::check::Subject;
 use crate::missed_restores::MissedRestore;
 use node_local::plural::count;
 use node_local::report::{DriveReport, Report, StoppedReplica};
+use node_local::units::size;
 use protocol::{DriveId, GroupId, NodeId, ROOT};
 use std::collections::BTreeSet;
 
@@ -103,7 +104,7 @@ impl Overview {
         let cause = "that no object references, from failed uploads or lost metadata";
         // This is only a warning, and `recover` has no step for a store that is well.
         let advice = "run `keepstone metadata-group confirm`";
-        kept.map(|(node, bytes)| Finding::failed(node, format!("node {node} keeps {} GiB {cause}: {advice}", bytes >> 30))).collect()
+        kept.map(|(node, bytes)| Finding::failed(node, format!("node {node} keeps {} {cause}: {advice}", size(bytes)))).collect()
     }
 
     pub(super) fn doubts(&self, root: &Root) -> Vec<Finding> {

@@ -269,7 +269,7 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Nodes])
         .counts("such node")
         .says(
-            "no node keeps over 10 GiB that no object references",
+            "no node keeps unreferenced data that is too much to delete unasked",
             "check that no object is missing, then run `keepstone metadata-group confirm`",
         )
         .see("../reference/recovery.md#deletion"),

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// How long [`Roles::shut_down`] waits for running requests.
 pub(super) const REQUESTS_WAIT: Duration = Duration::from_secs(5);
+/// How long it waits until the blobs of the uploads that it has cut are deleted. A later start deletes what is left.
+const FAILED_WRITES_WAIT: Duration = Duration::from_secs(2);
 /// How long it tries to write the last uses of access keys. The last nodes of a cluster find no quorum.
 pub(super) const KEY_USES_WAIT: Duration = Duration::from_secs(1);
 /// How long a removed node tries to note its removal. Its folders may have been wiped already.
@@ -69,6 +71,19 @@ impl Roles {
         sleep(delay).await;
         if timeout(wait, stop.close()).await.is_err() {
             tracing::warn!("cutting the requests that have not ended within {} s", wait.as_secs());
+        }
+    }
+
+    /// Cuts the requests that are left, and deletes the blobs of their uploads while the metadata and the slots still answer. The gateway
+    /// knows that no record names those blobs, whereas a later start must first search for them and then wait.
+    pub(super) async fn cut_requests(&self) {
+        let Some(served) = self.ready.borrow().iter().flatten().next().cloned() else { return };
+        let deleting = async {
+            served.stop.cut().await;
+            served.failed_writes.deleted().await;
+        };
+        if timeout(FAILED_WRITES_WAIT, deleting).await.is_err() {
+            tracing::info!("the data of unfinished uploads stays on the drives for now, and is deleted after a later start");
         }
     }
 

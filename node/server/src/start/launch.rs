@@ -8,6 +8,7 @@ use super::joining::Admissions;
 use super::leadership::leads_root;
 use super::membership::Membership;
 use super::rejoining::Rejoiner;
+use super::roll_call;
 use super::serving::{Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use super::skipping::SkippedDrive;
 use super::stores::Stores;
@@ -154,6 +155,8 @@ impl<'a> Launch<'a> {
             round: settings.scrub_within,
             after: settings.audit_after,
         };
+        let access = roll_call::node_access(member.rpc.clone(), self.placement(), self.follower.drive_table.clone());
+        self.tasks.push(auditor.clone().delete_cut_uploads(repairer.losses().clone(), access));
         self.tasks.push(auditor.run_and_report(repairer.losses().clone()));
         self.tasks.push(repairer.inventory().adopt_volumes(leads_root(host)));
         self.tasks.push(repairer.inventory().remove_volumes(repairer.losses().clone(), leads_root(host)));

@@ -24,6 +24,7 @@ pub struct S3Endpoint {
     pub reads: Arc<gateway::Reads>,
     pub health: Arc<gateway::Health>,
     pub stop: gateway::OrderlyStop,
+    pub(crate) failed_writes: gateway::FailedWrites,
     pub figures: gateway::Figures,
     pub region: String,
     pub spool: Weak<gateway::Spool>,
@@ -91,6 +92,7 @@ pub(crate) async fn serve_s3(
         }
         time::sleep(Duration::from_millis(200)).await;
     };
+    reporter.note_writer(writer);
     // Every gateway serves the region of the bootstrap record, whatever its configuration says.
     let placement::Bootstrap { region, partitions, .. } = loop {
         match placement.founding(time::now() + WRITER_TRY).await {
@@ -129,6 +131,7 @@ pub(crate) async fn serve_s3(
                 reads: gateway.reads().clone(),
                 health: gateway.health().clone(),
                 stop: gateway.stop().clone(),
+                failed_writes: gateway.failed_writes(),
                 figures: gateway.figures().clone(),
                 region,
                 spool: Arc::downgrade(&spool),

@@ -83,7 +83,9 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
         operator.confirm_losses(&losses, now() + ANSWER_WAIT).await?;
         operator.confirm_missed_restores(&missed, now() + ANSWER_WAIT).await?;
         operator.confirm_diverged_replicas(&diverged, now() + ANSWER_WAIT).await?;
-        outln!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
+        outln!(
+            "confirmed: deleted objects and orphan blobs give their space back within minutes. In a large store, orphan blobs can take a scrub round"
+        );
         if !marks.is_empty() {
             outln!("take a new backup now. `keepstone status` shows groups that still lack voters, and links that wait to be resumed");
         }

@@ -7,6 +7,7 @@
 //! - Lost objects: count, names and drives, each part of the proof, and races with deletions and moves.
 //! - Collection and audit: no tombstone comes early or for a referenced blob. No entry leaves the queue before all slots have its
 //!   tombstones.
+//! - Cut uploads: each condition for deleting their remains, beside running uploads that must stay.
 //! - Retired volumes: each condition for removing one, and for deleting its files.
 //! - Trust: no job deletes while there is evidence of a loss, or a deferral.
 //! - Lifecycles: no mark makes a row older, while cluster time runs, stands or catches up.
@@ -16,6 +17,7 @@ mod bench;
 mod blobs;
 mod comparisons;
 mod crowds;
+mod cut_uploads;
 mod deletions;
 mod expiry;
 mod fills;
@@ -32,6 +34,7 @@ mod trust;
 use crate::Verdict;
 use crate::on_own_machine;
 use bench::{Bench, DRIVE_BYTES, DRIVES};
+use cut_uploads::Hurdle;
 use fills::Queue;
 use futures::future::join_all;
 use protocol::Scheme;
@@ -100,10 +103,11 @@ enum Case {
     SkippedRevision,
     ReusedBlobId,
     IdleSources,
+    CutUploads(Hurdle),
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 50] = [
+const CASES: [(Case, usize); 58] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
@@ -154,6 +158,14 @@ const CASES: [(Case, usize); 50] = [
     (Case::Trust(Cause::OwnDeferral), 1),
     (Case::Trust(Cause::OthersDeferral), 1),
     (Case::Batches, 3),
+    (Case::CutUploads(Hurdle::FullDrive), 1),
+    (Case::CutUploads(Hurdle::Confirmation), 1),
+    (Case::CutUploads(Hurdle::DayOverRestart), 1),
+    (Case::CutUploads(Hurdle::DriveAway), 1),
+    (Case::CutUploads(Hurdle::Doubt), 1),
+    (Case::CutUploads(Hurdle::Deferral), 1),
+    (Case::CutUploads(Hurdle::LateCommit), 1),
+    (Case::CutUploads(Hurdle::ManyKeys), 1),
 ];
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
@@ -233,6 +245,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::IdleSources => bench.spreads_its_reads().await,
         Case::Trust(cause) => bench.deletes_only_with_trust(cause).await,
         Case::Removal => bench.removes_a_volume().await,
+        Case::CutUploads(hurdle) => bench.deletes_cut_uploads(hurdle).await,
         Case::BulkAudit => bench.audits_in_bulk_once_confirmed().await,
     };
     let story = format!("{case:?} of slot {} under {} ({})", bench.slot, bench.scheme, bench.story.join(", "));

@@ -1,0 +1,263 @@
+//! Finds the orphan blobs of writers that have ended, in the volumes that this node audits.
+//!
+//! An open volume is listed without a fence, so its writers go on. Most of its unreferenced blobs belong to running uploads. A writer
+//! counts as *ended* only if no node names it after the listing, and it has added no blob for a minute: a program can run a gateway
+//! outside any node. If that verdict is wrong, a floor refuses the writer's commit, and its client repeats the upload.
+//!
+//! Always holds: [`Remains`] come only from a pass in which every slot of every volume has answered.
+
+use super::remains::{Remains, SizedBlobs};
+use super::{NodeAccess, RollCall};
+use crate::auditing::{Auditor, CANDIDATES_MAX, PAUSE_FACTOR, QUERY_BLOBS_MAX};
+use crate::bulk_limit::{BulkLimit, VolumeTally};
+use crate::inventory::{REPLY_TIMEOUT, slots};
+use crate::losses::Losses;
+use crate::references::trust;
+use crate::sources::Sources;
+use futures::future::join_all;
+use placement::trust::Purpose;
+use protocol::layout::{ShardAddress, SlotAddress};
+use protocol::{BlobId, BucketId, Home, SlotPlace, Volume, VolumeState, WriterId};
+use runtime::time::{Instant, now, since, sleep, sleep_until};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use storage::Error::{Corrupt, NotFound};
+
+/// How long a writer that no node names must add no blob.
+const QUIET_TIME: Duration = Duration::from_secs(60);
+/// A node with so few volumes searches all of them after a start. A cut upload may lie in sealed ones only.
+const FEW_VOLUMES: usize = 64;
+
+/// What a search covers at least. One that finds remains in an open volume always goes on to all volumes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Scope {
+    OpenVolumes,
+    /// The open volumes, or all if they are few.
+    AfterStart,
+    AllVolumes,
+}
+
+/// Why a search has no result.
+pub(super) enum Obstacle {
+    /// A node or drive is away, or the metadata cannot be trusted. Nothing could be deleted then.
+    Waiting(String),
+    Failed(String),
+}
+
+/// A slot that has answered.
+type Holder = (SlotAddress, SlotPlace);
+
+/// The unreferenced blobs of a volume that was listed without a fence.
+struct UnfencedListing {
+    volume: Volume,
+    holders: Vec<Holder>,
+    ended_at: Instant,
+    blobs: u64,
+    /// Each with the slots that list it.
+    unreferenced: BTreeMap<BlobId, Vec<Holder>>,
+    /// The highest counter of each writer, among all its blobs.
+    newest: BTreeMap<WriterId, u64>,
+}
+
+/// Searches the volumes of `scope`. `None` if it has searched only open volumes, and they have no remains. `known_ended` are writers that
+/// an earlier search has found to have ended.
+pub(super) async fn find_remains(
+    auditor: &Auditor,
+    node: &NodeAccess,
+    losses: &Losses,
+    scope: Scope,
+    known_ended: &BTreeSet<WriterId>,
+) -> Result<Option<Remains>, Obstacle> {
+    let trusted = trust(&auditor.placement, Purpose::Unreferenced, &auditor.partitions(), losses.held_orphans()).await;
+    trusted.map_err(|why| Obstacle::Waiting(why.to_string()))?;
+    let own = auditor.placement.volumes_at(|place| place.node == auditor.node, REPLY_TIMEOUT).await.map_err(failed)?;
+    let wants_all = scope == Scope::AllVolumes || (scope == Scope::AfterStart && own.len() <= FEW_VOLUMES);
+    let (open, sealed): (Vec<Volume>, Vec<Volume>) =
+        own.into_values().filter(|volume| volume.state != VolumeState::Building).partition(|volume| volume.state == VolumeState::Open);
+
+    let mut pass = Pass { auditor, node, room: CANDIDATES_MAX, unfenced: Vec::new(), fenced: Vec::new(), limit: BulkLimit::default() };
+    for volume in open {
+        pass.search_volume(volume).await?;
+    }
+    if !wants_all && pass.fetch_unnamed_writers().await?.is_empty() {
+        return Ok(None);
+    }
+    for volume in sealed {
+        pass.search_volume(volume).await?;
+    }
+    let mut ended = pass.fetch_unnamed_writers().await?;
+    for writer in pass.fetch_active_writers(&ended.difference(known_ended).copied().collect()).await? {
+        ended.remove(&writer);
+    }
+    pass.finish(&ended).await.map(Some)
+}
+
+/// What a search has listed so far.
+struct Pass<'a> {
+    auditor: &'a Auditor,
+    node: &'a NodeAccess,
+    /// How many more unreferenced blobs it can hold.
+    room: usize,
+    unfenced: Vec<UnfencedListing>,
+    fenced: Vec<(Volume, SizedBlobs)>,
+    limit: BulkLimit,
+}
+
+impl Pass<'_> {
+    /// Lists the volume, unless another node audits it. If that fails, a roll call tells whether an outage explains it.
+    async fn search_volume(&mut self, volume: Volume) -> Result<(), Obstacle> {
+        let id = volume.id;
+        let Err(error) = self.list_volume(volume).await else { return Ok(()) };
+        self.call_roll().await?;
+        Err(Obstacle::Failed(format!("volume {id}: {error}")))
+    }
+
+    async fn list_volume(&mut self, volume: Volume) -> Result<(), String> {
+        let mut holders = Vec::new();
+        for (holder, answer) in slots(&volume).zip(self.auditor.probe(&volume).await) {
+            match answer {
+                Ok(()) => holders.push(holder),
+                // It has no list to give, and the other slots have its blobs too.
+                Err(NotFound | Corrupt { .. }) => {}
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        // As in the audit, the first slot that responds elects the node.
+        if holders.first().is_none_or(|(_, place)| place.node != self.auditor.node) {
+            return Ok(());
+        }
+        // A fence gives the blobs' homes, which spares most partitions the question. Only a sealed volume without work can be fenced.
+        if volume.state == VolumeState::Sealed
+            && let Ok(volume) = self.auditor.stable_volume(volume.id).await
+        {
+            let mut tally = VolumeTally::default();
+            let mut sources = Sources::open(self.auditor.storage.clone(), &volume, Vec::new()).await;
+            let blobs = self.auditor.unreferenced_among(&volume, &mut sources, self.room, &mut tally).await?;
+            if !sources.silent_drives().is_empty() {
+                return Err(sources.failures());
+            }
+            self.take_room(blobs.len())?;
+            self.limit.0.insert(volume.id, tally);
+            self.fenced.push((volume, blobs));
+        } else {
+            let listing = self.list_unfenced(volume, holders).await?;
+            self.unfenced.push(listing);
+        }
+        Ok(())
+    }
+
+    async fn list_unfenced(&mut self, volume: Volume, holders: Vec<Holder>) -> Result<UnfencedListing, String> {
+        let mut listing =
+            UnfencedListing { volume, holders, ended_at: now(), blobs: 0, unreferenced: BTreeMap::new(), newest: BTreeMap::new() };
+        let mut after = None;
+        loop {
+            let begun = now();
+            let pages = self.fetch_pages(&listing.holders, after).await?;
+            // Up to the end of the shortest page, all lists are complete.
+            after = pages.iter().filter_map(|page| page.last().copied()).min();
+            if after.is_none() {
+                return Ok(UnfencedListing { ended_at: now(), ..listing });
+            }
+            let mut listed: BTreeMap<BlobId, Vec<Holder>> = BTreeMap::new();
+            for (holder, page) in listing.holders.iter().zip(pages) {
+                page.into_iter().filter(|blob| Some(*blob) <= after).for_each(|blob| listed.entry(blob).or_default().push(*holder));
+            }
+            let blobs: Vec<BlobId> = listed.keys().copied().collect();
+            listing.blobs += blobs.len() as u64;
+            // Ids rise, so the last one of a writer stays.
+            listing.newest.extend(blobs.iter().map(|blob| (blob.writer, blob.counter)));
+            for batch in blobs.chunks(QUERY_BLOBS_MAX) {
+                self.auditor.referenced(batch.to_vec()).await?.iter().for_each(|blob| _ = listed.remove(blob));
+            }
+            self.take_room(listed.len())?;
+            listing.unreferenced.append(&mut listed);
+            sleep(since(begun) * PAUSE_FACTOR).await;
+        }
+    }
+
+    /// The page of ids behind `after`, of each of these slots.
+    async fn fetch_pages(&self, holders: &[Holder], after: Option<BlobId>) -> Result<Vec<Vec<BlobId>>, String> {
+        let pages = join_all(holders.iter().map(|(at, place)| self.auditor.storage.ids(*place, *at, after, now() + REPLY_TIMEOUT))).await;
+        pages.into_iter().collect::<Result<_, _>>().map_err(|error| error.to_string())
+    }
+
+    fn take_room(&mut self, blobs: usize) -> Result<(), String> {
+        // A list that fills the room may have been cut off.
+        self.room = self.room.saturating_sub(blobs);
+        if self.room == 0 {
+            return Err(format!("over {CANDIDATES_MAX} blobs are unreferenced: run `keepstone metadata-group confirm`"));
+        }
+        Ok(())
+    }
+
+    /// The writers of the unreferenced blobs that no node names. It asks the nodes only if there are such blobs.
+    async fn fetch_unnamed_writers(&self) -> Result<BTreeSet<WriterId>, Obstacle> {
+        let fenced = self.fenced.iter().flat_map(|(_, blobs)| blobs).map(|(blob, _)| blob.writer);
+        let unfenced = self.unfenced.iter().flat_map(|listing| listing.unreferenced.keys()).map(|blob| blob.writer);
+        let writers: BTreeSet<WriterId> = fenced.chain(unfenced).collect();
+        if writers.is_empty() {
+            return Ok(writers);
+        }
+        Ok(&writers - &self.call_roll().await?.writers)
+    }
+
+    async fn call_roll(&self) -> Result<RollCall, Obstacle> {
+        (self.node.call_roll)().await.map_err(Obstacle::Waiting)
+    }
+
+    /// Those of `writers` that add a blob to one of the listed open volumes within [`QUIET_TIME`] of its listing.
+    async fn fetch_active_writers(&self, writers: &BTreeSet<WriterId>) -> Result<BTreeSet<WriterId>, Obstacle> {
+        let mut active = BTreeSet::new();
+        for listing in &self.unfenced {
+            for &writer in writers {
+                sleep_until(listing.ended_at + QUIET_TIME.min(self.auditor.after)).await;
+                let newest = BlobId { writer, counter: listing.newest.get(&writer).copied().unwrap_or(0) };
+                let pages = self.fetch_pages(&listing.holders, Some(newest)).await.map_err(Obstacle::Failed)?;
+                if pages.iter().filter_map(|page| page.first()).any(|next| next.writer == writer) {
+                    active.insert(writer);
+                }
+            }
+        }
+        Ok(active)
+    }
+
+    /// Keeps the blobs of the `ended` writers. In fenced volumes, those of the others count toward the bulk limit too, as in the audit.
+    async fn finish(mut self, ended: &BTreeSet<WriterId>) -> Result<Remains, Obstacle> {
+        let counted = self.auditor.counted_orphans().await;
+        let mut found = std::mem::take(&mut self.fenced);
+        found.iter_mut().for_each(|(_, blobs)| blobs.retain(|(blob, _)| ended.contains(&blob.writer)));
+        for listing in std::mem::take(&mut self.unfenced) {
+            let mut tally = VolumeTally::default();
+            tally.blobs = listing.blobs;
+            let mut blobs = Vec::new();
+            for (blob, holders) in listing.unreferenced.into_iter().filter(|(blob, _)| ended.contains(&blob.writer)) {
+                let Some((home, blob_bytes)) = self.fetch_home(blob, &holders).await? else { continue };
+                let bytes = blob_bytes * holders.len() as u64 / listing.volume.scheme.data() as u64;
+                tally.add_orphan(blob, bytes, home, &counted);
+                blobs.push((blob, bytes));
+            }
+            self.limit.0.insert(listing.volume.id, tally);
+            found.push((listing.volume, blobs));
+        }
+        Ok(Remains::new(self.limit, found))
+    }
+
+    /// The home and the size of a blob, from the header of a shard. `None` if the blob was deleted since it was listed.
+    async fn fetch_home(&self, blob: BlobId, holders: &[Holder]) -> Result<Option<(Home, u64)>, Obstacle> {
+        let mut found = None;
+        for &(at, place) in holders {
+            match self.auditor.storage.read_to_repair(place, ShardAddress { at, blob }, 0, 1, now() + REPLY_TIMEOUT).await {
+                Ok(read) => return Ok(Some((read.header.home, read.header.blob_bytes.into()))),
+                Err(NotFound) => {}
+                // Its key is unknown, so for the bulk limit it counts as a key of its own.
+                Err(Corrupt { .. }) => found = Some((Home { bucket: BucketId(0), key_hash: blob.counter }, 0)),
+                Err(error) => return Err(failed(error)),
+            }
+        }
+        Ok(found)
+    }
+}
+
+fn failed(error: impl std::fmt::Display) -> Obstacle {
+    Obstacle::Failed(error.to_string())
+}

@@ -1,0 +1,92 @@
+//! What the job that deletes the remains of cut uploads learns from its node: which writers run, and which drives refuse writes.
+//!
+//! Always holds: a roll call succeeds only if every member names its writers, and has all its drives open. A drive that is away may hold
+//! the only note that shows a loss of metadata.
+
+use futures::FutureExt;
+use node_local::drives::DriveTable;
+use node_local::report::{NodeSurvey, ReportAnswer, survey};
+use placement::Membership;
+use protocol::limits::takes_slots;
+use protocol::{DriveId, NodeId};
+use repair::{NodeAccess, RollCall};
+use runtime::rpc::Rpc;
+use runtime::time::now;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the root group, and then all nodes together, may take to answer.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) fn node_access(rpc: Rpc, placement: placement::Client, drive_table: Arc<DriveTable>) -> NodeAccess {
+    let table = drive_table.clone();
+    let full_drives = move || {
+        let health = table.last_health(&BTreeSet::new());
+        let open = health.iter().filter(|drive| drive.closed.is_none());
+        open.filter(|drive| is_full(drive.free_bytes, drive.total_bytes)).map(|drive| drive.drive).collect()
+    };
+    NodeAccess::new(move || call_roll(rpc.clone(), placement.clone()).boxed(), full_drives, move || drive_table.disks_for_notes())
+}
+
+async fn call_roll(rpc: Rpc, placement: placement::Client) -> Result<RollCall, String> {
+    // A large cluster nearly always has a silent node. One request finds that out, and spares the others.
+    if let Some(node) = placement.health(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?.suspected_nodes.first() {
+        return Err(format!("node {node} is silent"));
+    }
+    let map = placement.live_map_now(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+    let in_use =
+        |node| map.drives_of(node).filter(|drive| drive.state != Membership::Waiting && !drive.lost).map(|drive| drive.id).collect();
+    let members: BTreeMap<NodeId, Vec<DriveId>> = map.members().map(|node| (node.id, in_use(node.id))).collect();
+    let nodes: Vec<NodeId> = members.keys().copied().collect();
+    judge(&members, &survey(&rpc, &nodes, now() + REPLY_TIMEOUT).await)
+}
+
+/// `members` are all nodes, each with the drives that it should have.
+fn judge(members: &BTreeMap<NodeId, Vec<DriveId>>, survey: &NodeSurvey) -> Result<RollCall, String> {
+    let mut roll = RollCall::default();
+    for (node, drives) in members {
+        let Some(ReportAnswer::Said(report, _)) = survey.answers.get(node) else { return Err(format!("node {node} sends no report")) };
+        let writers = survey.facts.get(node).and_then(|facts| facts.writers.as_ref());
+        roll.writers.extend(writers.ok_or_else(|| format!("node {node} runs a release that does not name its writers"))?);
+        roll.nodes += 1;
+        for id in drives {
+            let open = report.drives.iter().find(|drive| drive.drive == id.0 && drive.closed.is_none());
+            let drive = open.ok_or_else(|| format!("drive {id} of node {node} is absent or closed"))?;
+            roll.full_drives.extend(is_full(drive.free_bytes, drive.total_bytes).then_some(*id));
+        }
+    }
+    Ok(roll)
+}
+
+/// A drive whose size is not known yet does not count as full.
+fn is_full(free_bytes: u64, total_bytes: u64) -> bool {
+    total_bytes > 0 && !takes_slots(free_bytes, total_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::WriterId;
+
+    /// The roll call of a cluster in which node 1 has the drives 7 and 8, and has sent `report`.
+    fn roll(report: &str) -> Result<RollCall, String> {
+        judge(&[(NodeId(1), vec![DriveId(7), DriveId(8)])].into(), &NodeSurvey::decode(NodeId(1), report.as_bytes(), 0))
+    }
+
+    #[test]
+    fn a_roll_call_needs_the_writers_and_all_drives_of_every_member() {
+        let whole = r#"{"version":"0.5.0","facts":{"writers":[3]},"drives":[
+            {"drive":7,"free_bytes":1000,"total_bytes":1000000000}, {"drive":8,"free_bytes":900000000,"total_bytes":1000000000}]}"#;
+        let heard = roll(whole).unwrap();
+        assert_eq!((heard.nodes, heard.writers, heard.full_drives), (1, [WriterId(3)].into(), [DriveId(7)].into()));
+        for (part, replacement, reason) in [
+            ("0.5.0", "", "sends no report"),
+            (r#""writers":[3]"#, "", "does not name its writers"),
+            (r#""drive":8"#, r#""drive":9"#, "absent or closed"),
+            (r#""drive":8"#, r#""drive":8,"closed":"it hangs""#, "absent or closed"),
+        ] {
+            assert!(roll(&whole.replace(part, replacement)).unwrap_err().contains(reason), "{replacement}");
+        }
+    }
+}
