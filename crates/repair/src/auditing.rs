@@ -26,7 +26,7 @@
 //! The delay `after` protects slow writers; safety does not depend on it. Candidates are kept only in memory. The orphans of writers that
 //! have ended need not wait for this audit: [another job](crate::cut_uploads) finds them sooner, and deletes them by the same steps.
 
-use crate::bulk_limit::{BulkLimit, Excess, VolumeTally};
+use crate::bulk_limit::{BulkLimit, Excess, FoundOrphan, VolumeTally};
 use crate::inventory::slots;
 use crate::losses::Losses;
 use crate::references::{by_home, check_founding, check_trusted, trust};
@@ -189,8 +189,10 @@ impl Auditor {
             }
             losses.hold_orphans(if let Some(Excess::Blobs(blobs)) = excess { blobs } else { 0 });
             losses.keep_orphan_bytes(if let Some(Excess::Bytes(bytes)) = excess { bytes } else { 0 });
+            // Open volumes may hold the rest of a large loss. If the sealed ones were emptied first, that rest would pass the limit too.
+            let may_delete = excess.is_none() && !losses.keeps_remains();
             let due: Vec<VolumeId> =
-                candidates.iter().filter(|(_, found)| excess.is_none() && since(found.since) >= self.after).map(|(id, _)| *id).collect();
+                candidates.iter().filter(|(_, found)| may_delete && since(found.since) >= self.after).map(|(id, _)| *id).collect();
             for id in due {
                 let Some(OrphanCandidates { attempts_left, blobs, .. }) = candidates.remove(&id) else { continue };
                 if let Err(error) = self.delete_shards(id, &blobs, VolumeAccess::Fenced).await {
@@ -240,17 +242,19 @@ impl Auditor {
             return Ok(Vec::new());
         }
         let mut sources = Sources::open(self.storage.clone(), &volume, Vec::new()).await;
-        self.unreferenced_among(&volume, &mut sources, room, tally).await
+        let (listed, orphans) = self.unreferenced_among(&volume, &mut sources, room).await?;
+        *tally = VolumeTally::of(listed, &orphans, &*self.counted_orphans().await);
+        Ok(orphans.iter().take(room).map(|orphan| (orphan.blob, orphan.bytes)).collect())
     }
 
-    /// Up to `room` unreferenced blobs among those that the `sources` of a volume list.
+    /// The number of blobs that the `sources` of a volume list, and the unreferenced ones. It ends early once those fill `room`.
     pub(crate) async fn unreferenced_among(
         &self,
         volume: &Volume,
         sources: &mut Sources,
         room: usize,
-        tally: &mut VolumeTally,
-    ) -> Result<Vec<(BlobId, u64)>, String> {
+    ) -> Result<(u64, Vec<FoundOrphan>), String> {
+        let mut blobs = 0;
         let page_max = runtime::shrinkable("audit-page", QUERY_BLOBS_MAX, 16);
         let mut unreferenced = Vec::new();
         let mut not_at_home = BTreeMap::new();
@@ -264,7 +268,7 @@ impl Auditor {
                 listed.insert(found.blob, (shard_bytes(volume, &found), found.holders[0].header.home));
             }
             is_last_page = listed.len() < page_max;
-            tally.blobs += listed.len() as u64;
+            blobs += listed.len() as u64;
             // A reference at home settles that a blob is no orphan. Its absence proves nothing, so the rest are put to all partitions.
             let homes = by_home(&self.walks, listed.iter().map(|(blob, (_, home))| (*blob, *home)), &self.partitions);
             for (owners, batch) in homes {
@@ -274,23 +278,24 @@ impl Auditor {
             not_at_home.append(&mut listed);
             // The last query is sent even if it is empty. A partition that is rolled back later can be detected only by comparing its
             // revision with that of an earlier answer.
-            if not_at_home.len() >= page_max || (is_last_page && tally.blobs > 0) {
+            if not_at_home.len() >= page_max || (is_last_page && blobs > 0) {
                 let referenced = self.referenced(not_at_home.keys().copied().collect()).await?;
-                let counted = self.counted_orphans().await;
                 for (blob, (bytes, home)) in std::mem::take(&mut not_at_home).into_iter().filter(|(blob, _)| !referenced.contains(blob)) {
-                    tally.add_orphan(blob, bytes, home, &counted);
-                    unreferenced.push((blob, bytes));
+                    unreferenced.push(FoundOrphan { blob, bytes, home });
                 }
             }
             sleep(since(begun) * PAUSE_FACTOR).await;
         }
-        unreferenced.truncate(room);
-        Ok(unreferenced)
+        Ok((blobs, unreferenced))
     }
 
     /// Delete the candidates that are not referenced and never can be. The error says why that is uncertain or incomplete.
     pub(crate) async fn delete_shards(&self, id: VolumeId, candidates: &[(BlobId, u64)], access: VolumeAccess) -> Result<(), String> {
-        self.volume_for(id, access).await?;
+        let volume = self.volume_for(id, access).await?;
+        if access == VolumeAccess::Unfenced {
+            // Its caller tries again without end. A slot that stays silent must not cost new floors each time.
+            self.probe(&volume).await.into_iter().collect::<Result<(), _>>().map_err(|error| error.to_string())?;
+        }
         // If this node's list lacked a partition, all blobs referenced there would pass for orphans.
         check_founding(&self.placement, &self.partitions, now() + REPLY_TIMEOUT).await?;
         // A floor would keep a recovered partition from taking back the copies that it has forgotten.

@@ -23,10 +23,18 @@ pub(crate) enum Excess {
     Bytes(u64),
 }
 
+/// A blob that no partition references.
+pub(crate) struct FoundOrphan {
+    pub blob: BlobId,
+    /// The size of its shards.
+    pub bytes: u64,
+    pub home: protocol::Home,
+}
+
 /// What one look at a volume found.
 #[derive(Default)]
 pub(crate) struct VolumeTally {
-    pub blobs: u64,
+    blobs: u64,
     orphans: u64,
     /// The orphans that no confirmation had counted at the time, with their shard bytes. A later one may.
     uncounted: Vec<(BlobId, u64)>,
@@ -37,7 +45,14 @@ pub(crate) struct VolumeTally {
 }
 
 impl VolumeTally {
-    pub fn add_orphan(&mut self, blob: BlobId, bytes: u64, home: protocol::Home, counted: &CountedOrphans) {
+    /// The tally of a volume that has so many `blobs`, with these `orphans` among them.
+    pub fn of(blobs: u64, orphans: &[FoundOrphan], counted: &CountedOrphans) -> VolumeTally {
+        let mut tally = VolumeTally { blobs, ..VolumeTally::default() };
+        orphans.iter().for_each(|orphan| tally.add_orphan(orphan.blob, orphan.bytes, orphan.home, counted));
+        tally
+    }
+
+    fn add_orphan(&mut self, blob: BlobId, bytes: u64, home: protocol::Home, counted: &CountedOrphans) {
         self.orphans += 1;
         self.counted_in_all = counted.blobs();
         if !counted.covers(blob) {

@@ -10,12 +10,14 @@
 //! Always holds: a blob is deleted here only if all of these are true.
 //!
 //! 1. As in the audit, its writer's floor was raised in every partition, and a second query has found no reference.
-//! 2. All nodes answer with all their drives, and `trust` permits it. So the notes and metadata copies on all drives were compared with
-//!    the metadata, and none of them shows a loss. That needs level 10.
+//! 2. All nodes answer with all their drives, and have compared the notes and metadata copies on them with the metadata. `trust` permits
+//!    the deletion, so none of those has shown a loss. That needs level 10.
 //! 3. A complete pass over this node's volumes has stayed within the [bulk limit](crate::bulk_limit). Otherwise a large loss would be
 //!    deleted volume by volume.
-//! 4. A drive of its volume refuses writes, or an operator's confirmation has counted the blob, or its writer's remains were found a day
-//!    ago. The day leaves an operator time to notice a loss that no note shows, such as that of the last half minute before a snapshot.
+//! 4. A drive of its volume refuses writes, or an operator's confirmation [covers](CountedOrphans::covers) the blob, or its writer's
+//!    remains were found a day ago.
+//!
+//! The day leaves an operator time to notice a loss that no note shows, such as that of the last half minute before a snapshot.
 
 mod note;
 mod remains;
@@ -33,7 +35,7 @@ use remains::Remains;
 use runtime::disk::Disk;
 use runtime::jobs::Job;
 use runtime::task::{Task, spawn};
-use runtime::time::{Instant, now, since, sleep, wall_ms};
+use runtime::time::{Instant, now, since, since_boot, sleep, wall_ms};
 use search::{Obstacle, Scope};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,15 +53,16 @@ const REST_FACTOR: u32 = 4;
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 /// Searches may fail for this long, as they do right after a start, before refused PUTs stop waiting for their result.
 const COUNTING_PATIENCE: Duration = Duration::from_secs(120);
-/// Cluster time may be this far ahead of a clock that is right.
+/// A drive that has just returned is reported as open before its node begins to compare its notes, which it does within a second. So a
+/// deletion needs two roll calls that are this far apart.
+const ROLL_CALL_GAP: Duration = Duration::from_secs(3);
+/// Cluster time may be this far ahead of a clock that is right. A clock that steps by more was wrong before.
 const CLOCK_SLACK_MS: u64 = 2 * 60_000;
 
-/// What all nodes of the cluster have just said, each with all its drives open.
+/// What all nodes of the cluster have just said, each with all its drives open and compared.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
 pub struct RollCall {
-    /// The number of nodes.
-    pub nodes: u32,
     /// The writers of their gateways.
     pub writers: BTreeSet<WriterId>,
     /// Their drives that refuse writes for lack of space.
@@ -103,6 +106,10 @@ struct CutUploads<'a> {
     losses: &'a Losses,
     started: Instant,
     note: AuditNote,
+    /// The note as this process has found it.
+    first_note: AuditNote,
+    /// When the machine booted, by the wall clock. It changes only if that clock is set.
+    boot_date_ms: u64,
     /// What the last complete pass has found, less what was deleted since. `None` before the first pass of this process.
     remains: Option<Remains>,
     /// The search that is to be made next.
@@ -115,8 +122,8 @@ struct CutUploads<'a> {
     counted: Option<Arc<CountedOrphans>>,
     /// The writers whose remains had had their day at the last poll.
     expired: BTreeSet<WriterId>,
-    /// The drives of any node that refused writes at the last poll.
-    full_drives: BTreeSet<DriveId>,
+    /// The last roll call that has succeeded.
+    roll: RollCall,
 }
 
 impl<'a> CutUploads<'a> {
@@ -127,6 +134,8 @@ impl<'a> CutUploads<'a> {
             losses,
             started: now(),
             note: AuditNote::default(),
+            first_note: AuditNote::default(),
+            boot_date_ms: boot_date_ms(),
             remains: None,
             owed: Some(Scope::AfterStart),
             searches: Attempts::new(),
@@ -135,7 +144,7 @@ impl<'a> CutUploads<'a> {
             next_poll: now(),
             counted: None,
             expired: BTreeSet::new(),
-            full_drives: BTreeSet::new(),
+            roll: RollCall::default(),
         }
     }
 
@@ -145,6 +154,7 @@ impl<'a> CutUploads<'a> {
         }
         self.losses.note_counting_orphans(true);
         self.note = AuditNote::read((self.node.disks)()).await;
+        self.first_note = self.note.clone();
         if self.note.has_writers() {
             self.owed = Some(Scope::AllVolumes);
         }
@@ -155,10 +165,11 @@ impl<'a> CutUploads<'a> {
             // Uploads through another node may have been cut since the last search, and now their space is needed.
             if !was_full && !own_full_drives.is_empty() {
                 self.owed = Some(Scope::AllVolumes);
+                self.next_poll = now();
             }
             was_full = !own_full_drives.is_empty();
             if now() >= self.next_poll {
-                self.poll().await;
+                self.poll(was_full).await;
             }
             // Before the search, which can take hours in a large store.
             if self.deletions.is_due() {
@@ -174,7 +185,7 @@ impl<'a> CutUploads<'a> {
     }
 
     /// Learns of confirmations, of the date and of other nodes' full drives, and decides whether a search is owed.
-    async fn poll(&mut self) {
+    async fn poll(&mut self, is_full: bool) {
         let mut pause = POLL_INTERVAL.min(self.auditor.after);
         if let Ok(directory) = self.auditor.placement.directory(now() + REPLY_TIMEOUT).await {
             let counted = CountedOrphans::of(&directory);
@@ -196,12 +207,26 @@ impl<'a> CutUploads<'a> {
         }
         if has_remains {
             self.date_remains().await;
-            let roll = (self.node.call_roll)().await.unwrap_or_default();
+        }
+        if has_remains || is_full {
+            if let Err(error) = self.call_roll().await {
+                tracing::debug!(error, "cannot learn which writers run, and which drives are full");
+            }
             // A roll call costs a request to each node. In a large cluster, keep that to one request a second.
-            pause = pause.max(Duration::from_secs(roll.nodes.into()));
-            self.full_drives = roll.full_drives;
+            let nodes = self.auditor.placement.known_map().map_or(0, |map| map.members().count());
+            pause = pause.max(Duration::from_secs(nodes as u64));
         }
         self.next_poll = now() + pause;
+    }
+
+    async fn call_roll(&mut self) -> Result<(), String> {
+        let roll = (self.node.call_roll)().await?;
+        // The upload that has filled a drive may have been cut after the search that followed.
+        if !roll.full_drives.is_empty() && !self.roll.writers.is_subset(&roll.writers) {
+            self.owed = Some(Scope::AllVolumes);
+        }
+        self.roll = roll;
+        Ok(())
     }
 
     /// Brings the note in line with the remains, and finds the writers whose day is over.
@@ -212,7 +237,14 @@ impl<'a> CutUploads<'a> {
         // Cluster time lags after a stop, and a date from it would shorten the day. So the date is that of the own clock, unless
         // cluster time shows that this clock is behind.
         let date_ms = cluster_ms.filter(|cluster_ms| *cluster_ms <= own_ms.saturating_add(CLOCK_SLACK_MS)).map(|_| own_ms);
-        self.change_note(|note| note.record_remains(&blobs, date_ms)).await;
+        // A machine without a battery may boot with the time of its last stop, and get the right one minutes later.
+        let has_stepped = std::mem::replace(&mut self.boot_date_ms, boot_date_ms()).abs_diff(self.boot_date_ms) > CLOCK_SLACK_MS;
+        let first_note = has_stepped.then(|| self.first_note.clone());
+        self.change_note(|note| {
+            first_note.iter().for_each(|first_note| note.forget_dates_since(first_note));
+            note.record_remains(&blobs, date_ms);
+        })
+        .await;
         // The day ends only when both agree, so that one fast clock cannot end it.
         self.expired = self.note.expired_writers(self.auditor.after, cluster_ms.unwrap_or(0).min(own_ms));
     }
@@ -230,7 +262,12 @@ impl<'a> CutUploads<'a> {
         let begun = now();
         self.losses.note_counting_orphans(self.searches.failing_for() < COUNTING_PATIENCE);
         let ended = self.remains.as_ref().map(|remains| remains.blobs_by_writer().into_keys().collect()).unwrap_or_default();
-        let outcome = search::find_remains(self.auditor, self.node, self.losses, scope, &ended).await;
+        // What has stopped the last search may still be there. A roll call finds most of that at less cost than the listing of all volumes.
+        let is_ready = if self.searches.failing_for() > COUNTING_PATIENCE { self.call_roll().await } else { Ok(()) };
+        let outcome = match is_ready {
+            Ok(()) => search::find_remains(self.auditor, self.node, self.losses, scope, &ended).await,
+            Err(reason) => Err(Obstacle::Waiting(reason)),
+        };
         self.searches.note(outcome.is_ok(), since(begun) * REST_FACTOR);
         match outcome {
             Ok(found) => {
@@ -257,22 +294,21 @@ impl<'a> CutUploads<'a> {
 
     /// Deletes the remains that meet all four conditions. After an error, the rest stays for another attempt.
     async fn delete_due(&mut self, mut full_drives: BTreeSet<DriveId>) -> Result<(), String> {
-        let Some(remains) = &mut self.remains else { return Ok(()) };
         let counted = self.counted.clone().unwrap_or_default();
-        full_drives.extend(&self.full_drives);
-        if remains.due(&full_drives, &counted, &self.expired).is_empty() {
+        full_drives.extend(&self.roll.full_drives);
+        if self.remains.as_ref().is_none_or(|remains| remains.due(&full_drives, &counted, &self.expired).is_empty()) {
             return Ok(());
         }
-        let roll = (self.node.call_roll)().await?;
+        self.confirm_presence().await?;
         // The deletion asks again. Asking here too keeps a job that must wait from raising the same floors at each attempt.
         let auditor = self.auditor;
         trust(&auditor.placement, Purpose::Unreferenced, &auditor.partitions(), self.losses.held_orphans())
             .await
             .map_err(|why| why.to_string())?;
-        // A drive that was full at the last poll may have room again.
-        self.full_drives = roll.full_drives;
+        let Some(remains) = &mut self.remains else { return Ok(()) };
         let mut outcome = Ok(());
-        for (volume, blobs) in remains.due(&self.full_drives, &counted, &self.expired) {
+        // By the new roll call, because a drive that was full may have room again.
+        for (volume, blobs) in remains.due(&self.roll.full_drives, &counted, &self.expired) {
             match auditor.delete_shards(volume, &blobs, VolumeAccess::Unfenced).await {
                 Ok(()) => remains.forget(volume, &blobs),
                 // Its slots are gone, and the blobs with them.
@@ -284,6 +320,13 @@ impl<'a> CutUploads<'a> {
         outcome
     }
 
+    /// Fails unless all nodes and drives are present, and compared with the metadata.
+    async fn confirm_presence(&mut self) -> Result<(), String> {
+        self.call_roll().await?;
+        sleep(ROLL_CALL_GAP).await;
+        self.call_roll().await
+    }
+
     fn report_bytes(&self) {
         let Some(remains) = &self.remains else { return };
         if remains.is_over_limit(&self.counted.clone().unwrap_or_default()) {
@@ -292,6 +335,10 @@ impl<'a> CutUploads<'a> {
             self.losses.note_remains(remains.bytes(), 0);
         }
     }
+}
+
+fn boot_date_ms() -> u64 {
+    wall_ms().saturating_sub(u64::try_from(since_boot().as_millis()).unwrap_or(u64::MAX))
 }
 
 /// When to try something again. The pause grows with the time for which it has been failing, so that a short obstacle costs little delay,

@@ -147,6 +147,11 @@ impl Losses {
         state.kept_remains_bytes = kept_bytes;
     }
 
+    /// Whether the remains of cut uploads exceed the bulk limit.
+    pub(crate) fn keeps_remains(&self) -> bool {
+        self.state().kept_remains_bytes > 0
+    }
+
     /// Whether the audit's last look at the bulk limit has found it exceeded.
     pub(crate) fn is_audit_blocked(&self) -> bool {
         let state = self.state();

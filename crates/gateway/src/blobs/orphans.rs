@@ -11,9 +11,9 @@ use crate::Cluster;
 use metadata::{Error, Partitions};
 use placement::trust::{Basis, Purpose};
 use protocol::{BlobId, VolumeId};
-use runtime::sync::{Receiver, Sender, channel};
+use runtime::sync::{Notify, Receiver, Sender, channel};
 use runtime::task::Task;
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{Instant, now, sleep, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,14 +38,22 @@ pub struct OrphanQueue(Sender<(VolumeId, BlobId)>);
 #[derive(Clone)]
 pub struct FailedWrites {
     queue: OrphanQueue,
+    batch: Arc<BatchState>,
+}
+
+#[derive(Default)]
+struct BatchState {
     /// A batch has left the queue, and is not deleted yet.
-    is_deleting: Arc<AtomicBool>,
+    is_deleting: AtomicBool,
+    /// Ends the gathering of a batch early.
+    hurry: Notify,
 }
 
 impl FailedWrites {
     /// Waits until every blob that was queued is deleted, or left to the audit. The caller bounds the wait.
     pub async fn deleted(&self) {
-        while self.queue.0.capacity() < self.queue.0.max_capacity() || self.is_deleting.load(Ordering::Relaxed) {
+        while self.queue.0.capacity() < self.queue.0.max_capacity() || self.batch.is_deleting.load(Ordering::Relaxed) {
+            self.batch.hurry.notify_one();
             sleep(DELETED_POLL_INTERVAL).await;
         }
     }
@@ -56,8 +64,8 @@ impl OrphanQueue {
     pub fn new(cluster: Cluster) -> (OrphanQueue, Task<()>, FailedWrites) {
         let (sender, waiting) = channel(WAITING_MAX);
         let job = cluster.placement.job("delete-failed-writes");
-        let progress = FailedWrites { queue: OrphanQueue(sender.clone()), is_deleting: Arc::default() };
-        (OrphanQueue(sender), job.spawn_vital(delete_orphans(cluster, waiting, progress.is_deleting.clone())), progress)
+        let progress = FailedWrites { queue: OrphanQueue(sender.clone()), batch: Arc::default() };
+        (OrphanQueue(sender), job.spawn_vital(delete_orphans(cluster, waiting, progress.batch.clone())), progress)
     }
 
     /// Queue a blob that no record references or ever will.
@@ -156,14 +164,14 @@ async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -
 }
 
 /// Delete what comes, volume after volume.
-async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobId)>, is_deleting: Arc<AtomicBool>) {
+async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobId)>, batch: Arc<BatchState>) {
     let (walks, mut knows_partitions) = (cluster.metadata.walks(), false);
     loop {
-        is_deleting.store(!waiting.is_empty(), Ordering::Relaxed);
+        batch.is_deleting.store(!waiting.is_empty(), Ordering::Relaxed);
         let Some((volume, blob)) = waiting.recv().await else { return };
-        is_deleting.store(true, Ordering::Relaxed);
+        batch.is_deleting.store(true, Ordering::Relaxed);
         let asked = Partitions::new(&walks, &cluster.partitions).known().len();
-        sleep(GATHER.max(GATHER_PER_PARTITION * u32::try_from(asked).unwrap_or(u32::MAX))).await;
+        let _ = timeout(GATHER.max(GATHER_PER_PARTITION * u32::try_from(asked).unwrap_or(u32::MAX)), batch.hurry.notified()).await;
         let mut volumes = BTreeMap::from([(volume, vec![blob])]);
         // Those that come meanwhile are for the next time.
         for _ in 0..waiting.len().min(WAITING_MAX - 1) {

@@ -87,6 +87,11 @@ impl AuditNote {
         self.writers = blobs.iter().filter_map(dated).collect();
     }
 
+    /// Drops the dates that were set since the note was `earlier`, because the clock that gave them was wrong.
+    pub fn forget_dates_since(&mut self, earlier: &AuditNote) {
+        self.writers.retain(|writer, dated| earlier.writers.get(writer).is_some_and(|before| before.found_ms == dated.found_ms));
+    }
+
     /// The writers whose remains were found at least `wait` before `now_ms`.
     pub fn expired_writers(&self, wait: Duration, now_ms: u64) -> BTreeSet<WriterId> {
         let has_expired = |dated: &DatedRemains| Duration::from_millis(now_ms.saturating_sub(dated.found_ms)) >= wait;
@@ -127,6 +132,16 @@ mod tests {
             (&[(5, Some(800)), (5, Some(250))], Some(350)),
         ] {
             assert_eq!(expires_at_ms(&after(records)), expected, "{records:?}");
+        }
+    }
+
+    #[test]
+    fn a_clock_that_steps_voids_only_the_dates_that_it_gave() {
+        let at_start = after(&[(5, Some(200))]);
+        for (date_ms, expected) in [(250, Some(300)), (100, None)] {
+            let mut note = after(&[(5, Some(200)), (5, Some(date_ms))]);
+            note.forget_dates_since(&at_start);
+            assert_eq!(expires_at_ms(&note), expected);
         }
     }
 

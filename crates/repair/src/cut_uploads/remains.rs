@@ -1,14 +1,21 @@
 //! [`Remains`]: what a complete pass has found of ended writers, and which of it is due. Pure.
 
-use crate::bulk_limit::BulkLimit;
+use crate::bulk_limit::{BulkLimit, FoundOrphan, VolumeTally};
 use placement::CountedOrphans;
 use protocol::{BlobId, DriveId, Volume, VolumeId, WriterId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Blobs, each with the size of its shards.
-pub(super) type SizedBlobs = Vec<(BlobId, u64)>;
+type SizedBlobs = Vec<(BlobId, u64)>;
 
-#[derive(Default)]
+/// What the search of one volume has found.
+pub(super) struct VolumeFindings {
+    pub volume: Volume,
+    /// The number of all its blobs.
+    pub blobs: u64,
+    pub orphans: Vec<FoundOrphan>,
+}
+
 pub(super) struct Remains {
     volumes: BTreeMap<VolumeId, VolumeRemains>,
     /// The tallies of the whole pass. What is deleted afterwards still counts in them.
@@ -21,11 +28,18 @@ struct VolumeRemains {
 }
 
 impl Remains {
-    pub fn new(limit: BulkLimit, found: impl IntoIterator<Item = (Volume, SizedBlobs)>) -> Remains {
-        let entry = |(volume, blobs): (Volume, SizedBlobs)| {
-            (volume.id, VolumeRemains { drives: volume.slots.iter().map(|place| place.drive).collect(), blobs })
-        };
-        Remains { volumes: found.into_iter().filter(|(_, blobs)| !blobs.is_empty()).map(entry).collect(), limit }
+    pub fn new(found: Vec<VolumeFindings>, counted: &CountedOrphans) -> Remains {
+        let mut limit = BulkLimit::default();
+        let mut volumes = BTreeMap::new();
+        for VolumeFindings { volume, blobs, orphans } in found {
+            limit.0.insert(volume.id, VolumeTally::of(blobs, &orphans, counted));
+            if !orphans.is_empty() {
+                let drives = volume.slots.iter().map(|place| place.drive).collect();
+                volumes
+                    .insert(volume.id, VolumeRemains { drives, blobs: orphans.iter().map(|orphan| (orphan.blob, orphan.bytes)).collect() });
+            }
+        }
+        Remains { volumes, limit }
     }
 
     pub fn is_empty(&self) -> bool {

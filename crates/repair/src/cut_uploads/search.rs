@@ -1,15 +1,16 @@
 //! Finds the orphan blobs of writers that have ended, in the volumes that this node audits.
 //!
 //! An open volume is listed without a fence, so its writers go on. Most of its unreferenced blobs belong to running uploads. A writer
-//! counts as *ended* only if no node names it after the listing, and it has added no blob for a minute: a program can run a gateway
-//! outside any node. If that verdict is wrong, a floor refuses the writer's commit, and its client repeats the upload.
+//! counts as *ended* only if no node names it after the listing. A program can also run a gateway outside any node, so the search then
+//! watches its open volumes for a minute, and spares a writer that adds a blob there. That cannot see every such gateway. If a writer is
+//! wrongly taken for ended, a floor may refuse its commit, and its client repeats the upload.
 //!
 //! Always holds: [`Remains`] come only from a pass in which every slot of every volume has answered.
 
-use super::remains::{Remains, SizedBlobs};
-use super::{NodeAccess, RollCall};
+use super::NodeAccess;
+use super::remains::{Remains, VolumeFindings};
 use crate::auditing::{Auditor, CANDIDATES_MAX, PAUSE_FACTOR, QUERY_BLOBS_MAX};
-use crate::bulk_limit::{BulkLimit, VolumeTally};
+use crate::bulk_limit::FoundOrphan;
 use crate::inventory::{REPLY_TIMEOUT, slots};
 use crate::losses::Losses;
 use crate::references::trust;
@@ -72,11 +73,11 @@ pub(super) async fn find_remains(
     trusted.map_err(|why| Obstacle::Waiting(why.to_string()))?;
     let own = auditor.placement.volumes_at(|place| place.node == auditor.node, REPLY_TIMEOUT).await.map_err(failed)?;
     let wants_all = scope == Scope::AllVolumes || (scope == Scope::AfterStart && own.len() <= FEW_VOLUMES);
-    let (open, sealed): (Vec<Volume>, Vec<Volume>) =
-        own.into_values().filter(|volume| volume.state != VolumeState::Building).partition(|volume| volume.state == VolumeState::Open);
+    // A volume that is being built may be one that reopens, with all its blobs.
+    let (sealed, unsealed): (Vec<Volume>, Vec<Volume>) = own.into_values().partition(|volume| volume.state == VolumeState::Sealed);
 
-    let mut pass = Pass { auditor, node, room: CANDIDATES_MAX, unfenced: Vec::new(), fenced: Vec::new(), limit: BulkLimit::default() };
-    for volume in open {
+    let mut pass = Pass { auditor, node, room: CANDIDATES_MAX, unfenced: Vec::new(), fenced: Vec::new() };
+    for volume in unsealed {
         pass.search_volume(volume).await?;
     }
     if !wants_all && pass.fetch_unnamed_writers().await?.is_empty() {
@@ -99,46 +100,41 @@ struct Pass<'a> {
     /// How many more unreferenced blobs it can hold.
     room: usize,
     unfenced: Vec<UnfencedListing>,
-    fenced: Vec<(Volume, SizedBlobs)>,
-    limit: BulkLimit,
+    fenced: Vec<VolumeFindings>,
 }
 
 impl Pass<'_> {
-    /// Lists the volume, unless another node audits it. If that fails, a roll call tells whether an outage explains it.
+    /// Lists the volume, unless another node audits it.
     async fn search_volume(&mut self, volume: Volume) -> Result<(), Obstacle> {
         let id = volume.id;
-        let Err(error) = self.list_volume(volume).await else { return Ok(()) };
-        self.call_roll().await?;
-        Err(Obstacle::Failed(format!("volume {id}: {error}")))
-    }
-
-    async fn list_volume(&mut self, volume: Volume) -> Result<(), String> {
         let mut holders = Vec::new();
         for (holder, answer) in slots(&volume).zip(self.auditor.probe(&volume).await) {
             match answer {
                 Ok(()) => holders.push(holder),
                 // It has no list to give, and the other slots have its blobs too.
                 Err(NotFound | Corrupt { .. }) => {}
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(Obstacle::Waiting(format!("volume {id}: {error}"))),
             }
         }
         // As in the audit, the first slot that responds elects the node.
         if holders.first().is_none_or(|(_, place)| place.node != self.auditor.node) {
             return Ok(());
         }
+        self.list_volume(volume, holders).await.map_err(|error| failed(format!("volume {id}: {error}")))
+    }
+
+    async fn list_volume(&mut self, volume: Volume, holders: Vec<Holder>) -> Result<(), String> {
         // A fence gives the blobs' homes, which spares most partitions the question. Only a sealed volume without work can be fenced.
         if volume.state == VolumeState::Sealed
             && let Ok(volume) = self.auditor.stable_volume(volume.id).await
         {
-            let mut tally = VolumeTally::default();
             let mut sources = Sources::open(self.auditor.storage.clone(), &volume, Vec::new()).await;
-            let blobs = self.auditor.unreferenced_among(&volume, &mut sources, self.room, &mut tally).await?;
+            let (blobs, orphans) = self.auditor.unreferenced_among(&volume, &mut sources, self.room).await?;
+            self.take_room(orphans.len())?;
             if !sources.silent_drives().is_empty() {
                 return Err(sources.failures());
             }
-            self.take_room(blobs.len())?;
-            self.limit.0.insert(volume.id, tally);
-            self.fenced.push((volume, blobs));
+            self.fenced.push(VolumeFindings { volume, blobs, orphans });
         } else {
             let listing = self.list_unfenced(volume, holders).await?;
             self.unfenced.push(listing);
@@ -192,17 +188,14 @@ impl Pass<'_> {
 
     /// The writers of the unreferenced blobs that no node names. It asks the nodes only if there are such blobs.
     async fn fetch_unnamed_writers(&self) -> Result<BTreeSet<WriterId>, Obstacle> {
-        let fenced = self.fenced.iter().flat_map(|(_, blobs)| blobs).map(|(blob, _)| blob.writer);
+        let fenced = self.fenced.iter().flat_map(|findings| &findings.orphans).map(|orphan| orphan.blob.writer);
         let unfenced = self.unfenced.iter().flat_map(|listing| listing.unreferenced.keys()).map(|blob| blob.writer);
         let writers: BTreeSet<WriterId> = fenced.chain(unfenced).collect();
         if writers.is_empty() {
             return Ok(writers);
         }
-        Ok(&writers - &self.call_roll().await?.writers)
-    }
-
-    async fn call_roll(&self) -> Result<RollCall, Obstacle> {
-        (self.node.call_roll)().await.map_err(Obstacle::Waiting)
+        let roll = (self.node.call_roll)().await.map_err(Obstacle::Waiting)?;
+        Ok(&writers - &roll.writers)
     }
 
     /// Those of `writers` that add a blob to one of the listed open volumes within [`QUIET_TIME`] of its listing.
@@ -221,25 +214,19 @@ impl Pass<'_> {
         Ok(active)
     }
 
-    /// Keeps the blobs of the `ended` writers. In fenced volumes, those of the others count toward the bulk limit too, as in the audit.
+    /// Keeps the blobs of the `ended` writers. Those of the others may belong to running uploads, however large.
     async fn finish(mut self, ended: &BTreeSet<WriterId>) -> Result<Remains, Obstacle> {
-        let counted = self.auditor.counted_orphans().await;
         let mut found = std::mem::take(&mut self.fenced);
-        found.iter_mut().for_each(|(_, blobs)| blobs.retain(|(blob, _)| ended.contains(&blob.writer)));
-        for listing in std::mem::take(&mut self.unfenced) {
-            let mut tally = VolumeTally::default();
-            tally.blobs = listing.blobs;
-            let mut blobs = Vec::new();
-            for (blob, holders) in listing.unreferenced.into_iter().filter(|(blob, _)| ended.contains(&blob.writer)) {
+        found.iter_mut().for_each(|findings| findings.orphans.retain(|orphan| ended.contains(&orphan.blob.writer)));
+        for UnfencedListing { volume, blobs, unreferenced, .. } in std::mem::take(&mut self.unfenced) {
+            let mut orphans = Vec::new();
+            for (blob, holders) in unreferenced.into_iter().filter(|(blob, _)| ended.contains(&blob.writer)) {
                 let Some((home, blob_bytes)) = self.fetch_home(blob, &holders).await? else { continue };
-                let bytes = blob_bytes * holders.len() as u64 / listing.volume.scheme.data() as u64;
-                tally.add_orphan(blob, bytes, home, &counted);
-                blobs.push((blob, bytes));
+                orphans.push(FoundOrphan { blob, bytes: blob_bytes * holders.len() as u64 / volume.scheme.data() as u64, home });
             }
-            self.limit.0.insert(listing.volume.id, tally);
-            found.push((listing.volume, blobs));
+            found.push(VolumeFindings { volume, blobs, orphans });
         }
-        Ok(Remains::new(self.limit, found))
+        Ok(Remains::new(found, &*self.auditor.counted_orphans().await))
     }
 
     /// The home and the size of a blob, from the header of a shard. `None` if the blob was deleted since it was listed.

@@ -1,7 +1,7 @@
 //! What the job that deletes the remains of cut uploads learns from its node: which writers run, and which drives refuse writes.
 //!
-//! Always holds: a roll call succeeds only if every member names its writers, and has all its drives open. A drive that is away may hold
-//! the only note that shows a loss of metadata.
+//! Always holds: a roll call succeeds only if every member names its writers, has all its drives open, and has compared their notes and
+//! metadata copies with the metadata. Any drive may hold the only note that shows a loss.
 
 use futures::FutureExt;
 use node_local::drives::DriveTable;
@@ -47,9 +47,12 @@ fn judge(members: &BTreeMap<NodeId, Vec<DriveId>>, survey: &NodeSurvey) -> Resul
     let mut roll = RollCall::default();
     for (node, drives) in members {
         let Some(ReportAnswer::Said(report, _)) = survey.answers.get(node) else { return Err(format!("node {node} sends no report")) };
-        let writers = survey.facts.get(node).and_then(|facts| facts.writers.as_ref());
-        roll.writers.extend(writers.ok_or_else(|| format!("node {node} runs a release that does not name its writers"))?);
-        roll.nodes += 1;
+        let facts = survey.facts.get(node).ok_or_else(|| format!("node {node} sends no report"))?;
+        roll.writers.extend(facts.writers.as_ref().ok_or_else(|| format!("node {node} runs a release that does not name its writers"))?);
+        // A node's deferral of deletions lapses after an hour, so `trust` alone does not show this.
+        if facts.are_notes_compared != Some(true) || facts.uncleared_copies.as_ref().is_none_or(|drives| !drives.is_empty()) {
+            return Err(format!("node {node} has not compared its notes and metadata copies yet"));
+        }
         for id in drives {
             let open = report.drives.iter().find(|drive| drive.drive == id.0 && drive.closed.is_none());
             let drive = open.ok_or_else(|| format!("drive {id} of node {node} is absent or closed"))?;
@@ -76,13 +79,15 @@ mod tests {
 
     #[test]
     fn a_roll_call_needs_the_writers_and_all_drives_of_every_member() {
-        let whole = r#"{"version":"0.5.0","facts":{"writers":[3]},"drives":[
+        let whole = r#"{"version":"0.5.0","facts":{"writers":[3],"are_notes_compared":true,"uncleared_copies":[]},"drives":[
             {"drive":7,"free_bytes":1000,"total_bytes":1000000000}, {"drive":8,"free_bytes":900000000,"total_bytes":1000000000}]}"#;
         let heard = roll(whole).unwrap();
-        assert_eq!((heard.nodes, heard.writers, heard.full_drives), (1, [WriterId(3)].into(), [DriveId(7)].into()));
+        assert_eq!((heard.writers, heard.full_drives), ([WriterId(3)].into(), [DriveId(7)].into()));
         for (part, replacement, reason) in [
             ("0.5.0", "", "sends no report"),
-            (r#""writers":[3]"#, "", "does not name its writers"),
+            (r#""writers":[3],"#, "", "does not name its writers"),
+            ("true", "false", "has not compared"),
+            ("[]", "[8]", "has not compared"),
             (r#""drive":8"#, r#""drive":9"#, "absent or closed"),
             (r#""drive":8"#, r#""drive":8,"closed":"it hangs""#, "absent or closed"),
         ] {

@@ -61,6 +61,11 @@ impl Bench {
         let disk = self.platter(SPARE).mount();
         self.state().time_ms = wall_ms();
         let (mut job, mut losses) = self.start_job(&node, &disk);
+        if hurdle == Hurdle::ManyKeys {
+            // The audit sees only the sealed half, which it must not delete either.
+            let auditor = Auditor { round: secs(DAY), after: secs(2 * DAY), ..self.auditor() };
+            self.tasks.push(auditor.run_and_report(losses.clone()));
+        }
         let mut counter = 1;
         self.beside_an_upload(DAY + SOON, &mut counter).await?;
         let expected = if hurdle == Hurdle::ManyKeys { (0, bytes) } else { (bytes, 0) };
@@ -149,16 +154,18 @@ impl Bench {
         Ok(())
     }
 
+    fn auditor(&self) -> Auditor {
+        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
+        Auditor { node: NODE, placement, storage, walks, partitions: PARTITIONS.to_vec(), round: secs(NEVER), after: secs(DAY) }
+    }
+
     fn start_job(&self, node: &Node, disk: &Arc<dyn Disk>) -> (Task<()>, Arc<Losses>) {
         let (asked, watched, disk) = (node.subscribe(), node.subscribe(), disk.clone());
         let call_roll = move || std::future::ready(asked.borrow().clone().ok_or_else(|| "a drive is away".to_owned())).boxed();
         // While a drive is away, the others are full.
         let some_drive = self.own().0;
         let full_drives = move || watched.borrow().as_ref().map_or([some_drive].into(), |roll| roll.full_drives.clone());
-        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
-        let auditor =
-            Auditor { node: NODE, placement, storage, walks, partitions: PARTITIONS.to_vec(), round: secs(NEVER), after: secs(DAY) };
         let losses = Arc::<Losses>::default();
-        (auditor.delete_cut_uploads(losses.clone(), NodeAccess::new(call_roll, full_drives, move || vec![disk.clone()])), losses)
+        (self.auditor().delete_cut_uploads(losses.clone(), NodeAccess::new(call_roll, full_drives, move || vec![disk.clone()])), losses)
     }
 }
