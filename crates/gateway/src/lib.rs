@@ -49,7 +49,7 @@ pub use metrics::buckets::{BucketFigures, BucketTraffic, TrafficByBucket};
 pub use operations::{Operations, is_bucket_name};
 pub use outcomes::{FailingRequests, RequestOutcomes};
 pub use replication::remotes;
-pub use values::version::shown as version_id;
+pub use values::version::{parse_version_id, shown as version_id};
 pub use website::port::WebsitePort;
 
 use leading_slash::rule::SlashRule;

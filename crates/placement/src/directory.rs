@@ -20,6 +20,7 @@ pub(crate) mod restriction;
 pub mod roles;
 pub mod tenants;
 pub(crate) mod transit;
+pub(crate) mod unreadable;
 pub(crate) mod upload_expiry;
 
 use crate::Error;

@@ -35,6 +35,7 @@ pub use directory::key_description::KeyDescription;
 pub use directory::key_ring::RingKey;
 pub use directory::missed_restores::MissedRestoreRow;
 pub use directory::transit::TransitEngine;
+pub use directory::unreadable::{AcknowledgedLoss, KeyObstacle};
 pub use directory::upload_expiry::UploadExpiry;
 pub use directory::{Directory, Edit, Row};
 pub use error::Error;

@@ -31,7 +31,7 @@ pub use cut_uploads::{NodeAccess, RollCall};
 pub use expiry::{Expiries, carry_out_lifecycles_and_tiers};
 pub use forgotten_volumes::FoundVolumes;
 pub use inventory::Inventory;
-pub use loss_survey::LossSurvey;
+pub use loss_survey::{LossSurvey, acknowledgement_name, fetch_recorded_losses};
 pub use losses::{Losses, LostObject, PartitionLosses};
 pub use orphans::OrphanList;
 pub use reattachment::Reattachment;

@@ -8,7 +8,7 @@ use crate::losses::{LostObject, PartitionLosses, names_max};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
 use metadata::short::ShortPage;
 use metadata::{Partitions, Visit, Walks};
-use placement::feature;
+use placement::{AcknowledgedLoss, Directory, feature};
 use protocol::{BucketId, DriveId, GroupId, ROOT};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +32,8 @@ pub struct LossSurvey {
     pub short: Vec<PartitionLosses>,
     /// Groups that did not answer, and why.
     pub unanswered: Vec<(GroupId, String)>,
+    /// By partition, the losses that [`set_acknowledged_apart`](Self::set_acknowledged_apart) has taken out of `lost`.
+    pub acknowledged: BTreeMap<GroupId, u64>,
 }
 
 impl LossSurvey {
@@ -72,6 +74,65 @@ impl LossSurvey {
         }
         survey
     }
+
+    /// Leaves in `lost` only what no operator has acknowledged in `directory`. A partition whose rows have overflowed or cannot all be read
+    /// keeps its count, so its alarm stays.
+    #[runtime::boxed]
+    pub async fn set_acknowledged_apart(&mut self, placement: &placement::Client, walks: &Walks, directory: &Directory, deadline: Instant) {
+        if self.lost.is_empty() || directory.all::<AcknowledgedLoss>().is_empty() {
+            return;
+        }
+        let mut names = BucketNames::default();
+        for losses in self.lost.iter_mut().filter(|losses| !self.overflowed.contains(&losses.partition)) {
+            let Ok(recorded) = fetch_recorded_losses(walks, losses.partition, || deadline).await else { continue };
+            let (known, new): (Vec<_>, Vec<_>) = recorded.into_iter().partition(|loss| is_acknowledged(directory, &loss.at.row));
+            self.acknowledged.extend((!known.is_empty()).then_some((losses.partition, known.len() as u64)));
+            losses.objects = new.len() as u64;
+            losses.some.clear();
+            for RecordedLoss { bucket, key, drives, .. } in new.into_iter().take(names_max() as usize) {
+                losses.some.push(LostObject { bucket: names.fetch(placement, bucket, deadline).await, key, drives });
+            }
+        }
+        self.lost.retain(|losses| losses.objects > 0);
+    }
+}
+
+/// All that `partition` has recorded. `deadline` is asked for each page.
+pub async fn fetch_recorded_losses(
+    walks: &Walks,
+    partition: GroupId,
+    deadline: impl Fn() -> Instant,
+) -> Result<Vec<RecordedLoss>, metadata::Error> {
+    let mut recorded = Vec::new();
+    let mut next = Some(Vec::new());
+    while let Some(from) = next {
+        let page = walks.losses(partition, from, u32::MAX, deadline()).await?;
+        recorded.extend(page.entries);
+        next = page.next;
+    }
+    Ok(recorded)
+}
+
+/// The name of the [`AcknowledgedLoss`] of the version in this row of a partition. `None` for an upload, which no lock keeps.
+pub fn acknowledgement_name(row: &[u8]) -> Option<String> {
+    let (key, rank) = metadata::keys::split(row).filter(|_| row.first() == Some(&metadata::keys::OBJECTS))?;
+    Some(AcknowledgedLoss::name(metadata::keys::bucket_in(row)?, &key, rank))
+}
+
+fn is_acknowledged(directory: &Directory, row: &[u8]) -> bool {
+    acknowledgement_name(row).and_then(|name| directory.get::<AcknowledgedLoss>(&name)).as_deref() == Some(&AcknowledgedLoss::Shards)
+}
+
+/// The version in `row` can be read again. If it is lost once more, that must raise an alarm.
+pub(crate) async fn forget_acknowledgement(placement: &placement::Client, row: &[u8], deadline: Instant) -> Result<(), placement::Error> {
+    if !is_acknowledged(&*placement.directory_now(deadline).await?, row) {
+        return Ok(());
+    }
+    let forget = |_: &Directory, edit: &mut placement::Edit| {
+        acknowledgement_name(row).iter().for_each(|name| edit.remove::<AcknowledgedLoss>(name));
+        Ok(())
+    };
+    placement.edit(deadline, forget).await
 }
 
 /// Whether the partitions record the losses. Otherwise only the nodes' memories do.

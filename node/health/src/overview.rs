@@ -154,6 +154,10 @@ struct Root {
     keys_of_lost_secrets: Vec<String>,
     /// Encryption keys whose move to the Transit engine, or back, is unfinished.
     moving_keys: Vec<String>,
+    /// What the last walk over each encryption key has left behind.
+    key_obstacles: Vec<(String, placement::KeyObstacle)>,
+    /// Locked versions that cannot be decrypted, and that an operator has acknowledged.
+    acknowledged_undecryptable: u64,
     /// The rule of each sign-on, by its name.
     session_names: Vec<(String, gateway::oidc::SessionNames)>,
     /// The number of volumes that wait for a rebuild, by reason.

@@ -114,6 +114,8 @@ pub struct NodeFacts {
     pub known_level: Option<u32>,
     /// The master keys that the Transit engine does not unwrap for it, up to a limit.
     pub transit_failures: Option<Vec<TransitFailure>>,
+    /// The master keys for which it has no answer of the Transit engine yet, up to a limit.
+    pub untried_transit_keys: Option<Vec<String>>,
     /// The kinds of request that keep failing at its gateway.
     pub failing_requests: Option<Vec<FailingRequests>>,
     /// The addresses that it uses whatever the map says: `[rpc] peers`.

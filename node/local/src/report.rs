@@ -344,7 +344,9 @@ impl Reporter {
             self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, disk.timer()?.least_sync().as_micros() as u64)));
         let generations = directory.as_ref().map(|directory| directory.transit_generations()).unwrap_or_default();
         let transit_failures = self.transit_keys.get().map(|keys| keys.failures(&generations)).unwrap_or_default();
+        let untried_keys = self.transit_keys.get().cloned().unwrap_or_default().untried(&generations);
         let mut facts = NodeFacts {
+            untried_transit_keys: Some(untried_keys.into_iter().take(FAILING_KEYS_MAX).collect()),
             transit_failures: Some(transit_failures.into_iter().take(FAILING_KEYS_MAX).collect()),
             metadata_copies: Some(BTreeMap::new()),
             copy_failures: Some(Vec::new()),

@@ -4,6 +4,7 @@
 //! Every gateway applies a change of identities or permissions within [`placement::IDENTITY_AGE_MAX`].
 
 mod accounts;
+mod acknowledging;
 mod activity;
 mod backups;
 mod bucket_settings;
@@ -36,6 +37,7 @@ mod targets;
 mod tenants;
 mod tokens;
 mod transit;
+mod undecryptable;
 mod users;
 
 pub use accounts::{AccountChange, KeyRights, ListedAccount};

@@ -70,7 +70,7 @@ const COMMANDS: &[(Reach, &str)] = &[
     (LOGIN, "operator create, operator reset"),
     (SECRET, "encryption-key export, node invite"),
     (RECOVERY, "recover, drive failover, metadata-group replace, metadata-group restore, metadata-group confirm"),
-    (RECOVERY, "policy confirm, encryption-key adopt, backup take-over, clock accept"),
+    (RECOVERY, "policy confirm, encryption-key adopt, backup take-over, clock accept, lost-objects acknowledge"),
     (Reach::Refused("no token may choose what wraps the keys"), "encryption-key move, encryption-key transit remove"),
     (Reach::Refused("the nodes would read one of their files, and send it away"), "encryption-key transit set"),
     (Reach::Refused("its link would outlast the token"), "console"),

@@ -1,4 +1,4 @@
-//! `keepstone lost-objects`: lists the objects that cannot be read, and salvages data without metadata.
+//! `keepstone lost-objects`: lists the objects that cannot be read, acknowledges locked ones, and salvages data without metadata.
 
 mod salvage;
 
@@ -31,6 +31,20 @@ pub enum LostObjectsCommand {
     /// Each file is one blob: up to 8 MiB of an object, stored with only a hash of its key. It may belong to a failed PUT. Encrypted objects
     /// stay encrypted, and objects of up to 8 KiB have no blobs. Run this before `keepstone metadata-group confirm --apply`
     Salvage(salvage::Flags),
+    /// Acknowledge the loss of a version that an object lock keeps from being deleted, so that `status` can report the next loss
+    ///
+    /// The version stays listed, keeps its record and its lock, and becomes a warning. It must lack too many shards, or be under a former
+    /// generation of an encryption key that cannot be unwrapped
+    Acknowledge {
+        /// The version's bucket
+        bucket: String,
+        /// Its object key
+        key: String,
+        /// Its id, as `lost-objects list` or `encryption-key retire` prints it
+        version_id: String,
+        #[command(flatten)]
+        store: StoreFlags,
+    },
 }
 
 /// A line of `list --json`.
@@ -82,6 +96,14 @@ pub async fn run(command: LostObjectsCommand) -> Result<(), Failure> {
     match command {
         LostObjectsCommand::List { store, json } => list_lost(&store, json).await,
         LostObjectsCommand::Salvage(flags) => salvage::run(flags).await,
+        LostObjectsCommand::Acknowledge { bucket, key, version_id, store } => {
+            let loss = store.connect()?.acknowledge_loss(&bucket, &key, &version_id).await?;
+            outln!("the loss of {bucket} {key:?} version {version_id} is acknowledged. Delete the version once its lock has ended");
+            if let placement::AcknowledgedLoss::Key(name) = loss {
+                outln!("After the last such version, run `keepstone encryption-key retire {name}` again: only that ends the alarm.");
+            }
+            Ok(())
+        }
     }
 }
 
@@ -148,6 +170,7 @@ impl Tally {
             (may_be_found, "Do not delete them: `keepstone metadata-group confirm --apply` may find their data. Check again after it"),
             (self.on_absent_drives > 0, "Do not delete those that are `away`: bring the named drives back"),
             (self.lost > 0 && !may_be_found, "If no former drive can come back, upload those that are `lost` again, or delete them"),
+            (self.lost > 0 && !may_be_found, "For a version that a lock keeps, see `keepstone lost-objects acknowledge --help`"),
         ];
         let parts: Vec<_> = parts.into_iter().filter_map(|(applies, part)| applies.then_some(part)).collect();
         (!parts.is_empty()).then(|| format!("some objects cannot be read. {}", parts.join(". ")))

@@ -36,6 +36,7 @@ mod jobs;
 mod joining;
 mod keys;
 mod kill;
+mod locked_losses;
 mod losses;
 mod machines;
 mod minio_console;

@@ -46,6 +46,11 @@ impl MasterKeys {
         Ok(self.store.wrap_again(&object, envelope, name, current, unwrapped.as_ref())?)
     }
 
+    /// Whether the object key in `envelope` can be unwrapped. Fails for a customer's key.
+    pub async fn check_decryptable(&self, envelope: &Envelope, name: ObjectName<'_>) -> Result<(), Error> {
+        self.open(envelope, name, None).await.map(drop)
+    }
+
     /// A new, random object key. `customer` counts only for that form.
     pub(crate) async fn draw(&self, form: Form, name: ObjectName<'_>, customer: Option<&Key>) -> Result<(Envelope, FreshKey), Error> {
         let unwrapped = self.unwrapped(form.master()).await?;

@@ -136,6 +136,18 @@ impl TransitKeys {
         failures
     }
 
+    /// The names of the `current` keys that are not held although no call has failed, as right after a start. Nothing shows yet whether the
+    /// engine unwraps them.
+    pub fn untried(&self, current: &[MasterKey]) -> Vec<String> {
+        let generations = self.generations();
+        let is_tried = |generation: &Arc<CachedGeneration>| {
+            let state = generation.state();
+            state.key(now()).is_some() || state.failure.is_some()
+        };
+        let untried = current.iter().filter(|master| !generations.get(&master.name).is_some_and(is_tried));
+        untried.map(|master| master.key_name().to_owned()).collect()
+    }
+
     /// Erases what has expired or is unused, and returns what is due for renewal.
     fn sweep(&self, current: &[MasterKey], at: Instant) -> Vec<Arc<CachedGeneration>> {
         current.iter().for_each(|master| drop(self.generation(master)));
@@ -254,6 +266,20 @@ mod tests {
             }
             assert_eq!(keys.sweep(&current, asked + 2 * HOLD_TIME).len(), 1);
             assert!(keys.sweep(&[], asked + 2 * HOLD_TIME).is_empty() && keys.generations().is_empty());
+        });
+    }
+
+    #[test]
+    fn a_key_is_untried_until_it_is_held_or_a_call_has_failed() {
+        block_on(async {
+            let (held, current, _) = holding();
+            assert!(held.untried(&current).is_empty());
+            let keys = TransitKeys::default();
+            assert_eq!(keys.untried(&current), ["s3"]);
+            keys.sweep(&current, now());
+            assert_eq!(keys.untried(&current), ["s3"]);
+            keys.renew(None, &current).await;
+            assert!(keys.untried(&current).is_empty());
         });
     }
 

@@ -79,6 +79,11 @@ pub fn explain(error: S3Error, parameter: &str, named: Option<RequestedVersion>)
     }
 }
 
+/// The version that a client names by `text` in `bucket`. `None` if that is no version id.
+pub fn parse_version_id(bucket: BucketId, text: &str) -> Option<VersionId> {
+    Some(named(Some(text)).ok()??.within(bucket))
+}
+
 /// The id as clients see it, unless the version has a foreign id.
 pub fn shown(bucket: BucketId, id: VersionId) -> String {
     match id {

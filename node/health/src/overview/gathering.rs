@@ -9,7 +9,7 @@ use gateway::oidc::{SessionNames, SignOn};
 use node_backup::{BackupList, BackupSummary};
 use node_local::report::{self, NodeSurvey, ReportAnswer};
 use placement::level::LEVEL;
-use placement::{Error, feature};
+use placement::{AcknowledgedLoss, Error, KeyObstacle, feature};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId};
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -187,7 +187,15 @@ impl ClusterView {
             volumes: Spares::default(),
             damaged: BTreeMap::new(),
             declared_lost: lost.clone(),
-            keys_of_lost_secrets: directory.keys_of_lost_secrets(),
+            keys_of_lost_secrets: Vec::from_iter(
+                directory.keys_of_lost_secrets().into_iter().filter(|key| !directory.has_only_acknowledged_losses(key)),
+            ),
+            key_obstacles: directory.all::<KeyObstacle>().into_iter().map(|(key, obstacle)| (key, KeyObstacle::clone(&obstacle))).collect(),
+            acknowledged_undecryptable: directory
+                .all::<AcknowledgedLoss>()
+                .iter()
+                .filter(|(_, loss)| **loss != AcknowledgedLoss::Shards)
+                .count() as u64,
             moving_keys: directory.moving_keys(),
             session_names: directory.all::<SignOn>().iter().map(|(name, _)| (name.clone(), SessionNames::of(&directory, name))).collect(),
             waits: BTreeMap::new(),
@@ -244,7 +252,12 @@ impl ClusterView {
     /// Asked after the nodes and the root group: a node forgets a loss, and a rebuild ends, only once the partitions know.
     async fn losses(&self, level: u32, deadline: Instant) -> Option<repair::LossSurvey> {
         let walks = (level >= feature::LOSS_ROWS).then(|| metadata::Walks::new(self.groups.clone()))?;
-        Some(repair::LossSurvey::fetch(&self.placement, &walks, &self.partitions, deadline).await)
+        let mut survey = repair::LossSurvey::fetch(&self.placement, &walks, &self.partitions, deadline).await;
+        // The survey of the root group has just read it.
+        if let Some(directory) = self.placement.last_directory() {
+            survey.set_acknowledged_apart(&self.placement, &walks, &directory, now() + DELETED_WAIT).await;
+        }
+        Some(survey)
     }
 
     /// The pending garbage of all partitions, and the partitions that do not answer.

@@ -138,13 +138,4 @@ impl Overview {
     pub(super) fn shared_session_names(&self, root: &Root) -> Vec<Finding> {
         Finding::of_cluster(root.session_names.iter().filter_map(|(name, rule)| rule.warning(name)))
     }
-
-    pub(super) fn keys_of_lost_secrets(&self, root: &Root) -> Vec<Finding> {
-        let finding = |key: &String| {
-            let advice = format!("`keepstone encryption-key retire {key}` lists them. Delete them, and run it again");
-            let text = format!("objects that key {key} encrypted under the lost store secret cannot be read: {advice}");
-            Finding::failed(Subject::Key(key.clone()), text)
-        };
-        root.keys_of_lost_secrets.iter().map(finding).collect()
-    }
 }

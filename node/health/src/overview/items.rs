@@ -165,7 +165,7 @@ impl FindingGroup<'_> {
             _ if self.is_critical() => "some requests may fail",
             Readability::NotAll if self.has(OUTAGES) || self.has(&["volumes-whole"]) => "some reads fail",
             _ if self.has(&["node-answers", "node-reports"]) => "those that connect there must use another node",
-            Readability::All if is_serving => "reads and writes go on",
+            Readability::All | Readability::AllButAcknowledged if is_serving => "reads and writes go on",
             _ => "no effect of this alone is known",
         }
     }

@@ -6,15 +6,24 @@ use super::text::named;
 use crate::check::Subject;
 use node_local::plural::count;
 use node_local::report::{self, LostObject};
-use protocol::{DriveId, NodeId};
+use protocol::{DriveId, GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Overview {
     /// Objects that cannot be read: how many, as far as is known, and some of them. A partition and several nodes may know the same ones.
+    /// Acknowledged losses are left out.
     pub(super) fn lost(&self) -> (u64, BTreeSet<LostObject>) {
         let (mut numbers, mut some): (BTreeMap<u64, u64>, BTreeSet<LostObject>) = Default::default();
         let recorded = self.losses.iter().flat_map(|survey| report::lost(survey.lost.clone()));
-        for lost in self.reports().flat_map(|(_, report, _)| report.lost.clone()).chain(recorded) {
+        let mut reported = Vec::from_iter(self.reports().flat_map(|(_, report, _)| report.lost.clone()));
+        // Nodes know nothing of acknowledgements. In such a partition only its own rows can name the other losses.
+        for lost in &mut reported {
+            if let Some(acknowledged) = self.losses.as_ref().and_then(|survey| survey.acknowledged.get(&GroupId(lost.partition))) {
+                lost.objects = lost.objects.saturating_sub(*acknowledged);
+                lost.some.clear();
+            }
+        }
+        for lost in reported.into_iter().chain(recorded) {
             let most = numbers.entry(lost.partition).or_default();
             *most = lost.objects.max(*most);
             some.extend(lost.some);
@@ -36,7 +45,7 @@ impl Overview {
         });
         let last = match is_final {
             true => {
-                "If that does not help, save any former contents with `keepstone lost-objects salvage DIR`, then upload the objects again or delete them"
+                "If that does not help, save any former contents with `keepstone lost-objects salvage DIR`, then upload the objects again or delete them. For a version that a lock keeps, run `keepstone lost-objects acknowledge`"
             }
             false => {
                 "Do not delete them while the metadata is offline or waits for `keepstone recover --finish`, which may find their data"
@@ -58,6 +67,22 @@ impl Overview {
             count(number, "object")
         );
         [Finding::failed(Subject::Cluster, text)].into_iter().chain(self.doubt_of_losses()).collect()
+    }
+
+    /// How many locked versions cannot be read, and were acknowledged.
+    pub(super) fn acknowledged(&self) -> u64 {
+        let without_shards: u64 = self.losses.iter().flat_map(|survey| survey.acknowledged.values()).sum();
+        without_shards + self.root.as_ref().map_or(0, |root| root.acknowledged_undecryptable)
+    }
+
+    pub(super) fn acknowledged_losses(&self) -> Vec<Finding> {
+        let number = self.acknowledged();
+        let text = format!(
+            "the loss of {} is acknowledged. `keepstone lost-objects list` names those without shards, and `keepstone encryption-key \
+             retire` those without a key. Delete each once its lock has ended",
+            count(number, "locked version")
+        );
+        Finding::of_cluster((number > 0).then_some(text))
     }
 
     pub(super) fn short_objects(&self) -> Vec<Finding> {

@@ -33,8 +33,12 @@ const OF_EVIDENCE: [&str; 7] =
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Readability {
     All,
+    /// The same, apart from locked versions whose loss an operator has acknowledged.
+    AllButAcknowledged,
     /// Evidence is missing, and the rest shows no loss.
     Unchecked,
+    /// The same, apart from acknowledged losses.
+    UncheckedBesideAcknowledged,
     /// Some evidence points to a loss.
     Doubtful,
     NotAll,
@@ -63,13 +67,22 @@ impl Readability {
         // At lower levels, no record says which objects are lost, or which lack shards and so need more slots than their volumes do.
         let has_records = seen.losses.is_some() && (root.volumes.lacking == 0 || root.standing.level >= feature::SHORT_ROWS);
         let has_looked = has_records && worst == Some(CheckResult::Passed) && !finds_any(checks, &OF_EVIDENCE);
-        if has_looked && !may_lack_shards(checks) { Readability::All } else { Readability::Unchecked }
+        // Nodes try only the current generation of a key, and during a move objects still need former ones.
+        let is_checked = has_looked && !may_lack_shards(checks) && root.moving_keys.is_empty();
+        match (is_checked, seen.acknowledged()) {
+            (true, 0) => Readability::All,
+            (true, _) => Readability::AllButAcknowledged,
+            (false, 0) => Readability::Unchecked,
+            (false, _) => Readability::UncheckedBesideAcknowledged,
+        }
     }
 
     pub fn statement(self) -> &'static str {
         match self {
             Readability::All => "all objects can be read",
             Readability::Unchecked => "no object is known to be unreadable, but not all could be checked",
+            Readability::AllButAcknowledged => "all objects but the acknowledged losses can be read",
+            Readability::UncheckedBesideAcknowledged => "only acknowledged losses are known, but not all could be checked",
             Readability::Doubtful => "some objects may be missing or unreadable",
             Readability::NotAll => "some data CANNOT BE READ now",
             Readability::Unasked => "no object could be checked",

@@ -86,10 +86,13 @@ pub(super) static CHECKS: &[Check] = &[
             "let the store write to the folder, or move the wrong file to a safe place",
         )
         .see("folders.md#what-each-folder-holds"),
-    Check::new("keys-usable", Critical, WithRoot(Overview::keys_of_lost_secrets))
+    Check::new("keys-usable", Critical, WithRoot(Overview::undecryptable_objects))
         .counts("such key")
         .needs(&[Rows])
-        .says("no encryption key has objects under a lost store secret", "delete the objects that `keepstone encryption-key retire` lists")
+        .says(
+            "no encryption key has objects under a lost store secret, or others that its move or retirement could not decrypt",
+            "bring the former key back, or delete the objects that `keepstone encryption-key retire` lists, and run it again",
+        )
         .see("../s3/encryption.md#commands"),
     Check::new("transit-keys-usable", Critical, Whole(Overview::unusable_transit_keys))
         .needs(&[Nodes])
@@ -260,6 +263,10 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such cause")
         .says("no node fails to renew a master key that it holds", "start or unseal the service, or replace the token")
         .see("../s3/encryption.md"),
+    Check::new("locked-objects-readable", Warning, Whole(Overview::acknowledged_losses))
+        .needs(&[RootGroup, Partitions, Rows])
+        .says("no locked version is acknowledged as lost", "delete these versions once their locks have ended")
+        .see("recover.md#a-lost-version-is-locked"),
     Check::new("key-moves-finished", Warning, WithRoot(Overview::unfinished_key_moves))
         .needs(&[Rows])
         .counts("such key")

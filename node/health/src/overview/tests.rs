@@ -74,6 +74,8 @@ fn well(nodes: u64) -> Overview {
         declared_lost: Vec::new(),
         keys_of_lost_secrets: Vec::new(),
         moving_keys: Vec::new(),
+        key_obstacles: Vec::new(),
+        acknowledged_undecryptable: 0,
         session_names: vec![("Staff".into(), gateway::oidc::SessionNames::Sub)],
         waits: BTreeMap::new(),
         uncounted: false,

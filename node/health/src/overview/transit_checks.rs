@@ -1,17 +1,58 @@
-//! The checks of master keys that the Transit engine wraps. One cause is one finding, however many nodes and keys it affects.
+//! The checks of master keys that cannot be unwrapped. One fault of the Transit engine is one finding, however many nodes and keys it affects.
 
 use super::judging::Finding;
 use super::text::named;
 use super::{Overview, Root};
 use crate::check::Subject;
+use placement::KeyObstacle;
 use protocol::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NAMED_KEYS_MAX: usize = 5;
 
 impl Overview {
+    /// Nodes try only the current generations. What is known of former ones comes from the adoption of another secret, or from a walk.
+    pub(super) fn undecryptable_objects(&self, root: &Root) -> Vec<Finding> {
+        let advice = |key: &str| {
+            format!(
+                "`keepstone encryption-key retire {key}` lists them. If their key is gone for good, delete them, or run `keepstone \
+                 lost-objects acknowledge` for a version that is locked. Then run `retire` again"
+            )
+        };
+        let mut findings = Vec::new();
+        for key in &root.keys_of_lost_secrets {
+            let text = format!("objects that key {key} encrypted under the lost store secret cannot be read: {}", advice(key));
+            findings.push(Finding::failed(Subject::Key(key.clone()), text));
+        }
+        for (key, obstacle) in root.key_obstacles.iter().filter(|(key, _)| !root.keys_of_lost_secrets.contains(key)) {
+            let subject = Subject::Key(key.clone());
+            match obstacle {
+                KeyObstacle::Undecryptable(why) => {
+                    let text = format!("objects under a former generation of key {key} could not be decrypted ({why}). {}", advice(key));
+                    findings.push(Finding::failed(subject, text));
+                }
+                KeyObstacle::Outage(why) => {
+                    let text = format!(
+                        "objects under a former generation of key {key} need the Transit engine, which failed at the last try ({why}). \
+                         Once it works, run `keepstone encryption-key retire {key}`"
+                    );
+                    findings.push(Finding::unknown(subject, text));
+                }
+                _ => {}
+            }
+        }
+        findings
+    }
+
     pub(super) fn unusable_transit_keys(&self) -> Vec<Finding> {
-        self.transit_findings(false, "fail")
+        let mut findings = self.transit_findings(false, "fail");
+        let waiting = self.facts.iter().filter(|(_, facts)| facts.untried_transit_keys.as_ref().is_some_and(|keys| !keys.is_empty()));
+        let nodes: BTreeSet<NodeId> = waiting.map(|(node, _)| *node).collect();
+        if !nodes.is_empty() {
+            let text = format!("the Transit engine has not unwrapped all keys for {} yet: ask again in a few seconds", named(&nodes));
+            findings.push(Finding::unknown(Subject::Cluster, text));
+        }
+        findings
     }
 
     pub(super) fn unrenewed_transit_keys(&self) -> Vec<Finding> {

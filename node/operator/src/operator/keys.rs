@@ -1,6 +1,7 @@
 //! The operator's commands for the key ring. Keys are drawn and wrapped in this process, so only wrapped ones reach the nodes.
 
 use super::Operator;
+use super::undecryptable::UndecryptableTally;
 use gateway::encryption::keys::{ObjectName, StoreKey};
 use gateway::encryption::masters::MasterKeys;
 use gateway::encryption::transit;
@@ -155,11 +156,12 @@ impl Operator {
         let buckets = self.buckets(STEP_WAIT).await?.into_iter().map(|bucket| (bucket.id, bucket.name)).collect();
         // A restored root group may have forgotten a move. An object key that was once under the store secret stays exposed.
         let spares_transit = current.transit_key().is_none() && !is_move_back && !directory.moving_keys().iter().any(|key| key == name);
-        self.rewrap_all(&current, &buckets, spares_transit).await
+        self.rewrap_all(&directory, &current, &buckets, spares_transit).await
     }
 
     async fn rewrap_all(
         &self,
+        directory: &Directory,
         current: &MasterKey,
         buckets: &BTreeMap<BucketId, String>,
         spares_transit: bool,
@@ -169,6 +171,8 @@ impl Operator {
         let walks = Walks::new(self.groups.clone());
         let master_keys = MasterKeys::new(&self.secret_keys, &self.placement);
         let mut walk = RetirementWalk::default();
+        let mut undecryptable = UndecryptableTally::new(&self.placement, directory, current);
+        let mut has_spared = false;
         let mut cover = Partitions::new(&walks, &self.founded.partitions).cover_in_turn();
         while let Some(metadata::Visit { partition, walks, .. }) = cover.next_visit().map_err(failed)? {
             let mut at = Some(Vec::new());
@@ -182,6 +186,7 @@ impl Operator {
                     let Some(bucket) = buckets.get(&entry.bucket) else { continue };
                     let transit_key = entry.envelope.form.master().and_then(MasterKey::transit_key);
                     if let Some(transit_key) = transit_key.filter(|_| spares_transit) {
+                        has_spared = true;
                         walk.obstacle.get_or_insert_with(|| {
                             format!(
                                 "{:?} in {bucket}: the Transit engine wraps it, but the store secret wraps new objects. Run `keepstone \
@@ -192,13 +197,29 @@ impl Operator {
                         continue;
                     }
                     involves_transit |= transit_key.is_some();
-                    match master_keys.rewrap(&entry.envelope, ObjectName { bucket, key: &entry.key }, current).await {
-                        Ok(new) => changes.push(Rewrap { row: entry.row, old: entry.envelope.object_key, new }),
-                        Err(error) if error.is_outage() => return Err(Error::Refused(format!("{error}. Then run the command again"))),
-                        Err(error) => {
-                            tracing::warn!(bucket, key = ?entry.key, %error, "a version or upload cannot be decrypted");
-                            walk.obstacle.get_or_insert_with(|| format!("{:?} in {bucket}: {error}", entry.key));
+                    let object = || ObjectName { bucket, key: &entry.key };
+                    // Apart from the rewrapping, which also fails if only the current generation cannot be unwrapped.
+                    match master_keys.check_decryptable(&entry.envelope, object()).await {
+                        Ok(()) => {}
+                        Err(error) if error.is_outage() => {
+                            undecryptable.note_outage(&error).await?;
+                            return Err(interrupted(&error));
                         }
+                        Err(error) => {
+                            let is_acknowledged = undecryptable.add(&entry.row, &error).await?;
+                            let id = self.fetch_version_in_row(partition, entry.bucket, &entry.key, &entry.row).await.map_err(failed)?;
+                            let version = id.map(|id| gateway::version_id(entry.bucket, id));
+                            tracing::warn!(bucket, key = ?entry.key, version, is_acknowledged, %error, "a version or upload cannot be decrypted");
+                            if !is_acknowledged {
+                                walk.obstacle.get_or_insert_with(|| format!("{:?} in {bucket}: {error}", entry.key));
+                            }
+                            continue;
+                        }
+                    }
+                    match master_keys.rewrap(&entry.envelope, object(), current).await {
+                        Ok(new) => changes.push(Rewrap { row: entry.row, old: entry.envelope.object_key, new }),
+                        Err(error) if error.is_outage() => return Err(interrupted(&error)),
+                        Err(error) => _ = walk.obstacle.get_or_insert_with(|| format!("{:?} in {bucket}: {error}", entry.key)),
                     }
                 }
                 if !changes.is_empty() {
@@ -218,8 +239,19 @@ impl Operator {
                 at = page.next;
             }
         }
+        if !has_spared {
+            undecryptable.finish(walk.found - walk.rewrapped).await?;
+        }
+        if undecryptable.acknowledged() > 0 {
+            walk.obstacle
+                .get_or_insert_with(|| "locked versions whose loss is acknowledged. Delete them once their locks have ended".into());
+        }
         Ok(walk)
     }
+}
+
+fn interrupted(outage: &transit::Error) -> Error {
+    Error::Refused(format!("{outage}. Then run the command again"))
 }
 
 /// Not [`Error::Unavailable`], which would blame the root group.

@@ -28,6 +28,9 @@ pub(super) fn plan(found: &Findings) -> RecoveryPlan {
         let text = "The store cannot repair objects that lack too many shards. Bring back any old drive that you still have. Otherwise list \
                     them, save what is left of them, and then upload them again or delete them.";
         plan.advise(StepKind::Review, text, &["lost-objects list", "lost-objects salvage DIR"]);
+        let text = "If an object lock refuses the deletion of a lost version, acknowledge its loss. It keeps its record and its lock, and \
+                    becomes a warning.";
+        plan.advise(StepKind::Review, text, &["lost-objects acknowledge BUCKET KEY VERSION_ID"]);
     } else if plan.steps.is_empty() {
         // This also ends a successful `--apply`, while the rebuild runs.
         plan.advise(StepKind::Watch, "Follow any advice above, and watch the store's own repairs until all is well.", &["status"]);

@@ -113,6 +113,9 @@ impl TransitTrial {
         }
         self.read_all().await?;
 
+        if seed % 2 == 1 {
+            self.move_without_the_former_key().await?;
+        }
         self.move_under_faults(None).await?;
         self.engine.set_fault(Some(EngineFault::KeyDeleted));
         let operator = self.store.cluster.following_operator();
@@ -290,6 +293,26 @@ impl TransitTrial {
         for (key, content) in &self.objects {
             self.store.reads_as(key, *content).await?;
         }
+        Ok(())
+    }
+
+    /// The status must remember what the move has met, although no client reads and all nodes restart. A later move ends that.
+    async fn move_without_the_former_key(&self) -> Verdict {
+        let operator = self.store.cluster.following_operator();
+        self.engine.set_fault(Some(EngineFault::KeyDeleted));
+        repeated("a move that meets undecryptable objects", || async {
+            let outcome = operator.move_key(self.key_name, None).await.map_err(|error| error.to_string());
+            demand(outcome.as_ref().is_err_and(|text| text.contains("left under former generations")), || format!("{outcome:?}"))
+        })
+        .await?;
+        self.restart_all().await;
+        repeated("the status", || async {
+            let checks = operator.overview(soon()).await.checks();
+            let has_alarm = checks.iter().any(|row| row.code == "keys-usable" && row.result == CheckResult::Failed);
+            demand(has_alarm, || "it does not name the objects that cannot be decrypted".to_owned())
+        })
+        .await?;
+        self.engine.set_fault(None);
         Ok(())
     }
 

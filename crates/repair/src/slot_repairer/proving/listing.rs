@@ -171,13 +171,11 @@ impl Prover {
 
     /// The versions and uploads that the partition has recorded as lost.
     async fn recorded_rows(&self, visit: &Visit) -> Result<BTreeSet<Vec<u8>>, Failure> {
-        let (mut rows, mut next) = (BTreeSet::new(), uses_rows(&self.placement).then(Vec::new));
-        while let Some(from) = next {
-            let page = visit.walks.losses(visit.partition, from, u32::MAX, now() + REPLY_TIMEOUT).await?;
-            rows.extend(page.entries.into_iter().map(|loss| loss.at.row));
-            next = page.next;
+        if !uses_rows(&self.placement) {
+            return Ok(BTreeSet::new());
         }
-        Ok(rows)
+        let recorded = crate::loss_survey::fetch_recorded_losses(&visit.walks, visit.partition, || now() + REPLY_TIMEOUT).await?;
+        Ok(recorded.into_iter().map(|loss| loss.at.row).collect())
     }
 
     pub(super) async fn check_page(

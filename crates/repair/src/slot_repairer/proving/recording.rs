@@ -7,7 +7,7 @@
 
 use super::{APART_HURRIED, APART_MAX, BLOBS, CheckDepth, Prover, REPLY_TIMEOUT, REST};
 use crate::inventory::Inventory;
-use crate::loss_survey::{BucketNames, fetch_cause, request_searches, uses_rows, uses_short_rows};
+use crate::loss_survey::{BucketNames, fetch_cause, forget_acknowledgement, request_searches, uses_rows, uses_short_rows};
 use crate::losses::names_max;
 use futures::future::{join3, join4};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
@@ -235,6 +235,8 @@ impl LossKeeper {
             prover.losses.seek();
         }
         probe!("repair: a lost object is readable again");
+        // Before the row goes, or nothing would repeat this after a failure.
+        forget_acknowledgement(&prover.placement, &at.row, now() + REPLY_TIMEOUT).await?;
         Ok(prover.walks.change_losses(*partition, LossCommand::Clear { at, proof }, now() + REPLY_TIMEOUT).await?)
     }
 }

@@ -48,6 +48,11 @@ const FAULTS: &[(&str, Change)] = &[
     ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, Some(why()))].into())),
     ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, None)].into())),
     ("keys-usable", |seen| root(seen).keys_of_lost_secrets.push(why())),
+    ("keys-usable", |seen| root(seen).key_obstacles.push((why(), placement::KeyObstacle::Undecryptable(why())))),
+    ("keys-usable", |seen| root(seen).key_obstacles.push((why(), placement::KeyObstacle::Outage(why())))),
+    ("locked-objects-readable", |seen| seen.losses.as_mut().unwrap().acknowledged = [(GroupId(1), 1)].into()),
+    ("locked-objects-readable", |seen| root(seen).acknowledged_undecryptable = 1),
+    ("transit-keys-usable", |seen| seen.facts.entry(NODE).or_default().untried_transit_keys = Some(vec![why()])),
     ("transit-keys-usable", |seen| fail_transit(seen, false)),
     ("transit-keys-renewed", |seen| fail_transit(seen, true)),
     ("key-moves-finished", |seen| root(seen).moving_keys.push(why())),
@@ -161,7 +166,7 @@ const GAPS: &[(&str, Change)] = &[
     }),
     ("rows-decoded", |seen| {
         seen.undecodable.insert(why());
-        seen.root.iter_mut().for_each(|root| root.moving_keys.clear());
+        seen.root.iter_mut().for_each(|root| (root.moving_keys, root.key_obstacles, root.acknowledged_undecryptable) = Default::default());
         seen.links.iter_mut().flatten().for_each(|link| link.differing_keys = None);
         seen.root.iter_mut().for_each(|root| (root.session_names, root.diverged, root.doubts) = Default::default());
         seen.root.iter_mut().for_each(|root| (root.missed_restores, root.keys_of_lost_secrets, root.backups) = Default::default());
@@ -348,6 +353,26 @@ fn the_status_waits_only_for_missing_results_and_only_just_after_a_start() {
     let long_ago: Change = |seen| (1..=6).for_each(|node| report(seen, node).running_s = 15);
     let cases = [&[][..], &[unchecked], &[unchecked, damaged], &[unchecked, long_ago]];
     assert_eq!(cases.map(|changes| after(changes).awaits_first_checks()), [false, true, false, false]);
+}
+
+#[test]
+fn no_status_says_that_all_can_be_read_beside_a_doubt_about_keys_or_an_acknowledged_loss() {
+    let codes = ["keys-usable", "transit-keys-usable", "key-moves-finished", "locked-objects-readable"];
+    assert!(well(6).brief_text().contains(brief::READABLE));
+    for &(code, fault) in FAULTS.iter().filter(|(code, _)| codes.contains(code)) {
+        assert!(!after(&[fault]).brief_text().contains(brief::READABLE), "{code}");
+    }
+}
+
+#[test]
+fn an_acknowledged_loss_is_a_warning_and_hides_no_other() {
+    for (reported, is_well) in [(4, true), (5, false)] {
+        let mut seen = well(6);
+        seen.losses.as_mut().unwrap().acknowledged.insert(GroupId(1), 4);
+        report(&mut seen, 2).lost.push(LostObjects { partition: 1, objects: reported, some: Vec::new() });
+        assert_eq!((seen.is_well(), seen.lost().0), (is_well, reported - 4));
+        assert_eq!(judged(&seen, "locked-objects-readable").result(), CheckResult::Failed);
+    }
 }
 
 #[test]
