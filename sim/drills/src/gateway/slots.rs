@@ -65,7 +65,7 @@ pub async fn orphans_are_proved(mut bench: Bench) -> Verdict {
     bench.expect(bench.put("key", BLOB_BYTES), "200").await?;
     let Body::Blobs(blobs) = bench.record("key").await?.0.body else { return Err("the object has no blobs".to_owned()) };
     let (clients, BlobRef { volume, blob, .. }) = (bench.clients.clone(), blobs[0]);
-    let (queue, _deleting) = bench.machine.spawn(async move { OrphanQueue::new(clients) }).await;
+    let (queue, _deleting, _) = bench.machine.spawn(async move { OrphanQueue::new(clients) }).await;
     let refusals = [NotOpen, Closed, Settled, Changed, NeedsOrigin, NeedsTime, TimeInDoubt, LockNotEnabled, MustEncrypt, OlderRelease];
     let mut cases = vec![(Ok(()), false), (Err(Unknown(String::new())), false), (Err(Malformed(String::new())), false)];
     cases.extend(refusals.choose_multiple(&mut bench.random, 4).map(|error| (Err(error.clone()), true)));
