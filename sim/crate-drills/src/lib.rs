@@ -66,6 +66,9 @@ pub fn begin(drill: Drill, seed: u64) -> ChaCha12Rng {
 
 /// The limits that have their small value when `drill` begins.
 pub fn small_limits(drill: Drill, seed: u64) -> BTreeSet<String> {
+    if drill == Drill::SmallLife {
+        return BTreeSet::new();
+    }
     let bears_scale = matches!(drill, Drill::Backup | Drill::Mirror);
     let limits = LIMITS.iter().map(|(name, _)| *name).filter(|name| bears_scale || !SCALE_LIMITS.contains(name));
     let limits = limits.filter(|name| !name.starts_with(SPLIT_LIMIT));
@@ -115,6 +118,7 @@ pub fn conclude(drill: Drill, found: Vec<Violation>) -> Vec<Violation> {
             | Drill::Shapes
             | Drill::Handover
             | Drill::S3
+            | Drill::SmallLife
     );
     let is_trusted = !loses_nothing || !side::probes().contains_key("doubt-raised");
     let doubted = check("doubted-for-a-reason", demand(is_trusted, || "a doubt was raised".to_owned()));

@@ -92,6 +92,8 @@ pub enum Drill {
     Rollback,
     /// A master key moves to a Transit engine that fails, and back
     Transit,
+    /// Months of one small machine that is mostly off, fills up and is pruned, with production settings
+    SmallLife,
 }
 
 impl Drill {
@@ -102,7 +104,7 @@ impl Drill {
             S3 | Rights => 1,
             Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
-            Disaster | Rollback | Group | Costs | Repair | Shapes | Handover => 4,
+            Disaster | Rollback | Group | Costs | Repair | Shapes | Handover | SmallLife => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,
             Fences | Limits | Volumes | Spread | Claims | Superblock | Slot | Root => 8,
         }

@@ -19,6 +19,8 @@ use crate::{armed, fail_fast, panics, passages, violation};
 
 /// Simulated time for a drill, and for a plan beyond its workloads. A run that needs more is taken to hang.
 pub const TIME_MAX: Duration = Duration::from_secs(3 * 3600);
+/// The same for the drill `small-life`, whose machine runs for hours.
+const LIFE_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// What is to be seen of a run.
 #[derive(Args, Clone, Debug, Default)]
@@ -75,7 +77,8 @@ pub fn drill(code: DrillCode, arguments: &DrillArguments) -> Result<ExitCode, St
     let started = Instant::now();
     prepare(options)?;
     let check = options.fail_fast.clone();
-    let (violations, took) = side::run(side::Settings { time_max: TIME_MAX, ..side::Settings::new(seed) }, move || async move {
+    let time_max = if drill == Drill::SmallLife { LIFE_TIME_MAX } else { TIME_MAX };
+    let (violations, took) = side::run(side::Settings { time_max, ..side::Settings::new(seed) }, move || async move {
         heap::begin();
         let violations = fail_fast::until_violation(check, code(drill, seed)).await.unwrap_or_else(|first| first);
         (violations, Duration::from_nanos(side::elapsed_ns()))

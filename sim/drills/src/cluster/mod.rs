@@ -15,6 +15,7 @@ pub mod moves;
 pub mod rollback;
 pub mod shapes;
 mod shards;
+pub mod small_life;
 pub mod snapshots;
 pub mod steps;
 pub mod store;

@@ -5,15 +5,15 @@ use rand::Rng;
 use runtime::side::stream_for;
 
 use super::schedule::{NextRun, Purpose};
-use crate::driver::drill::{Drill, HANDOVER_OPERATIONS, HANDOVER_VICTIMS};
+use crate::driver::drill::{Drill, HANDOVER_OPERATIONS, HANDOVER_VICTIMS, SMALL_LIFE_STORIES};
 use crate::driver::processes::Source;
 use crate::driver::{bug_table, scenarios};
 
 const DRILL_SEED: u64 = 1;
 const HANDOVER_SEEDS: u64 = HANDOVER_VICTIMS * HANDOVER_OPERATIONS;
 
-/// Which scenarios run. Both suites also run past failures, the canaries, some seeds of the swarm, each drill, the cheap runs that
-/// find planted bugs, and one seed a second time.
+/// Which scenarios run. Both suites also run past failures, the canaries, some seeds of the swarm, each drill, the stories of
+/// `small-life`, the cheap runs that find planted bugs, and one seed a second time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Suite {
     /// The scenarios in chaos-scenarios/quick.txt
@@ -41,7 +41,9 @@ impl Suite {
         let drills = Drill::value_variants().iter().map(|&drill| NextRun::Fixed(Purpose::Drill, Source::Drill { drill, seed: DRILL_SEED }));
         let cuts = (0..HANDOVER_SEEDS).filter(|seed| self == Suite::Full && *seed != DRILL_SEED);
         let cuts = cuts.map(|seed| NextRun::Fixed(Purpose::Drill, Source::Drill { drill: Drill::Handover, seed }));
-        Ok(seeds.chain(mixes).chain(again).chain(drills).chain(cuts).collect())
+        let stories = (1..=SMALL_LIFE_STORIES).filter(|seed| *seed != DRILL_SEED);
+        let stories = stories.map(|seed| NextRun::Fixed(Purpose::Drill, Source::Drill { drill: Drill::SmallLife, seed }));
+        Ok(seeds.chain(mixes).chain(again).chain(drills).chain(stories).chain(cuts).collect())
     }
 }
 
@@ -66,7 +68,7 @@ mod tests {
         let (quick, full) = (Suite::Quick.listed_runs(&all).unwrap(), Suite::Full.listed_runs(&all).unwrap());
         let count = |purpose| full.iter().filter(|run| run.purpose() == purpose).count();
         let seeds = all.len() + scenarios::swarm_seeds().unwrap().len();
-        let drills = Drill::value_variants().len() + HANDOVER_SEEDS as usize - 1;
+        let drills = Drill::value_variants().len() + (HANDOVER_SEEDS - 1 + SMALL_LIFE_STORIES - 1) as usize;
         assert_eq!([Purpose::Seed, Purpose::Again, Purpose::Drill].map(count), [seeds, 1, drills]);
         assert!(quick.len() < full.len() && quick.iter().all(|run| full.contains(run)));
     }
