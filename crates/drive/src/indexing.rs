@@ -3,8 +3,8 @@
 
 use crate::drive::Drive;
 use protocol::layout::SlotAddress;
-use runtime::jobs::pause_by_uptime;
-use runtime::time::{now, sleep};
+use runtime::jobs::JobPause;
+use runtime::time::sleep;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,11 +29,11 @@ impl Drive {
     pub async fn keep_indexes(self: Arc<Drive>) {
         let mut ends: BTreeMap<SlotAddress, u64> = BTreeMap::new();
         let hour = LOOK * runtime::shrinkable("hourly-passes", HOURLY, 6);
-        let mut hourly_at = now() + pause_by_uptime(hour);
+        let mut hourly_pause = JobPause::begin(hour);
         while self.disk().closed().is_none() {
-            let is_hourly = now() >= hourly_at;
+            let is_hourly = hourly_pause.is_over();
             if is_hourly {
-                hourly_at = now() + pause_by_uptime(hour);
+                hourly_pause = JobPause::begin(hour);
             }
             let mut seen = BTreeMap::new();
             let mut last = None;

@@ -1,7 +1,7 @@
 //! Background jobs of a node: the work that no client waits for, and whose end no client would notice.
 //!
 //! Many machines run for only minutes a day, and a job that sleeps for an hour would never run on them. So pauses between rounds start
-//! short and grow with the uptime: see [`pause_by_uptime`].
+//! short and grow with the uptime: see [`pause_by_uptime`]. A resume from a suspension counts as a start.
 //!
 //! Always holds: no panic of a job goes unseen. It is recorded in the job's [`JobStatus`], and then either the job starts again or
 //! [`Jobs::fatal_panic`] tells the node's owner to end the process.
@@ -97,6 +97,14 @@ struct JobRecord {
     progress: JobProgress,
 }
 
+/// A pause between two rounds that has begun. Its length [follows the uptime](pause_by_uptime), and it ends a minute after a resume.
+#[derive(Clone, Copy, Debug)]
+pub struct JobPause {
+    began: Instant,
+    length: Duration,
+    rest: Duration,
+}
+
 /// The pause to take between two rounds of periodic work: `wanted`, but no longer than this process has been running, or than a minute if
 /// it has run for less. An hourly job thus runs 1, 2, 4, 8, 16, 32 and 64 minutes after a start, and hourly from then on. One of the early
 /// rounds comes after whatever the job must wait for at a start, so the job need not know what that is.
@@ -108,6 +116,44 @@ pub fn pause_by_uptime(wanted: Duration) -> Duration {
 
 fn capped_pause(wanted: Duration, uptime: Duration) -> Duration {
     wanted.min(uptime.max(UPTIME_PAUSE_MIN))
+}
+
+impl JobPause {
+    /// Begins a pause of `wanted`, or [less](pause_by_uptime).
+    pub fn begin(wanted: Duration) -> JobPause {
+        let length = pause_by_uptime(wanted);
+        JobPause { began: now(), length, rest: Duration::ZERO }
+    }
+
+    /// It lasts at least `rest`, whatever the uptime. That bounds the share of time that the work takes.
+    pub fn at_least(self, rest: Duration) -> JobPause {
+        JobPause { rest, ..self }
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.left().is_zero()
+    }
+
+    pub async fn wait(self) {
+        loop {
+            // A resume wakes no timer, so a long pause looks for one now and then.
+            sleep(self.left().min(UPTIME_PAUSE_MIN)).await;
+            if self.is_over() {
+                return;
+            }
+        }
+    }
+
+    fn left(&self) -> Duration {
+        let lasted = since(self.began);
+        let uptime = crate::side::uptime();
+        let mut left = self.length.saturating_sub(lasted);
+        // Only a resume makes the uptime shorter than the pause has lasted. The next round then comes as it does after a start.
+        if uptime < lasted {
+            left = left.min(UPTIME_PAUSE_MIN.saturating_sub(uptime));
+        }
+        left.max(self.rest.saturating_sub(lasted))
+    }
 }
 
 impl JobPace {
@@ -166,23 +212,22 @@ impl Job {
         self.edit(|record| record.pace = Some(pace));
         let (mut memory, mut restarts) = (Memory::default(), RESTART_PAUSES);
         if !pace.begins_at_once {
-            sleep(pause_by_uptime(pace.pause)).await;
+            JobPause::begin(pace.pause).wait().await;
         }
         loop {
             let begun = now();
             let running = self.edit(|record| record.progress.begin_round(begun));
             let outcome = self.guard(round(&mut memory)).await;
             drop(running);
-            // The rest is never cut: it bounds the share of time that the job takes.
-            let mut pause = pause_by_uptime(pace.pause).max(since(begun) * pace.rest);
+            let mut rest = since(begun) * pace.rest;
             match outcome {
                 Ok(outcome) => {
                     restarts.reset();
                     self.note(outcome);
                 }
-                Err(_) => (memory, pause) = (Memory::default(), pause.max(restarts.next_pause())),
+                Err(_) => (memory, rest) = (Memory::default(), rest.max(restarts.next_pause())),
             }
-            sleep(pause).await;
+            JobPause::begin(pace.pause).at_least(rest).wait().await;
         }
     }
 

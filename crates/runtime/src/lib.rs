@@ -20,6 +20,7 @@ pub mod text;
 mod ticks;
 pub mod time;
 pub mod tls;
+mod uptime;
 
 #[cfg_attr(madsim, path = "simulated/mod.rs")]
 #[cfg_attr(not(madsim), path = "production/mod.rs")]

@@ -20,6 +20,7 @@ pub(crate) use disk::{
 pub(crate) use net::{TcpListener, TcpStream};
 pub(crate) use tokio::time::{sleep, sleep_until, timeout};
 
+use crate::uptime::Uptime;
 use rand::{SeedableRng, TryRngCore};
 use rand_chacha::ChaCha12Rng;
 
@@ -34,8 +35,9 @@ pub(crate) fn wall_ms() -> u64 {
 
 /// Counted from the first call, which a node's jobs make as they start.
 pub(crate) fn uptime() -> std::time::Duration {
-    static STARTED: std::sync::OnceLock<tokio::time::Instant> = std::sync::OnceLock::new();
-    crate::time::since(*STARTED.get_or_init(now))
+    static UPTIME: std::sync::Mutex<Option<Uptime>> = std::sync::Mutex::new(None);
+    let mut uptime = UPTIME.lock().expect("nothing panics under this lock");
+    uptime.get_or_insert_with(|| Uptime::new(now(), since_boot())).read(now(), since_boot())
 }
 
 pub(crate) fn fill_entropy(target: &mut [u8]) {

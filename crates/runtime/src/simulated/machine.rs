@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::net::SimNet;
 use super::{Clock, SimDrive};
+use crate::uptime::Uptime;
 
 /// The executor drops the tasks of a killed process in its next turns, which take 100 ns each.
 const DROPPED_WITHIN: Duration = Duration::from_millis(1);
@@ -17,15 +18,16 @@ const DROPPED_WITHIN: Duration = Duration::from_millis(1);
 thread_local! {
     /// The last kill of each machine. A simulation is one thread.
     static KILLED_AT: RefCell<BTreeMap<u64, Instant>> = const { RefCell::new(BTreeMap::new()) };
-    /// When each machine's present process began, on that machine's clock.
-    static STARTED_AT: RefCell<BTreeMap<u64, Instant>> = const { RefCell::new(BTreeMap::new()) };
+    /// That of each machine's present process.
+    static UPTIMES: RefCell<BTreeMap<u64, Uptime>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// For how long the present task's process has run. As in production, it is counted from that process's first call.
 pub(crate) fn uptime() -> Duration {
     let now = super::clock::now();
-    let started_at = STARTED_AT.with_borrow_mut(|starts| *starts.entry(super::machine_or_simulator()).or_insert(now));
-    now.saturating_duration_since(started_at)
+    let since_boot = super::clock::since_boot();
+    let machine = super::machine_or_simulator();
+    UPTIMES.with_borrow_mut(|uptimes| uptimes.entry(machine).or_insert(Uptime::new(now, since_boot)).read(now, since_boot))
 }
 
 /// Whether the present task's machine was killed so recently that its tasks may still be being dropped.
@@ -133,7 +135,7 @@ impl Machine {
         // It may have ended by itself a moment ago, and its sockets are not dropped yet.
         network.process_died(self.number());
         network.power_on(self.number());
-        STARTED_AT.with_borrow_mut(|starts| starts.remove(&self.number()));
+        UPTIMES.with_borrow_mut(|uptimes| uptimes.remove(&self.number()));
         simulation.restart(self.id);
     }
 

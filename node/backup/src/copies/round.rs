@@ -14,7 +14,7 @@ use crate::{BackupClient, Error, REPLY_TIMEOUT};
 use node_local::report::{self, NodeSurvey, ReportAnswer};
 use placement::{CopyHold, LiveMap, feature};
 use protocol::{DriveId, NodeId};
-use runtime::jobs::pause_by_uptime;
+use runtime::jobs::{JobPause, pause_by_uptime};
 use runtime::time::{now, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,26 +45,26 @@ impl CopyKeeper {
         let hold: Arc<CopyHold> = if holds_garbage { self.client.groups.annex() } else { Arc::default() };
         // Until this node has led a round. What it learns there only grows older, so it stays safe for a later term.
         hold.set(Some(Duration::MAX));
-        let mut next = now() + PAUSE_MIN;
+        let mut pause = JobPause::begin(PAUSE_MIN);
         let mut looked = now();
         let mut lacked_room = false;
         loop {
             sleep(POLL_INTERVAL).await;
             if !leads_root() || self.client.placement.level() < feature::METADATA_COPY {
                 self.note_failure(None);
-                if leads_root() && now() >= next {
+                if leads_root() && pause.is_over() {
                     // This level has no copies.
                     hold.set(None);
                 }
-            } else if now() >= next {
+            } else if pause.is_over() {
                 let mut report = |line: &str| tracing::debug!("{line}");
                 let mut round =
                     Round { client: &self.client, report: &mut report, is_forced: false, spent: Duration::ZERO, hold: &hold, lacked_room };
                 let outcome = round.run().await;
                 let due_s = outcome.iter().flatten().map(|copy| copy.every_s.saturating_sub(copy.age_s)).min().unwrap_or(0);
                 // Garbage from before a start is freed only by the second copy after it. On a machine that runs briefly, that must come soon.
-                let pause = pause_by_uptime(Duration::from_secs(due_s.min(EVERY_S_MAX)));
-                next = now() + pause.max(PAUSE_MIN).max(round.spent * (TIME_PARTS - 1));
+                let rest = PAUSE_MIN.max(round.spent * (TIME_PARTS - 1));
+                pause = JobPause::begin(Duration::from_secs(due_s.min(EVERY_S_MAX))).at_least(rest);
                 let failure = outcome.err().map(|error| error.to_string());
                 lacked_room = failure.as_deref().is_some_and(says_no_room);
                 self.note_failure(failure);
