@@ -19,9 +19,12 @@
  * @typedef {{text: string, consequences: string[], clients: string, command: Maybe<string>, checks: string[]}} Item
  * @typedef {{verdict: string, objects: string, protection: string, metadata_copy: Maybe<string>, items: Item[], warnings: string[],
  *   notices: string[]}} Summary
+ * @typedef {{kind: string, bytes: number, within_s: Maybe<number>, text: string}} SpacePart
+ * @typedef {{returning_bytes: number, held_bytes: number, all_counted: boolean, returning: SpacePart[], held: SpacePart[],
+ *   other_files_bytes: number}} Space
  * @typedef {{well: boolean, causes: string[], steps: {text: string, commands: string[], losses: string[]}[]}} Plan
  * @typedef {{well: boolean, summary: Summary, metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
- *   stored_bytes: number, metadata_bytes: number, available_bytes: Maybe<number>, objects_lost: number,
+ *   stored_bytes: number, metadata_bytes: number, available_bytes: Maybe<number>, objects_lost: number, space: Maybe<Space>,
  *   objects: Maybe<{count: number, bytes: number, all_counted: boolean}>, drives_closed: {drive: number, reason: string}[],
  *   slots_being_rebuilt: Maybe<number>, slots_to_be_rebuilt: Maybe<number>, rebuilt_in_s: Maybe<number>,
  *   replication: Maybe<Link[]>, backup: Maybe<{age_s: Maybe<number>, held_bytes: Maybe<number>}>,

@@ -21,7 +21,7 @@ export function overview() {
     const warnings = status.summary.warnings.map((line) => notice("warn", paragraph(sentence(line))));
     const figures = div("columns", ...space(status), nodes(status));
     const notices = status.summary.notices.map((line) => paragraph(sentence(line)));
-    return [verdict(status), ...warnings, figures, ...notices, copies(status), versions(status)];
+    return [verdict(status), ...warnings, figures, ...notices, otherSpace(status), copies(status), versions(status)];
   });
   return [heading("Overview"), health, polled(async () => plots(await get("traffic")))];
 }
@@ -38,6 +38,19 @@ function space({ objects, available_bytes }) {
   const used = objects && bar("Space used", objects.bytes / (objects.bytes + (available_bytes ?? 0)));
   const room = typeof available_bytes === "number" ? "After parity" : NO_QUORUM;
   return [tile("Stored", least + size(objects?.bytes), small(stored)), tile("Available", size(available_bytes), small(room), used)];
+}
+
+/** The used space that no object takes, and when it returns. @param {Status} status */
+function otherSpace({ space, metadata_bytes }) {
+  if (!space) return false;
+  const least = space.all_counted ? "" : "at least ";
+  return card(
+    "Other used space",
+    paragraph(`Returning: ${least}${size(space.returning_bytes)}. Held: ${least}${size(space.held_bytes)}.`),
+    ...space.returning.map((part) => paragraph(prose(`Returning: ${part.text}.`))),
+    ...space.held.map((part) => paragraph(prose(`Held: ${part.text}.`))),
+    small(`Also on the disks: ${size(metadata_bytes)} of metadata and inline objects, and ${size(space.other_files_bytes)} of other files.`),
+  );
 }
 
 /** @param {Status} status */

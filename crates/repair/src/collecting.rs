@@ -161,7 +161,8 @@ impl Collector {
             entries.retain(|entry| entry.id.revision <= due);
             if !entries.is_empty() {
                 // After reading the page: this client may have learned of a recovery only through that read.
-                let Some(trust) = self.trust(partition).await? else {
+                let verdict = fetch_trust(&self.placement, &self.walks, partition).await?;
+                let Ok(trust) = verdict.inspect_err(|distrust| self.placement.job(JOB).note_skipped(distrust)) else {
                     led.cursor = None;
                     return Ok(());
                 };
@@ -174,24 +175,6 @@ impl Collector {
             }
         }
         Ok(())
-    }
-
-    /// `None` if all garbage must stay. After a loss it may be the last readable content of its key, or a lost command may have locked it.
-    async fn trust(&self, partition: GroupId) -> Result<Option<Trust>, String> {
-        let mut basis = Basis::new(self.walks.recoveries(&[partition]));
-        let mut trust = self.placement.trust(Purpose::Garbage(partition), basis.clone(), now() + REPLY_TIMEOUT).await;
-        if matches!(trust, Err(Distrust::Recovered))
-            && let Some(&number) = basis.recoveries.get(&partition)
-        {
-            // Only the partition knows which writers came after its recovery.
-            let last_writer = self.walks.last_writer_before(partition, number, now() + REPLY_TIMEOUT).await;
-            basis.last_writer = last_writer.map_err(|error| error.to_string())?;
-            trust = self.placement.trust(Purpose::Garbage(partition), basis, now() + REPLY_TIMEOUT).await;
-        }
-        match trust {
-            Err(Distrust::Unknown(error)) => Err(error.to_string()),
-            trust => Ok(trust.inspect_err(|distrust| self.placement.job(JOB).note_skipped(distrust)).ok()),
-        }
     }
 
     /// Whether a confirmed recovery of the root group has lost the volume. If a search still adopts it, the audit deletes its orphans.
@@ -267,6 +250,28 @@ impl Collector {
             return Err("its layout changes".to_owned());
         }
         Ok(())
+    }
+}
+
+/// The inner error says why all garbage must stay. After a loss it may be the last readable content of its key, or a lost command may have locked it.
+pub(crate) async fn fetch_trust(
+    placement: &placement::Client,
+    walks: &Walks,
+    partition: GroupId,
+) -> Result<Result<Trust, Distrust>, String> {
+    let mut basis = Basis::new(walks.recoveries(&[partition]));
+    let mut trust = placement.trust(Purpose::Garbage(partition), basis.clone(), now() + REPLY_TIMEOUT).await;
+    if matches!(trust, Err(Distrust::Recovered))
+        && let Some(&number) = basis.recoveries.get(&partition)
+    {
+        // Only the partition knows which writers came after its recovery.
+        let last_writer = walks.last_writer_before(partition, number, now() + REPLY_TIMEOUT).await;
+        basis.last_writer = last_writer.map_err(|error| error.to_string())?;
+        trust = placement.trust(Purpose::Garbage(partition), basis, now() + REPLY_TIMEOUT).await;
+    }
+    match trust {
+        Err(Distrust::Unknown(error)) => Err(error.to_string()),
+        trust => Ok(trust),
     }
 }
 

@@ -119,6 +119,11 @@ impl SlotRepairer {
         })
     }
 
+    /// The age of the oldest object read in progress at this node's gateway. Deleted blobs stay until older reads have ended.
+    pub fn oldest_read(&self) -> Duration {
+        (self.reading)()
+    }
+
     /// Carry out work, and compare slots on `schedule`, until the task is dropped.
     pub fn run(self: &Arc<SlotRepairer>, schedule: ComparisonSchedule) -> Task<()> {
         // Before the first request for work, which tells the other nodes whether they may delete.

@@ -32,6 +32,7 @@ mod reference;
 mod replication;
 mod request_checks;
 mod slash_checks;
+mod space;
 mod spares;
 mod splits;
 mod starting;
@@ -95,8 +96,8 @@ pub struct Overview {
     unreported: BTreeMap<NodeId, report::NoReport>,
     /// The root group's answer, or why there is none.
     root: Result<Root, String>,
-    /// `None` if some partition does not answer.
-    deleted: Option<PendingGarbage>,
+    /// `None` if the root group does not answer.
+    garbage: Option<repair::GarbageCount>,
     /// `None` unless they were counted.
     objects: Option<capacity::ObjectCount>,
     /// `None` if the root group does not answer.
@@ -173,14 +174,6 @@ struct Root {
     /// The metadata copy is turned off.
     is_copy_off: bool,
     splits: splits::PartitionSurvey,
-}
-
-/// Deleted objects whose space is not reclaimed yet.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-struct PendingGarbage {
-    /// Object bytes, without parity.
-    bytes: u64,
-    more: bool,
 }
 
 /// The drives that can be read now, and what is wrong on them.

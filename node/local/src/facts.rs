@@ -84,6 +84,12 @@ pub struct NodeFacts {
     pub fills: Option<Vec<(VolumeId, u64)>>,
     /// See [`repair::SlotRepairer::filled_bytes_per_s`].
     pub filled_bytes_per_s: Option<u64>,
+    /// What deleted shards take of its drives in slots that need a vacuum: see [`repair::SlotRepairer::waste_bytes`].
+    pub vacuum_due_bytes: Option<u64>,
+    /// The same in slots that have too few of them for a vacuum.
+    pub scattered_bytes: Option<u64>,
+    /// See [`repair::SlotRepairer::oldest_read`].
+    pub oldest_read_s: Option<u64>,
     /// Whether `single_copy_writes` is in force on it.
     pub allows_single_copy: Option<bool>,
     /// Whether its replicas refuse writes, as after an automatic failover.

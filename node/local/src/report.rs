@@ -345,6 +345,7 @@ impl Reporter {
         let generations = directory.as_ref().map(|directory| directory.transit_generations()).unwrap_or_default();
         let transit_failures = self.transit_keys.get().map(|keys| keys.failures(&generations)).unwrap_or_default();
         let untried_keys = self.transit_keys.get().cloned().unwrap_or_default().untried(&generations);
+        let (vacuum_due_bytes, scattered_bytes) = self.repairer.upgrade().map(|repairer| repairer.waste_bytes()).unwrap_or_default();
         let mut facts = NodeFacts {
             untried_transit_keys: Some(untried_keys.into_iter().take(FAILING_KEYS_MAX).collect()),
             transit_failures: Some(transit_failures.into_iter().take(FAILING_KEYS_MAX).collect()),
@@ -364,6 +365,9 @@ impl Reporter {
             writers: Some(self.writer.get().copied().into_iter().collect()),
             fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
             allows_single_copy: Some(self.single_copy.get() == Some(&true)),
+            vacuum_due_bytes: Some(vacuum_due_bytes),
+            scattered_bytes: Some(scattered_bytes),
+            oldest_read_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.oldest_read().as_secs())),
             drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),
             failing_requests: Some(self.outcomes.get().map(|outcomes| outcomes.failing()).unwrap_or_default()),
             slash_scan: Some(self.slash_scan.get().map(|scan| scan.borrow().clone()).unwrap_or_default()),

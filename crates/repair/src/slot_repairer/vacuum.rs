@@ -26,6 +26,20 @@ struct DueSlot {
 }
 
 impl SlotRepairer {
+    /// The bytes that deleted shards still take on this node's drives: in slots that need a vacuum, and in the others.
+    pub fn waste_bytes(&self) -> (u64, u64) {
+        let mut due = 0;
+        let mut scattered = 0;
+        for (_, drive) in self.server.open_drives() {
+            for slot in drive.read_slots().into_iter().filter_map(|(_, slot)| slot).filter(|slot| !slot.is_stray()) {
+                let space = slot.space();
+                let sum = if space.needs_vacuum() { &mut due } else { &mut scattered };
+                *sum += space.allocated.saturating_sub(space.needed);
+            }
+        }
+        (due, scattered)
+    }
+
     pub(super) async fn tell_waste(self: Arc<SlotRepairer>) {
         let job = self.placement.job("report-waste");
         let round = async move |due: &mut BTreeMap<(DriveId, SlotAddress), DueSlot>| {

@@ -1,6 +1,7 @@
 //! How many objects a cluster holds, and how much more fits.
 
 use super::drive_checks::is_full;
+use super::space::{BRIEF_BYTES_MIN, SpaceAccount, SpaceEvidence};
 use super::{ClusterView, Overview};
 use metadata::BucketRef;
 use node_local::report::{DriveReport, Report};
@@ -18,6 +19,9 @@ pub(super) struct ObjectCount {
     /// As clients see them.
     pub bytes: u64,
     pub all_counted: bool,
+    /// The parts of unfinished uploads, which are not in `bytes`. The account of space shows them.
+    #[serde(skip)]
+    pub unfinished_bytes: u64,
 }
 
 impl ClusterView {
@@ -40,7 +44,8 @@ impl ClusterView {
             after.clone_from(&last.name);
             let buckets = Vec::from_iter(page.into_iter().map(|bucket| BucketRef { id: bucket.id, partitions: bucket.partitions }));
             for usage in walks.usage_of_buckets(&buckets, deadline).await {
-                let versions = usage.ok()?.versions;
+                let metadata::usage::UsageCounts { versions, breakdown, .. } = usage.ok()?;
+                sum.unfinished_bytes += breakdown.part_bytes;
                 sum.count += versions.objects;
                 sum.bytes += versions.bytes;
             }
@@ -61,6 +66,33 @@ impl Overview {
         };
         let rooms = self.reports().flat_map(|(_, report, _)| of_node(report)).collect();
         Some(root.write_scheme().map_or(0, |scheme| fitting_bytes(scheme, rooms)))
+    }
+
+    /// What else takes space, and when it returns. `None` without the root group.
+    pub(super) fn space_account(&self) -> Option<SpaceAccount> {
+        let root = self.root.as_ref().ok()?;
+        Some(SpaceAccount::new(&SpaceEvidence {
+            garbage: self.garbage.as_ref()?,
+            reports: self.reports().map(|(_, report, _)| report).collect(),
+            facts: self.facts.values().collect(),
+            backups: &root.backups,
+            scheme: root.layout.class,
+            has_absence: !self.away().is_empty() || root.leaving.values().any(|(volumes, _)| *volumes != Some(0)),
+            unfinished_bytes: self.objects.map_or(0, |objects| objects.unfinished_bytes),
+        }))
+    }
+
+    /// Whether deleted objects or orphans may be what fills `drive`. The whole account would cost too much for each of many drives.
+    pub(super) fn has_dead_data(&self, drive: DriveId) -> bool {
+        let facts = self.reported(drive).and_then(|(node, _)| self.facts.get(&node));
+        let of_node = facts.into_iter().flat_map(|facts| [facts.returning_orphan_bytes, facts.kept_orphan_bytes, facts.vacuum_due_bytes]);
+        let of_backups = self.root.as_ref().ok().and_then(|root| root.backups.held_bytes);
+        of_node.chain([of_backups, self.garbage.as_ref().map(|garbage| garbage.bytes)]).flatten().any(|bytes| bytes >= BRIEF_BYTES_MIN)
+    }
+
+    /// The garbage queues, if all partitions have answered.
+    pub(super) fn deleted(&self) -> Option<&repair::GarbageCount> {
+        self.garbage.as_ref().filter(|garbage| garbage.silent.is_empty())
     }
 
     /// The size of the metadata's files on all open drives.

@@ -156,7 +156,11 @@ impl Overview {
     pub(super) fn full(&self, drive: &DriveReport) -> Option<Finding> {
         is_full(drive).then(|| {
             let (name, free) = (self.name(DriveId(drive.drive)), size(drive.free_bytes));
-            let advice = "delete objects, or free space on its disk";
+            let advice = if self.has_dead_data(DriveId(drive.drive)) {
+                "first see what the status lists as returning or held, or free space on its disk"
+            } else {
+                "delete objects, or free space on its disk"
+            };
             Finding::failed(drive, format!("{name} is full ({free} free) and takes no new volumes: {advice}"))
         })
     }

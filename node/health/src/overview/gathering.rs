@@ -1,24 +1,26 @@
 //! Fetches the facts of an overview from the nodes, the root group and the partitions. It judges nothing.
 
+use super::space::{SpaceAccount, SpaceEvidence};
 use super::spares::{self, Spares};
-use super::{Availability, ClusterView, Overview, PendingGarbage, Root, classes, emptied, growth, reach, starting, stopping};
+use super::{Availability, ClusterView, Overview, Root, classes, emptied, growth, reach, starting, stopping};
 use crate::missed_restores::MissedRestore;
 use crate::partition_list::unlisted_owners;
+use futures::FutureExt;
 use futures::future::try_join_all;
+use gateway::SpaceOutlook;
 use gateway::oidc::{SessionNames, SignOn};
 use node_backup::{BackupList, BackupSummary};
 use node_local::report::{self, NodeSurvey, ReportAnswer};
 use placement::level::LEVEL;
 use placement::{AcknowledgedLoss, Error, KeyObstacle, feature};
-use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId};
+use protocol::{ClusterMap, DriveId, DriveState, NodeId, Scheme};
+use repair::GarbageCount;
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The longest wait for the partitions. It leaves time for an election.
 const DELETED_WAIT: Duration = Duration::from_secs(3);
-/// The most entries read from a partition's garbage queue. A longer queue is reported as "or more".
-const DELETED_MAX: u32 = 256;
 /// With more nodes than this, some node is often away. Those that the root leader suspects then get only a short wait.
 const FEW_NODES_MAX: usize = 64;
 const SUSPECT_WAIT: Duration = Duration::from_millis(500);
@@ -60,10 +62,13 @@ impl ClusterView {
         };
         map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
         // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
-        let ((deleted, silent), losses) = match &root {
-            Ok(root) => futures::join!(self.deleted(now() + DELETED_WAIT), self.losses(root.standing.level, now() + DELETED_WAIT)),
-            Err(_) => ((None, Vec::new()), None),
+        let (garbage, losses) = match &root {
+            Ok(root) => {
+                futures::join!(self.count_garbage(now() + DELETED_WAIT).map(Some), self.losses(root.standing.level, now() + DELETED_WAIT))
+            }
+            Err(_) => (None, None),
         };
+        let silent = garbage.iter().flat_map(|garbage| &garbage.silent).copied().collect();
         let links = if root.is_ok() { self.links(now() + DELETED_WAIT).await } else { None };
         let mut overview = Overview {
             addresses: self.addresses(&map),
@@ -73,7 +78,7 @@ impl ClusterView {
             facts: survey.facts,
             unreported: survey.unreported,
             root,
-            deleted,
+            garbage,
             objects: None,
             undecodable: self.placement.last_directory().iter().flat_map(|directory| directory.undecodable_tables()).collect(),
             links,
@@ -260,20 +265,30 @@ impl ClusterView {
         Some(survey)
     }
 
-    /// The pending garbage of all partitions, and the partitions that do not answer.
-    async fn deleted(&self, deadline: Instant) -> (Option<PendingGarbage>, Vec<GroupId>) {
-        let walks = metadata::Walks::new(self.groups.clone());
-        let ask = |visit: metadata::Visit| async move { visit.walks.garbage(visit.partition, None, DELETED_MAX, deadline).await };
-        let outcomes = metadata::Partitions::new(&walks, &self.partitions).cover(ask).await;
-        let (mut deleted, mut silent) = (PendingGarbage::default(), Vec::new());
-        for outcome in outcomes {
-            let Ok(queued) = outcome.result else {
-                silent.push(outcome.partition);
-                continue;
-            };
-            deleted.more |= queued.len() >= DELETED_MAX as usize || queued.iter().any(|entry| entry.more);
-            deleted.bytes += queued.iter().flat_map(|entry| &entry.blobs).map(|blob| u64::from(blob.bytes)).sum::<u64>();
-        }
-        (silent.is_empty().then_some(deleted), silent)
+    async fn count_garbage(&self, deadline: Instant) -> GarbageCount {
+        GarbageCount::fetch(&self.placement, &metadata::Walks::new(self.groups.clone()), &self.partitions, deadline).await
+    }
+
+    /// What a write that a full store has refused needs to know. It asks only for the evidence of [`SpaceAccount`], within a few seconds.
+    #[runtime::boxed]
+    pub async fn space_outlook(&self) -> SpaceOutlook {
+        let deadline = now() + DELETED_WAIT;
+        let backups = BackupList::fetch(&self.placement, &self.groups, &self.partitions, deadline);
+        let (garbage, survey, backups) = futures::join!(self.count_garbage(deadline), self.ask_nodes(deadline), backups);
+        let reports = Vec::from_iter(survey.answers.values().filter_map(|answer| match answer {
+            ReportAnswer::Said(report, _) => Some(&**report),
+            _ => None,
+        }));
+        let has_closed_drive = reports.iter().flat_map(|report| &report.drives).any(|drive| drive.closed.is_some());
+        let evidence = SpaceEvidence {
+            garbage: &garbage,
+            has_absence: has_closed_drive || reports.len() < survey.answers.len(),
+            reports,
+            facts: survey.facts.values().collect(),
+            backups: &backups.map(|list| list.summary).unwrap_or_default(),
+            scheme: self.placement.known_map().map_or(Scheme::Replicas { n: 1 }, |live| live.head.class.scheme),
+            unfinished_bytes: 0,
+        };
+        SpaceAccount::new(&evidence).outlook()
     }
 }

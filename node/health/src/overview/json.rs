@@ -3,6 +3,7 @@
 
 use super::capacity::ObjectCount;
 use super::drive_checks::is_full;
+use super::space::SpaceAccount;
 use super::spares::Spares;
 use super::splits::PartitionAnswer;
 use super::summary::Summary;
@@ -67,6 +68,7 @@ struct StatusAnswer<'a> {
     stored_bytes: u64,
     metadata_bytes: u64,
     available_bytes: Option<u64>,
+    space: Option<SpaceAccount>,
     objects: Option<ObjectCount>,
     replication: Option<&'a Vec<LinkSummary>>,
     scrub_age_s: Option<u64>,
@@ -205,10 +207,11 @@ impl Overview {
             stored_bytes: reports().flat_map(|report| &report.drives).map(|drive| drive.shard_bytes).sum(),
             metadata_bytes: self.metadata_bytes(),
             available_bytes: self.available_bytes(),
+            space: self.space_account(),
             objects: self.objects,
             replication: self.links.as_ref(),
             scrub_age_s: self.scrub_age().map(|age| age.as_secs()),
-            deleted_bytes: self.deleted.map(|deleted| deleted.bytes),
+            deleted_bytes: self.deleted().map(|deleted| deleted.bytes),
             given_back_bytes: reports().map(|report| report.given_back_bytes).sum(),
             objects_lost,
             some_lost,

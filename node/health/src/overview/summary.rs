@@ -22,6 +22,7 @@ pub(super) struct Summary {
     objects: &'static str,
     protection: String,
     space: String,
+    space_details: Vec<String>,
     metadata_copy: Option<String>,
     items: Vec<Item>,
     warnings: Vec<String>,
@@ -48,6 +49,7 @@ impl Overview {
             objects: readability.statement(),
             protection: root.and_then(|root| self.protection(root, &checks)).unwrap_or_else(|| "unknown".to_owned()),
             space: self.capacity_line().unwrap_or_else(|| "unknown".to_owned()),
+            space_details: self.space_lines(),
             metadata_copy: self.copy_state(),
             items: items(self, &checks, readability),
             warnings: lines(Severity::Warning).collect(),
@@ -91,6 +93,7 @@ impl fmt::Display for Summary {
         writeln!(f, "{}: {}", self.verdict, self.objects)?;
         writeln!(f, "protection  {}", self.protection)?;
         writeln!(f, "space       {}", self.space)?;
+        self.space_details.iter().try_for_each(|line| writeln!(f, "            {line}"))?;
         self.items.iter().try_for_each(|item| write!(f, "\n{item}"))?;
         if !(self.warnings.is_empty() && self.notices.is_empty()) {
             writeln!(f)?;

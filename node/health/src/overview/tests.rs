@@ -100,7 +100,7 @@ fn well(nodes: u64) -> Overview {
         facts: BTreeMap::new(),
         unreported: BTreeMap::new(),
         root: Ok(root),
-        deleted: Some(PendingGarbage::default()),
+        garbage: Some(repair::GarbageCount::default()),
         objects: None,
         undecodable: BTreeSet::new(),
         links: Some(Vec::new()),

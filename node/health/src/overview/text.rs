@@ -40,6 +40,7 @@ impl fmt::Display for Overview {
             writeln!(f, "the store's secret and other files: in {} of {} folders", copies.kept, copies.folders)?;
         }
         self.capacity_line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        self.space_lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         // Sums over no report would read as an empty, undamaged store.
         if self.reports().next().is_some() {
             self.bytes(f)?;
@@ -144,7 +145,13 @@ impl Overview {
             let least = if objects.all_counted { "" } else { "at least " };
             format!("{least}{} in {}; ", size(objects.bytes), count(objects.count, "object"))
         });
-        Some(format!("{}room for up to {} more", stored.unwrap_or_default(), size(self.available_bytes()?)))
+        let others = self.space_account().map(|account| account.sums()).unwrap_or_default();
+        Some(format!("{}room for up to {} more{others}", stored.unwrap_or_default(), size(self.available_bytes()?)))
+    }
+
+    /// The lines that explain the sums of [`Self::capacity_line`].
+    pub(super) fn space_lines(&self) -> Vec<String> {
+        self.space_account().map(|account| account.lines()).unwrap_or_default()
     }
 
     fn bytes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -160,8 +167,9 @@ impl Overview {
         if self.metadata_bytes() > 0 {
             write!(f, ", and {} of metadata and inline objects", size(self.metadata_bytes()))?;
         }
-        if let Some(deleted) = self.deleted.filter(|deleted| deleted.bytes > 0) {
-            write!(f, "; deleted and not yet reclaimed: {}{}", size(deleted.bytes), if deleted.more { " or more" } else { "" })?;
+        if let Some(deleted) = self.deleted().filter(|deleted| deleted.bytes > 0) {
+            let has_more = deleted.has_more || deleted.has_more_doubted;
+            write!(f, "; deleted and not yet reclaimed: {}{}", size(deleted.bytes), if has_more { " or more" } else { "" })?;
         }
         writeln!(f, "; reclaimed since the nodes started: {}", size(given_back))
     }

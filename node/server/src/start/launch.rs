@@ -206,13 +206,7 @@ impl<'a> Launch<'a> {
         let faults = settings.faults.iter().map(ToString::to_string).collect();
         let edits = report_edits(self.follower.clone(), reporter.clone(), settings.configured.clone(), faults);
         self.tasks.push(self.job("follow-map").spawn_vital(edits));
-        let view = ClusterView {
-            map: member.map.clone(),
-            partitions: member.founded.partitions.clone(),
-            rpc: member.rpc.clone(),
-            placement: self.placement(),
-            groups: host.client(),
-        };
+        let view = self.view(member);
         let source = monitoring::Source::new(reporter.clone(), view.clone(), ready.clone(), self.follower.splits.clone(), host, storage);
         let (metrics, telling) = monitoring::start(settings.metrics, source).await;
         self.tasks.push(self.job("serve-metrics").spawn_vital(telling));
@@ -323,6 +317,7 @@ impl<'a> Launch<'a> {
             options,
             identity: member.identity.clone(),
             reporter: reporter.clone(),
+            view: self.view(member),
         };
         let joined = member.founded.map.node(settings.node).is_none().then(|| (self.follower.clone(), member.pending.clone()));
         let held = gateway::encryption::keys::StoreKey::new(&keys).fingerprint();
@@ -346,6 +341,16 @@ impl<'a> Launch<'a> {
 
     fn placement(&self) -> placement::Client {
         self.follower.placement.clone()
+    }
+
+    fn view(&self, member: &Membership) -> ClusterView {
+        ClusterView {
+            map: member.map.clone(),
+            partitions: member.founded.partitions.clone(),
+            rpc: member.rpc.clone(),
+            placement: self.placement(),
+            groups: self.stores.host.client(),
+        }
     }
 
     fn walks(&self) -> Walks {

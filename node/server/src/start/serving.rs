@@ -3,6 +3,7 @@
 //! Always holds: S3 is served only after the root group has given this start a writer id.
 
 use crate::start::identity_check::IdentityCheck;
+use node_health::overview::ClusterView;
 use node_local::drives::DriveTable;
 use node_local::report::Reporter;
 use node_local::witness::Testimony;
@@ -49,6 +50,8 @@ pub(crate) struct Local {
     pub options: gateway::Options,
     pub identity: Arc<IdentityCheck>,
     pub reporter: Arc<Reporter>,
+    /// Writes that a full store refuses ask it whether space is returning.
+    pub view: ClusterView,
 }
 
 /// `None` until it is known whether S3 can be served.
@@ -82,7 +85,7 @@ pub(crate) async fn serve_s3(
     groups: consensus::Client,
     storage: storage::Client,
     secret_keys: gateway::secret_keys::SecretKeys,
-    Local { pace, drive_table, state, led, leads_root, expiries, options, identity, reporter }: Local,
+    Local { pace, drive_table, state, led, leads_root, expiries, options, identity, reporter, view }: Local,
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
@@ -114,6 +117,10 @@ pub(crate) async fn serve_s3(
     match gateway::Gateway::start_with(settings, options, cluster).await {
         Ok(gateway) => {
             reporter.note_outcomes(gateway.outcomes().clone());
+            gateway.await_returning_space(move || {
+                let view = view.clone();
+                async move { view.space_outlook().await }
+            });
             if let Some(scan) = gateway.slash_scan() {
                 reporter.note_slash_scan(scan);
             }

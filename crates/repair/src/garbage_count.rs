@@ -1,0 +1,129 @@
+//! Counts the garbage queues of all partitions, for the status and for writes that wait for space.
+//!
+//! Always holds: it asks [`trust`](placement::trust) exactly as the [collector](crate::collecting) does, so garbage counts as doubted only
+//! if the collector leaves it. What a backup holds is in no listing, and so in no count.
+
+use crate::collecting::fetch_trust;
+use futures::future::join_all;
+use metadata::{Garbage, Partitions, Visit, Walks};
+use placement::trust::{Basis, Distrust, Purpose};
+use protocol::{GroupId, WriterId};
+use runtime::time::{Instant, timeout_at};
+use std::collections::BTreeMap;
+
+/// The most entries in one query, and the most queries for one partition. A longer queue makes the count a lower bound.
+const PAGE_ENTRIES: u32 = 256;
+const PAGES_MAX: usize = 4;
+
+/// The blobs of deleted, replaced and re-encoded objects that are not collected yet.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct GarbageCount {
+    /// Object bytes, without parity.
+    pub bytes: u64,
+    /// The part of `bytes` that stays until an operator confirms a loss.
+    pub doubted_bytes: u64,
+    /// Some queue that is being collected has more than was counted.
+    pub has_more: bool,
+    /// The same for a queue that waits as a whole for a confirmation.
+    pub has_more_doubted: bool,
+    /// There is unconfirmed evidence of a loss, whether or not it concerns any garbage.
+    pub is_loss_unconfirmed: bool,
+    /// All deletions wait for now, as after a node's start, or the root group did not say whether they may go on.
+    pub is_deferred: bool,
+    /// Changes when the first entry of a queue is collected.
+    pub position: u64,
+    /// The partitions that did not answer, and are left out.
+    pub silent: Vec<GroupId>,
+}
+
+/// The beginning of one partition's queue.
+#[derive(Default)]
+struct QueueCount {
+    /// An unconfirmed loss may protect the blobs of some writers only.
+    bytes_by_writer: BTreeMap<WriterId, u64>,
+    has_more: bool,
+    position: u64,
+}
+
+impl GarbageCount {
+    /// Asks all partitions that descend from the `founding` ones. Those that have not answered by `deadline` are silent.
+    #[runtime::boxed]
+    pub async fn fetch(placement: &placement::Client, walks: &Walks, founding: &[GroupId], deadline: Instant) -> GarbageCount {
+        let partitions = Partitions::new(walks, founding);
+        let mut count = GarbageCount::default();
+        let mut queues = Vec::new();
+        // Beside the listing, so that a silent partition does not use up the time for this question.
+        let (outcomes, verdict) = futures::join!(
+            partitions.cover(|visit| QueueCount::fetch(visit, deadline)),
+            placement.trust(Purpose::Unreferenced, Basis::default(), deadline)
+        );
+        for outcome in outcomes {
+            match outcome.result {
+                Ok(queue) => queues.push((outcome.partition, queue)),
+                Err(_) => count.silent.push(outcome.partition),
+            }
+        }
+        // That purpose waits for every kind of evidence. Usually it is granted, which spares the root group a question for each partition.
+        count.is_deferred = matches!(verdict, Err(Distrust::Deferred | Distrust::Unknown(_)));
+        count.is_loss_unconfirmed = verdict.is_err() && !count.is_deferred;
+        let recoveries = partitions.recoveries();
+        if !recoveries.is_empty() {
+            count.is_loss_unconfirmed |= placement.are_confirmed(recoveries, deadline).await == Ok(false);
+        }
+        let asks_trust = count.is_loss_unconfirmed && !count.is_deferred;
+        let trusts = queues.iter().map(|(partition, queue)| async move {
+            if !asks_trust || queue.bytes_by_writer.is_empty() {
+                return None;
+            }
+            timeout_at(deadline, fetch_trust(placement, walks, *partition)).await.ok()?.ok()
+        });
+        let trusts = join_all(trusts).await;
+        for ((_, queue), trust) in queues.iter().zip(trusts) {
+            match trust {
+                None => count.add(queue, Some(&|_| true)),
+                Some(Ok(trust)) => count.add(queue, Some(&|writer| trust.covers(writer))),
+                Some(Err(_)) => count.add(queue, None),
+            }
+        }
+        count
+    }
+
+    /// `may_go` says whose blobs the collector takes. `None` if it leaves the whole queue.
+    fn add(&mut self, queue: &QueueCount, may_go: Option<&dyn Fn(WriterId) -> bool>) {
+        for (writer, bytes) in &queue.bytes_by_writer {
+            self.bytes += bytes;
+            self.doubted_bytes += if may_go.is_some_and(|may_go| may_go(*writer)) { 0 } else { *bytes };
+        }
+        self.has_more |= queue.has_more && may_go.is_some();
+        self.has_more_doubted |= queue.has_more && may_go.is_none();
+        self.position = self.position.wrapping_add(queue.position);
+    }
+}
+
+impl QueueCount {
+    async fn fetch(visit: Visit, deadline: Instant) -> Result<QueueCount, metadata::Error> {
+        let mut count = QueueCount::default();
+        let mut after = None;
+        for _ in 0..PAGES_MAX {
+            let page = visit.walks.garbage(visit.partition, after, PAGE_ENTRIES, deadline).await?;
+            // Only an empty page ends the queue: a page is also cut short by the size of its entries.
+            let (Some(first), Some(last)) = (page.first(), page.last()) else { return Ok(count) };
+            if after.is_none() {
+                count.position = first.id.revision.0.wrapping_add(first.through.into());
+            }
+            after = Some(last.id);
+            page.iter().for_each(|entry| count.add(entry));
+        }
+        count.has_more = true;
+        Ok(count)
+    }
+
+    fn add(&mut self, entry: &Garbage) {
+        self.has_more |= entry.more;
+        // The collector takes an entry only if all its blobs may go, and the oldest writer is the first to be protected.
+        if let Some(oldest) = entry.blobs.iter().map(|reference| reference.blob.writer).min() {
+            *self.bytes_by_writer.entry(oldest).or_default() += entry.blobs.iter().map(|blob| u64::from(blob.bytes)).sum::<u64>();
+        }
+    }
+}

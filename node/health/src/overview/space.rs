@@ -1,0 +1,406 @@
+//! Accounts for the used space that no object takes. Pure.
+//!
+//! Such space is *returning* if the store frees it unaided, at the latest when a drive gets short of space. It is *held* if something must
+//! happen first: a confirmation, the end of a backup's hold, the return of a drive. The status prints this account. A write that a full
+//! store has refused gets its [outlook](SpaceAccount::outlook), so the two always agree.
+//!
+//! Always holds: all parts are in object bytes, like the room that the status shows. What takes space on the drives without being an
+//! object is converted by the scheme of STANDARD.
+
+use gateway::SpaceOutlook;
+use node_backup::{BackupSummary, is_low};
+use node_local::facts::NodeFacts;
+use node_local::report::{DriveReport, Report};
+use node_local::units::{lasting, size};
+use placement::CopyHold;
+use protocol::Scheme;
+use protocol::limits::is_short;
+use repair::GarbageCount;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// From a deletion to its freed space, without a metadata copy: the grace period, and rounds of the collector.
+const COLLECTION_S: u64 = 120;
+/// A read that has run for this long is named as the reason why deleted data stays.
+const LONG_READ_S: u64 = 120;
+/// The longest that a slot waits for its vacuum, with time for the work.
+const VACUUM_S: u64 = 900;
+const DAY_S: u64 = 86_400;
+/// Smaller parts are left out of a terminal's lines.
+pub(super) const BRIEF_BYTES_MIN: u64 = 1 << 20;
+
+/// What an account is made from.
+pub(super) struct SpaceEvidence<'a> {
+    pub garbage: &'a GarbageCount,
+    pub reports: Vec<&'a Report>,
+    pub facts: Vec<&'a NodeFacts>,
+    pub backups: &'a BackupSummary,
+    pub scheme: Scheme,
+    /// A node or a drive is away that may have shards, or running reads.
+    pub has_absence: bool,
+    /// The parts of unfinished multipart uploads, as far as they were counted.
+    pub unfinished_bytes: u64,
+}
+
+/// `space` in the JSON.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize)]
+pub(super) struct SpaceAccount {
+    returning_bytes: u64,
+    held_bytes: u64,
+    /// If false, the sums are lower bounds.
+    all_counted: bool,
+    returning: Vec<SpacePart>,
+    held: Vec<SpacePart>,
+    /// What files of other programs take of the drives' file systems, in bytes on the drives. It includes the file systems' own overhead.
+    other_files_bytes: u64,
+    #[serde(skip)]
+    metadata_bytes: u64,
+    #[serde(skip)]
+    is_short: bool,
+    #[serde(skip)]
+    outlook: SpaceOutlook,
+}
+
+/// Space that is taken for one reason.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+struct SpacePart {
+    kind: SpaceKind,
+    bytes: u64,
+    /// When it is expected back at the latest. `None` if that depends on somebody's action.
+    within_s: Option<u64>,
+    /// For people: how much of what, and when it returns.
+    text: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum SpaceKind {
+    Deleted,
+    Vacuum,
+    CutUploads,
+    MetadataCopy,
+    Doubt,
+    Backup,
+    LongRead,
+    Absence,
+    KeptOrphans,
+    Scattered,
+    UnfinishedUploads,
+}
+
+impl SpaceAccount {
+    pub fn new(evidence: &SpaceEvidence<'_>) -> SpaceAccount {
+        let mut account = SpaceAccount {
+            is_short: evidence.open_drives().any(|drive| is_short(drive.free_bytes, drive.total_bytes)),
+            metadata_bytes: evidence.open_drives().filter_map(|drive| drive.metadata_bytes).sum(),
+            other_files_bytes: evidence.other_files_bytes(),
+            ..SpaceAccount::default()
+        };
+        account.add_garbage(evidence);
+        account.add_orphans(evidence);
+        account.add_waste(evidence);
+        account.add_copies(evidence);
+        let until = "each is completed or aborted: see `keepstone usage`";
+        account.hold(SpaceKind::UnfinishedUploads, evidence.unfinished_bytes, "of unfinished multipart uploads", until);
+        account.returning_bytes = account.returning.iter().map(|part| part.bytes).sum();
+        account.held_bytes = account.held.iter().map(|part| part.bytes).sum();
+
+        let garbage = evidence.garbage;
+        let is_counting = evidence.facts.iter().any(|facts| facts.is_counting_orphans == Some(true));
+        let may_lack_returning = is_counting || garbage.has_more || !garbage.silent.is_empty();
+        account.all_counted = !may_lack_returning && !garbage.has_more_doubted && evidence.backups.held_bytes.is_some();
+        account.outlook.is_returning = account.outlook.returning_bytes > 0 || may_lack_returning;
+        account.outlook.queue_position = garbage.position;
+        account.outlook.obstacle = account.obstacle(evidence);
+        account
+    }
+
+    fn add_garbage(&mut self, evidence: &SpaceEvidence<'_>) {
+        const DELETED: &str = "of deleted objects";
+        let garbage = evidence.garbage;
+        self.hold(SpaceKind::Doubt, garbage.doubted_bytes, DELETED, "you confirm the loss of metadata: run `keepstone recover`");
+        let until = "the backup's hold ends, or you run `keepstone backup release`";
+        self.hold(SpaceKind::Backup, evidence.backups.held_bytes.unwrap_or(0), "of deleted or moved objects", until);
+
+        let bytes = garbage.bytes - garbage.doubted_bytes;
+        // A read may end, and a drive may return, at any moment. So a write waits for this garbage in every case.
+        self.outlook.returning_bytes += bytes;
+        let read_s = evidence.facts.iter().filter_map(|facts| facts.oldest_read_s).max().unwrap_or(0);
+        let copy_wait_s = evidence.copy_wait_s();
+        if evidence.has_absence {
+            self.hold(SpaceKind::Absence, bytes, DELETED, "the absent nodes and drives are back, or replaced");
+        } else if read_s >= LONG_READ_S {
+            self.hold(SpaceKind::LongRead, bytes, DELETED, &format!("a read ends that has run for {}", seconds(read_s)));
+        } else if garbage.is_deferred {
+            self.expect(SpaceKind::Deleted, bytes, DELETED, "once all nodes have compared their drives with the metadata", None);
+        } else if self.is_short || copy_wait_s == 0 {
+            self.expect(SpaceKind::Deleted, bytes, DELETED, &format!("within {}", seconds(COLLECTION_S)), Some(COLLECTION_S));
+        } else {
+            let within_s = copy_wait_s + COLLECTION_S;
+            let when = format!("within {}, after the next metadata copy, or as soon as writes need the space", seconds(within_s));
+            self.expect(SpaceKind::Deleted, bytes, DELETED, &when, Some(within_s));
+        }
+    }
+
+    fn add_orphans(&mut self, evidence: &SpaceEvidence<'_>) {
+        let returning = evidence.sum(|facts| facts.returning_orphan_bytes);
+        self.outlook.returning_bytes += returning;
+        let when = "within a day, or as soon as a drive refuses writes";
+        self.expect(SpaceKind::CutUploads, returning, "of uploads that a stop has cut off", when, Some(DAY_S));
+        let until = "you run `keepstone metadata-group confirm`";
+        self.hold(SpaceKind::KeptOrphans, evidence.sum(|facts| facts.kept_orphan_bytes), "that no object references", until);
+    }
+
+    fn add_waste(&mut self, evidence: &SpaceEvidence<'_>) {
+        const SMALL: &str = "of small deleted objects between live ones";
+        let due = evidence.object_bytes(evidence.sum(|facts| facts.vacuum_due_bytes));
+        self.outlook.returning_bytes += due;
+        self.expect(
+            SpaceKind::Vacuum,
+            due,
+            SMALL,
+            &format!("within {}, when their files are rewritten", seconds(VACUUM_S)),
+            Some(VACUUM_S),
+        );
+        let scattered = evidence.object_bytes(evidence.sum(|facts| facts.scattered_bytes));
+        self.hold(SpaceKind::Scattered, scattered, SMALL, "a quarter of their file is deleted");
+    }
+
+    fn add_copies(&mut self, evidence: &SpaceEvidence<'_>) {
+        const COPIES: &str = "of metadata copies";
+        let mut yielding = 0;
+        let mut kept = 0;
+        let sizes = BTreeMap::from_iter(evidence.copies().map(|copy| (copy.drive, copy.bytes)));
+        for drive in evidence.open_drives() {
+            let Some(&bytes) = sizes.get(&drive.drive) else { continue };
+            if evidence.garbage.is_loss_unconfirmed {
+                kept += bytes;
+                continue;
+            }
+            yielding += bytes;
+            if is_low(drive.free_bytes, drive.total_bytes, bytes) {
+                self.outlook.returning_bytes += evidence.object_bytes(bytes);
+            }
+        }
+        self.expect(SpaceKind::MetadataCopy, evidence.object_bytes(yielding), COPIES, "when objects need the space", None);
+        self.hold(SpaceKind::Doubt, evidence.object_bytes(kept), COPIES, "you confirm the loss of metadata: run `keepstone recover`");
+    }
+
+    fn expect(&mut self, kind: SpaceKind, bytes: u64, what: &str, when: &str, within_s: Option<u64>) {
+        self.returning.extend((bytes > 0).then(|| SpacePart { kind, bytes, within_s, text: format!("{} {what}, {when}", size(bytes)) }));
+    }
+
+    fn hold(&mut self, kind: SpaceKind, bytes: u64, what: &str, until: &str) {
+        self.held.extend((bytes > 0).then(|| SpacePart {
+            kind,
+            bytes,
+            within_s: None,
+            text: format!("{} {what}, until {until}", size(bytes)),
+        }));
+    }
+
+    /// Why a full store stays full, unless the reason is its objects.
+    fn obstacle(&self, evidence: &SpaceEvidence<'_>) -> Option<String> {
+        // Deleting more objects is the cure for scattered ones, and unfinished uploads are live data.
+        let held = self.held.iter().filter(|part| !matches!(part.kind, SpaceKind::Scattered | SpaceKind::UnfinishedUploads));
+        if let Some(largest) = held.max_by_key(|part| part.bytes) {
+            return Some(format!("The store keeps {}", largest.text));
+        }
+        if self.outlook.returning_bytes > 0 {
+            return Some(format!("The store has yet to free {}", size(self.outlook.returning_bytes)));
+        }
+        let own_bytes = self.metadata_bytes + evidence.open_drives().map(|drive| drive.shard_bytes).sum::<u64>();
+        (self.other_files_bytes > own_bytes)
+            .then(|| format!("Other files take {} of the disks, which is more than the store does", size(self.other_files_bytes)))
+    }
+
+    pub fn outlook(self) -> SpaceOutlook {
+        self.outlook
+    }
+
+    /// The sums, to follow the room in a terminal's line `space`. Empty if there is little to tell.
+    pub fn sums(&self) -> String {
+        let least = if self.all_counted { "" } else { "at least " };
+        let sums = [(self.returning_bytes, "returning"), (self.held_bytes, "held")];
+        sums.iter()
+            .filter(|(bytes, _)| *bytes >= BRIEF_BYTES_MIN)
+            .map(|(bytes, state)| format!("; {least}{} {state}", size(*bytes)))
+            .collect()
+    }
+
+    /// A line for each part that matters, and for the rest of the used space if a drive is short of it.
+    pub fn lines(&self) -> Vec<String> {
+        let parts = self.returning.iter().map(|part| ("returning", part)).chain(self.held.iter().map(|part| ("held", part)));
+        let shown = parts.filter(|(_, part)| part.bytes >= BRIEF_BYTES_MIN);
+        let mut lines = Vec::from_iter(shown.map(|(state, part)| format!("{state}: {}", part.text)));
+        if self.is_short {
+            let metadata = size(self.metadata_bytes);
+            let others = size(self.other_files_bytes);
+            lines.push(format!("also on the disks: {metadata} of metadata and inline objects, and {others} of other files"));
+        }
+        lines
+    }
+}
+
+impl SpaceEvidence<'_> {
+    fn open_drives(&self) -> impl Iterator<Item = &DriveReport> {
+        self.reports.iter().flat_map(|report| &report.drives).filter(|drive| drive.closed.is_none())
+    }
+
+    fn sum(&self, bytes: impl Fn(&NodeFacts) -> Option<u64>) -> u64 {
+        self.facts.iter().filter_map(|facts| bytes(facts)).sum()
+    }
+
+    /// The bytes of objects that take `drive_bytes` on the drives.
+    fn object_bytes(&self, drive_bytes: u64) -> u64 {
+        drive_bytes / self.scheme.total() as u64 * self.scheme.data() as u64
+    }
+
+    fn copies(&self) -> impl Iterator<Item = &node_backup::DriveCopy> {
+        self.facts.iter().flat_map(|facts| facts.metadata_copies.iter().flatten()).filter_map(|(_, copy)| copy.as_ref())
+    }
+
+    /// For how long the metadata copies may hold what is deleted now.
+    fn copy_wait_s(&self) -> u64 {
+        self.copies().map(|copy| copy.every_s.max(copy.age_s)).max().unwrap_or(0).min(CopyHold::AGE_MAX.as_secs())
+    }
+
+    /// The used space of the drives' file systems, each counted once, without what the store knows to be its own.
+    fn other_files_bytes(&self) -> u64 {
+        let mut used_bytes = 0;
+        for report in &self.reports {
+            let open = report.drives.iter().filter(|drive| drive.closed.is_none());
+            let by_device = open.map(|drive| (drive.device.ok_or(drive.drive), drive.total_bytes.saturating_sub(drive.free_bytes)));
+            used_bytes += BTreeMap::from_iter(by_device).values().sum::<u64>();
+        }
+        let of_drives: u64 = self.open_drives().map(|drive| drive.shard_bytes + drive.metadata_bytes.unwrap_or(0)).sum();
+        let of_copies: u64 = self.copies().map(|copy| copy.bytes).sum();
+        used_bytes
+            .saturating_sub(of_drives + of_copies + self.sum(|facts| facts.vacuum_due_bytes) + self.sum(|facts| facts.scattered_bytes))
+    }
+}
+
+fn seconds(seconds: u64) -> String {
+    lasting(Duration::from_secs(seconds))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use node_backup::DriveCopy;
+
+    const MIB: u64 = 1 << 20;
+
+    /// One drive of 1000 MiB, which its objects and 50 MiB of metadata have filled.
+    struct FullStore {
+        garbage: GarbageCount,
+        drive: DriveReport,
+        facts: NodeFacts,
+        backups: BackupSummary,
+        has_absence: bool,
+    }
+
+    fn account(change: impl FnOnce(&mut FullStore)) -> SpaceAccount {
+        let drive = DriveReport {
+            drive: 1,
+            free_bytes: 70 * MIB,
+            total_bytes: 1000 * MIB,
+            shard_bytes: 880 * MIB,
+            metadata_bytes: Some(50 * MIB),
+            ..DriveReport::default()
+        };
+        let backups = BackupSummary { held_bytes: Some(0), ..BackupSummary::default() };
+        let mut store = FullStore { garbage: GarbageCount::default(), drive, facts: NodeFacts::default(), backups, has_absence: false };
+        change(&mut store);
+        let report = Report { drives: vec![store.drive], ..Report::default() };
+        SpaceAccount::new(&SpaceEvidence {
+            garbage: &store.garbage,
+            reports: vec![&report],
+            facts: vec![&store.facts],
+            backups: &store.backups,
+            scheme: Scheme::Replicas { n: 1 },
+            has_absence: store.has_absence,
+            unfinished_bytes: 0,
+        })
+    }
+
+    fn add_copy(store: &mut FullStore, bytes: u64) {
+        let mut copy = DriveCopy::default();
+        copy.drive = 1;
+        copy.bytes = bytes;
+        copy.every_s = 600;
+        store.facts.metadata_copies = Some([(1, Some(copy))].into());
+    }
+
+    #[test]
+    fn a_store_that_is_full_of_live_objects_has_no_other_obstacle() {
+        let full = account(|_| {});
+        assert!(full.all_counted && full.sums().is_empty());
+        assert_eq!(full.outlook(), SpaceOutlook::default());
+    }
+
+    #[test]
+    fn a_write_waits_for_what_returns_unaided_or_is_not_counted_yet() {
+        let changes: [fn(&mut FullStore); 7] = [
+            |store| store.garbage.bytes = 1,
+            |store| store.garbage.has_more = true,
+            |store| store.garbage.silent.push(protocol::GroupId(1)),
+            |store| store.facts.returning_orphan_bytes = Some(1),
+            |store| store.facts.is_counting_orphans = Some(true),
+            |store| store.facts.vacuum_due_bytes = Some(1),
+            |store| add_copy(store, 1),
+        ];
+        assert_eq!(changes.map(|change| account(change).outlook().is_returning), [true; 7]);
+    }
+
+    #[test]
+    fn no_write_waits_for_what_needs_an_operator_and_the_obstacle_names_the_command() {
+        let obstacle = |change: fn(&mut FullStore)| {
+            let account = account(change);
+            assert!(!account.outlook.is_returning && account.returning_bytes == 0);
+            account.outlook().obstacle.unwrap()
+        };
+        assert!(obstacle(|store| store.backups.held_bytes = Some(MIB)).contains("`keepstone backup release`"));
+        assert!(obstacle(|store| store.facts.kept_orphan_bytes = Some(MIB)).contains("`keepstone metadata-group confirm`"));
+        assert!(obstacle(|store| store.drive.shard_bytes = 0).starts_with("Other files take 880 MiB"));
+        let doubted = obstacle(|store| {
+            store.garbage.bytes = 9 * MIB;
+            store.garbage.doubted_bytes = 9 * MIB;
+            store.garbage.is_loss_unconfirmed = true;
+            add_copy(store, MIB);
+        });
+        assert!(doubted.contains("9.0 MiB of deleted objects") && doubted.contains("`keepstone recover`"), "{doubted}");
+    }
+
+    #[test]
+    fn deleted_objects_say_what_they_wait_for() {
+        let line = |change: fn(&mut FullStore)| {
+            let account = account(|store| {
+                store.garbage.bytes = 400 * MIB;
+                add_copy(store, 1000);
+                change(store);
+            });
+            assert!(account.outlook.is_returning);
+            account.lines().remove(0)
+        };
+        assert_eq!(line(|_| {}), "returning: 400 MiB of deleted objects, within 2 minutes");
+        assert!(line(|store| store.drive.free_bytes = 500 * MIB).contains("within 12 minutes, after the next metadata copy"));
+        assert_eq!(
+            line(|store| store.facts.oldest_read_s = Some(600)),
+            "held: 400 MiB of deleted objects, until a read ends that has run for 10 minutes"
+        );
+        assert!(line(|store| store.has_absence = true).starts_with("held: 400 MiB of deleted objects, until the absent"));
+    }
+
+    #[test]
+    fn no_write_waits_for_a_copy_that_its_drive_keeps() {
+        let with_copy = |bytes| {
+            account(|store| {
+                store.drive.free_bytes = 120 * MIB;
+                add_copy(store, bytes);
+            })
+        };
+        assert_eq!([MIB, 9 * MIB].map(|bytes| with_copy(bytes).outlook().is_returning), [false, true]);
+    }
+}
