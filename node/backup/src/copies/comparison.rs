@@ -3,8 +3,8 @@
 //! Always holds: a copy is read before its groups are asked, and they answer after a linearizable read. So lag, and a commit index that a
 //! crash took back, never make it ahead. The leaders' signatures decide, so it stays ahead after its group has overtaken it.
 //!
-//! A recovery supersedes a copy only with what it has announced: the entries that a restore leaves out, which the operator confirms. A
-//! checked failover announces no loss, and no restore gives up a copy that is marked as ahead.
+//! A restore or a failover that leaves out entries of a copy does not supersede it. The copy's drive may have been away then, so that
+//! neither the plan nor the operator knew of it. Only a confirmation that names the copy gives it up.
 
 use super::COPY_AHEAD;
 use crate::name::FileName;
@@ -34,8 +34,6 @@ pub(super) struct CopiedBranches {
     /// The copies that were read without a failure.
     pub ids: BTreeSet<u64>,
     by_group: BTreeMap<GroupId, Vec<ExportBranch>>,
-    /// Their drive has the mark.
-    pub is_marked: bool,
     /// The failovers to the drives of their node.
     pub failovers: Failovers,
 }
@@ -47,15 +45,10 @@ impl CopiedBranches {
             failover.is_checked && saved.iter().all(|saved| saved.milestone().recovery_number == failover.source_number)
         })
     }
+}
 
-    fn is_ahead(&self, group: GroupId, saved: &ExportBranch, live: &ExportBranch) -> bool {
-        let number = live.milestone().recovery_number;
-        // A restore in between has announced its own loss.
-        let claims_all = self.failovers.get(&group).is_some_and(|failover| {
-            failover.is_checked && failover.number == number && failover.source_number == saved.milestone().recovery_number
-        });
-        live.has_lost(saved) || ((self.is_marked || claims_all) && live.was_recovered_without(saved))
-    }
+fn is_ahead(saved: &ExportBranch, live: &ExportBranch) -> bool {
+    live.has_lost(saved) || live.was_recovered_without(saved)
 }
 
 /// The highest recovery number and log index of each group in the metadata copies on `disks`. It reads only their manifests, and skips
@@ -154,7 +147,7 @@ impl BackupClient {
                 _ => self.fetch_branch(group).await,
             };
             match fetched {
-                Ok(live) => behind.extend(saved.iter().any(|saved| copied.is_ahead(group, saved, &live)).then_some(group)),
+                Ok(live) => behind.extend(saved.iter().any(|saved| is_ahead(saved, &live)).then_some(group)),
                 Err(error) => failure = Some(error),
             }
         }

@@ -98,7 +98,6 @@ impl CopyKeeper {
             watched.copied = self.client.read_branches(&store, self.cluster, &ids).await?;
         }
         let was_marked = is_marked(&disk).await;
-        watched.copied.is_marked = was_marked;
         watched.copied.failovers = read_failovers(&self.drive_table).await;
         let mut behind = self.client.fetch_groups_behind(&watched.copied).await?;
         if watched.copied.failovers != read_failovers(&self.drive_table).await {

@@ -1,4 +1,5 @@
 //! All metadata replicas are set back, while shards and copies stay. One such loss ends by a restore, and one by a confirmation.
+//! Last, a restore from an older copy must not give up a newer one.
 
 use super::{CopyTrial, PAUSE, files_on, refused};
 use crate::cluster::BUCKET;
@@ -47,6 +48,29 @@ impl CopyTrial {
         let rows = done("listing the copies", operator.diverged_replicas(soon()).await)?;
         repeated("the confirmation of the orphans", || confirm(&operator)).await?;
         done("the confirmation of the loss", operator.confirm_diverged_replicas(&rows, soon()).await)?;
+        self.ends_well().await?;
+        self.restore_past_a_newer_copy().await
+    }
+
+    /// The metadata is lost, and restored from an older copy than the drives have. No node has marked the newer one by then.
+    async fn restore_past_a_newer_copy(&mut self) -> Verdict {
+        let older = Store::of_drive(self.drive_of(&self.renew().await?).copy("an older image").mount());
+        self.store.put("only-in-the-newer-copy", 20_000).await?;
+        let witness = self.drive_of(&self.renew().await?);
+        wipe(&self.store.cluster.machines, None).await?;
+        let kept = files_on(&witness);
+        let copy = done("opening the copy", Backup::open(&older, None, &Site::Peer.secrets().store.0).await)?;
+        let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
+        let operator = self.store.cluster.following_operator();
+        repeated("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
+        repeated("the alarm after a restore", || self.raises_alarm()).await?;
+        let operator = self.store.cluster.following_operator();
+        repeated("the confirmation of the restore", || confirm(&operator)).await?;
+        sleep(6 * PAUSE).await;
+        refused(operator.copy_metadata(|_| ()).await.map_err(|error| error.to_string()), "keepstone recover")?;
+        same("the files of the newer copy", files_on(&witness), kept)?;
+        let rows = done("listing the copies", operator.diverged_replicas(soon()).await)?;
+        done("giving up the newer copy", operator.confirm_diverged_replicas(&rows, soon()).await)?;
         self.ends_well().await
     }
 
