@@ -126,8 +126,6 @@ mod slow {
         let folder = tempfile::tempdir().unwrap();
         let (zones, _) = three_machines(folder.path(), 2, "scheme = 'rs(5,1)'\nbest_effort = true");
         until_status(&zones, "well", true);
-        // Deleted data would wait for the next metadata copy, which a busy machine puts off for many minutes.
-        assert!(zones.try_keepstone(1, &["backup", "copy", "--off"]).success);
         put(&zones, 1, 0..30);
         let listed = |state: &str| {
             let output = zones.try_keepstone(1, &["objects", "lost", "--json"]);
@@ -169,6 +167,9 @@ mod slow {
         let status = zones.try_keepstone(1, &["status"]).stdout;
         assert!(status.contains("still to be rebuilt"), "volumes that objects need keep their layout: {status}");
         delete(&zones, 0..30);
+        // Deleted data waits for a copy that is a minute younger. A busy machine would put that one off for many minutes.
+        std::thread::sleep(Duration::from_secs(80));
+        crate::watched::until(|| zones.try_keepstone(1, &["backup", "copy"]), |said| said.success);
         until_status(&zones, "well", true);
         until_status(&zones, "deleted_bytes", 0);
         replacing.into_iter().for_each(|mut child| assert!(child.wait().success()));

@@ -6,7 +6,7 @@ use crate::released::archive;
 use crate::released::want::ExpectedContent;
 use crate::server::{Up, folders, keepstone, remove_drive};
 use crate::three_zones::{Zones, said};
-use crate::watched::turn_copies_off;
+use crate::watched::keep_renewing_copies;
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
 use std::fs;
@@ -155,7 +155,7 @@ mod slow {
         let want = ExpectedContent::read(&release.join("want.json"));
         let up = Up::start(&data);
         await_newest_commands(&up.client());
-        turn_copies_off(&data);
+        let _renewing = keep_renewing_copies(&data);
         // As many as the parity has, and one more.
         for lost in folders(&data).iter().take(3) {
             empty(lost);

@@ -108,9 +108,6 @@ mod slow {
     #[test]
     fn a_full_store_frees_scattered_small_shards() {
         let Some(store) = SmallStore::start("rs(2,1)") else { return };
-        // These drives are full with just over a tenth free, so garbage would await the next metadata copy. If one copy takes 3 s
-        // on a busy machine, the next comes 450 s later.
-        crate::watched::until(|| store.zones.try_keepstone(1, &["backup", "copy", "--off"]), |said| said.success);
         // With two in five left, a vacuum halves a full slot, so it is due whatever holes have freed.
         let (kept, deleted): (Vec<u64>, Vec<u64>) = store.fill(10_000).into_iter().partition(|number| matches!(number % 5, 0 | 2));
         let length = || store.largest_sum("slots", fs::Metadata::len);

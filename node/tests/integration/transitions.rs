@@ -4,7 +4,7 @@ mod slow {
     use crate::events::{done, notify, object, ok, records, rule};
     use crate::machines::{eventually, roomy_folder};
     use crate::server::{ACCESS_KEY, SECRET_KEY, Up, folders};
-    use crate::watched::turn_copies_off;
+    use crate::watched::keep_renewing_copies;
     use crate::webhook::Webhook;
     use jepsen_like::s3::{Client, Credentials, Request};
     use node::operator::Operator;
@@ -43,7 +43,7 @@ mod slow {
         );
         let send = |request| block_on(ok(&up.client(), request));
         let put = |key| object("PUT", key).source(body(key));
-        turn_copies_off(&data);
+        let _renewing = keep_renewing_copies(&data);
         done(&data, &["target", "add", "hook", &webhook.url]);
         send(Request::bucket("PUT", "bucket"));
         send(notify(&rule("hook", &["LifecycleTransition", "ObjectRestore:*"], "old")).header("x-amz-skip-destination-validation", "true"));
@@ -87,7 +87,7 @@ mod slow {
         let flags = ["--lifecycle-every", "1", "--test-day-ms", "700", "--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY];
         let up = Up::try_start_with(&data, &flags, &[]).unwrap();
         let send = |request| block_on(up.client().call_whole(&request)).unwrap();
-        turn_copies_off(&data);
+        let _renewing = keep_renewing_copies(&data);
         send(Request::bucket("PUT", "bucket"));
         for (key, body) in [(KEY, body(KEY)), ("tiny", body("tiny"))] {
             send(object("PUT", key).header("x-amz-storage-class", "INTELLIGENT_TIERING").source(body));

@@ -10,6 +10,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 pub fn status_of(data: &Path, more: &[&str]) -> CommandOutput {
@@ -29,9 +30,18 @@ pub fn until(ask: impl Fn() -> CommandOutput, is_so: impl Fn(&CommandOutput) -> 
     }
 }
 
-/// Deleted and moved bytes would stay on their drives until the next metadata copy, which a busy machine puts off for many minutes.
-pub fn turn_copies_off(data: &Path) {
-    until(|| said(&["backup", "copy", "--off", "--data", data.to_str().unwrap()]), |said| said.success);
+/// Has the metadata copy renewed every few seconds, until the result is dropped. Deleted and moved bytes stay on their drives until the
+/// next copy. The store spends at most 2% of its time on copies, so on a busy machine it would put that one off for many minutes.
+#[must_use]
+pub fn keep_renewing_copies(data: &Path) -> SyncSender<()> {
+    let (guard, dropped) = sync_channel(0);
+    let data = data.to_owned();
+    std::thread::spawn(move || {
+        while dropped.recv_timeout(Duration::from_secs(10)) == Err(RecvTimeoutError::Timeout) {
+            said(&["backup", "copy", "--data", data.to_str().unwrap()]);
+        }
+    });
+    guard
 }
 
 /// What comes back for these bytes: the status, and all behind the head. 0 if the connection is closed without an answer.
