@@ -144,12 +144,13 @@ impl SpaceAccount {
     }
 
     fn add_orphans(&mut self, evidence: &SpaceEvidence<'_>) {
-        let returning = evidence.sum(|facts| facts.returning_orphan_bytes);
+        let returning = evidence.object_bytes(evidence.sum(|facts| facts.returning_orphan_bytes));
         self.outlook.returning_bytes += returning;
         let when = "within a day, or as soon as a drive refuses writes";
         self.expect(SpaceKind::CutUploads, returning, "of uploads that a stop has cut off", when, Some(DAY_S));
         let until = "you run `keepstone metadata-group confirm`";
-        self.hold(SpaceKind::KeptOrphans, evidence.sum(|facts| facts.kept_orphan_bytes), "that no object references", until);
+        let kept = evidence.object_bytes(evidence.sum(|facts| facts.kept_orphan_bytes));
+        self.hold(SpaceKind::KeptOrphans, kept, "that no object references", until);
     }
 
     fn add_waste(&mut self, evidence: &SpaceEvidence<'_>) {
