@@ -5,7 +5,7 @@
 use crate::cluster::{Cluster, DOMAIN};
 use crate::judge::Judge;
 use crate::nemesis::FaultLog;
-use crate::plan::{DRIVE_BYTES, Plan};
+use crate::plan::Plan;
 use crate::rights::{self, Rights};
 use crate::status_checks::StatusRoute;
 use crate::violation::Violation;
@@ -39,7 +39,7 @@ enum Extra {
 const EXTRAS: [Extra; 3] = [Extra::FarAway, Extra::CutOff, Extra::Said];
 
 /// Ask, strike, ask again; returns what was not answered as it must be. Does nothing where a cluster may refuse for good:
-/// beyond the budget, where drives are small, and where a node cannot start again.
+/// beyond the budget, and where a node cannot start again.
 pub async fn work(
     cluster: &Arc<Cluster>,
     judge: &Arc<Judge>,
@@ -48,7 +48,7 @@ pub async fn work(
     clients: &[Client],
     deeds: &FaultLog,
 ) -> Vec<Violation> {
-    if plan.faults.iter().any(|fault| fault.beyond) || plan.knobs.drive_bytes < DRIVE_BYTES || cluster.has_node_without_drives() {
+    if plan.faults.iter().any(|fault| fault.beyond) || cluster.has_node_without_drives() {
         return Vec::new();
     }
     // With connections of their own: kept ones may lead to a life of the node that lost power, and what is sent on them is lost.

@@ -16,15 +16,23 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(2);
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// With a longer grace for reads, in milliseconds, a run would mostly wait.
-const GRACE_MS_MAX: u64 = 2_000;
 /// These faults can cost a slot its tombstones, and only the audit deletes those shards again.
 const LEAVE_GARBAGE: [Fault; 5] = [Fault::OldDriveCopy, Fault::LostWrite, Fault::MisdirectedWrite, Fault::BitRot, Fault::SectorError];
 
-/// Whether the queues must be empty at the end of a run of `plan`: the scenario says so, or the grace is short and every slot comes back.
+/// Whether the queues must be empty at the end of a run of `plan`: the scenario says so, or every slot comes back.
 pub fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {
-    let is_soon = plan.knobs.collect_after_ms <= GRACE_MS_MAX && redundancy::expected(scenario, plan).is_some();
-    scenario.expect.queues_empty || (loses_no_tombstones(plan) && is_soon)
+    scenario.expect.queues_empty || (loses_no_tombstones(plan) && redundancy::expected(scenario, plan).is_some())
+}
+
+/// For how long deleted data rightly stays: its grace period, and with the default one also until the metadata copies are renewed.
+pub async fn fetch_delay(judge: &Judge, machine: &Machine, plan: &Plan) -> Duration {
+    let grace_period = Duration::from_millis(plan.knobs.collect_after_ms);
+    if grace_period < node::settings::COLLECT_AFTER {
+        return grace_period;
+    }
+    let cluster = judge.cluster.clone();
+    let status = machine.spawn(async move { cluster.operator().brief_overview(&[], now() + ANSWER).await }).await;
+    grace_period + Duration::from_secs(status.metadata_copies().iter().map(|copy| copy.every_s).max().unwrap_or(0))
 }
 
 /// Whether all that is deleted in a run of `plan` can be collected, and stays deleted.

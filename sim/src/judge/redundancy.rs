@@ -24,7 +24,7 @@ const ROT: [Fault; 4] = [Fault::BitRot, Fault::SectorError, Fault::MisdirectedWr
 /// Faults after which a drive may be refused until an operator looks.
 const REFUSED: [Fault; 2] = [Fault::DrivesSwapped, Fault::DriveMountedTwice];
 
-/// The time in which all must be whole after the last fault of `plan`, without an operator. `None` if its faults, drives or settings need
+/// The time in which all must be whole after the last fault of `plan`, without an operator. `None` if its faults or settings need
 /// one: only the [ending](super::ending) of an attended run judges those.
 pub fn expected(scenario: &Scenario, plan: &Plan) -> Option<Duration> {
     match scenario.expect.redundancy {
@@ -37,15 +37,14 @@ pub fn expected(scenario: &Scenario, plan: &Plan) -> Option<Duration> {
     let spare = scenario.roster.last_drives.saturating_sub(scenario.schemes().map(|scheme| scheme.total()).max()?);
     let is_rebuilt = taken == 0 || (taken <= spare && plan.knobs.rebuild_after_ms <= SOON_MS);
     let is_read = of(&ROT).next().is_none() || plan.knobs.scrub_within_ms <= SOON_MS;
-    let is_within = plan.faults.iter().all(|planned| !planned.beyond) && scenario.knobs.drive_bytes.is_none();
+    let is_within = plan.faults.iter().all(|planned| !planned.beyond);
     (is_within && is_rebuilt && is_read && of(&REFUSED).next().is_none()).then_some(USUALLY)
 }
 
 /// Whether each group must come to have all its voters again, although the drives of `unfit` take none.
 pub fn has_room_for_voters(scenario: &Scenario, unfit: &BTreeSet<DriveId>) -> bool {
     let drives = scenario.roster.last_drives;
-    let is_judged =
-        scenario.expect.redundancy != Redundancy::NotJudged && !scenario.beyond_budget() && scenario.knobs.drive_bytes.is_none();
+    let is_judged = scenario.expect.redundancy != Redundancy::NotJudged && !scenario.beyond_budget();
     is_judged && drives.saturating_sub(unfit.len()) >= budget::voters(drives)
 }
 

@@ -42,9 +42,9 @@ enum Part {
     Drive(DriveAddress),
     /// It answers, but late.
     Slow(DriveAddress),
-    /// A drive is full, so writes may fail.
+    /// All drives are full, so writes may fail.
     Writes,
-    /// A drive answers, if late or with errors. No narrower scheme takes its place.
+    /// A drive answers, but is slow, full or failing. No narrower scheme takes its place.
     StandIns,
     /// A drive has begun to hang. Only a stand-in with full parity takes its place yet.
     WeakStandIns,
@@ -77,7 +77,7 @@ impl Impairments {
         let parts = match planned.fault {
             Fault::ClockSkew | Fault::ClockDrift | Fault::ClockJump | Fault::ClockFreeze | Fault::LeaderTransfer => Vec::new(),
             _ if target.clients || !target.groups.is_empty() => vec![Part::Everything],
-            Fault::DriveFull => drives.chain([Part::Writes]).collect(),
+            Fault::DriveFull => drives.chain([Part::StandIns]).collect(),
             Fault::DriveSlow => target.drives.iter().map(|place| Part::Slow(*place)).chain([Part::StandIns]).collect(),
             Fault::DriveUnwritable | Fault::DriveUnreadable => drives.chain([Part::StandIns]).collect(),
             Fault::DriveStuck => {

@@ -9,7 +9,7 @@ mod writer;
 
 use super::drives::Harm;
 use super::{Judge, orphans, queues, slots, strays};
-use crate::plan::{DRIVE_BYTES, Plan};
+use crate::plan::Plan;
 use crate::violation::Violation;
 use damage::StruckSlot;
 use futures::future::join3;
@@ -49,9 +49,9 @@ impl Judge {
     /// Whether this run ends with upkeep: the seed says so, and every drive is there and undamaged.
     pub(super) fn has_upkeep(&self, plan: &Plan) -> bool {
         let is_refusable = plan.faults.iter().any(|planned| matches!(planned.fault, Fault::DrivesSwapped | Fault::DriveMountedTwice));
-        let is_usual = plan.knobs.drive_bytes == DRIVE_BYTES && self.scenario.expect.redundancy != Redundancy::NotJudged;
+        let is_judged = self.scenario.expect.redundancy != Redundancy::NotJudged;
         let is_drawn = stream_for(plan.seed, "upkeep share", 0, 0).random_bool(SHARE);
-        if !is_drawn || !is_usual || is_refusable || self.beyond_budget() || !self.may_make_slots() || !queues::loses_no_tombstones(plan) {
+        if !is_drawn || !is_judged || is_refusable || self.beyond_budget() || !self.may_make_slots() || !queues::loses_no_tombstones(plan) {
             return false;
         }
         let state = self.advanced();
