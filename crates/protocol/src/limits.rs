@@ -112,9 +112,10 @@ pub fn takes_slots_for_small_objects(free: u64, total: u64) -> bool {
     takes_small_shard(free, total, margin_sixteenths(total, 1))
 }
 
-/// Whether such a drive leaves the metadata room for more inline objects.
-pub fn takes_inline_objects(free: u64, total: u64) -> bool {
-    room_for_shards(free, total) > margin_sixteenths(total, 8)
+/// Whether such a drive has room for inline objects whose rows will take `unwritten_bytes` once the metadata's files are next written.
+/// Those bytes are only an estimate, so they may be an eighth of the margin at most.
+pub fn takes_inline_objects(free: u64, total: u64, unwritten_bytes: u64) -> bool {
+    unwritten_bytes <= margin_sixteenths(total, 2) && room_for_shards(free, total) >= margin_sixteenths(total, 8) + unwritten_bytes
 }
 
 fn margin_sixteenths(total: u64, count: u64) -> u64 {
@@ -187,7 +188,7 @@ mod tests {
         assert_eq!(least_mib(takes_slots), Some(64));
         assert_eq!(least_mib(|free, total| takes_large_shard(free, total, 1)), Some(56));
         assert_eq!(least_mib(|free, total| takes_small_shard(free, total, 1)), Some(40));
-        assert_eq!(least_mib(takes_inline_objects), Some(32));
+        assert_eq!(least_mib(|free, total| takes_inline_objects(free, total, 1)), Some(32));
     }
 
     quickcheck::quickcheck! {
@@ -200,7 +201,7 @@ mod tests {
             let (free, total) = drive(size, free);
             let bytes = u64::from(bytes) % BLOB_BYTES_MAX as u64;
             let after_large = !takes_large_shard(free, total, bytes) || takes_small_shard(free - bytes, total, MIB);
-            after_large && (!takes_small_shard(free, total, bytes) || takes_inline_objects((free - bytes).saturating_sub(MIB), total))
+            after_large && (!takes_small_shard(free, total, bytes) || takes_inline_objects(free - bytes, total, MIB))
         }
     }
 }

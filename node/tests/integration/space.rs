@@ -127,7 +127,9 @@ mod slow {
         assert!(!protocol::limits::takes_large_shard(free, total, 1), "small objects have stopped with {free} bytes free");
         let inline = store.fill_from(1 << 32, 8000);
         assert!(!inline.is_empty(), "inline objects have stopped together with the others");
-        // Half of the margin is a sixteenth of these drives. The metadata's files grow some time after the writes that they hold.
+        // The metadata's files grow only at their next checkpoints.
+        std::thread::sleep(Duration::from_secs(40));
+        // Half of the margin is a sixteenth of these drives. The records of the other objects may have taken a little of it.
         let room = protocol::limits::room_for_shards(store.least_space().0, total);
         assert!(room + (2 << 20) >= total / 16, "only {room} bytes of the margin are left");
 

@@ -63,8 +63,6 @@ struct State {
     /// Until then the root's answer counts that no volume avoids the suspects.
     unavoidable_until: Option<Instant>,
     writable_until: Option<Instant>,
-    /// Until then the root's answer counts that the store is full, but takes inline objects.
-    inline_in_margin_until: Option<Instant>,
     spread_at: Option<Instant>,
     /// Opens a volume that no blob waits for.
     opening: Option<Task<()>>,
@@ -228,7 +226,7 @@ impl Volumes {
     }
 
     /// Whether an inline object may be stored, by an answer of the root group at most about a second old. It needs no volume, so missing
-    /// drives do not matter. A full store refuses it once half of the margin is used: metadata must not take the space that deletions need.
+    /// drives do not matter. A full store refuses it: metadata must not take the space that deletions need.
     pub async fn writable(self: &Arc<Self>, deadline: Instant) -> Result<(), Error> {
         let counts = |state: &State| state.writable_until.is_some_and(|until| until > runtime::time::now());
         if counts(&self.state()) {
@@ -239,15 +237,11 @@ impl Volumes {
         if counts(&self.state()) {
             return Ok(());
         }
-        if self.admits_inline_in_margin().await {
-            return Ok(());
-        }
         match self.cluster.placement.volume_unless_busy(deadline).await {
             Ok(volume) if volume.state == VolumeState::Building => self.open_in_background(Some(volume)),
             // The root leader has found drives with room, and has no volume on them yet.
             Ok(_) | Err(placement::Error::Busy | placement::Error::Refused(_)) => {}
             Err(placement::Error::CannotPlace { missing, .. }) if !placement::scheme_choice::names_a_full_drive(&missing) => {}
-            Err(full @ placement::Error::CannotPlace { .. }) => return self.ask_for_inline_in_margin(full.into(), deadline).await,
             Err(error) => return Err(error.into()),
         }
         self.state().writable_until = Some(runtime::time::now() + ANSWER_COUNTS);

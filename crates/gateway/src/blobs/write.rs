@@ -256,10 +256,10 @@ impl WritePath {
         let mut _turn = Tenant::turn(tenant.as_deref(), "commit", 0).await;
         let mut ready = now();
         let written = self.orphans.body();
-        match self.admit_inline(ready).await {
+        match self.admit_inline(size, ready).await {
             Err(refusal) if refusal.lack_of_space().is_some() => {
                 _turn = None;
-                Box::pin(self.admit_inline_once_space_returns(refusal, bytes_held, &written)).await?;
+                Box::pin(self.admit_inline_once_space_returns(refusal, size, bytes_held, &written)).await?;
                 ready = now();
             }
             outcome => outcome?,
@@ -270,8 +270,8 @@ impl WritePath {
     }
 
     /// An inline body needs no volume, but on a full store it would take the space that deletions need.
-    async fn admit_inline(&self, begun: Instant) -> Result<(), Error> {
-        self.volumes[&ClassName::Standard].writable(begun + STALL_MAX - TICK).await.map_err(Error::Volumes)
+    async fn admit_inline(&self, bytes: usize, begun: Instant) -> Result<(), Error> {
+        self.volumes[&ClassName::Standard].admit_inline(bytes, begun + STALL_MAX - TICK).await.map_err(Error::Volumes)
     }
 
     /// Under a low rate limit a client's blobs shrink, and so do the pauses between them.

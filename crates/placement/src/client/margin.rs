@@ -30,10 +30,10 @@ impl Client {
         }
     }
 
-    /// Whether a store that is full for other objects still takes inline ones.
+    /// Whether a full store still takes an inline object of `bytes`. If so, the leader counts that space as used.
     #[runtime::boxed]
-    pub async fn takes_inline_in_margin(&self, deadline: Instant) -> Result<bool, Error> {
-        Ok(unless_refused(self.inner.leader.ask(&LeaderRequest::InlineInMargin, deadline).await)?.is_some())
+    pub async fn takes_inline_in_margin(&self, bytes: u32, deadline: Instant) -> Result<bool, Error> {
+        Ok(unless_refused(self.inner.leader.ask(&LeaderRequest::InlineInMargin { bytes }, deadline).await)?.is_some())
     }
 }
 

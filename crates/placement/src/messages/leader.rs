@@ -202,8 +202,10 @@ pub(crate) enum LeaderRequest {
     LinkRate(RateClaim),
     /// A volume for a small object, after `Volumes` has found the store full. Releases up to 0.4.0 answer [`Error::Malformed`].
     VolumeInMargin(MarginRequest),
-    /// Whether a full store still takes inline objects: `Done` if it does. Releases up to 0.4.0 answer [`Error::Malformed`].
-    InlineInMargin,
+    /// Room for one inline object on a full store: `Done` if there is some. Releases up to 0.4.0 answer [`Error::Malformed`].
+    InlineInMargin {
+        bytes: u32,
+    },
 }
 
 /// A blob of a small object that asks for a place in the [margin](protocol::limits::takes_slots) of full drives.

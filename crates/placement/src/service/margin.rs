@@ -4,6 +4,9 @@
 //! drive therefore gives a part of its [margin](protocol::limits::takes_slots) to small objects. A gateway asks for that only after its
 //! ordinary request was refused. The leader then decides as usual, but counts full drives as usable if their margin has room for the object.
 //!
+//! Inline objects lie in the metadata, so no drive can refuse them. They also take their space only at the next checkpoint of their partition,
+//! half a minute later. The leader therefore admits each one by itself, and subtracts those of the last minute from the drives' free space.
+//!
 //! Always holds:
 //! - No volume is created or reopened while an open one would do.
 //! - Only a lack of space is overlooked. A drive that is closed, silent or being emptied stays excluded.
@@ -17,12 +20,39 @@ use crate::policy::scheme_choice::{Exclusion, names_a_full_drive};
 use crate::soft_state::open_volumes::Decision;
 use protocol::limits::{SHARD_OVERHEAD_BYTES_MAX, takes_inline_objects, takes_slots_for_small_objects, takes_small_shard};
 use protocol::{ClassName, DriveId, NodeId, Volume};
-use runtime::time::{Instant, sleep, timeout_at};
-use std::collections::{BTreeMap, BTreeSet};
+use runtime::time::{Instant, now, sleep, timeout_at};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// A decision looks at every drive. In a large cluster each drive adds this to a pause after it, which bounds the leader's load.
 const PAUSE_PER_DRIVE: Duration = Duration::from_micros(5);
+/// After this long, heartbeats show the space of an inline object: twice the default time between two checkpoints.
+const WRITTEN_AFTER: Duration = Duration::from_secs(60);
+/// An inline object is taken to need this many times its size in the metadata's file, and so many bytes for its key and record.
+const INLINE_FACTOR: u64 = 2;
+const RECORD_BYTES: u64 = 1024;
+
+/// The inline objects that were admitted to the margin within [`WRITTEN_AFTER`]. The margin bounds their number.
+#[derive(Default)]
+pub(super) struct UnwrittenInline {
+    /// Oldest first, each with the bytes that it needs.
+    admitted: VecDeque<(Instant, u64)>,
+    sum_bytes: u64,
+}
+
+impl UnwrittenInline {
+    fn bytes(&mut self, now: Instant) -> u64 {
+        while let Some((_, bytes)) = self.admitted.pop_front_if(|(at, _)| now >= *at + WRITTEN_AFTER) {
+            self.sum_bytes -= bytes;
+        }
+        self.sum_bytes
+    }
+
+    fn add(&mut self, bytes: u64, now: Instant) {
+        self.admitted.push_back((now, bytes));
+        self.sum_bytes += bytes;
+    }
+}
 
 impl RootLeader {
     /// A volume for one blob of a writer at `from`: an open one, or one to build or reopen.
@@ -43,13 +73,13 @@ impl RootLeader {
         }
     }
 
-    /// Fails with [`Error::CannotPlace`] unless enough drives have room for inline objects.
-    pub(super) async fn admit_inline_in_margin(&self, deadline: Instant) -> Result<(), Error> {
+    /// Fails with [`Error::CannotPlace`] unless enough drives have room for an inline object of `bytes`.
+    pub(super) async fn admit_inline_in_margin(&self, bytes: u32, deadline: Instant) -> Result<(), Error> {
         self.prepare(deadline).await?;
         let cluster = self.cluster()?;
         let _turn = timeout_at(deadline, self.entering.lock()).await.map_err(|_| Error::Busy)?;
         pause_among_many_drives(&cluster).await;
-        self.state().admit_inline_in_margin(&cluster)
+        self.state().admit_inline_in_margin(&cluster, bytes, now())
     }
 }
 
@@ -98,13 +128,19 @@ impl State {
         Ok((decision, for_slot))
     }
 
-    fn admit_inline_in_margin(&self, cluster: &StoredCluster) -> Result<(), Error> {
-        let unusable = self.unusable_in_margin(cluster, ClassName::Standard, takes_inline_objects);
+    fn admit_inline_in_margin(&mut self, cluster: &StoredCluster, bytes: u32, now: Instant) -> Result<(), Error> {
+        let needed_bytes = u64::from(bytes) * INLINE_FACTOR + RECORD_BYTES;
+        let unwritten_bytes = self.unwritten_inline.bytes(now) + needed_bytes;
+        let unusable =
+            self.unusable_in_margin(cluster, ClassName::Standard, |free, total| takes_inline_objects(free, total, unwritten_bytes));
         match self.volumes.choose_scheme(&cluster.class(ClassName::Standard).bootstrap, &unusable) {
+            Ok(_) => {}
             // An inline object needs no volume, so it does not matter that drives are away.
-            Err(Error::CannotPlace { missing, .. }) if !names_a_full_drive(&missing) => Ok(()),
-            choice => choice.map(drop),
+            Err(Error::CannotPlace { missing, .. }) if !names_a_full_drive(&missing) => {}
+            Err(error) => return Err(error),
         }
+        self.unwritten_inline.add(needed_bytes, now);
+        Ok(())
     }
 
     /// The [unusable](Self::unusable) drives, without the full ones of whose free and total bytes `has_room` approves.
@@ -148,7 +184,7 @@ mod tests {
             let cluster = StoredCluster::new(founding.clone(), LiveMap::founded(&founding, &[], &[]));
             let mut state = State::default();
             state.liveness.begin_term(&founding.map);
-            let first = state.decide(&cluster, ClassName::Standard, &BTreeSet::new(), NodeId(1), runtime::time::now());
+            let first = state.decide(&cluster, ClassName::Standard, &BTreeSet::new(), NodeId(1), now());
             let Ok((Decision::Create { choice, slots }, _)) = first else { panic!("{first:?}") };
             let volume = Volume { scheme: choice.scheme, state: VolumeState::Open, slots, ..sealed_volume(1, [0; 6]) };
             state.volumes.learn(1, volume.clone());
@@ -179,9 +215,23 @@ mod tests {
     fn small_objects_get_an_open_volume_until_five_eighths_are_left_and_inline_ones_are_taken_until_half_is() {
         for (margin_mib, small, takes_inline) in [(60, "open", true), (41, "open", true), (40, "full", true), (32, "full", false)] {
             let mut store = FullStore::new(margin_mib);
-            let ordinary = store.state.decide(&store.cluster, ClassName::Standard, &BTreeSet::new(), NodeId(1), runtime::time::now());
+            let ordinary = store.state.decide(&store.cluster, ClassName::Standard, &BTreeSet::new(), NodeId(1), now());
             assert!(matches!(ordinary, Err(Error::CannotPlace { .. })), "{margin_mib}");
-            assert_eq!((store.decide(false), store.state.admit_inline_in_margin(&store.cluster).is_ok()), (small, takes_inline));
+            assert_eq!(
+                (store.decide(false), store.state.admit_inline_in_margin(&store.cluster, 150, now()).is_ok()),
+                (small, takes_inline)
+            );
+        }
+    }
+
+    #[test]
+    fn inline_objects_count_for_a_minute_although_heartbeats_do_not_show_them_yet() {
+        // Each needs 16 KiB. The room ends at half of the margin, or after an eighth of it.
+        for (margin_mib, fitting) in [(33, 64), (60, 512)] {
+            let FullStore { mut state, cluster, .. } = FullStore::new(margin_mib);
+            let mut admitted = |at| (0..9999).take_while(|_| state.admit_inline_in_margin(&cluster, 7680, at).is_ok()).count();
+            let begun = now();
+            assert_eq!([begun, begun + WRITTEN_AFTER / 2, begun + WRITTEN_AFTER].map(&mut admitted), [fitting, 0, fitting]);
         }
     }
 

@@ -101,7 +101,7 @@ impl RootLeader {
             LeaderRequest::Volumes { avoid } => self.volumes(ClassName::Standard, &avoid, from, deadline).await.map(LeaderReply::Volumes),
             LeaderRequest::VolumesOf { class, avoid } => self.volumes(class, &avoid, from, deadline).await.map(LeaderReply::Volumes),
             LeaderRequest::VolumeInMargin(request) => self.volume_in_margin(request, from, deadline).await.map(LeaderReply::Volume),
-            LeaderRequest::InlineInMargin => self.admit_inline_in_margin(deadline).await.map(|()| LeaderReply::Done),
+            LeaderRequest::InlineInMargin { bytes } => self.admit_inline_in_margin(bytes, deadline).await.map(|()| LeaderReply::Done),
             LeaderRequest::Movers { reports } => self.hear_of_movers(reports, deadline).await.map(LeaderReply::MoverPermit),
             LeaderRequest::Reencoding => self.reencoding(deadline).await.map(LeaderReply::Reencoding),
             LeaderRequest::Built { volume } => self.opened(Command::VolumeBuilt { volume }, deadline).await.map(LeaderReply::Volume),

@@ -348,8 +348,7 @@ fn a_full_drive_refuses_appends_and_goes_on_when_there_is_space() {
     let disk = MemoryDisk::new();
     disk.set_capacity(1 << 20);
     let slot = create(&disk);
-    assert_eq!(slot.write(vec![append(1, 1, 1, 1000), append(2, 1, 2, 2 << 20)]), [Err(Refusal::Full), Err(Refusal::Full)]);
-    assert_eq!(slot.write(vec![append(1, 1, 1, 1000)]), [Ok(())]);
+    assert_eq!(slot.write(vec![append(1, 1, 1, 1000), append(2, 1, 2, 2 << 20)]), [Ok(()), Err(Refusal::Full)]);
     assert_eq!(slot.write(vec![append(2, 1, 2, 2 << 20)]), [Err(Refusal::Full)]);
     disk.set_capacity(1 << 30);
     assert_eq!(slot.write(vec![append(2, 1, 2, 2 << 20)]), [Ok(())]);

@@ -6,15 +6,10 @@
 //! - A volume in the margin is not kept. Otherwise the small blobs of a large upload would be written to it, and drives cannot tell those
 //!   from small objects.
 
-use super::{ANSWER_COUNTS, Error, FailedTargets, SlotRoom, Volumes};
+use super::{Error, FailedTargets, SlotRoom, Volumes};
 use protocol::{Epoch, Volume, VolumeId, VolumeState};
-use runtime::time::{Instant, now, sleep, timeout_at};
+use runtime::time::{Instant, timeout_at};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The least time between two inline objects in the margin. No drive can refuse them, and the root leader learns of the space that they
-/// take only seconds later. At full speed they would by then have taken the half that vacuums need.
-const INLINE_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Volumes {
     /// As [`pick`](Self::pick), for a blob of a small object. `refused` lists the volumes that have answered it with `Full`.
@@ -55,22 +50,13 @@ impl Volumes {
         }
     }
 
-    /// Whether a recent answer of the root leader admits an inline object to the margin. The caller holds `asking_for_room`, so the pause
-    /// here paces all of them.
-    pub(super) async fn admits_inline_in_margin(&self) -> bool {
-        let is_admitted = self.state().inline_in_margin_until.is_some_and(|until| until > now());
-        if is_admitted {
-            sleep(INLINE_INTERVAL).await;
+    /// As [`writable`](Self::writable), but a full store may still take this one inline object of `bytes`.
+    pub(in crate::blobs) async fn admit_inline(self: &Arc<Self>, bytes: usize, deadline: Instant) -> Result<(), Error> {
+        let writable = self.writable(deadline).await;
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        if matches!(writable, Err(Error::CannotPlace { .. })) && self.cluster.placement.takes_inline_in_margin(bytes, deadline).await? {
+            return Ok(());
         }
-        is_admitted
-    }
-
-    /// Fails with `full` if the margin has no room for inline objects.
-    pub(super) async fn ask_for_inline_in_margin(&self, full: Error, deadline: Instant) -> Result<(), Error> {
-        if !self.cluster.placement.takes_inline_in_margin(deadline).await? {
-            return Err(full);
-        }
-        self.state().inline_in_margin_until = Some(now() + ANSWER_COUNTS);
-        Ok(())
+        writable
     }
 }

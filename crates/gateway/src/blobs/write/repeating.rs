@@ -42,17 +42,18 @@ impl WritePath {
         outcome
     }
 
-    /// Asks again, after a `refusal`, whether an inline body that holds `memory_bytes` may be stored.
+    /// Asks again, after a `refusal`, whether an inline body of `bytes` that holds `memory_bytes` may be stored.
     pub(super) async fn admit_inline_once_space_returns(
         &self,
         refusal: Error,
+        bytes: usize,
         memory_bytes: usize,
         written: &Arc<WrittenBlobs>,
     ) -> Result<(), Error> {
         let Some(mut write) = self.space.note_refusal(body_id(written), memory_bytes) else { return Err(refusal) };
         let mut outcome = Err(refusal);
         while self.await_next_attempt(&mut write, &outcome).await? {
-            outcome = self.admit_inline(now()).await;
+            outcome = self.admit_inline(bytes, now()).await;
         }
         outcome
     }
