@@ -108,7 +108,7 @@ fn is_from_leader(node: NodeId, reply: &MembersReply) -> bool {
 }
 
 /// The node of the only leader that `replies` name, if its word counts for more than `known`.
-fn undisputed_leader(known: &Members, replies: &MembersReplies) -> Option<NodeId> {
+pub(super) fn undisputed_leader(known: &Members, replies: &MembersReplies) -> Option<NodeId> {
     let (node, own) = replies.iter().find(|(node, reply)| is_from_leader(**node, reply))?;
     let named = Vec::from_iter(replies.values().filter_map(|reply| reply.leader));
     let is_only = named.iter().all(|leader| Some(*leader) == own.leader);

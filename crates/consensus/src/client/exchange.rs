@@ -1,7 +1,7 @@
 //! Changing the members of a group. Any caller can repeat any step after a crash: steps are idempotent, and progress is read from the
 //! group, never remembered.
 
-use super::directory::MembersReplies;
+use super::directory::{MembersReplies, undisputed_leader};
 use super::{Attempt, Client, Error, STATUS_TIMEOUT};
 use crate::members::{Change, ChangeRefusal, Members};
 use crate::place::ReplicaPlace;
@@ -49,6 +49,17 @@ impl Client {
         }
     }
 
+    /// The configuration of `group` as its leader has just told it. `None` unless a leader answers whom no other node disputes.
+    /// After a restore of snapshots, any other node may tell that of a lost branch, even if it names the present leader.
+    #[runtime::boxed]
+    pub async fn confirmed_members(&self, group: GroupId, deadline: Instant) -> Option<Members> {
+        let found = self.members(group, deadline).await.ok()?.members;
+        let nodes = found.all().map(|place| place.node).collect();
+        let mut replies = self.fetch_replies(group, nodes, deadline.min(time::now() + STATUS_TIMEOUT)).await;
+        let leading = undisputed_leader(&found, &replies)?;
+        replies.remove(&leading).map(|reply| reply.members)
+    }
+
     /// What this client knows of a group without asking.
     pub fn known(&self, group: GroupId) -> Result<Members, Error> {
         let known = self.inner.directory.members(group);
@@ -77,12 +88,16 @@ impl Client {
     /// What `nodes` know of a group; taken in. If an undisputed leader answers, only its reply is returned.
     pub(super) async fn ask_nodes(&self, group: GroupId, nodes: BTreeSet<NodeId>, until: Instant) -> Vec<MembersReply> {
         let before = self.inner.directory.members(group);
-        let asked = nodes.into_iter().map(|node| async move { Some((node, self.ask_members(group, node, until).await?)) });
-        let mut replies: MembersReplies = futures::future::join_all(asked).await.into_iter().flatten().collect();
+        let mut replies = self.fetch_replies(group, nodes, until).await;
         if let Some(leading) = before.and_then(|before| self.inner.directory.follow_leader(&before, &replies)) {
             replies.retain(|node, _| *node == leading);
         }
         replies.into_values().collect()
+    }
+
+    async fn fetch_replies(&self, group: GroupId, nodes: BTreeSet<NodeId>, until: Instant) -> MembersReplies {
+        let asked = nodes.into_iter().map(|node| async move { Some((node, self.ask_members(group, node, until).await?)) });
+        futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// What `node` knows of a group; taken in.

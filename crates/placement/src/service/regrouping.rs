@@ -235,12 +235,12 @@ impl RootLeader {
         for drive in shedding {
             let listed = self.state().slot_moves.counted.drives.get_mut(drive).map(|count| std::mem::take(&mut count.replicas));
             for (group, replica) in listed.unwrap_or_default() {
-                let proof = || self.groups.known(group).ok().filter(|members| members.is_gone(replica));
-                if proof().is_some() {
-                    // After a restore of snapshots it may have left only on the lost branch. The group's leader corrects that.
-                    let _ = self.groups.members(group, now() + WORK).await;
+                if !self.groups.known(group).is_ok_and(|members| members.is_gone(replica)) {
+                    continue;
                 }
-                let Some(members) = proof() else { continue };
+                // After a restore of snapshots it may have left only on the lost branch. So without the leader's word, the drain waits.
+                let confirmed = self.groups.confirmed_members(group, now() + WORK).await;
+                let Some(members) = confirmed.filter(|members| members.is_gone(replica)) else { continue };
                 let place = ReplicaPlace { replica, node: cluster.live.drives[drive].node, drive: *drive };
                 if let Err(error) = self.groups.remove_replica(group, place, &members, now() + WORK).await {
                     tracing::debug!(%group, %replica, %error, "a former replica stays for now");

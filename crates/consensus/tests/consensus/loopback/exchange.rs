@@ -173,6 +173,26 @@ fn a_group_that_left_all_its_founders_is_found_by_every_node_after_all_were_rest
     });
 }
 
+#[test]
+fn only_a_leader_confirms_members_although_any_node_tells_them() {
+    runtime::process::block_on(async {
+        let mut cluster = Cluster::start(3, 1, quick()).await;
+        cluster.client().propose(GROUP, session(1, 1), append(1, 1, 0), within(60)).await.unwrap();
+        let end = within(60);
+        while cluster.client().confirmed_members(GROUP, end).await.is_none() {
+            assert!(time::now() < end, "the leader confirms nothing");
+            time::sleep(Duration::from_millis(50)).await;
+        }
+        let leader = cluster.leader().await;
+        let (survivor, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        cluster.kill(other).await;
+        cluster.kill(leader).await;
+        let client = cluster.nodes[&survivor].host.client();
+        assert_eq!(client.confirmed_members(GROUP, within(60)).await, None);
+        assert!(client.members(GROUP, within(60)).await.is_ok());
+    });
+}
+
 /// One node with two drives, in folders that outlive it.
 async fn two_drives(folders: &[tempfile::TempDir], voter: ReplicaPlace, bootstrap: Bootstrap) -> Host {
     let rpc = Rpc::new(runtime::rpc::Settings {
