@@ -1,5 +1,6 @@
 //! `keepstone init`: makes the secrets, files and drives of a new cluster's first machine.
 
+use crate::cli::mirror_flags::MirrorFlags;
 use crate::cli::setup::{self, CLUSTER_FILE, CLUSTER_SECRET, CREDENTIALS, STORE_SECRET, SetupFlags, quoted};
 use crate::cli::{Failure, files, first_login, startup, wide_scheme};
 use node::config::{self, ClusterFile, Repair};
@@ -117,7 +118,11 @@ impl Init {
         let (setup, scheme, cluster) = (&self.setup, bootstrap.scheme, bootstrap.map.cluster.to_string());
         let tolerance = Tolerance::at_bootstrap(bootstrap, StandIns::Any);
         let survival = Survival::at_bootstrap(bootstrap);
-        let protection = format!("with {scheme} on {}, {survival}\n{tolerance}\n{SSD_ADVICE}", count(self.folders.len() as u64, "drive"));
+        let mut protection =
+            format!("with {scheme} on {}, {survival}\n{tolerance}\n{SSD_ADVICE}", count(self.folders.len() as u64, "drive"));
+        if survival.needs_failover {
+            protection += &format!("\n{}", MirrorFlags::founding_advice("`single_copy_writes = true` in the node's file"));
+        }
         let text = if setup.dry_run {
             format!("{protection}\nnothing was changed; without --dry-run, {} is written", setup.node_file().display())
         } else {

@@ -7,7 +7,7 @@ use serde::Deserialize;
 #[derive(clap::Args, Deserialize, Debug, Clone, Default)]
 #[serde(default)]
 pub struct MirrorFlags {
-    /// Whether reads resume by themselves, a minute after one of exactly two drives has failed. Default: true
+    /// Whether reads resume by themselves after one of exactly two drives has failed: within seconds, or a minute if it hangs. Default: true
     #[arg(long, value_name = "BOOLEAN")]
     auto_failover: Option<bool>,
     /// Take writes while only one drive is left. They are LOST if that drive fails before a second one has a copy
@@ -17,6 +17,18 @@ pub struct MirrorFlags {
 
 impl MirrorFlags {
     pub const KEYS: [&str; 2] = ["auto_failover", "single_copy_writes"];
+
+    /// What the owner of a new mirror should know before a drive fails. `setting` is how to choose writes on one drive.
+    pub fn founding_advice(setting: &str) -> String {
+        format!(
+            "if one of the two drives fails, writes get 503 until it is replaced. With {setting} they go on, but are LOST if the other \
+             drive fails too"
+        )
+    }
+
+    pub fn takes_single_copies(&self) -> bool {
+        self.single_copy_writes
+    }
 
     pub fn options(&self, gateway: gateway::Options) -> NodeOptions {
         let mut options = NodeOptions::from(gateway);

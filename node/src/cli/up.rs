@@ -413,6 +413,7 @@ impl Store {
             is_brief: output::is_terminal(),
             data_folders: &data_folders,
             leniency: &self.flags.leniency,
+            mirror: &self.flags.mirror,
             hidden_secret: placeholder.as_ref().or(hidden.as_ref()),
         };
         let banner = banner(&self.data, &endpoint, &credentials, &bootstrap, &node, console, &circumstances);

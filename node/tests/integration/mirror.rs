@@ -120,7 +120,7 @@ mod slow {
     #[test]
     fn one_command_serves_everything_after_either_drive_dies_and_a_new_drive_restores_the_mirror() {
         let (mut mirror, printed) = Mirror::on("/disks/1 /disks/2");
-        assert!(printed.contains(FAILOVER), "{printed}");
+        assert!(printed.contains(FAILOVER) && printed.contains("`single_copy_writes = true`"), "{printed}");
         mirror.until_well();
         assert!(mirror.machines.run("a1", FAILOVER).contains("nothing to do"));
         for disk in [1, 2] {
@@ -154,6 +154,7 @@ mod slow {
         mirror.until_status_fails_with("the store serves only reads");
         let refusal = block_on(mirror.machines.client("a1").delete("mirror", "0")).unwrap_err();
         assert!(refusal.status() == Some(503) && refusal.to_string().contains("only reads"), "{refusal}");
+        assert!(refusal.to_string().contains("--single-copy-writes"), "{refusal}");
         mirror.machines.refuses("a1", "keepstone account create other", "only reads");
         mirror.machines.run("a1", "keepstone drive replace --wait 170 /disks/1");
         mirror.put(50_000);

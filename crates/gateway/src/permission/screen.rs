@@ -143,7 +143,8 @@ impl Screen {
             return Err(s3_error!(
                 ServiceUnavailable,
                 "The store serves only reads while one of its two drives is away; nothing was changed. The operator should run \
-                 `keepstone status`."
+                 `keepstone status`. With --single-copy-writes the store would take writes now, but they are lost if the remaining \
+                 drive fails too."
             ));
         }
         let sender = ReplicaSender::of(&head, signer)?;

@@ -5,6 +5,7 @@
 use super::key_flags::HiddenSecret;
 use crate::cli::first_login;
 use crate::cli::leniency::Leniency;
+use crate::cli::mirror_flags::MirrorFlags;
 use node::Node;
 use node::config::{Credentials, Website};
 use node_local::plural::count;
@@ -39,6 +40,7 @@ pub struct Circumstances<'a> {
     /// The folders that hold the founding drives.
     pub data_folders: &'a [&'a Path],
     pub leniency: &'a Leniency,
+    pub mirror: &'a MirrorFlags,
     /// `None`: the secret key is printed.
     pub hidden_secret: Option<&'a HiddenSecret>,
 }
@@ -51,7 +53,7 @@ pub fn banner(
     bootstrap: &placement::Bootstrap,
     node: &Node,
     console: Option<String>,
-    &Circumstances { is_new, is_on_one_disk, is_brief, data_folders, leniency, hidden_secret }: &Circumstances<'_>,
+    &Circumstances { is_new, is_on_one_disk, is_brief, data_folders, leniency, mirror, hidden_secret }: &Circumstances<'_>,
 ) -> String {
     let operator = first_login::describe(&data.join(first_login::FILE));
     let access = &credentials.access_key;
@@ -88,6 +90,9 @@ pub fn banner(
     );
     if is_new {
         let _ = writeln!(text, "  first start           this store is NEW and empty. If you expected data, check the folder and its mount");
+    }
+    if is_new && bootstrap.map.nodes[0].drives.len() == 2 && !mirror.takes_single_copies() {
+        let _ = writeln!(text, "  mirror                {}", MirrorFlags::founding_advice("--single-copy-writes"));
     }
     if leniency.any_region {
         let _ = writeln!(text, "  signatures            accepted for any region");
@@ -141,7 +146,7 @@ fn listed(folders: &[&Path]) -> String {
 
 /// The lines of a `banner` that a quiet start prints too.
 pub fn warnings(banner: &str) -> String {
-    let labels = ["protection", "first start", "signatures", "CORS", "REFUSED", "WITHOUT METADATA"];
+    let labels = ["protection", "first start", "mirror", "signatures", "CORS", "REFUSED", "WITHOUT METADATA"];
     banner.split_inclusive('\n').filter(|line| labels.iter().any(|label| line.trim_start().starts_with(label))).collect()
 }
 
