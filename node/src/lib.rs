@@ -45,6 +45,7 @@ pub mod discovery {
 /// The drives of a node: mounting, refusing and formatting.
 pub mod drives {
     pub use node_local::drives::SecretKeeper;
+    pub use node_local::state_folder::StateOpener;
     pub use node_server::drives::{
         DriveFolder, DriveTable, DuplicateDrive, Error, HANGS, MountedDrive, OpenFolder, RefusedDrive, bootstrap, has_had_replicas, ids,
         is_first_start, judge_by, mark_replicas_created, mount, without_label,

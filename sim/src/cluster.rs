@@ -468,7 +468,8 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
     lock(&seat).found_no_drive = false;
     let section = node::config::AdminSection { listen: node::config::MetricsAddress::Nowhere, plain: false, public_url: None };
     let admin = node::admin::Settings::new(&section, &settings.gateway, None, None).filter(|_| lock(&seat).has_admin_service);
-    let options = lock(&seat).options.clone();
+    let mut options = lock(&seat).options.clone();
+    options.state_opener = membership::state_opener(&seat);
     match Node::start_configured(settings, slots, local, options).await {
         Ok(mut node) => {
             if let Some(admin) = admin {

@@ -89,6 +89,7 @@ pub const WAYPOINTS: &[&str] = &[
     "failover-fenced",
     "failover-noted",
     "failover-remembered",
+    "failover-started",
     "failover-survivor-stopped",
     "founding-drive-noted",
     "gateway-before-commit",

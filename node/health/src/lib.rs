@@ -7,6 +7,7 @@ pub mod mirror;
 pub mod missed_restores;
 pub mod overview;
 pub mod partition_list;
+pub mod state_watch;
 pub mod survival;
 pub mod tolerance;
 pub mod usage;

@@ -7,8 +7,8 @@
 use consensus::{Members, ReplicaPlace, ReplicaStatus};
 use node_local::map_follower::MapFollower;
 use node_local::notes::failover_notes::{
-    FAILOVERS, Failovers, can_vouch, due_confirmations, is_state_away, keep_recoveries, known_recoveries, note_sighting, read_recoveries,
-    recall_recoveries,
+    FAILOVERS, Failovers, can_vouch, due_confirmations, has_closed_a_drive, is_state_away, keep_recoveries, known_recoveries,
+    note_sighting, read_recoveries, recall_recoveries,
 };
 use node_local::notes::fence_note::Fences;
 use node_local::notes::map_note::MapNote;
@@ -32,6 +32,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const STOPPED_ROUNDS: u64 = 3;
 /// A mirror fails over by itself once it has been stopped for this many seconds. A disk that resets, or is mounted late, needs less.
 const FAILOVER_AFTER_S: u64 = 60;
+/// The same if the node has closed the drive, so that waiting cannot help. It only lets a fault that takes both drives show on both.
+const FAILOVER_AFTER_CLOSING_S: u64 = 1;
 /// The least time between two notes of the groups' progress, and the same if only the root group has advanced, which is never idle.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 const ROOT_PROGRESS_EVERY: Duration = Duration::from_secs(600);
@@ -140,16 +142,16 @@ impl MirrorWatch {
             && !(self.is_in_doubt || is_damaged)
             && may_fail_over_alone(follower, &note, &replicas, &stopped)
             && can_vouch(follower).await;
-        let is_due = is_automatic && self.stopped_rounds > runtime::shrinkable("failover-after-s", FAILOVER_AFTER_S, 5);
+        let is_due = is_automatic && self.stopped_rounds > failover_after_s(follower);
         orders.due.send_replace(is_due.then(|| note.clone()));
         if let Some(advice) = advice.map(|advice| if is_automatic && !is_due { FAILS_OVER } else { advice }) {
-            if self.stopped_rounds == STOPPED_ROUNDS {
+            if self.stopped_rounds == STOPPED_ROUNDS && !is_due {
                 tracing::error!("{advice}");
             }
             return Err(advice);
         }
         self.dispose_of_former_replicas(&host, &replicas, voters, &record).await;
-        if voters <= 2 && follower.local.state.is_some() {
+        if voters <= 2 && follower.state_folder.disk().is_some() {
             self.remember(follower, (known_recoveries(&host), working, is_whole(&replicas, voters).then_some(voters))).await;
         }
         self.confirm(follower, &replicas).await;
@@ -312,7 +314,23 @@ pub async fn lock_note(follower: &MapFollower) -> futures::lock::MutexGuard<'_, 
 
 /// Whether the node keeps the note `mirror`. Releases before level 9 would ignore a pause.
 pub fn keeps_note(follower: &MapFollower) -> bool {
-    follower.local.state.is_some() && follower.placement.level() >= feature::AUTO_FAILOVER
+    follower.state_folder.disk().is_some() && follower.placement.level() >= feature::AUTO_FAILOVER
+}
+
+/// Whether the store may have gone on without this node's drives, for all that the node can prove. With three voters it cannot.
+pub(crate) async fn may_be_left_behind(follower: &MapFollower) -> bool {
+    let Some((note, host)) = follower.note().zip(follower.host.upgrade()) else { return true };
+    let voters = note.map.head.voters;
+    if voters > 2 {
+        return false;
+    }
+    let (_, replicas) = working_replicas(follower, &host);
+    let runs_whole = is_whole(&replicas, voters) && stopped_groups(follower, &replicas, voters).is_empty();
+    !runs_whole || follower.groups.read(ROOT, Default::default(), now() + REPLY_TIMEOUT).await.is_err()
+}
+
+fn failover_after_s(follower: &MapFollower) -> u64 {
+    if has_closed_a_drive(follower) { FAILOVER_AFTER_CLOSING_S } else { runtime::shrinkable("failover-after-s", FAILOVER_AFTER_S, 5) }
 }
 
 /// The drive that has committed more than a paused mirror went on with, if the store may still go on from it.

@@ -36,6 +36,7 @@ mod space;
 mod spares;
 mod splits;
 mod starting;
+mod state_checks;
 mod stopping;
 mod summary;
 mod table;

@@ -3,6 +3,7 @@
 //! Always holds: every field is an `Option`, and `None` says only that the node's release does not know the field. A node that has not
 //! looked yet, or cannot, says so inside the value.
 
+use crate::state_folder::StateReport;
 use consensus::ReplicaPlace;
 use gateway::encryption::transit::TransitFailure;
 use gateway::{FailingRequests, SlashScan};
@@ -68,6 +69,8 @@ pub struct NodeFacts {
     pub unapplied: Option<Vec<String>>,
     /// How many folders have the store's files.
     pub file_copies: Option<FileCopies>,
+    /// Whether it has a state folder, and whether that takes writes.
+    pub state_folder: Option<StateReport>,
     /// Tables of the root group in which it has met a row that it cannot decode.
     pub undecodable_tables: Option<Vec<String>>,
     /// For each group that it leads: the term, and the voters that do not follow.

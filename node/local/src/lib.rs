@@ -15,6 +15,7 @@ pub mod report;
 pub mod secrets;
 pub mod settings;
 pub mod split_figures;
+pub mod state_folder;
 pub mod store_folders;
 pub mod table_follower;
 pub mod transit;

@@ -11,6 +11,7 @@ use crate::notes::map_note::MapNote;
 use crate::notes::versioned_writes::VersionedWrites;
 use crate::settings::LocalSettings;
 use crate::split_figures::SplitFigures;
+use crate::state_folder::{NoteFolder, StateFolder};
 use crate::table_follower::TableFollower;
 use futures::FutureExt;
 use futures::future::join_all;
@@ -39,7 +40,9 @@ const ADDITION_WAIT: Duration = Duration::from_secs(30);
 /// A node's one view of the map.
 pub struct MapFollower {
     pub founding: Bootstrap,
+    /// Without its state folder, which has become `state_folder`.
     pub local: LocalSettings,
+    pub state_folder: Arc<StateFolder>,
     pub rpc: Rpc,
     pub placement: placement::Client,
     pub groups: consensus::Client,
@@ -79,6 +82,12 @@ impl MapFollower {
     /// See [`TableFollower::adopt`].
     pub async fn adopt_table(&self, table: &PartitionTable) -> bool {
         self.table_follower.adopt(table).await
+    }
+
+    /// The drives and the state folder, as far as they are open.
+    pub(crate) fn note_folders(&self) -> BTreeMap<NoteFolder, Arc<dyn Disk>> {
+        let drives = self.drive_table.open().into_iter().map(|(drive, disk)| (NoteFolder::Drive(drive), disk));
+        drives.chain(self.state_folder.if_open()).collect()
     }
 
     /// Where other machines reach this node, if they can.
@@ -215,19 +224,16 @@ impl MapFollower {
     /// Writes each new note, and lets go of the drives that it lists as emptied and removed.
     async fn keep_notes(&self) {
         let mut notes = self.note.subscribe();
-        // The state folder has no id.
-        let mut writes: VersionedWrites<Option<DriveId>> = VersionedWrites::new();
+        let mut writes = VersionedWrites::new();
         loop {
             let note = notes.borrow_and_update().clone();
             if let Some(note) = note {
                 let version = note.map.head.version;
-                let drives = self.drive_table.open().into_iter().map(|(drive, disk)| (Some(drive), disk));
-                let all = drives.chain(self.local.state.clone().map(|state| (None, state)));
-                let write = |(id, disk): (Option<DriveId>, Arc<dyn Disk>)| {
+                let write = |(id, disk): (NoteFolder, Arc<dyn Disk>)| {
                     let note = note.clone();
                     (id, async move { note.keep(&disk).await }.boxed())
                 };
-                let due = all.map(write).collect();
+                let due = self.note_folders().into_iter().map(write).collect();
                 let is_durable = writes.round(version, due, WAIT).await;
                 let removed = note.map.drives.values().filter(|drive| drive.state == Membership::Removed && !drive.lost);
                 removed.filter(|drive| drive.node == self.rpc.node()).for_each(|drive| self.release(drive));

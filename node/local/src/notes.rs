@@ -8,6 +8,7 @@ pub mod loss_note;
 pub mod map_note;
 pub mod mirror_note;
 pub mod reached_note;
+pub mod refill;
 pub mod state_memory;
 pub mod table_note;
 pub(crate) mod text_notes;

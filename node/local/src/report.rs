@@ -9,6 +9,7 @@ pub use asking::{NodeSurvey, ask, start_loss_search, start_scrubs, survey};
 
 use crate::drives::{DriveTable, times};
 use crate::facts::{DriveBacking, NodeFacts};
+use crate::state_folder::StateFolder;
 use bytes::Bytes;
 use gateway::encryption::transit::TransitKeys;
 use gateway::{RequestOutcomes, SlashScan};
@@ -248,6 +249,7 @@ pub struct Reporter {
     stand_ins: OnceLock<StandIns>,
     single_copy: OnceLock<bool>,
     writer: OnceLock<WriterId>,
+    state_folder: OnceLock<Weak<StateFolder>>,
     drops_leading_slash: OnceLock<bool>,
     outcomes: OnceLock<Arc<RequestOutcomes>>,
     slash_scan: OnceLock<watch::Receiver<SlashScan>>,
@@ -282,6 +284,7 @@ impl Reporter {
             stand_ins: OnceLock::new(),
             single_copy: OnceLock::new(),
             writer: OnceLock::new(),
+            state_folder: OnceLock::new(),
             drops_leading_slash: OnceLock::new(),
             outcomes: OnceLock::new(),
             slash_scan: OnceLock::new(),
@@ -379,6 +382,7 @@ impl Reporter {
             lagging_voters: Some(self.host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
             diverged_replicas: Some(self.host.upgrade().map(|host| host.diverged_replicas()).unwrap_or_default()),
             undecodable_tables: Some(directory.iter().flat_map(|directory| directory.undecodable_tables()).collect()),
+            state_folder: Some(self.state_folder.get().and_then(Weak::upgrade).map(|folder| folder.report()).unwrap_or_default()),
             file_copies: Some(self.drive_table.file_copies()),
             missing_secret_copies: Some(self.drive_table.missing_secret_copies()),
             is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()),
@@ -395,6 +399,11 @@ impl Reporter {
     /// Sets [`Report::wrong_store_secret`].
     pub fn note_wrong_store_secret(&self, complaint: Option<String>) {
         *self.store_secret.lock().expect("nothing panics under this lock") = Some(complaint.map_or(Ok(()), Err));
+    }
+
+    /// Sets the source of [`NodeFacts::state_folder`], once.
+    pub fn note_state_folder(&self, folder: Weak<StateFolder>) {
+        self.state_folder.get_or_init(|| folder);
     }
 
     /// Sets [`NodeFacts::allows_single_copy`], once.

@@ -4,6 +4,7 @@ use crate::config::{ClusterFile, MetricsAddress, Repair};
 use crate::discovery::AddressBook;
 use crate::drives::{OpenFolder, SecretKeeper};
 use crate::secrets::Secrets;
+use crate::state_folder::StateOpener;
 use consensus::StateMachine;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
 use runtime::disk::Disk;
@@ -118,6 +119,8 @@ pub struct NodeOptions {
     pub secret_keeper: Option<SecretKeeper>,
     /// Keeps the cluster from rising above this level, one of [`placement::level::HOLD_LEVELS`]. By default the level rises by itself.
     pub hold_level: Option<u32>,
+    /// Opens [the state folder](LocalSettings::state) again after its disk was replaced. By default that takes a restart.
+    pub state_opener: Option<StateOpener>,
 }
 
 impl Default for NodeOptions {
@@ -128,7 +131,7 @@ impl Default for NodeOptions {
 
 impl From<gateway::Options> for NodeOptions {
     fn from(gateway: gateway::Options) -> NodeOptions {
-        NodeOptions { gateway, auto_failover: true, single_copy_writes: false, secret_keeper: None, hold_level: None }
+        NodeOptions { gateway, auto_failover: true, single_copy_writes: false, secret_keeper: None, hold_level: None, state_opener: None }
     }
 }
 

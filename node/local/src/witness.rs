@@ -13,12 +13,13 @@ use crate::map_follower::MapFollower;
 use crate::notes::fence_note::Fences;
 use crate::notes::reached_note::{NotedLoss, REACHED, ReachedNote};
 use crate::notes::versioned_writes::VersionedWrites;
+use crate::state_folder::NoteFolder;
 use consensus::{AwaitedSource, MilestoneCheck};
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt};
 use placement::partitions::ChildState;
 use placement::{DeletionDeferral, Doubt, PartitionTable, feature};
-use protocol::{DriveId, GroupId, ROOT};
+use protocol::{GroupId, ROOT};
 use runtime::disk::{self, Disk};
 use runtime::sync::watch;
 use runtime::time::{Instant, now, since, sleep, timeout, wall_ms};
@@ -40,9 +41,6 @@ const LAST_WAIT: Duration = Duration::from_millis(500);
 /// Partitions that are asked at a time.
 const ASKED_AT_ONCE: usize = 32;
 
-/// A drive, or `None` for the state folder.
-type Folder = Option<DriveId>;
-
 /// The notes that a node has found at its start.
 #[derive(Default)]
 #[non_exhaustive]
@@ -51,7 +49,7 @@ pub struct FoundNotes {
     pub all: ReachedNote,
     /// The one that was written last. Only it may make a group wait: an older one may be of a branch that the store has given up.
     pub latest: ReachedNote,
-    folders: BTreeSet<Folder>,
+    folders: BTreeSet<NoteFolder>,
 }
 
 /// Keeps a running node's notes.
@@ -70,7 +68,7 @@ struct Evidence {
     /// The groups that have not answered since a note of them was read.
     uncompared: BTreeSet<GroupId>,
     /// The folders whose notes were read.
-    read: BTreeSet<Folder>,
+    read: BTreeSet<NoteFolder>,
     /// The root group may have lost a change of rights, and has not suspended the permissions yet.
     may_lack_rights: bool,
 }
@@ -79,11 +77,11 @@ struct Evidence {
 struct WitnessRounds {
     evidence: Evidence,
     /// Reads that have not ended. A folder that hangs gets no second one.
-    reading: BTreeMap<Folder, BoxFuture<'static, ReachedNote>>,
+    reading: BTreeMap<NoteFolder, BoxFuture<'static, ReachedNote>>,
     /// The losses whose doubts this process has stored.
     raised: BTreeSet<NotedLoss>,
     deferral: Option<DeletionDeferral>,
-    writes: VersionedWrites<Folder>,
+    writes: VersionedWrites<NoteFolder>,
     version: u64,
     /// The time of the last note, with the recoveries and the splits that it covers.
     noted: Option<(Instant, Fences, Arc<PartitionTable>)>,
@@ -95,8 +93,8 @@ impl FoundNotes {
     pub async fn read(drives: &[MountedDrive], state: Option<&Arc<dyn Disk>>, mark: Option<u128>) -> FoundNotes {
         let mut found = FoundNotes::default();
         let Some(mark) = mark else { return found };
-        let mut folders = Vec::from_iter(drives.iter().map(|drive| (Some(drive.identity.drive), &drive.disk)));
-        folders.extend(state.map(|state| (None, state)));
+        let mut folders = Vec::from_iter(drives.iter().map(|drive| (NoteFolder::Drive(drive.identity.drive), &drive.disk)));
+        folders.extend(state.map(|state| (NoteFolder::State(0), state)));
         for (folder, disk) in folders {
             let Ok(note) = timeout(REPLY_TIMEOUT, ReachedNote::read(disk, mark)).await else { continue };
             if note.written_ms > found.latest.written_ms {
@@ -237,7 +235,7 @@ impl WitnessRounds {
 
     async fn read_new_folders(&mut self, follower: &MapFollower) {
         let Some(mark) = founding_mark(follower) else { return };
-        let folders = folders(follower);
+        let folders = follower.note_folders();
         self.evidence.read.retain(|folder| folders.contains_key(folder));
         self.reading.retain(|folder, _| folders.contains_key(folder));
         for (folder, disk) in folders {
@@ -366,7 +364,7 @@ impl WitnessRounds {
         self.evidence.note.written_ms = wall_ms().max(self.evidence.note.written_ms.saturating_add(1));
         let content = Arc::new((mark, self.evidence.note.clone()));
         let mut due = Vec::new();
-        for (folder, disk) in folders(follower) {
+        for (folder, disk) in follower.note_folders() {
             if self.evidence.read.contains(&folder) && !times(&disk).is_hung() {
                 let content = content.clone();
                 let write = async move { disk::run(&disk.clone(), move || write_blocking(&disk, &content)).await };
@@ -416,11 +414,6 @@ fn own_partitions(follower: &MapFollower) -> BTreeMap<GroupId, (u64, u64)> {
 /// A child that is not active may still be abandoned, which loses no write.
 fn is_serving(follower: &MapFollower, table: &PartitionTable, partition: GroupId) -> bool {
     table.row(partition).map_or_else(|| follower.founding.partitions.contains(&partition), |row| row.state == ChildState::Active)
-}
-
-fn folders(follower: &MapFollower) -> BTreeMap<Folder, Arc<dyn Disk>> {
-    let drives = follower.drive_table.open_disks().into_iter().map(|(drive, disk)| (Some(drive), disk));
-    drives.chain(follower.local.state.clone().map(|state| (None, state))).collect()
 }
 
 fn founding_mark(follower: &MapFollower) -> Option<u128> {

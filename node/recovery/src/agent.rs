@@ -294,6 +294,7 @@ impl RestoreAgent {
         if is_newer {
             mirror.change(&note, |record| record.prefer(group, number, from, end)).await?;
         }
+        runtime::probe::waypoint("failover-started").await;
         Ok(())
     }
 

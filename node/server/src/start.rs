@@ -37,6 +37,7 @@ use node_local::plural::count;
 use node_local::report::Reporter;
 use node_local::secrets::Secrets;
 use node_local::settings::{Bootstrap, LocalSettings, NodeOptions, Settings};
+use node_local::state_folder::StateFolder;
 use node_local::witness::{FoundNotes, Witness};
 use protocol::NodeId;
 use runtime::disk::timed;
@@ -147,6 +148,9 @@ impl Roles {
         let mut member = Membership::establish(&settings, &mut local, drives).await?;
         let mark = member.note.as_ref().and_then(|note| note.map.head.mark);
         let reached = FoundNotes::read(&member.mounted, local.state.as_ref(), mark).await;
+        let state_folder = StateFolder::new(local.state.clone(), options.state_opener);
+        // The note `mirror` goes on writing to this handle, whose timer shows whether the folder hangs.
+        local.state = state_folder.disk();
         let (mut mirror, fences) =
             recollection::read_mirror(&local, member.note.as_ref(), &member.mounted, &member.fences, &reached.all).await;
         consensus::restore::merge_fences(&mut member.fences, fences);
@@ -169,7 +173,8 @@ impl Roles {
         );
 
         let (sender, ready) = watch::channel(None);
-        let mut launch = Launch::follow_cluster(&settings, local, &mut member, &stores, service.split_desk(), mirror);
+        local.state = None;
+        let mut launch = Launch::follow_cluster(&settings, local, state_folder, &mut member, &stores, service.split_desk(), mirror);
         if let Some(keeper) = options.secret_keeper {
             launch.follower.drive_table.set_secret_keeper(keeper);
         }
@@ -182,6 +187,7 @@ impl Roles {
         reporter.note_single_copy(stand_ins.allows_single_copy());
         reporter.note_drops_leading_slash(options.gateway.drop_leading_slash);
         let alarm = launch.watch_mirror(options.auto_failover, stand_ins.allows_single_copy());
+        launch.watch_state_folder();
         launch.rejoin_drives(skipped, &repairer);
         launch.replace_drives(&view, &repairer);
         let keys = SecretKeys::new(&settings.secrets.store, member.map.cluster);

@@ -5,7 +5,7 @@ use crate::cli::store_flags::StoreFlags;
 
 /// Continue on one drive after the other of two has failed. It refuses rather than lose metadata
 ///
-/// A store whose metadata is on exactly two drives stops when either fails. On one machine, reads resume by themselves after a minute.
+/// A store whose metadata is on exactly two drives stops when either fails. On one machine, reads resume by themselves.
 /// This command does not wait, and also allows deletions and small writes. Run it while the node runs; it is safe to repeat. It refuses an
 /// outdated drive. The other drive gets a new copy when it returns, or after `keepstone drive replace`
 #[derive(clap::Args)]

@@ -37,6 +37,8 @@ pub async fn run(
         certificate::warn_if_exposed(config.file.s3.listen, "set `tls_certificate` and `tls_key` under `[s3]`");
     }
     let scheme = if certificate.is_some() { "https" } else { "http" };
+    let folders = config.folders();
+    options.state_opener = Some(folders.state_opener(cluster.map.cluster));
     let mut settings = node_settings(&config, cluster, faults, certificate.as_ref())?;
     settings.lifecycle_every = lifecycle_every.unwrap_or(settings.lifecycle_every);
     let website = config.file.website.as_ref().map(|website| website.listen);
@@ -44,11 +46,11 @@ pub async fn run(
         .ok_or_else(|| format!("{NEEDS_TLS}. Set `tls_certificate` and `tls_key` under `[s3]`, or `plain = true` under `[admin]`"))?;
     let admin = admin.with_commands(served::calls());
     let admin = first_login::add_to(admin, &first_login);
-    let slots = startup::open_folders(node, &config.folders().drives());
+    let slots = startup::open_folders(node, &folders.drives());
     if !config.sets_body_memory {
         settings.gateway.bytes_max = settings::DefaultMemory::of_node(slots.len()).body_bytes;
     }
-    let local = LocalSettings { listen: config.file.rpc.listen, ..config.folders().local_settings(addresses) };
+    let local = LocalSettings { listen: config.file.rpc.listen, ..folders.local_settings(addresses) };
     // One listener for all phases: a signal between two listeners would be lost.
     let mut stop = std::pin::pin!(stop_requested());
     // A new cluster waits here for all of its nodes.

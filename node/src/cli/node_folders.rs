@@ -5,7 +5,7 @@
 use crate::cli::files::{self, Error, NodeConfig};
 use crate::cli::startup;
 use node::discovery::{AddressBook, Contacts};
-use node::drives::{OpenFolder, RefusedDrive};
+use node::drives::{OpenFolder, RefusedDrive, StateOpener};
 use node::map_note::{self, MAP, MapNote};
 use node::replacement::NO_REQUEST;
 use node::settings::{self, LocalSettings};
@@ -34,6 +34,8 @@ pub struct NodeFolders {
     pub listed: Vec<PathBuf>,
     /// The added drives, if a keeper gathers them from several state folders.
     pub gathered: Option<AddedDrives>,
+    /// All drives that the running node has known, for a state folder that is opened again.
+    pub known: AddedDrives,
 }
 
 impl NodeConfig {
@@ -55,7 +57,7 @@ impl NodeConfig {
 
 impl NodeFolders {
     pub fn new(node: NodeId, state: PathBuf, listed: Vec<PathBuf>) -> NodeFolders {
-        NodeFolders { node, state, listed, gathered: None }
+        NodeFolders { node, state, listed, gathered: None, known: AddedDrives::default() }
     }
 
     /// The state folder, unless it hung when this process first read it.
@@ -179,10 +181,34 @@ impl NodeFolders {
         LocalSettings {
             state: opened.and_then(|opened| opened.inspect_err(warn).ok()),
             addresses,
-            folder_count: Some(Arc::new(move || folders.drives().len())),
+            folder_count: Some(Arc::new(move || folders.count_drives())),
             device_of: Some(|label| Some(fs::metadata(label).ok()?.dev())),
             ..LocalSettings::default()
         }
+    }
+
+    fn count_drives(&self) -> usize {
+        let drives = self.drives();
+        self.known.extend(&drives);
+        drives.len()
+    }
+
+    /// Opens the state folder of a running node of `cluster` again, and gives it back the list of added drives. It creates no folder:
+    /// one on a bare mount point would be hidden when the disk comes back, and the outdated notes on that disk would be believed.
+    pub fn state_opener(&self, cluster: ClusterId) -> StateOpener {
+        let folders = self.clone();
+        StateOpener::new(move || {
+            let state = &folders.state;
+            if MAP.decode_file(fs::read(state.join(MAP.name()))).intact().is_some_and(|note| note.map.head.cluster != cluster) {
+                return Err("It now holds the notes of another store: mount the right disk".to_owned());
+            }
+            let advice = "Mount its disk, or create the folder for the node's user on a new one";
+            let disk = runtime::disk::open_folder(state).map_err(|error| format!("The node cannot open it again ({error}). {advice}"))?;
+            let listed = folders.drives();
+            let mut forgotten = folders.known.all().into_iter().filter(|drive| !listed.contains(drive));
+            forgotten.try_for_each(|drive| folders.remember(&drive)).map_err(|error| format!("The node {error}"))?;
+            Ok(disk)
+        })
     }
 
     /// Opens a folder only while it holds a request. Any other may be in the middle of being wiped or unmounted.

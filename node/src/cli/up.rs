@@ -377,6 +377,7 @@ impl Store {
         let mut options = self.flags.mirror.options(options);
         options.hold_level = hold_level;
         options.secret_keeper = watch.keeper.for_node();
+        options.state_opener = Some(folders.state_opener(cluster));
         let mut node = Node::start_configured(settings, slots, local, options).await?;
         let admin = node.serve_admin(admin).await.map_err(Error::Admin)?;
         // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.

@@ -200,6 +200,12 @@ pub(super) async fn enter(seat: &Arc<Mutex<MachineState>>, settings: &mut Settin
     }
 }
 
+/// Opens whatever the machine's state folder holds by then.
+pub(super) fn state_opener(seat: &Mutex<MachineState>) -> Option<node::drives::StateOpener> {
+    let state = Mutex::new(lock(seat).files.state.clone()?);
+    Some(node::drives::StateOpener::new(move || Ok(state.lock().expect("nothing panics under this lock").mount())))
+}
+
 /// The node's id and its seeds, as `node adopt` finds them.
 async fn adopt(
     drives: &[SimDrive],

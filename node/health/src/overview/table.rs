@@ -86,6 +86,10 @@ pub(super) static CHECKS: &[Check] = &[
             "let the store write to the folder, or move the wrong file to a safe place",
         )
         .see("folders.md#what-each-folder-holds"),
+    Check::new("state-folder-writes", Problem, EachNode(Overview::unwritable_state))
+        .counts("such node")
+        .says("every state folder that a node has answers and takes writes", "check its disk and its free space, or replace the disk")
+        .see("drives.md#the-state-folder"),
     Check::new("keys-usable", Critical, WithRoot(Overview::undecryptable_objects))
         .counts("such key")
         .needs(&[Rows])
@@ -280,6 +284,10 @@ pub(super) static CHECKS: &[Check] = &[
             "check that no object is missing, then run `keepstone metadata-group confirm`",
         )
         .see("../reference/recovery.md#deletion"),
+    Check::new("state-folder-present", Warning, EachNode(Overview::missing_state))
+        .counts("such node")
+        .says("no node has started without a state folder", "give the node a folder that it can write to, and restart it")
+        .see("drives.md#the-state-folder"),
     Check::new("single-copy-agrees", Warning, Whole(Overview::differing_single_copy))
         .needs(&[Nodes])
         .says("all nodes have the same `single_copy_writes`", "set it alike in all node files, and restart the nodes"),

@@ -27,7 +27,7 @@ const SUM_TICKS: u64 = 10;
 /// Ticks between two attempts to take leadership from a hung drive.
 const HANDOVER_TICKS: u64 = 5;
 /// A drive without a sync for this many seconds gets one, in the file [`PROBE`]. Otherwise an idle drive could hang unnoticed.
-const PROBE_AFTER_S: u64 = 20;
+pub(crate) const PROBE_AFTER_S: u64 = 20;
 const PROBE: &str = "probe";
 /// A drive with less free space gets no probe and no note: there a sync may fail for want of space, which would close it.
 pub(crate) const SYNC_FREE_BYTES_MIN: u64 = 1 << 20;
@@ -189,7 +189,7 @@ fn read_metadata_bytes(disk: &Arc<dyn Disk>) -> disk::Result<u64> {
     Ok(disk.list("raft")?.iter().map(|file| allocated(&file.name).unwrap_or(file.bytes)).sum())
 }
 
-fn write_probe(disk: &Arc<dyn Disk>) -> disk::Result<()> {
+pub(crate) fn write_probe(disk: &Arc<dyn Disk>) -> disk::Result<()> {
     // No file must appear in a folder that was just emptied for a replacement.
     disk.verify()?;
     if disk.space()?.free < SYNC_FREE_BYTES_MIN {

@@ -127,7 +127,7 @@ impl DriveReplacer {
 
     /// Polls for replacement requests and carries them out.
     async fn serve_requests(&self) {
-        let mut waiting = WaitingNote::new(self.follower.local.state.clone());
+        let mut waiting = WaitingNote::default();
         let mut rebuilds = Rebuilds::default();
         let mut full = FullDrives::new();
         loop {
@@ -164,7 +164,7 @@ impl DriveReplacer {
                 let stopped = causes.values_mut().filter(|why| why.starts_with(NO_ROOT_GROUP));
                 stopped.for_each(|why| why.push_str(". The metadata is on two drives: first run `keepstone drive failover`"));
             }
-            waiting.tell(causes).await;
+            waiting.tell(self.follower.state_folder.disk(), causes).await;
             for (place, disk, new) in replaced {
                 if self.take_in(place, Intake::new(new, disk.clone()), &mut full).await {
                     runtime::probe!("node: a new drive took the place of a lost one");

@@ -6,7 +6,7 @@
 //!   behind never makes a new state folder vouch for it.
 //! - A state folder misses a checked failover only if it does not vouch for the drive that is left behind.
 
-use crate::drives::times;
+use crate::drives::{HANGS, times};
 use crate::map_follower::MapFollower;
 use crate::notes::fence_note::Fences;
 use consensus::restore::merge_fences;
@@ -149,6 +149,20 @@ pub fn note_sighting(follower: &MapFollower, seen: SeenRecoveries) {
     }
 }
 
+pub(super) fn forget_sighting(follower: &MapFollower) {
+    *follower.groups.annex::<LastSighting>().0.lock().expect("no holder panics") = None;
+}
+
+/// Whether this process has run its mirror on both drives, and has closed one of them since. That one does not come back without a
+/// restart, whereas a drive that hangs may.
+pub fn has_closed_a_drive(follower: &MapFollower) -> bool {
+    let Some(sighting) = MirrorSighting::last(follower).filter(|sighting| sighting.drives == mirror_drives(follower).0) else {
+        return false;
+    };
+    let health = follower.drive_table.last_health(&BTreeSet::new());
+    health.iter().any(|drive| sighting.drives.contains(&drive.drive) && drive.closed.as_ref().is_some_and(|why| why != HANGS))
+}
+
 /// Whether this process has seen one drive of its mirror fail, and only that drive shares a disk with the state folder.
 pub fn is_state_away(follower: &MapFollower) -> bool {
     MirrorSighting::last(follower).is_some_and(|sighting| {
@@ -177,7 +191,7 @@ pub async fn recall_recoveries(follower: &MapFollower) -> Option<SeenRecoveries>
 /// The working drives that may share a disk with the state folder unseen, as on NFS, FUSE or a container's overlay.
 fn untraced_drives(follower: &MapFollower) -> Vec<DriveId> {
     let (_, working) = mirror_drives(follower);
-    let is_state_untraced = follower.local.state.as_ref().is_some_and(is_untraced);
+    let is_state_untraced = follower.state_folder.disk().as_ref().is_some_and(is_untraced);
     let open = follower.drive_table.open().into_iter().filter(|(drive, _)| working.contains(drive));
     open.filter(|(_, disk)| is_state_untraced || is_untraced(disk)).map(|(drive, _)| drive).collect()
 }
@@ -189,8 +203,8 @@ fn is_untraced(disk: &Arc<dyn Disk>) -> bool {
 
 /// `None` if the state folder cannot tell.
 pub async fn read_recoveries(follower: &MapFollower) -> Option<SeenRecoveries> {
-    let (state, mark) = (follower.local.state.as_ref()?, follower.note()?.map.head.mark?);
-    read_recoveries_in(state, mark).await
+    let (state, mark) = (follower.state_folder.disk()?, follower.note()?.map.head.mark?);
+    read_recoveries_in(&state, mark).await
 }
 
 /// The same for a node that does not run yet, in the cluster with this founding mark.
@@ -208,12 +222,22 @@ pub fn known_recoveries(host: &consensus::Host) -> Fences {
 
 /// Adds `numbers` to the state folder's note, durably, and returns that. The error is for the operator.
 pub async fn keep_recoveries(follower: &MapFollower, numbers: Fences) -> Result<SeenRecoveries, String> {
-    let state = follower.local.state.as_ref().ok_or("it has no state folder")?;
+    let state = follower.state_folder.disk().ok_or("it has no state folder")?;
+    keep_recoveries_in(follower, &state, numbers, MirrorSighting::last(follower).map(|sighting| sighting.seen)).await
+}
+
+/// The same in the folder `state`. `former` is what its note said, in case that was damaged since.
+pub(super) async fn keep_recoveries_in(
+    follower: &MapFollower,
+    state: &Arc<dyn Disk>,
+    numbers: Fences,
+    former: Option<SeenRecoveries>,
+) -> Result<SeenRecoveries, String> {
     let (mark, note) = follower.note().and_then(|note| Some((note.map.head.mark?, note))).ok_or("it has no map yet")?;
     // One writer at a time.
     let _writing = follower.written_fences.lock().await;
-    let noted = read_recoveries(follower).await;
-    let mut seen = noted.clone().or_else(|| Some(MirrorSighting::last(follower)?.seen)).unwrap_or_default();
+    let noted = read_recoveries_in(state, mark).await;
+    let mut seen = noted.clone().or(former).unwrap_or_default();
     merge_fences(&mut seen.numbers, numbers);
     if let Some((_, Some(device))) = follower.file_system(state).await {
         let mut drives: BTreeMap<_, _> = note.map.drives_of(follower.rpc.node()).map(|drive| (drive.id, Nearness::Unknown)).collect();

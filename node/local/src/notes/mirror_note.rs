@@ -190,11 +190,25 @@ impl MirrorNote {
     /// Ends the pause, and with it all claims. Returns whether there was one.
     pub async fn resume(&mut self, map: &MapNote) -> Result<bool, String> {
         let was_paused = self.record.pause.is_some();
+        // A pause that began while the folder was away is not stored there. It may end before that folder is opened again.
+        self.is_state_away |= self.state.as_ref().is_some_and(|state| state.closed().is_some());
         self.change(map, |record| record.pause = None).await?;
         if was_paused {
             tracing::warn!("the store takes writes again");
         }
         Ok(was_paused)
+    }
+
+    /// Stores the note in `state`, which takes the place of a state folder that is closed. The error is for the operator.
+    pub(super) async fn move_to(&mut self, state: Arc<dyn Disk>, map: &MapNote) -> Result<(), String> {
+        self.state = Some(state);
+        // A write that still runs keeps its folder locked, so it runs on another one.
+        self.writing = None;
+        self.may_hold_pause |= self.record.pause.is_some();
+        self.write(map, self.record.clone()).await?;
+        self.may_hold_pause = self.record.pause.is_some();
+        self.is_damaged = false;
+        Ok(())
     }
 
     async fn write(&mut self, map: &MapNote, record: MirrorRecord) -> Result<(), String> {

@@ -39,18 +39,14 @@ pub(crate) fn unusable(error: &str) -> String {
 }
 
 /// Writes the note, and logs each new cause once.
+#[derive(Default)]
 pub struct WaitingNote {
-    state: Option<Arc<dyn Disk>>,
     told: Causes,
 }
 
 impl WaitingNote {
-    pub fn new(state: Option<Arc<dyn Disk>>) -> WaitingNote {
-        WaitingNote { state, told: Causes::new() }
-    }
-
     /// Replaces all causes. Call it after every attempt: a command believes only a note that is younger than its request.
-    pub async fn tell(&mut self, causes: Causes) {
+    pub async fn tell(&mut self, state: Option<Arc<dyn Disk>>, causes: Causes) {
         if causes.is_empty() && self.told.is_empty() {
             return;
         }
@@ -58,7 +54,7 @@ impl WaitingNote {
             tracing::warn!(folder = place + 1, "a new drive waits: {why}");
         }
         self.told.clone_from(&causes);
-        let Some(state) = &self.state else { return };
+        let Some(state) = &state else { return };
         // The log has the causes too.
         let _ = WAITING.keep(state, NoteText { written_ms: wall_ms(), causes }).await;
     }

@@ -34,7 +34,7 @@ impl AddedDrives {
     }
 
     /// Learns of `drives`.
-    pub(super) fn extend(&self, drives: &[PathBuf]) {
+    pub fn extend(&self, drives: &[PathBuf]) {
         let mut known = self.lock();
         for drive in drives {
             if !known.contains(drive) {

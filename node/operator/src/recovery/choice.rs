@@ -137,7 +137,7 @@ fn fail_over(found: &Findings, doubt: Option<&str>, plan: &mut RecoveryPlan) {
     plan.causes.push("the metadata is on two drives, and one is out of service, so the store has stopped".to_owned());
     plan.causes.extend(doubt.map(str::to_owned));
     if doubt.is_none() {
-        plan.advise(StepKind::Watch, "If reads are enough for now, wait: by default they resume a minute after the failure.", &[]);
+        plan.advise(StepKind::Watch, "If reads are enough for now, wait: by default they resume within about a minute.", &[]);
     }
     let (text, command, losses) = match doubt {
         None => ("Go on from the remaining drive. New writes depend on it alone until the mirror is back.", "drive failover", Vec::new()),

@@ -30,7 +30,7 @@ pub(super) struct StoppingDrives {
 
 impl StoppingDrives {
     pub fn of(follower: &MapFollower) -> StoppingDrives {
-        StoppingDrives { drives: follower.drive_table.open(), state: follower.local.state.clone() }
+        StoppingDrives { drives: follower.drive_table.open(), state: follower.state_folder.disk() }
     }
 
     /// Waits for `work`. Meanwhile it gives up each drive that stands still, which for that drive is a crash.

@@ -18,7 +18,7 @@ use gateway::secret_keys::SecretKeys;
 use metadata::Walks;
 use node_backup::{BackupClient, CopyKeeper};
 use node_health::overview::ClusterView;
-use node_health::{diverged, mirror};
+use node_health::{diverged, mirror, state_watch};
 use node_local::drives::old_copies::{self, MissingVoters};
 use node_local::drives::replacement::DriveReplacer;
 use node_local::drives::spare_watch::SpareWatch;
@@ -29,6 +29,7 @@ use node_local::notes::level_note;
 use node_local::notes::mirror_note::MirrorNote;
 use node_local::report::Reporter;
 use node_local::settings::{Bootstrap, LocalSettings, Settings};
+use node_local::state_folder::StateFolder;
 use node_local::table_follower::TableFollower;
 use node_local::witness::{FoundNotes, Witness};
 use placement::partitions::SplitDesk;
@@ -62,6 +63,7 @@ impl<'a> Launch<'a> {
     pub fn follow_cluster(
         settings: &'a Settings,
         local: LocalSettings,
+        state_folder: Arc<StateFolder>,
         member: &mut Membership,
         stores: &'a Stores,
         desk: SplitDesk,
@@ -97,6 +99,7 @@ impl<'a> Launch<'a> {
         let follower = Arc::new(MapFollower {
             founding: member.founded.clone(),
             local,
+            state_folder,
             rpc: member.rpc.clone(),
             placement,
             groups: host.client(),
@@ -201,6 +204,7 @@ impl<'a> Launch<'a> {
         let reporter = Reporter::new(self.follower.drive_table.clone(), host, storage, repairer, rounds, take(&mut member.not_in_force));
         reporter.note_placement(self.placement());
         reporter.note_stand_ins(settings.stand_ins);
+        reporter.note_state_folder(Arc::downgrade(&self.follower.state_folder));
         reporter.note_address_overrides(self.follower.local.addresses.overrides.clone());
         self.tasks.push(reporter.run(&member.rpc));
         let faults = settings.faults.iter().map(ToString::to_string).collect();
@@ -220,6 +224,12 @@ impl<'a> Launch<'a> {
         let alarm = mirror::FailoverAlarm::of(&orders);
         self.tasks.push(task::spawn(mirror::watch(self.job(mirror::JOB), self.follower.clone(), orders)));
         alarm
+    }
+
+    /// Watches the state folder, and opens it again after it was closed.
+    pub fn watch_state_folder(&mut self) {
+        let follower = self.follower.clone();
+        self.tasks.push(task::spawn(self.job("watch-state-folder").keep(move || state_watch::watch(follower.clone()))));
     }
 
     /// Takes in each of the `skipped` drives when it answers.
@@ -310,7 +320,7 @@ impl<'a> Launch<'a> {
         let local = Local {
             pace: storage.pace().clone(),
             drive_table: self.follower.drive_table.clone(),
-            state: self.follower.local.state.clone(),
+            state: self.follower.state_folder.clone(),
             led: Box::new(self.led()),
             leads_root: Box::new(leads_root(host)),
             expiries,

@@ -41,7 +41,7 @@ pub(super) async fn renew(settings: &Settings, local: &LocalSettings, contacts: 
     if replacement::requests(drives).await.is_empty() || !replacement::formatted(drives).await.is_empty() {
         return;
     }
-    let (node, mut port, mut waiting) = (settings.node, None::<EarlyPort>, WaitingNote::new(local.state.clone()));
+    let (node, mut port, mut waiting) = (settings.node, None::<EarlyPort>, WaitingNote::default());
     for _ in 0..ATTEMPTS {
         contacts.refresh(now() + PEERS_WAIT).await;
         if let Some(caller) = port.as_ref().and_then(|port| port.callers.send_replace(None)) {
@@ -65,7 +65,7 @@ pub(super) async fn renew(settings: &Settings, local: &LocalSettings, contacts: 
                 causes.extend(replacement::requests(drives).await.iter().map(|(_, request)| (request.place, why.clone())));
             }
         }
-        waiting.tell(causes).await;
+        waiting.tell(local.state.clone(), causes).await;
         if replacement::requests(drives).await.is_empty() {
             return;
         }

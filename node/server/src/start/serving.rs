@@ -6,6 +6,7 @@ use crate::start::identity_check::IdentityCheck;
 use node_health::overview::ClusterView;
 use node_local::drives::DriveTable;
 use node_local::report::Reporter;
+use node_local::state_folder::StateFolder;
 use node_local::witness::Testimony;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
@@ -40,7 +41,7 @@ pub(crate) struct Local {
     /// Access logs are spooled there.
     pub drive_table: Arc<DriveTable>,
     /// The state folder. It takes the spool if no drive does.
-    pub state: Option<Arc<dyn runtime::disk::Disk>>,
+    pub state: Arc<StateFolder>,
     /// The partitions that the node leads. It delivers their events and moves their blobs.
     pub led: Box<dyn Fn() -> Vec<protocol::GroupId> + Send + Sync>,
     /// Whether the node leads the root group. It then refreshes the keys of OIDC providers.
@@ -130,7 +131,7 @@ pub(crate) async fn serve_s3(
                 let kind = if changed { storage::Kind::Changed } else { storage::Kind::Asked };
                 pace.note(kind, time::now().checked_sub(took).unwrap_or_else(time::now));
             });
-            let disks = move || drive_table.disks().into_iter().chain(state.clone()).collect();
+            let disks = move || drive_table.disks().into_iter().chain(state.disk()).collect();
             let spool = Arc::new(gateway.spool(disks));
             ready.send_replace(Some(Ok(S3Endpoint {
                 address: gateway.address(),

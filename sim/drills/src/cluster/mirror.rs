@@ -245,7 +245,6 @@ impl MirrorTrial<'_> {
 
     /// The drive returns, or gets a new disk.
     async fn mend(&mut self, victim: usize, may_hang: bool) -> Verdict {
-        let drive = self.drive(victim);
         if self.store.random.random() {
             self.absent = None;
             self.crash().await;
@@ -253,18 +252,24 @@ impl MirrorTrial<'_> {
             if may_hang {
                 self.crash().await;
             }
-            let former = id_of(&drive);
-            drive.bring_back(&SimDrive::new(drive.label(), DRIVE_BYTES));
-            drive.set_gone(None);
-            self.absent = None;
-            done("the request", say(&self.store.cluster.machines[0], &drive, former))?;
-            until(|| Ok(answer(&drive).map(|answer| format!("the new drive is not taken: {answer}")))).await?;
+            self.replace(victim).await?;
         }
         if self.store.random.random() {
             self.pause().await;
             self.crash().await;
         }
         Ok(())
+    }
+
+    /// Gives the drive a new disk, while the node runs.
+    async fn replace(&mut self, victim: usize) -> Verdict {
+        let drive = self.drive(victim);
+        let former = id_of(&drive);
+        drive.bring_back(&SimDrive::new(drive.label(), DRIVE_BYTES));
+        drive.set_gone(None);
+        self.absent = None;
+        done("the request", say(&self.store.cluster.machines[0], &drive, former))?;
+        until(|| Ok(answer(&drive).map(|answer| format!("the new drive is not taken: {answer}")))).await
     }
 
     /// Kills the node or cuts its power, and starts it without the absent drive.

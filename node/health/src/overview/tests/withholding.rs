@@ -47,6 +47,8 @@ const FAULTS: &[(&str, Change)] = &[
     ("fingerprint-matches", |seen| seen.facts.entry(NODE).or_default().is_secret_compared = Some(false)),
     ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, Some(why()))].into())),
     ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, None)].into())),
+    ("state-folder-writes", |seen| (state(seen).path, state(seen).failure) = (Some(why()), Some(why()))),
+    ("state-folder-present", |seen| state(seen).path = None),
     ("keys-usable", |seen| root(seen).keys_of_lost_secrets.push(why())),
     ("keys-usable", |seen| root(seen).key_obstacles.push((why(), placement::KeyObstacle::Undecryptable(why())))),
     ("keys-usable", |seen| root(seen).key_obstacles.push((why(), placement::KeyObstacle::Outage(why())))),
@@ -200,6 +202,10 @@ fn drop_slashes(seen: &mut Overview, node: NodeId) -> &mut gateway::SlashScan {
     let facts = seen.facts.entry(node).or_default();
     facts.drops_leading_slash = Some(true);
     facts.slash_scan.get_or_insert_default()
+}
+
+fn state(seen: &mut Overview) -> &mut node_local::state_folder::StateReport {
+    seen.facts.entry(NODE).or_default().state_folder.get_or_insert_default()
 }
 
 fn why() -> String {

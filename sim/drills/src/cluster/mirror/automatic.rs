@@ -1,6 +1,7 @@
 //! The drill of a mirror that fails over by itself. Power fails at drawn steps, and the node starts on its drives in turn.
 //!
 //! - Reads resume without a command, from either drive, and no write is acknowledged until the mirror returns or the operator allows it.
+//! - They resume within 5 s if the running node has closed the drive. A drive that hangs gets a minute to come back.
 //! - Once a write may have been acknowledged, the other drive serves nothing alone.
 //! - With `single_copy_writes` all writes resume, and later survive the loss of that drive.
 //! - A split that is open when the drive fails ends by itself, and all keys are read.
@@ -13,13 +14,17 @@ use node::check::CheckResult;
 use node::overview::Overview;
 use rand::Rng;
 use runtime::side::SimDrive;
-use runtime::time::{now, sleep, timeout};
+use runtime::time::{now, since, sleep, timeout};
 use std::time::Duration;
 
 /// A failover makes fewer calls of the state folder than this for each group.
 const NOTE_OPERATIONS_A_GROUP: u64 = 30;
 /// Longer than a node waits before it fails over.
 const FAILOVER_WAIT: Duration = Duration::from_secs(80);
+/// The longest that reads stop when a running node closes a drive.
+const CLOSED_DRIVE_WAIT: Duration = Duration::from_secs(5);
+/// The least that a node waits for a drive that hangs.
+const HUNG_DRIVE_WAIT_S: u64 = 60;
 pub(super) const SPLIT_STEPS: [&str; 8] = [
     "split-begun",
     "split-learners-ready",
@@ -41,8 +46,10 @@ impl MirrorTrial<'_> {
         if failure == DriveFailure::LosesItsLog {
             return self.until_mirrored().await;
         }
+        let starts = self.store.cluster.starts(0);
+        self.follow_first_failover(failure, 1 - victim).await?;
         sleep(PAUSE * 2).await;
-        let (acknowledged, starts) = (lock(self.keys).clone(), self.store.cluster.starts(0));
+        let acknowledged = lock(self.keys).clone();
         while self.store.random.random_bool(0.7) {
             if self.store.random.random() {
                 self.interrupt_node(1 - victim).await;
@@ -92,6 +99,45 @@ impl MirrorTrial<'_> {
         self.until_mirrored().await?;
         let client = self.store.client();
         self.put_large(&client).await
+    }
+
+    /// Times the failover after a drive has just failed, or cuts the power in it.
+    async fn follow_first_failover(&mut self, failure: DriveFailure, survivor: usize) -> Verdict {
+        match (self.store.random.random_range(0..3), failure) {
+            (0, _) => self.interrupt_between_groups().await?,
+            (1, DriveFailure::WhileRunning) => self.interrupt_node(survivor).await,
+            (_, DriveFailure::WhileRunning) => return self.resumes_reads_at_once().await,
+            (_, DriveFailure::Hangs) => {
+                sleep(Duration::from_secs(runtime::shrinkable("failover-after-s", HUNG_DRIVE_WAIT_S, 5))).await;
+                return demand(self.only_voters() == 0, || "the node has not waited for a drive that hangs".to_owned());
+            }
+            _ => return Ok(()),
+        }
+        self.crash().await;
+        Ok(())
+    }
+
+    /// Cuts the power when some groups have failed over, and the others have not begun to.
+    async fn interrupt_between_groups(&mut self) -> Verdict {
+        let started = self.store.random.random_range(1..self.groups() as u64);
+        let mut armed = runtime::side::arm_waypoint("failover-started", started);
+        let _held = done("the first groups' failover", timeout(FAILOVER_WAIT * 2, armed.reached()).await)?;
+        tracing::info!(started, "the failover is interrupted between two groups");
+        self.store.cluster.cut_power(0, &mut self.store.random);
+        Ok(())
+    }
+
+    /// Call it when a drive of the running node has just failed.
+    async fn resumes_reads_at_once(&mut self) -> Verdict {
+        let (begun, client) = (now(), self.store.client().with_timeout(PAUSE / 2));
+        // A listing needs every partition.
+        while self.only_voters() < self.groups() || client.list_all(BUCKET, "", 1000).await.is_err() {
+            demand(since(begun) < FAILOVER_WAIT, || "reads do not resume".to_owned())?;
+            sleep(Duration::from_millis(50)).await;
+        }
+        let took = since(begun);
+        tracing::info!(?took, "reads have resumed");
+        demand(took <= CLOSED_DRIVE_WAIT, || format!("reads resume only after {took:?}"))
     }
 
     /// A drive fails at this waypoint of a split. The other one alone then serves all keys, or none.
@@ -219,6 +265,6 @@ impl MirrorTrial<'_> {
     }
 }
 
-fn fails(status: &Overview, code: &str) -> bool {
+pub(super) fn fails(status: &Overview, code: &str) -> bool {
     status.checks().iter().any(|check| check.code == code && check.result == CheckResult::Failed)
 }

@@ -2,8 +2,11 @@
 //!
 //! - Reads resume without a command if either disk fails while the node runs, and go on after a restart.
 //! - The other disk then serves nothing alone, although its state folder may know of no failover.
+//! - If the first disk is replaced, writes resume and the next failure is survived, without a restart. The new state folder stays
+//!   empty until both drives run.
 //! - After a restart, only the operator's word ends the pause.
 
+use super::automatic::fails;
 use super::{DriveFailure, MirrorTrial, PAUSE, ROUNDS};
 use crate::{Verdict, demand, done};
 use rand::Rng;
@@ -20,10 +23,34 @@ impl MirrorTrial<'_> {
             let (victim, hangs) = (self.store.random.random_range(0..2), self.store.random.random_bool(0.3));
             self.until_mirrored().await?;
             sleep(PAUSE).await;
+            if self.store.random.random() {
+                self.replace_first_disk(single_copy).await.map_err(|text| format!("the first disk is replaced: {text}"))?;
+            }
             tracing::info!(victim, hangs, "a disk fails");
             self.lose_disk(victim, hangs, single_copy).await.map_err(|text| format!("without disk {victim} (hangs: {hangs}): {text}"))?;
         }
         Ok(())
+    }
+
+    async fn replace_first_disk(&mut self, single_copy: bool) -> Verdict {
+        tracing::info!("the first disk fails, and is replaced");
+        let state = self.state_folder();
+        state.set_gone(Some("it failed"));
+        self.strike(0, DriveFailure::WhileRunning).await?;
+        self.serves(single_copy).await?;
+        if self.store.random.random() {
+            self.fail_over().await?;
+            self.put_small().await?;
+        }
+        state.renew(DRIVE_BYTES);
+        sleep(PAUSE * 3).await;
+        let files = done("listing the state folder", state.inspect().list(""))?;
+        demand(files.is_empty(), || format!("a mirror on one drive has written {files:?} to an empty state folder"))?;
+        self.until_status("the closed state folder is not reported", |status| fails(status, "state-folder-writes")).await?;
+        self.replace(0).await?;
+        self.until_mirrored().await?;
+        let client = self.store.client();
+        self.put_large(&client).await
     }
 
     async fn lose_disk(&mut self, victim: usize, hangs: bool, single_copy: bool) -> Verdict {

@@ -1,0 +1,29 @@
+//! The checks of the nodes' state folders. A node of a release that does not report on its folder passes them.
+
+use super::Overview;
+use super::judging::Finding;
+use node_local::report::Report;
+use protocol::NodeId;
+
+impl Overview {
+    pub(super) fn unwritable_state(&self, node: NodeId, _: &Report) -> Option<Finding> {
+        let state = self.facts.get(&node)?.state_folder.as_ref()?;
+        let (path, failure) = state.path.as_ref().zip(state.failure.as_ref())?;
+        let effect = if self.is_mirror() { "the mirror may not fail over" } else { "it cannot show that the drives were set back" };
+        Some(Finding::failed(node, format!("the state folder {path} of node {node} takes no writes, so {effect}: {failure}")))
+    }
+
+    pub(super) fn missing_state(&self, node: NodeId, _: &Report) -> Option<Finding> {
+        let state = self.facts.get(&node)?.state_folder.as_ref()?;
+        let effect = match self.is_mirror() {
+            true => "reads do not resume by themselves when a drive of the mirror fails, and the failover then needs --unchecked",
+            false => "it knows no added drives, and may not notice that its drives were set back",
+        };
+        let advice = "Its log says why. Give it a folder that it can write to, and restart it";
+        state.path.is_none().then(|| Finding::failed(node, format!("node {node} runs without a state folder, so {effect}. {advice}")))
+    }
+
+    fn is_mirror(&self) -> bool {
+        self.root.as_ref().is_ok_and(|root| root.growth.voters == 2)
+    }
+}
