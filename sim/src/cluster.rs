@@ -308,6 +308,11 @@ impl Cluster {
         lock(&self.seats[index]).upgraded = true;
     }
 
+    /// A node holds this level from its next life on.
+    pub fn hold_level(&self, index: usize, level: u32) {
+        lock(&self.seats[index]).older_level = Some(level);
+    }
+
     /// A node of an earlier release runs this one from its next life on, and holds no level.
     pub fn install_this_release(&self, index: usize) {
         lock(&self.seats[index]).older_level = None;

@@ -4,6 +4,7 @@
 //! looked yet, or cannot, says so inside the value.
 
 use crate::state_folder::StateReport;
+use crate::witness::NotedLosses;
 use consensus::ReplicaPlace;
 use gateway::encryption::transit::TransitFailure;
 use gateway::{FailingRequests, SlashScan};
@@ -117,6 +118,8 @@ pub struct NodeFacts {
     pub are_notes_compared: Option<bool>,
     /// The groups that have lost what it has noted, until it learns of a confirmation.
     pub groups_gone_back: Option<Vec<GroupId>>,
+    /// The details of those losses, for an operator who must accept them below level 10.
+    pub noted_losses: Option<NotedLosses>,
     /// The groups whose replicas it has not started because they were set back, each with advice.
     pub waiting_groups: Option<Vec<(GroupId, String)>>,
     /// The highest level that its release knows. Releases without this field know at most level 9.

@@ -357,6 +357,7 @@ impl Reporter {
             uncleared_copies: Some(Vec::new()),
             are_notes_compared: Some(false),
             groups_gone_back: Some(Vec::new()),
+            noted_losses: Some(Default::default()),
             waiting_groups: Some(Vec::new()),
             known_level: Some(placement::level::LEVEL),
             address_overrides: Some(self.address_overrides.get().cloned().unwrap_or_default()),

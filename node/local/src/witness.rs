@@ -6,6 +6,10 @@
 //! - Deletions are deferred from the moment that a note is read until it is compared, and all its losses have their doubts.
 //! - No note is written below level 10, unless one shows that the store had reached that level.
 
+mod outdated;
+
+pub use outdated::{NotedLosses, accept_losses};
+
 use crate::drives::drive_watch::SYNC_FREE_BYTES_MIN;
 use crate::drives::{MountedDrive, times};
 use crate::facts::NodeFacts;
@@ -122,7 +126,9 @@ impl Witness {
             noted: None,
         };
         rounds.publish(&follower);
-        Arc::new(Witness { follower, rounds: rounds.into() })
+        let witness = Arc::new(Witness { follower, rounds: rounds.into() });
+        witness.follower.groups.annex::<outdated::OwnWitness>().0.get_or_init(|| Arc::downgrade(&witness));
+        witness
     }
 
     /// Never returns.
@@ -152,6 +158,7 @@ impl Witness {
         let evidence = testimony.0.borrow();
         facts.are_notes_compared = Some(evidence.uncompared.is_empty());
         facts.groups_gone_back = Some(evidence.note.losses.iter().map(|loss| loss.group).collect());
+        facts.noted_losses = Some(NotedLosses::of(&evidence));
         let waiting = self.follower.host.upgrade().map(|host| host.waiting_groups()).unwrap_or_default();
         facts.waiting_groups = Some(waiting.into_iter().filter_map(|(group, source)| Some((group, advice(source)?))).collect());
     }
@@ -361,7 +368,10 @@ impl WitnessRounds {
         let Some(mark) = founding_mark(follower) else { return };
         self.version += 1;
         // It rises even if the clock has gone back, so that a start can tell the latest note.
-        self.evidence.note.written_ms = wall_ms().max(self.evidence.note.written_ms.saturating_add(1));
+        let next_ms = self.evidence.note.written_ms.saturating_add(1);
+        // An outdated note keeps its date, which tells the operator that the loss is that of an earlier upgrade.
+        let is_outdated = !self.evidence.note.losses.is_empty() && follower.placement.level() < feature::DOUBTS;
+        self.evidence.note.written_ms = if is_outdated { next_ms } else { wall_ms().max(next_ms) };
         let content = Arc::new((mark, self.evidence.note.clone()));
         let mut due = Vec::new();
         for (folder, disk) in follower.note_folders() {

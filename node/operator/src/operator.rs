@@ -149,6 +149,10 @@ impl Operator {
         futures::join!(self.learn_groups(deadline), self.view.overview(deadline)).1
     }
 
+    pub(crate) fn rpc(&self) -> &Rpc {
+        &self.view.rpc
+    }
+
     /// See [`ClusterView::brief_overview`].
     #[runtime::boxed]
     pub async fn brief_overview(&self, stopping: &[protocol::NodeId], deadline: Instant) -> Overview {

@@ -22,6 +22,7 @@ pub use stopped::{StoppedStore, plan_after_adoption};
 
 use crate::operator::{Error, Operator};
 use node_backup::Backup;
+use node_recovery::outdated_notes;
 use node_recovery::restore::diagnosis::RestoreOutline;
 use placement::MapEdit;
 use plan::Action;
@@ -111,7 +112,9 @@ impl<'a> Recovery<'a> {
             if plan.digest.is_none() && done.contains(&step.kind) {
                 return Err(Error::Incomplete("the step has run, but its cause is still there: see `keepstone status`".to_owned()));
             }
-            report(&format!("running: {}", step.commands.join("; ")));
+            if !step.commands.is_empty() {
+                report(&format!("running: {}", step.commands.join("; ")));
+            }
             self.carry_out(action, source.as_ref(), report).await?;
             done.push(step.kind);
             accepted = accepted.filter(|_| plan.digest.is_none());
@@ -145,6 +148,12 @@ impl<'a> Recovery<'a> {
                 }
             }
             Action::ConfirmPermissions => operator.confirm_permissions(now() + ANSWER_WAIT).await?,
+            Action::RemoveNotes(notes) => {
+                for (node, accepted) in notes {
+                    let removed = outdated_notes::remove(operator.rpc(), *node, accepted, now() + 3 * ANSWER_WAIT).await;
+                    removed.map_err(|why| Error::Incomplete(format!("node {node} may still have its notes: {why}. Ask again")))?;
+                }
+            }
             Action::ConfirmLosses { review, missed, diverged, follows_restore } => {
                 if *follows_restore {
                     // Once all its groups answer, nothing shows whether a restore has come to its end.

@@ -17,6 +17,8 @@ pub const SERVICE: u8 = 12;
 pub const CALL: Method = Method(0x0c01);
 /// It takes no lease, and has [messages of its own](crate::set_aside).
 pub(crate) const SET_ASIDE: Method = Method(0x0c02);
+/// The same, with [these messages](crate::outdated_notes).
+pub(crate) const ACCEPT_LOSSES: Method = Method(0x0c03);
 /// After this time without a call, another command may take the node.
 pub const LEASE: Duration = Duration::from_secs(15);
 

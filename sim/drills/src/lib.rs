@@ -52,6 +52,7 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::Disaster => check("recovers-what-drives-hold", cluster::disaster::run(seed, random).await),
         Drill::Snapshots => check("diverged-set-aside", cluster::snapshots::run(seed, random).await),
         Drill::Rollback => check("no-silent-rollback", cluster::rollback::run(seed, random).await),
+        Drill::SecondUpgrade => check("no-silent-rollback", cluster::rollback::second_upgrade::run(seed, random).await),
         Drill::Transit => check("keys-stay-outside", cluster::transit::run(seed, random).await),
         Drill::Caches => check("cached-was-true-lately", placement::caches::run(seed, random).await),
         Drill::Host => check("host-as-promised", consensus::host::run(seed, random).await),

@@ -7,6 +7,7 @@ use node_health::check::{CheckResult, Subject};
 use node_health::overview::{DriveCondition, Overview};
 use node_local::drives::replacement::is_pending;
 use node_local::store_folders::layout::is_drive;
+use node_local::witness::NotedLosses;
 use node_recovery::restore::diagnosis::{self, GroupTrouble};
 use placement::{LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{ClusterId, DriveId, NodeId};
@@ -45,6 +46,8 @@ pub(super) struct Findings {
     pub away: Vec<AwayDrive>,
     /// The drives whose metadata copies have changes that the groups have lost.
     pub ahead: Vec<MapDrive>,
+    /// The losses that nodes have noted, and that the cluster's level is too low to record.
+    pub outdated_notes: BTreeMap<NodeId, NotedLosses>,
     /// Empty unless a drive of this node is away.
     pub folders: Vec<(String, FolderState)>,
     /// The folders here that can take the place of a drive that is away.
@@ -88,6 +91,7 @@ impl Findings {
             source: SourceFindings::default(),
             away: Vec::new(),
             ahead: Vec::new(),
+            outdated_notes: BTreeMap::new(),
             folders: Vec::new(),
             pairs: Vec::new(),
             expendable: Vec::new(),
@@ -100,7 +104,7 @@ impl Findings {
     }
 
     pub fn awaits_finish(&self) -> bool {
-        OF_CONFIRMATIONS.iter().any(|code| self.fails(code))
+        OF_CONFIRMATIONS.iter().any(|code| self.fails(code)) || !self.outdated_notes.is_empty()
     }
 
     pub fn node_runs(&self) -> bool {
@@ -122,6 +126,7 @@ impl Findings {
         if !overview.has_answered(self.node) {
             self.diagnosis.extend_from_slice(obstacles);
         }
+        self.outdated_notes = overview.outdated_notes();
         let mut rows = overview.checks();
         rows.retain(|row| row.severity.is_required() && row.result != CheckResult::Passed && row.waits_for.is_none());
         rows.dedup_by_key(|row| row.code);

@@ -7,12 +7,14 @@ use node_health::cause::Cause;
 use node_health::missed_restores::MissedRestore;
 use node_local::plural::count;
 use node_local::units::size;
+use node_local::witness::NotedLosses;
 use node_recovery::restore::diagnosis::RestoreOutline;
 use placement::DivergedReplica;
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ROOT};
 use repair::LossReview;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// It guards against mistakes, not against attackers.
@@ -151,6 +153,7 @@ pub(super) enum Action {
     GiveUp(Vec<DriveId>),
     SetAddresses(Vec<(NodeId, String)>),
     ConfirmPermissions,
+    RemoveNotes(BTreeMap<NodeId, NotedLosses>),
     ConfirmLosses { review: Box<LossReview>, missed: Vec<MissedRestore>, diverged: Vec<DivergedReplica>, follows_restore: bool },
 }
 

@@ -90,6 +90,8 @@ pub enum Drill {
     Load,
     /// Drives and state folders go back to snapshots, or to copies that were made file by file
     Rollback,
+    /// An upgrade is undone by snapshots, and tried again
+    SecondUpgrade,
     /// A master key moves to a Transit engine that fails, and back
     Transit,
     /// Months of one small machine that is mostly off, fills up and is pruned, with production settings
@@ -101,7 +103,7 @@ impl Drill {
     pub fn weight(self) -> u32 {
         use Drill::*;
         match self {
-            S3 | Rights => 1,
+            S3 | Rights | SecondUpgrade => 1,
             Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
             Disaster | Rollback | Group | Costs | Repair | Shapes | Handover | SmallLife => 4,

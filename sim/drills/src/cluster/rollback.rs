@@ -16,6 +16,7 @@ mod founding;
 mod guards;
 mod image;
 mod ledger;
+pub mod second_upgrade;
 
 use super::disaster::operator::SimMachine;
 use super::{Store, on_own_machine};
