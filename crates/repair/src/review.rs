@@ -3,17 +3,18 @@
 //! It makes one change: volumes that the root group has forgotten are entered again, as their blobs could not be counted otherwise.
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
+use crate::loss_survey::uses_short_rows;
 use futures::future::join_all;
 use placement::recoveries::RecoveryNumbers;
 use placement::{CountedOrphans, DivergedReplica, Doubt, MissedRestoreRow};
 use protocol::layout::{ShardAddress, SlotAddress};
-use protocol::{BlobId, BucketId, DriveId, GroupId, SlotPlace, Volume, VolumeId};
+use protocol::{BlobId, BucketId, DriveId, GroupId, Home, SlotPlace, Volume, VolumeId};
 use runtime::time::now;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most orphan blobs whose bucket and size are read. The others are only counted.
 const MEASURED_MAX: u64 = 10_000;
-/// Garbage entries per page.
+/// Garbage entries or recorded losses per page.
 const ENTRIES: u32 = 256;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -53,6 +54,8 @@ pub struct LossReview {
     pub open_volumes: Vec<Volume>,
     /// How many forgotten volumes the review itself has entered again.
     pub adopted: u64,
+    /// How many of the [deleted or replaced versions](RecoveryReview::deleted) have the key of a lost object. They may be its last copies.
+    pub former_contents: u64,
 }
 
 impl Inventory {
@@ -79,6 +82,11 @@ impl Inventory {
                 lifecycles.extend(page.iter().map(|(bucket, _)| (partition, *bucket)));
             }
         }
+        let mut lost_keys = BTreeSet::new();
+        // Below that level nothing can salvage former contents.
+        for partition in visited.iter().filter(|_| uses_short_rows(&self.placement)) {
+            self.add_lost_keys(*partition, &mut lost_keys).await?;
+        }
         // After an answer of each group, and before the counts: a later recovery is not covered by them.
         let confirmed = self.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
         let unconfirmed = confirmed.unconfirmed(self.partitions().recoveries());
@@ -97,7 +105,7 @@ impl Inventory {
             ..RecoveryReview::default()
         };
         for partition in visited {
-            self.count_garbage(partition, &mut review).await?;
+            losses.former_contents += self.count_garbage(partition, &lost_keys, &mut review).await?;
         }
         let (lost, mut silent) =
             (self.placement.lost_drives(now() + REPLY_TIMEOUT).await?, BTreeSet::from_iter(review.silent_drives.clone()));
@@ -112,13 +120,26 @@ impl Inventory {
         Ok(LossReview { counts: review, adopted: unsettled.adopted, ..losses })
     }
 
-    async fn count_garbage(&self, partition: GroupId, review: &mut RecoveryReview) -> Result<(), Failure> {
+    async fn add_lost_keys(&self, partition: GroupId, keys: &mut BTreeSet<Home>) -> Result<(), Failure> {
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            let page = self.walks.losses(partition, from, ENTRIES, now() + REPLY_TIMEOUT).await?;
+            keys.extend(page.entries.iter().map(|lost| Home::of(lost.bucket, &lost.key)));
+            next = page.next;
+        }
+        Ok(())
+    }
+
+    /// Returns how many of the entries are former contents of `lost_keys`.
+    async fn count_garbage(&self, partition: GroupId, lost_keys: &BTreeSet<Home>, review: &mut RecoveryReview) -> Result<u64, Failure> {
         let mut after = None;
+        let mut former_contents = 0;
         loop {
             let page =
                 self.walks.garbage(partition, after, runtime::shrinkable("garbage-page", ENTRIES, 16), now() + REPLY_TIMEOUT).await?;
-            let Some(last) = page.last() else { return Ok(()) };
+            let Some(last) = page.last() else { return Ok(former_contents) };
             after = Some(last.id);
+            former_contents += page.iter().filter(|entry| lost_keys.contains(&entry.home)).count() as u64;
             review.deleted += page.len() as u64;
             review.deleted_bytes += page.iter().flat_map(|entry| &entry.blobs).map(|blob| u64::from(blob.bytes)).sum::<u64>();
         }

@@ -70,7 +70,11 @@ impl Flags {
         } else {
             out!("{plan}");
         }
-        if plan.well || !plan.done.is_empty() { Ok(()) } else { Err("no step was carried out".into()) }
+        if plan.well || !plan.done.is_empty() {
+            return Ok(());
+        }
+        // Either way the exit code tells scripts that the store is not well.
+        Err(if self.mode.apply { "no step was carried out" } else { "this is only the plan; the store is not well yet" }.into())
     }
 
     async fn of_nodes(&self, apply: bool) -> Result<RecoveryPlan, Failure> {

@@ -268,6 +268,9 @@ int fdatasync(int file) {
         until(|| status_of(&data, &[]), |said| said.stdout.contains("missing from intact drives"));
         let scrub = ask(&data, &["scrub"]);
         assert!(!scrub.success && scrub.stdout.contains("24 checked, 1 unreadable"), "{scrub:?}");
+        let plan = ask(&data, &["recover", "--finish"]);
+        assert!(plan.stdout.contains("LOSES 1 former version, which may be the LAST COPIES"), "{plan:?}");
+        assert!(!plan.success && plan.stderr.contains("this is only the plan"), "{plan:?}");
         let saved = folder.path().join("saved");
         assert!(ask(&data, &["lost-objects", "salvage", saved.to_str().unwrap()]).stdout.contains("1 blob with former contents"));
         let mut blobs = fs::read_dir(saved.join("bucket")).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());

@@ -1,12 +1,14 @@
 //! The checks of the metadata groups, and of what their recovery leaves to an operator.
 
-use super::judging::Finding;
+use super::judging::{Finding, some};
+use super::text::named;
 use super::{Overview, Root};
 use crate::check::Subject;
 use crate::missed_restores::MissedRestore;
 use node_local::plural::count;
 use node_local::report::{DriveReport, Report, StoppedReplica};
 use node_local::units::size;
+use placement::Doubt;
 use protocol::{DriveId, GroupId, NodeId, ROOT};
 use std::collections::BTreeSet;
 
@@ -107,19 +109,21 @@ impl Overview {
         kept.map(|(node, bytes)| Finding::failed(node, format!("node {node} keeps {} {cause}: {advice}", size(bytes)))).collect()
     }
 
+    /// One finding for each kind of evidence. A rollback takes all groups back, and several nodes may have seen that.
     pub(super) fn doubts(&self, root: &Root) -> Vec<Finding> {
-        // Several nodes may have seen the same group go back.
-        let mut told = BTreeSet::new();
-        let distinct = root.doubts.iter().filter(|doubt| told.insert((doubt.group, doubt.witness().is_some())));
-        Finding::of_cluster(distinct.map(|doubt| {
-            let effect = match doubt.witness() {
-                Some(_) => {
-                    "Acknowledged writes may be lost, so older data keeps its space, and lifecycle rules, backups and replication wait"
-                }
-                None => "Their former contents may still be there, so its deleted data keeps its space, and its lifecycle rules wait",
-            };
-            format!("{doubt}. {effect}: run `keepstone recover`")
-        }))
+        let (gone_back, lacking): (Vec<&Doubt>, Vec<&Doubt>) = root.doubts.iter().partition(|doubt| doubt.witness().is_some());
+        let witnesses = BTreeSet::from_iter(gone_back.iter().filter_map(|doubt| doubt.witness()));
+        let have = if witnesses.len() == 1 { "has" } else { "have" };
+        let lacks = format!("have gone back to an earlier state: they lack changes that {} {have} seen", named(&witnesses));
+        let went_back = describe_doubts(&gone_back, &lacks).map(|cause| {
+            format!(
+                "{cause}. Acknowledged writes may be lost, so older data keeps its space, and lifecycle rules, backups and replication wait"
+            )
+        });
+        let missing = describe_doubts(&lacking, "list objects whose shards are missing from intact drives").map(|cause| {
+            format!("{cause}. Their former contents may still be there, so deleted data keeps its space, and lifecycle rules wait there")
+        });
+        Finding::of_cluster(went_back.into_iter().chain(missing).map(|text| format!("{text}: run `keepstone recover`")))
     }
 
     pub(super) fn missed_restores(&self, root: &Root) -> Vec<Finding> {
@@ -138,4 +142,14 @@ impl Overview {
     pub(super) fn shared_session_names(&self, root: &Root) -> Vec<Finding> {
         Finding::of_cluster(root.session_names.iter().filter_map(|(name, rule)| rule.warning(name)))
     }
+}
+
+/// One sentence for `doubts` of one kind, if there are any. `plural` is what it says of several groups.
+fn describe_doubts(doubts: &[&Doubt], plural: &str) -> Option<String> {
+    let groups = BTreeSet::from_iter(doubts.iter().map(|doubt| doubt.group));
+    if groups.len() <= 1 {
+        return doubts.first().map(ToString::to_string);
+    }
+    let listed = some(groups.iter().map(ToString::to_string).collect(), "group").join(", ");
+    Some(format!("metadata groups {listed} {plural}"))
 }

@@ -34,7 +34,7 @@ pub(super) fn of_copy(answer: &HeaderMap, tags: &[(String, String)]) -> HeaderMa
         Some("AES256") => set(&mut headers, ENCRYPTION, "AES256"),
         Some(_) => {
             set(&mut headers, ENCRYPTION, "aws:kms");
-            text(answer, KMS_KEY).into_iter().for_each(|key| set(&mut headers, KMS_KEY, key_name(key)));
+            kms_key(answer).into_iter().for_each(|key| set(&mut headers, KMS_KEY, key));
         }
     }
     let tags = kept_tags(tags);
@@ -43,6 +43,11 @@ pub(super) fn of_copy(answer: &HeaderMap, tags: &[(String, String)]) -> HeaderMa
         set(&mut headers, "x-amz-tagging", &pairs.join("&"));
     }
     headers
+}
+
+/// The name of the key that the copy asks for, if it names one.
+pub(super) fn kms_key(answer: &HeaderMap) -> Option<&str> {
+    text(answer, ENCRYPTION).filter(|method| *method != "AES256").and(text(answer, KMS_KEY)).map(key_name)
 }
 
 /// The content headers and user metadata.

@@ -99,6 +99,10 @@ impl<S> VersionCopy<'_, S> {
         if !attributes::has_room(&answer.headers) {
             return Err(ImportObstacle::LeftOut(format!("its metadata exceeds {USER_METADATA_BYTES_MAX} bytes")));
         }
+        if let Some(key) = attributes::kms_key(&answer.headers).filter(|key| !self.pass.encryption_keys.contains(*key)) {
+            let advice = "add it with `keepstone encryption-key create`";
+            return Err(ImportObstacle::Failed(format!("its encryption key {key:?} does not exist here: {advice}")));
+        }
         // The one byte, and then the end of the answer, which frees its connection.
         for _ in 0..2 {
             self.source.next_chunk(&mut answer).await?;

@@ -11,9 +11,11 @@ use http::Method;
 use placement::replication::{EXPORT_LABEL_END, SenderKind};
 use placement::{BucketView, Holder, feature};
 use protocol::NodeId;
+use protocol::encryption::DEFAULT_KEY;
 use remote::{Client, Credentials, Endpoint, Request};
 use runtime::time::now;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The label of a key goes on with its bucket. Those of earlier releases end here.
@@ -29,6 +31,8 @@ pub(super) struct ImportDestination<'a> {
     endpoint: Endpoint,
     pub client: Client,
     pub metadata: metadata::Client,
+    /// The names of the encryption keys that a copy can get.
+    pub encryption_keys: BTreeSet<String>,
     /// Its keys are labelled so that a finished import does not bar them.
     pub brings_export: bool,
 }
@@ -47,7 +51,10 @@ impl<'a> ImportDestination<'a> {
             (operator.account_id(account, now() + REPLY_TIMEOUT).await?, operator.metadata_writer(now() + REPLY_TIMEOUT).await?);
         let endpoint = port.endpoint(Credentials { access_key: "unused".into(), secret_key: "unused".into(), session_token: None });
         let client = Client::pinned(&endpoint).map_err(|error| no_port(error.to_string()))?;
-        Ok(ImportDestination { operator, account, access_key: None, endpoint, client, metadata, brings_export: false })
+        let ring = operator.key_ring(now() + REPLY_TIMEOUT).await?;
+        // The first request that needs the default key creates it.
+        let encryption_keys = ring.keys.into_iter().map(|(name, _)| name).chain([DEFAULT_KEY.to_owned()]).collect();
+        Ok(ImportDestination { operator, account, access_key: None, endpoint, client, metadata, encryption_keys, brings_export: false })
     }
 
     /// Creates a key of the account's root for a pass over this bucket. [`Self::remove_own_key`] removes it.

@@ -127,6 +127,7 @@ impl FolderImport {
             options: self.options,
             source: (),
             destination: destination.client.bucket(name),
+            encryption_keys: destination.encryption_keys.clone(),
             log: log.clone(),
             compares: self.options.verify,
             accepted: remarks.clone(),

@@ -222,6 +222,7 @@ impl Import {
             options,
             source,
             destination: destination.client.bucket(name),
+            encryption_keys: destination.encryption_keys.clone(),
             log: log.clone(),
             compares,
             accepted,

@@ -20,6 +20,8 @@ pub(super) struct BucketPass<S = SourceBucket> {
     pub options: ImportOptions,
     pub source: S,
     pub destination: remote::Bucket,
+    /// Those of the destination, by name. A dry run sends it no request that would show a missing one.
+    pub encryption_keys: BTreeSet<String>,
     pub log: Arc<PassLog>,
     /// The copy is followed by a comparison of every version.
     pub compares: bool,

@@ -130,8 +130,11 @@ impl Recovery<'_> {
 
         let marks = operator.restore_marks(&review.unconfirmed).await?;
         let has_deleted_buckets = marks.values().any(|mark| !mark.deleted.is_empty());
+        let former = reviewed.former_contents;
+        let deleted = review.deleted - former;
         let others = [
-            (review.deleted > 0, format!("the old data of {}", count(review.deleted, "deleted, overwritten or re-encoded object"))),
+            (former > 0, format!("{}, which may be the LAST COPIES of lost objects: salvage them first", count(former, "former version"))),
+            (deleted > 0, format!("the old data of {}", count(deleted, "deleted, overwritten or re-encoded object"))),
             (
                 reviewed.doubts.iter().any(|doubt| doubt.witness().is_some()),
                 "newer versions at remotes and in backups, once replication and backups go on".to_owned(),
@@ -171,6 +174,7 @@ impl Recovery<'_> {
             &earlier,
             (review.orphans / 100).checked_ilog2(),
             versions > 0,
+            former > 0,
         );
         let (text, command) = ("Then let the store delete the rest. This is permanent.", "metadata-group confirm --apply");
         plan.offer(StepKind::ConfirmLosses, text, [command.to_owned()], losses.collect(), (found.cluster, &terms));

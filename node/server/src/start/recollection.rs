@@ -103,9 +103,28 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
                 "Check `drives` and `state` in its file, and that other nodes run. If its data is gone, delete its files and join again";
             return Err(Error::Founding(format!("node {node} has no drive here, and no map that lists it without drives. {advice}")));
         }
-        (None, _) => return Err(Error::NoDrives(refused)),
+        (None, _) => {
+            let mapped = Vec::from_iter(note.iter().flat_map(|note| note.map.drives_of(node)).map(|drive| (drive.id, &*drive.label)));
+            let is_founder = settings.configured.map.node(node).is_some();
+            return Err(Error::NoDrives(refused.into_iter().map(|folder| with_true_id(folder, &mapped, is_founder)).collect()));
+        }
     };
     Ok(Recollection { mounted, refused, pending, standing, note, fences, loss_notes })
+}
+
+/// A folder without a superblock was refused under the id that a founder's drive has at its position. A drive that joined or replaced
+/// another has a different one. `mapped` are the node's drives in the map, with their folders.
+fn with_true_id(folder: RefusedDrive, mapped: &[(DriveId, &str)], is_founder: bool) -> RefusedDrive {
+    match mapped.iter().find(|(_, label)| *label == folder.label) {
+        Some((drive, _)) => renamed(folder, *drive),
+        None if is_founder => folder,
+        None => RefusedDrive { reason: folder.reason.replace(&format!("drive {} ", folder.drive), "a drive "), ..folder },
+    }
+}
+
+fn renamed(folder: RefusedDrive, drive: DriveId) -> RefusedDrive {
+    let reason = folder.reason.replace(&format!("drive {} ", folder.drive), &format!("drive {drive} "));
+    RefusedDrive { drive, label: folder.label, reason }
 }
 
 /// The fences on the drives. A damaged note shows that there was a restore, so former replicas might run without it. If the node has no
@@ -244,12 +263,9 @@ pub(super) async fn judge(
     let mut folders = std::mem::take(refused);
     for drive in map.drives_of(node).filter(|drive| mounted.iter().all(|mounted| mounted.identity.drive != drive.id)) {
         let folder = folders.extract_if(.., |folder| folder.drive == drive.id || folder.label == drive.label).next();
-        let unlisted = || (drive.label.clone(), "no folder holds it: mount its disk, or list its folder in the node's file".to_owned());
-        let renamed = |folder: RefusedDrive| {
-            (folder.label, folder.reason.replace(&format!("drive {} ", folder.drive), &format!("drive {} ", drive.id)))
-        };
-        let (label, reason) = folder.map_or_else(unlisted, renamed);
-        refused.push(RefusedDrive { drive: drive.id, label, reason });
+        let reason = "no folder holds it: mount its disk, or list its folder in the node's file";
+        let unlisted = || RefusedDrive { drive: drive.id, label: drive.label.clone(), reason: reason.to_owned() };
+        refused.push(folder.map_or_else(unlisted, |folder| renamed(folder, drive.id)));
     }
     for RefusedDrive { label, .. } in folders {
         tracing::warn!("{label} holds no drive of this node, and is not used; `keepstone drive add {label}` would add it");
@@ -336,5 +352,14 @@ mod tests {
         assert!(!is_abandoned(Some((0, 50)), Some(50)), "it was only interrupted");
         assert!(!is_abandoned(Some((300, 51)), None), "its copy has run");
         assert!(!is_abandoned(None, None), "nothing is known");
+    }
+
+    #[test]
+    fn an_empty_folder_is_named_by_the_id_in_the_map_and_never_by_a_wrong_guess() {
+        let folder = RefusedDrive { drive: DriveId(196_608), label: "/d".into(), reason: "empty: drive 196608 of cluster 5".into() };
+        let said = |label, is_founder| with_true_id(folder.clone(), &[(DriveId(229_376), label)], is_founder).reason;
+        assert_eq!(said("/d", false), "empty: drive 229376 of cluster 5");
+        assert_eq!(said("/other", false), "empty: a drive of cluster 5");
+        assert_eq!(said("/other", true), folder.reason);
     }
 }

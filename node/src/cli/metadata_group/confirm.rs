@@ -6,7 +6,7 @@ use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use node::plural::count;
 use placement::feature;
-use repair::{Inventory, RecoveryReview};
+use repair::{Inventory, LossReview};
 use runtime::time::now;
 
 #[derive(clap::Args)]
@@ -49,7 +49,7 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     }
     let set_aside = operator.set_aside_objects(&review.unconfirmed).await?;
     set_aside.findings.iter().for_each(|finding| outln!("{finding}"));
-    print_review(review, has_evidence, &buckets);
+    print_review(&losses, has_evidence, &buckets);
     if !set_aside.replicas.is_empty() {
         outln!("- the data of the OBJECTS that only the set-aside metadata names");
         outln!("  (before you confirm, `keepstone recover --finish` says how to get them back)");
@@ -118,7 +118,8 @@ async fn print_missing_shards(inventory: &Inventory, buckets: &BucketNames) -> R
     Ok(())
 }
 
-fn print_review(review: &RecoveryReview, has_evidence: bool, buckets: &BucketNames) {
+fn print_review(losses: &LossReview, has_evidence: bool, buckets: &BucketNames) {
+    let review = &losses.counts;
     review.unconfirmed.keys().for_each(|group| outln!("group {group} was recovered, and may have lost acknowledged commands"));
     outln!("a confirmation permanently deletes:");
     outln!("- {}: the data of failed uploads, and of writes whose metadata is lost", count(review.orphans, "orphan blob"));
@@ -133,6 +134,10 @@ fn print_review(review: &RecoveryReview, has_evidence: bool, buckets: &BucketNam
     if has_evidence || !review.unconfirmed.is_empty() {
         let objects = count(review.deleted, "deleted, overwritten or re-encoded object");
         outln!("- the old data of {objects}: at least {}", count(review.deleted_bytes, "byte"));
+        if losses.former_contents > 0 {
+            let former = count(losses.former_contents, "former version");
+            outln!("  among them {former}, which may be the LAST COPIES of lost objects: first run `keepstone lost-objects salvage DIR`");
+        }
         outln!("- stray slots that no object needs");
         outln!("- the metadata files of any drive whose Raft log is still damaged");
         outln!("  (a restore replaces such logs, and the former replicas' files that it has set aside stay in raft/)");

@@ -99,9 +99,10 @@ mod slow {
         let first = export(old.folder.path(), &["--versions"]);
 
         let new = at_last_level();
-        new.run("encryption-key create named", 0, "");
         let out = old.folder.path().join("out");
         let import = |flags: &str, code, expected| new.run(&format!("import {} {flags}", out.display()), code, expected);
+        import("--dry-run", 1, "its encryption key \"named\" does not exist here");
+        new.run("encryption-key create named", 0, "");
         import("--delete", 1, "deletes nothing");
         import("--dry-run", 0, "would copy 10 versions");
         let damaged = ["moved/kms", "moved/parts"].map(|path| out.join(path));

@@ -38,6 +38,16 @@ fn a_dead_drive_is_one_item_with_one_command() {
 }
 
 #[test]
+fn a_rollback_of_all_groups_is_one_item() {
+    let mut seen = well(6);
+    for node in [1, 2] {
+        root(&mut seen).doubts.extend((0..5).map(|group| placement::Doubt::went_back(GroupId(group), NodeId(node), 0, 7)));
+    }
+    let text = seen.brief_text();
+    assert!(text.matches("\n* ").count() == 1 && text.contains("metadata groups 0, 1, 2, 3, 4 have gone back"), "{text}");
+}
+
+#[test]
 fn a_search_for_lost_objects_stands_below_the_dead_drive() {
     let mut seen = with_dead_drive();
     seen.losses.as_mut().unwrap().owing.push(GroupId(1));
