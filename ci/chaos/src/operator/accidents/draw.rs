@@ -1,4 +1,5 @@
-//! [`Draw`]: a store's shape, and one or two accidents, as a seed chooses them.
+//! [`Draw`]: a store's shape, and one or two accidents, as a seed chooses them. If an accident ends with a replaced disk, another disk
+//! fails next: a store may call itself well, and still be unable to survive that.
 //!
 //! Always holds: enough shards of every object survive, so a store that is well can be reached without deleting one.
 
@@ -10,7 +11,7 @@ use jepsen_like::workload::Draws;
 
 const SHAPES: [StoreShape; 5] = [Folders(1), Folders(2), Folders(4), TwoAndWitness, ThreeMachines];
 /// Consecutive seeds begin with each of these in turn.
-const KINDS: [AccidentKind; 15] = [
+const KINDS: [AccidentKind; 16] = [
     PowerCut,
     DiskUnmounted,
     DiskReadOnly,
@@ -26,6 +27,7 @@ const KINDS: [AccidentKind; 15] = [
     MetadataLostMidUpgrade,
     TwoMachinesWiped,
     EarlyRestore,
+    FirstDiskPulled,
 ];
 
 pub struct Draw {
@@ -68,6 +70,9 @@ pub enum AccidentKind {
     MetadataLostMidUpgrade,
     TwoMachinesWiped,
     EarlyRestore,
+    FirstDiskPulled,
+    /// It only follows a replacement.
+    DiskPulled,
 }
 
 impl Draw {
@@ -91,7 +96,11 @@ impl Draw {
         for accident in episodes.iter_mut().flatten().filter(|one| !has_release && matches!(one.kind, OldBinary | MetadataLostMidUpgrade)) {
             accident.kind = PowerCut;
         }
-        Draw { shape, episodes }
+        let with_sequel = |episode: Vec<Accident>| {
+            let sequel = Accident::after_replacement(&episode, shape, &mut draws);
+            [episode].into_iter().chain(sequel.map(|accident| vec![accident]))
+        };
+        Draw { shape, episodes: episodes.into_iter().flat_map(with_sequel).collect() }
     }
 }
 
@@ -115,8 +124,32 @@ impl Accident {
         let disks = shape.disks();
         let machine = draws.one_of(disks.len());
         // The first folder of `server` is the likeliest to be special.
-        let disk = if draws.below(3) == 0 { 0 } else { draws.one_of(disks[machine]) };
+        let disk = if draws.below(3) == 0 || kind == FirstDiskPulled { 0 } else { draws.one_of(disks[machine]) };
         Accident { kind, machine, disk }
+    }
+
+    /// The failure of a disk that `episode` has spared, if that episode costs a disk. If it spares none, any disk fails.
+    fn after_replacement(episode: &[Accident], shape: StoreShape, draws: &mut Draws) -> Option<Accident> {
+        let mut candidates = Vec::new();
+        for (machine, disks) in shape.disks().into_iter().enumerate() {
+            candidates.extend((0..disks).map(|disk| Accident { kind: DiskPulled, machine, disk }));
+        }
+        let spared =
+            Vec::from_iter(candidates.iter().copied().filter(|next| !episode.iter().any(|one| one.costs(next.machine, next.disk))));
+        if spared.len() == candidates.len() {
+            return None;
+        }
+        let choices = if spared.is_empty() { candidates } else { spared };
+        Some(choices[draws.one_of(choices.len())])
+    }
+
+    /// Whether that disk must be replaced afterwards.
+    fn costs(self, machine: usize, disk: usize) -> bool {
+        match self.kind {
+            DiskDead | DiskSwapped | FirstDiskPulled | DiskPulled => (self.machine, self.disk) == (machine, disk),
+            TwoMachinesWiped => self.machine != machine,
+            _ => false,
+        }
     }
 
     /// Whether `next` can happen before this one is mended.
@@ -127,6 +160,8 @@ impl Accident {
         let is_on_same_machine = self.machine == next.machine || kinds.contains(&TwoMachinesWiped);
         let conflicts = [
             all(AccidentKind::destroys),
+            // Its store must go on serving reads.
+            kinds.contains(&FirstDiskPulled),
             // These need a store that runs, or all its disks.
             matches!(next.kind, MetadataSetBack | EarlyRestore) || (next.kind == MetadataLost && is_of_disks),
             is_of_disks && is_on_same_machine && self.disk == next.disk,
@@ -142,7 +177,8 @@ impl Accident {
 impl AccidentKind {
     fn fits(self, shape: StoreShape) -> bool {
         match self {
-            DiskUnmounted | DiskDead | DiskSwapped => shape != Folders(1),
+            DiskUnmounted | DiskDead | DiskSwapped | DiskPulled => shape != Folders(1),
+            FirstDiskPulled => shape == Folders(2),
             FoldersReordered => matches!(shape, Folders(2..)),
             SystemDiskLost | NewAddresses | MetadataLostMidUpgrade => shape.is_cluster(),
             TwoMachinesWiped | EarlyRestore => shape == ThreeMachines,
@@ -185,5 +221,20 @@ mod tests {
         for lengths in [&[1][..], &[2], &[1, 1]] {
             assert!(draws.iter().any(|draw| Vec::from_iter(draw.episodes.iter().map(Vec::len)) == lengths));
         }
+    }
+
+    #[test]
+    fn the_other_disk_of_a_mirror_fails_after_each_replacement() {
+        let mirrors = (1..=200).map(|seed| Draw::of(seed, true)).filter(|draw| draw.shape == Folders(2));
+        let mut met = Vec::new();
+        for Draw { episodes, .. } in mirrors {
+            for (index, episode) in episodes.iter().enumerate() {
+                let Some(lost) = episode.iter().find(|one| matches!(one.kind, DiskDead | DiskSwapped | FirstDiskPulled)) else { continue };
+                let next = episodes[index + 1][0];
+                assert_eq!((next.kind, next.disk), (DiskPulled, 1 - lost.disk));
+                met.push((lost.kind, lost.disk));
+            }
+        }
+        assert!(met.contains(&(FirstDiskPulled, 0)) && met.iter().any(|(kind, _)| *kind == DiskDead));
     }
 }

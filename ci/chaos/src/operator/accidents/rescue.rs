@@ -182,7 +182,9 @@ impl Rescue<'_> {
         for machine in self.site.all() {
             let mut disks = self.site.machines[machine].disks.iter();
             let Some(disk) = disks.position(|disk| disk.state == DiskState::Dead && step.names_folder(&disk.folder)) else { continue };
-            self.site.stop([machine], SIGTERM)?;
+            if !self.site.machines[machine].swaps_disks_running {
+                self.site.stop([machine], SIGTERM)?;
+            }
             self.site.set_disk(machine, disk, DiskState::New)?;
             self.site.start(&[machine])?;
             return Ok(true);

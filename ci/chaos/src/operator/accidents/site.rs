@@ -59,6 +59,8 @@ pub struct Machine {
     pub release: InstalledRelease,
     /// Its node does not start by itself.
     pub is_off: bool,
+    /// Until the store is well again, its node is not stopped for a new disk.
+    pub swaps_disks_running: bool,
     process: Process,
 }
 
@@ -107,7 +109,7 @@ impl Site {
             let disks = (1..=disks).map(disk).collect();
             let process = Process::new(logs.join(format!("{name}-m{number}.log")))?;
             fs::create_dir_all(format!("{home}/etc"))?;
-            machines.push(Machine { home, disks, release: InstalledRelease::Tested, is_off: false, process });
+            machines.push(Machine { home, disks, release: InstalledRelease::Tested, is_off: false, swaps_disks_running: false, process });
         }
         let transcript = File::options().create(true).append(true).open(logs.join(TRANSCRIPT)).map_err(at(logs))?;
         let mut site = Site {
@@ -217,11 +219,12 @@ impl Site {
 
     /// New disks now hold drives.
     pub fn note_well(&mut self) {
+        self.machines.iter_mut().for_each(|machine| machine.swaps_disks_running = false);
         let disks = self.machines.iter_mut().flat_map(|machine| &mut machine.disks);
         disks.filter(|disk| disk.state == DiskState::New).for_each(|disk| disk.state = DiskState::Sound);
     }
 
-    /// Changes what is mounted at a folder. Its node must not run.
+    /// Changes what is mounted at a folder. A node that runs then closes its drive there.
     pub fn set_disk(&mut self, machine: usize, disk: usize, wanted: DiskState) -> Result<()> {
         let MountedDisk { folder, state, shelf } = &self.machines[machine].disks[disk];
         let clear = if *state == DiskState::Unmounted { format!("mkdir -p {folder} {shelf}") } else { format!("umount -c -l {folder}") };

@@ -1,4 +1,5 @@
 //! Causes the accidents. Each stops the nodes that it touches, and those then start by themselves, as after a reboot.
+//! Only a *pulled* disk fails under a node that runs on, also through its replacement: a restart would hide what the node has not reopened.
 
 use libc::{SIGKILL, SIGTERM};
 
@@ -25,6 +26,7 @@ fn cause_one(Accident { kind, machine, disk }: Accident, site: &mut Site, ledger
         MetadataSetBack => site.stop(site.all(), SIGTERM)?,
         NewAddresses | MetadataLost | MetadataLostMidUpgrade => site.stop(site.all(), SIGKILL)?,
         TwoMachinesWiped => site.stop(others.clone(), SIGKILL)?,
+        FirstDiskPulled | DiskPulled => {}
         _ => site.stop([machine], SIGKILL)?,
     }
     match kind {
@@ -32,6 +34,14 @@ fn cause_one(Accident { kind, machine, disk }: Accident, site: &mut Site, ledger
         DiskUnmounted => site.set_disk(machine, disk, DiskState::Unmounted)?,
         DiskReadOnly => site.set_disk(machine, disk, DiskState::ReadOnly)?,
         DiskDead => site.set_disk(machine, disk, DiskState::Dead)?,
+        FirstDiskPulled | DiskPulled => {
+            site.machines[machine].swaps_disks_running = true;
+            site.set_disk(machine, disk, DiskState::Dead)?;
+            // The node checks the paths of its drives several times a second. Until then, their open files still answer.
+            std::thread::sleep(PAUSE);
+            ledger.check(site, &[])?;
+            site.note("all versions are read without that disk, and without a command");
+        }
         DiskSwapped => site.set_disk(machine, disk, DiskState::New)?,
         FoldersReordered => site.machines[machine].disks.reverse(),
         SystemDiskLost => site.shell(&format!("rm -r {}/etc/*", site.machines[machine].home))?,
