@@ -81,7 +81,7 @@ impl Trial {
     /// Claims are hardest to get right while something is away or catches up. So mostly a node or drive fails first, and returns
     /// between two questions.
     async fn lose_what_is_allowed(&mut self) -> Tried {
-        let survival = self.fetch_survival().await;
+        let survival = self.fetch_status().await["survival"].take();
         let is_redundant = survival["drives"].as_u64() > Some(0) && survival["needs_failover"] == false;
         let first = self.drives().into_iter().choose(&mut self.random).filter(|_| is_redundant && self.random.random_ratio(2, 3));
         if let Some((node, drive)) = &first {
@@ -125,7 +125,8 @@ impl Trial {
     /// Takes one of the widest domains that `status` claims to survive, or as many drives as it names.
     async fn take_hardware(&mut self) -> Tried {
         let Ok(map) = self.cluster.following_operator().placement().seeded_map(now() + WAIT).await else { return Ok(None) };
-        let survival = self.fetch_survival().await;
+        let status = self.fetch_status().await;
+        let survival = &status["survival"];
         let cluster = &*self.cluster;
         let count = |kind: &str| survival[kind].as_u64().unwrap_or(0) as usize;
         let is_mirror = survival["needs_failover"] == true;
@@ -144,17 +145,20 @@ impl Trial {
             drive.set_gone(Some("it was pulled"));
         }
         if is_mirror {
+            // The operator adds the flag only if the status has said, before the loss, that a failover will need it.
+            let mut warnings = status["summary"]["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let is_unchecked = warnings.any(|warning| warning.contains("--unchecked"));
             sleep(WAIT).await;
-            let fail_over = || async move { cluster.following_operator().fail_over(false, |_| ()).await };
+            let fail_over = || async move { cluster.following_operator().fail_over(is_unchecked, |_| ()).await };
             repeated(now() + PATIENCE, fail_over).await.map_err(|why| format!("`drive failover` fails: {why}"))?;
         }
         Ok((count("drives") > 0).then_some("trials of lost drives"))
     }
 
-    /// Null if the store does not say.
-    async fn fetch_survival(&self) -> Value {
+    /// Its `survival` is null if the store does not say.
+    async fn fetch_status(&self) -> Value {
         let status = self.cluster.following_operator().brief_overview(&[], now() + WAIT).await.json();
-        serde_json::from_str::<Value>(&status).expect("`status --json` prints JSON")["survival"].take()
+        serde_json::from_str(&status).expect("`status --json` prints JSON")
     }
 
     /// A line for each listing, key, version and set of tags of the workloads.
