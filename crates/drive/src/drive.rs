@@ -20,7 +20,7 @@ use runtime::sync::Semaphore;
 use runtime::time::{Instant, now, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Once, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
@@ -57,6 +57,8 @@ pub struct Drive {
     /// Bytes reserved for slots that are being filled.
     pub(crate) promised: AtomicU64,
     pub(crate) partial_files: Arc<PartialFiles>,
+    /// A slot file could not be created or opened, and no [test](Drive::test_creation) has passed since.
+    pub(crate) needs_creation_test: AtomicBool,
     /// How many more files the drives of this process may open.
     files_left: fn() -> u64,
     /// Logs the shortage of file descriptors once.
@@ -132,6 +134,7 @@ impl Drive {
             absent: Mutex::default(),
             promised: AtomicU64::new(0),
             partial_files,
+            needs_creation_test: AtomicBool::new(false),
             files_left: disk::files_left,
             short: Once::new(),
             last_reported: Mutex::default(),
@@ -237,6 +240,8 @@ impl Drive {
             Err(Error::Disk(error)) => {
                 // Perhaps too many open files, or a loose cable. This does not mean that the data is damaged.
                 runtime::probe!("slot not readable now");
+                // Slot files are opened for writing too, so this is also how a read-only folder shows after a start.
+                self.needs_creation_test.store(true, Ordering::Relaxed);
                 if unread.tries() == 0 {
                     tracing::error!(slot = file_name(at), %error, "cannot read a slot; it is unavailable until a retry succeeds");
                 }
@@ -289,7 +294,9 @@ impl Drive {
                     runtime::probe!("slot refused on a drive that is nearly full");
                     Err(Refusal::Full)
                 }
-                Err(Refusal::NotFound) => drive.create(at, epoch, scheme),
+                Err(Refusal::NotFound) => drive.create(at, epoch, scheme).inspect_err(|refusal| {
+                    drive.needs_creation_test.fetch_or(matches!(refusal, Refusal::NotReady { .. }), Ordering::Relaxed);
+                }),
                 Err(refusal) => Err(refusal),
             }
         })

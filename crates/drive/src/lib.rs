@@ -3,6 +3,7 @@
 mod catalog;
 mod claims;
 mod compat;
+mod creation_test;
 mod drive;
 mod entry;
 mod filling;

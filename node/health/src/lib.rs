@@ -10,4 +10,5 @@ pub mod partition_list;
 pub mod state_watch;
 pub mod survival;
 pub mod tolerance;
+pub mod unwritable;
 pub mod usage;

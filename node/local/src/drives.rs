@@ -13,6 +13,7 @@ mod rebuild_end;
 pub mod replacement;
 mod secret_copies;
 pub mod spare_watch;
+mod test_writes;
 
 pub use secret_copies::SecretKeeper;
 
@@ -285,6 +286,8 @@ pub(crate) struct DriveFacts {
     pub replaces: Vec<DriveId>,
     pub metadata_bytes: Option<u64>,
     pub write_error: Option<String>,
+    /// Test writes that have failed in a row, for a reason that lies in the drive.
+    pub failed_test_writes: u32,
     /// The last outcome of the [`SecretKeeper`].
     pub secret_copy: Option<Result<(), String>>,
 }

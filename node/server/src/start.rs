@@ -189,6 +189,7 @@ impl Roles {
         let alarm = launch.watch_mirror(options.auto_failover, stand_ins.allows_single_copy());
         launch.watch_state_folder();
         launch.rejoin_drives(skipped, &repairer);
+        launch.close_unwritable_drives(&view);
         launch.replace_drives(&view, &repairer);
         let keys = SecretKeys::new(&settings.secrets.store, member.map.cluster);
         launch.renew_keys(&reporter, &keys);

@@ -114,6 +114,7 @@ pub fn conclude(drill: Drill, found: Vec<Violation>) -> Vec<Violation> {
             | Drill::Flaky
             | Drill::Clock
             | Drill::Frozen
+            | Drill::Unwritable
             | Drill::Load
             | Drill::Shapes
             | Drill::Handover

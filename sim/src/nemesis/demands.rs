@@ -79,7 +79,7 @@ impl Impairments {
             _ if target.clients || !target.groups.is_empty() => vec![Part::Everything],
             Fault::DriveFull => drives.chain([Part::StandIns]).collect(),
             Fault::DriveSlow => target.drives.iter().map(|place| Part::Slow(*place)).chain([Part::StandIns]).collect(),
-            Fault::DriveUnwritable | Fault::DriveUnreadable => drives.chain([Part::StandIns]).collect(),
+            Fault::DriveUnreadable => drives.chain([Part::StandIns]).collect(),
             Fault::DriveStuck => {
                 self.hung_by = Some(now() + OFFLINE_AFTER);
                 drives.collect()

@@ -24,7 +24,7 @@ const MOMENT_LOOK: Duration = Duration::from_millis(3);
 /// How long a dying drive is read-only, in milliseconds.
 const READ_ONLY_MS: std::ops::Range<u64> = 100..2_000;
 /// Parts of the paths of the files that an unwritable drive does not change.
-const FILE_KINDS: [&str; 8] = ["", ".redb", ".redb", ".seg", ".manifest", ".tail", SHARDS, ".index"];
+const FILE_KINDS: [&str; 9] = ["", ".redb", ".redb", ".seg", ".manifest", ".tail", SHARDS, ".index", ".slot.new"];
 const SECTOR_BYTES: u64 = 512;
 /// Draws of a place with content, before one without is taken.
 const DRAWS_MAX: usize = 20;
@@ -292,6 +292,10 @@ impl World {
         while time::now() < patience && self.cluster.node(place.node).is_none() && !self.machine(place.node).is_dead() {
             time::sleep(LOOK).await;
         }
+        // Until its next test write has passed, the node may still close the drive.
+        while time::now() < patience && self.has_failed_a_test_write(place) {
+            time::sleep(LOOK).await;
+        }
         while time::now() < patience && self.gave_up(place, false) && !self.gave_up(place, true) {
             time::sleep(LOOK).await;
         }
@@ -300,6 +304,11 @@ impl World {
             self.bring_up(place.node);
         }
         self.revive(place.node);
+    }
+
+    fn has_failed_a_test_write(&self, place: DriveAddress) -> bool {
+        let mut drives = self.cluster.node(place.node).into_iter().flat_map(|node| node.report().drives);
+        drives.any(|drive| drive.drive == self.id(place).0 && drive.closed.is_none() && drive.write_error.is_some())
     }
 
     /// Whether something of a drive does not run; with `closed`, whether its process has closed it altogether.

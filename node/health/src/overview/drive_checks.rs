@@ -71,7 +71,7 @@ impl Overview {
     pub(super) fn failing(&self, drive: &DriveReport) -> Option<Finding> {
         drive.is_failing().then(|| {
             let what = match &drive.write_error {
-                Some(why) => format!("failed a test write ({why})"),
+                Some(why) => format!("failed a test write ({why}) and is still in use"),
                 None => format!("has not answered for {}", count(drive.stalled_s, "second")),
             };
             let name = self.name(DriveId(drive.drive));

@@ -1,4 +1,4 @@
-//! Whether nodes may be stopped now without stopping reads or writes.
+//! Whether nodes may be stopped now without stopping reads or writes, and whether failing drives may be closed without stopping reads.
 //!
 //! Always holds: what is unknown counts against stopping. The answer reserves nothing.
 
@@ -88,6 +88,26 @@ impl Overview {
         Err(reasons)
     }
 
+    /// Whether all objects and metadata stay available without the failing `drives`, and without all others that fail or are away.
+    pub(crate) fn reads_survive_closing(&self, drives: &BTreeSet<DriveId>) -> bool {
+        let Ok(root) = &self.root else { return false };
+        let away = Vec::from_iter(self.away());
+        let unreliable = unreliable_drives(&self.map, &self.nodes, &self.addenda, &away);
+        let spare_drives = match &root.layout.counted {
+            Some(counted) if counted.without == unreliable => counted.spare,
+            Some(_) => return false,
+            None => root.layout.volumes.spare_without(&unreliable),
+        };
+        let mut gone = BTreeSet::from_iter(self.open_drives().filter(|drive| drive.is_failing()).map(|drive| DriveId(drive.drive)));
+        let are_counted_as_gone = drives.is_subset(&gone) && drives.is_subset(&unreliable);
+        gone.extend(away.iter().filter_map(|node| self.map.node(*node)).flat_map(|node| &node.drives).map(|drive| drive.id));
+        // A voter that is being replaced may have left already.
+        let has_majorities = root.layout.groups.spare_without(&gone).is_some_and(|spare| spare >= i64::from(root.voters_move));
+        // Such objects need more slots than their volumes do.
+        let may_lack_shards = !self.silent.is_empty() || !self.short_objects().is_empty();
+        are_counted_as_gone && !root.uncounted && spare_drives.is_none_or(|spare| spare >= 0) && has_majorities && !may_lack_shards
+    }
+
     fn lagging(&self, root: &Root, nodes: &[NodeId]) -> Vec<String> {
         let staying = || self.reports().filter(|(node, ..)| !nodes.contains(node)).map(|(node, report, _)| (node, report));
         let is_voter = |(group, replica, _): &&(GroupId, ReplicaId, u64)| root.running.contains(&(*group, *replica));
@@ -128,7 +148,8 @@ impl Overview {
 }
 
 /// The drives that no volume may rely on without the nodes `absent`. A report lists only some of a drive's bad slots, so none of its slots
-/// is relied on. Nor is a drive without a report, or one that is still to be compared with the others.
+/// is relied on. Nor is a drive without a report, one that is still to be compared with the others, or a failing one, which may
+/// be closed at any moment.
 pub(super) fn unreliable_drives(
     map: &ClusterMap,
     answers: &BTreeMap<NodeId, ReportAnswer>,
@@ -141,7 +162,9 @@ pub(super) fn unreliable_drives(
             Some(ReportAnswer::Said(report, _)) => &report.drives[..],
             _ => &[],
         };
-        let is_sound = |id: DriveId| reported.iter().any(|drive| drive.drive == id.0 && drive.unread == 0 && !drive.may_hide_damage());
+        let is_sound = |id: DriveId| {
+            reported.iter().any(|drive| drive.drive == id.0 && drive.unread == 0 && !drive.may_hide_damage() && !drive.is_failing())
+        };
         let in_service = node.drives.iter().filter(|drive| drive.state == DriveState::In).map(|drive| drive.id);
         // A lost drive that was removed from the map may still serve its slots.
         let all = in_service.chain(reported.iter().map(|drive| DriveId(drive.drive)));

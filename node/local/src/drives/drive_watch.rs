@@ -146,15 +146,12 @@ impl DriveWatch {
         *has_note = outcome.ok().map(|()| is_wanted);
     }
 
-    /// Writes to an idle drive, looks at its metadata, and keeps its copy of the store secret.
+    /// Tests whether the drive takes writes, looks at its metadata, and keeps its copy of the store secret.
     async fn probe(&self) {
         let mut had_damaged_metadata = false;
         for tick in 0u64.. {
             self.table.keep_secret(self.id, &self.disk).await;
-            let is_idle = times(&self.disk).unsynced_s >= PROBE_AFTER_S;
-            let failure = if is_idle { self.call(write_probe).await.err() } else { None };
-            let failure = failure.filter(|error| !matches!(error, disk::Error::Full { .. }));
-            self.table.note(self.id, |facts| facts.write_error = failure.map(|error| error.to_string()));
+            self.table.note_test_write(self.id, self.test_writes().await);
             if tick.is_multiple_of(SUM_TICKS) {
                 if let Ok(bytes) = self.call(read_metadata_bytes).await {
                     self.table.note(self.id, |facts| facts.metadata_bytes = Some(bytes));
@@ -168,8 +165,20 @@ impl DriveWatch {
         }
     }
 
+    /// Makes the test writes that are due: in the folder of slots after a failure there, and on an idle drive.
+    async fn test_writes(&self) -> disk::Result<()> {
+        if let Some(drive) = self.drive().filter(|drive| drive.needs_creation_test()) {
+            disk::run(&self.disk, move || drive.test_creation()).await?;
+        }
+        if times(&self.disk).unsynced_s >= PROBE_AFTER_S { self.call(write_probe).await } else { Ok(()) }
+    }
+
+    fn drive(&self) -> Option<Arc<drive::Drive>> {
+        self.storage.open_drives().into_iter().find(|(id, _)| *id == self.id).map(|(_, drive)| drive)
+    }
+
     async fn scrub(&self) {
-        let Some((_, drive)) = self.storage.open_drives().into_iter().find(|(id, _)| *id == self.id) else { return };
+        let Some(drive) = self.drive() else { return };
         self.storage.full_scrubs().run(self.id, &drive, self.storage.pace()).await;
     }
 

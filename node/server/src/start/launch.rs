@@ -18,7 +18,7 @@ use gateway::secret_keys::SecretKeys;
 use metadata::Walks;
 use node_backup::{BackupClient, CopyKeeper};
 use node_health::overview::ClusterView;
-use node_health::{diverged, mirror, state_watch};
+use node_health::{diverged, mirror, state_watch, unwritable};
 use node_local::drives::old_copies::{self, MissingVoters};
 use node_local::drives::replacement::DriveReplacer;
 use node_local::drives::spare_watch::SpareWatch;
@@ -245,6 +245,12 @@ impl<'a> Launch<'a> {
             };
             self.tasks.push(self.job("start").spawn_vital(rejoiner.run(drive)));
         }
+    }
+
+    /// Closes the drives that take no writes, unless reads need them.
+    pub fn close_unwritable_drives(&mut self, view: &ClusterView) {
+        let watch = unwritable::watch(self.job("close-unwritable-drives"), self.follower.drive_table.clone(), view.clone());
+        self.tasks.push(task::spawn(watch));
     }
 
     /// Carries out the requests in drive folders.

@@ -38,6 +38,8 @@ pub enum Drill {
     Flaky,
     /// PUTs that begin as a node freezes
     Frozen,
+    /// Drives that cannot create slots, and what the status says of failing requests and of emptied volumes
+    Unwritable,
     /// Drives that leave and return, more than there is parity
     Moves,
     /// A drawn small shape, founded or grown, loses the drives that its commands call safe to lose
@@ -104,7 +106,7 @@ impl Drill {
         use Drill::*;
         match self {
             S3 | Rights | SecondUpgrade => 1,
-            Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit => 2,
+            Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit | Unwritable => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
             Disaster | Rollback | Group | Costs | Repair | Shapes | Handover | SmallLife => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,

@@ -21,6 +21,7 @@ pub mod steps;
 pub mod store;
 pub mod tables;
 pub mod transit;
+pub mod unwritable;
 
 pub use crate_drills::on_own_machine;
 

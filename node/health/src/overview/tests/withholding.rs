@@ -382,6 +382,24 @@ fn an_acknowledged_loss_is_a_warning_and_hides_no_other() {
 }
 
 #[test]
+fn a_failing_drive_may_be_closed_only_if_reads_survive_the_loss_of_all_failing_drives() {
+    // The volume has its slots on the first drives of all six nodes, and the group its voters on those of the nodes 1, 3 and 5.
+    let may_close = |nodes: &[u64], change: Change| {
+        let mut seen = after(&[change]);
+        nodes.iter().for_each(|node| report(&mut seen, *node).drives[0].write_error = Some(why()));
+        seen.reads_survive_closing(&[VOTER.drive].into())
+    };
+    assert!(may_close(&[2], |_| ()) && may_close(&[2, 3], |_| ()));
+    assert!(!may_close(&[3], |_| ()), "the overview does not show its failure");
+    assert!(!may_close(&[2, 4, 6], |_| ()));
+    assert!(!may_close(&[2, 4], |seen| report(seen, 6).drives[0].damage = 1));
+    assert!(!may_close(&[2], |seen| root(seen).layout.groups.add([10, 20].into_iter().map(DriveId), 2)), "a mirror");
+    assert!(!may_close(&[2, 3], |seen| root(seen).voters_move = true));
+    assert!(!may_close(&[2], |seen| root(seen).uncounted = true));
+    assert!(!may_close(&[2], |seen| seen.root = Err(why())));
+}
+
+#[test]
 fn the_rows_of_one_check_are_limited() {
     let mut seen = well(600);
     (1..=600).for_each(|node| report(&mut seen, node).drives[0].damage = 1);
