@@ -41,11 +41,12 @@ impl ClusterView {
         self.look(Some(stopping), deadline).await
     }
 
-    /// Looks again for a while if only the first checks of a start are missing. Half of the time is kept for the last look.
+    /// Looks again for a while if only the first checks of a start are missing. Each look has at least half of the time.
     async fn look(&self, stopping: Option<&[NodeId]>, deadline: Instant) -> Overview {
-        let end = now() + starting::WAIT_MAX.min(deadline.saturating_duration_since(now()) / 2);
+        let time = deadline.saturating_duration_since(now());
+        let end = now() + starting::WAIT_MAX.min(time * 4 / 5);
         loop {
-            let overview = self.look_once(stopping, deadline).await;
+            let overview = self.look_once(stopping, deadline.max(now() + time / 2)).await;
             if now() + starting::PAUSE >= end || !overview.awaits_first_checks() {
                 return overview;
             }

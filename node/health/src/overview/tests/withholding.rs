@@ -357,8 +357,9 @@ fn the_status_waits_only_for_missing_results_and_only_just_after_a_start() {
     let unchecked: Change = |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, None)].into());
     let damaged: Change = |seen| drive(seen).damage = 1;
     let long_ago: Change = |seen| (1..=6).for_each(|node| report(seen, node).running_s = 15);
-    let cases = [&[][..], &[unchecked], &[unchecked, damaged], &[unchecked, long_ago]];
-    assert_eq!(cases.map(|changes| after(changes).awaits_first_checks()), [false, true, false, false]);
+    let founded: Change = |seen| (root(seen).growth.rises_to, root(seen).short) = (Some(2), 1);
+    let cases = [&[][..], &[unchecked], &[founded], &[unchecked, damaged], &[unchecked, founded, long_ago]];
+    assert_eq!(cases.map(|changes| after(changes).awaits_first_checks()), [false, true, true, false, false]);
 }
 
 #[test]
