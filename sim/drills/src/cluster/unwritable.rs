@@ -1,5 +1,6 @@
 //! The drill of drives that cannot create slots, on one machine with six drives. Every volume of `rs(4,2)` needs all of them.
-//! It also follows `requests-succeed` through its whole course, and has the status count a volume that was emptied during an outage.
+//! It also follows `requests-succeed` through its whole course, tries to raise that check by load, and has the status count a volume that
+//! was emptied during an outage.
 
 use super::backup::{repeated, soon};
 use super::{BUCKET, DATA, PARITY, Store, on_own_machine, served};
@@ -21,6 +22,10 @@ use std::time::Duration;
 /// The end of the names of slot files that are being created.
 const NEW_SLOTS: &str = ".slot.new";
 const BLOB_BYTES: usize = 40_000;
+/// An overload: the drives take about one upload in two seconds.
+const UPLOADERS: usize = 40;
+const UPLOAD_BYTES: u64 = 512 << 10;
+const SLOW_BYTES_PER_S: u64 = 64 << 10;
 /// The three attempts of an SDK take about this long.
 const PUT_MAX: Duration = Duration::from_secs(15);
 /// Requests that have failed for this long fail `requests-succeed`, until this long after the last one.
@@ -34,10 +39,11 @@ enum Trial {
     OneDrive,
     MostDrives,
     EmptiedVolume,
+    Overload,
 }
 
 pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
-    let trial = [Trial::OneDrive, Trial::MostDrives, Trial::EmptiedVolume][(seed % 3) as usize];
+    let trial = [Trial::OneDrive, Trial::MostDrives, Trial::EmptiedVolume, Trial::Overload][(seed % 4) as usize];
     // With one parity shard, two drives make a volume unreadable and leave the metadata its majority.
     let (k, m) = if matches!(trial, Trial::EmptiedVolume) { (2, 1) } else { (DATA, PARITY) };
     let shape = Shape { zones: 1, nodes_per_zone: 1, drives_per_node: 6, scheme: Scheme::ReedSolomon { k, m } };
@@ -51,6 +57,7 @@ pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
             match trial {
                 Trial::OneDrive => store.one_drive_is_closed().await,
                 Trial::MostDrives => store.needed_drives_stay_open().await,
+                Trial::Overload => store.overload_raises_no_check().await,
                 Trial::EmptiedVolume => store.emptied_volume_is_not_unreadable().await,
             }
         }
@@ -112,6 +119,37 @@ impl Store {
         same("the open checks after two minutes", self.open_checks().await, vec!["requests-resumed"])?;
         self.put("key", BLOB_BYTES).await?;
         same("the open checks after a success", self.open_checks().await, Vec::new())
+    }
+
+    /// Slow drives get many times the uploads that they can take, and another client keeps writing to a bucket that does not exist.
+    async fn overload_raises_no_check(&mut self) -> Verdict {
+        self.put("key", BLOB_BYTES).await?;
+        self.cluster.machines[0].drives().iter().for_each(|drive| drive.set_bandwidth("slots", SLOW_BYTES_PER_S));
+        let end = now() + FAILING_MIN * 2;
+        let upload = |number: usize| {
+            let client = self.cluster.client(0).with_timeout(FAILING_MIN);
+            async move {
+                let mut slow_downs = 0;
+                while now() < end {
+                    let bucket = if number == 0 { "missing" } else { BUCKET };
+                    let outcome = client.put(bucket, &format!("key-{number}"), Content::repeating(1, UPLOAD_BYTES)).await;
+                    slow_downs += usize::from(outcome.is_err_and(|error| error.code() == Some("SlowDown")));
+                    sleep(Duration::from_secs(1)).await;
+                }
+                slow_downs
+            }
+        };
+        let watch = async {
+            while now() < end {
+                demand(!self.open_checks().await.contains(&"requests-succeed"), || "load has raised `requests-succeed`".to_owned())?;
+                sleep(Duration::from_secs(1)).await;
+            }
+            Ok::<(), String>(())
+        };
+        let (slow_downs, verdict) = futures::future::join(futures::future::join_all((0..UPLOADERS).map(upload)), watch).await;
+        verdict?;
+        let slow_downs: usize = slow_downs.into_iter().sum();
+        demand(slow_downs >= UPLOADERS, || format!("only {slow_downs} uploads got SlowDown, so the store was not overloaded"))
     }
 
     async fn emptied_volume_is_not_unreadable(&mut self) -> Verdict {
