@@ -43,6 +43,7 @@ impl Bench {
     /// Remains in a sealed and an open volume stay until `hurdle` is taken. The running uploads beside them stay throughout.
     pub async fn deletes_cut_uploads(&mut self, hurdle: Hurdle) -> Verdict {
         self.placement.learn_level(feature::DOUBTS);
+        self.state().directory = Some(Default::default());
         let layout = self.layout();
         // Each volume alone is within the bulk limit.
         let keys = if hurdle == Hurdle::ManyKeys { 60 } else { 3 };
