@@ -68,7 +68,11 @@ impl Operator {
         // Reads need no session.
         let metadata = metadata::Client::new(self.groups.clone(), WriterId(0));
         let reference = BucketRef { id: bucket.id, partitions: bucket.partitions.clone() };
-        let (found, _) = metadata.get_seen(&reference, key, Some(version), now() + STEP_WAIT).await.map_err(failed)?;
+        let found = match metadata.get_seen(&reference, key, Some(version), now() + STEP_WAIT).await {
+            Ok((found, _)) => found,
+            Err(metadata::Error::InvalidVersionId) => return Err(missing()),
+            Err(error) => return Err(failed(error)),
+        };
         let shown_id = gateway::version_id(bucket.id, found.extra.version_id(found.version.as_ref().ok_or_else(missing)?));
         let now_ms = self.placement.stored_clock_status(now() + STEP_WAIT).await?.reached_ms.min(wall_ms());
         let lock = found.extra.lock;
