@@ -33,9 +33,10 @@ async fn space(bench: &mut Bench) -> Verdict {
     is("a creation without room", drive.create_slot(AT, EPOCH, scheme).await, "full")?;
     platter.set_free(Some(reserve + room + MARGIN));
     let slot = bench.create(&drive, AT).await?;
-    platter.set_free(Some(reserve + MARGIN));
+    platter.set_free(Some(reserve + room * 5 / 8 + MARGIN));
     is("a repeated creation without room", drive.create_slot(AT, EPOCH, scheme).await, "done")?;
-    is("an append into the reserve", send(&slot, bench.append(BLOCK)).await, "full")?;
+    is("an append beyond the room for small shards", send(&slot, bench.append(BLOCK)).await, "full")?;
+    platter.set_free(Some(reserve + room * 5 / 8 + 3 * MARGIN));
     let blobs = bench.put(&slot, &[1500; 10]).await?;
 
     // The reserve is there for deletions, fences and indexes.
@@ -67,6 +68,26 @@ async fn space(bench: &mut Bench) -> Verdict {
     sleep(MOMENT).await;
     platter.set_free(Some(left + 10 * MIB));
     is("a filling after the others were abandoned", expect(2, 10 * MIB - MARGIN).await, "done")
+}
+
+/// A drive that is full for large objects takes small shards, and slots for them.
+pub async fn small_objects(bench: &mut Bench) -> Verdict {
+    let (total, reserve, room) = (64_000 * MIB, 256 * MIB, 64 * MIB);
+    bench.clear("small objects on a full drive", total);
+    bench.scheme = Scheme::ReedSolomon { k: 8, m: 2 };
+    let (drive, platter, scheme) = (done("a start", bench.open().await)?, bench.platter.clone(), bench.scheme);
+    let slot = bench.create(&drive, AT).await?;
+    // Blobs of just over 4 MiB, and of just that.
+    let (large, small) = (8 * BLOCK + 1, 8 * BLOCK);
+    platter.set_free(Some(reserve + room * 7 / 8 + MIB));
+    is("a large shard above seven eighths of the margin", send(&slot, bench.append(large)).await, "done")?;
+    platter.set_free(Some(reserve + room * 7 / 8));
+    is("a large shard below them", send(&slot, bench.append(large)).await, "full")?;
+    is("a small shard below them", send(&slot, bench.append(small)).await, "done")?;
+    is("an ordinary creation", drive.create_slot(address(20), EPOCH, scheme).await, "full")?;
+    is("a creation for small objects", drive.create_slot_in_margin(address(20), EPOCH, scheme).await, "done")?;
+    platter.set_free(Some(reserve + room * 5 / 8 + MIB));
+    is("a creation with hardly any room to write", drive.create_slot_in_margin(address(21), EPOCH, scheme).await, "full")
 }
 
 /// Unsound requests change nothing. The smallest and largest sound ones survive a start.

@@ -55,6 +55,8 @@ async fn trials(bench: &mut Bench) -> Verdict {
     if bench.one_in(2) {
         scrub::run(bench).await?;
     }
+    scrub::short_runs(bench).await?;
+    limits::small_objects(bench).await?;
     // Last, because the other trials predict the work of ordinary slots.
     runtime::side::shrink_limits(["large-slot".to_owned()].into());
     bounds::unsynced_fill(bench).await

@@ -107,6 +107,28 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     }
 }
 
+/// A node runs for seconds at a time, with rounds of 14 days. Each start must read another piece, and an overdue round all the rest.
+pub async fn short_runs(bench: &mut Bench) -> Verdict {
+    const DAY: Duration = Duration::from_secs(86_400);
+    let (_, slot) = bench.begin("a scrub on a machine that is mostly off").await?;
+    bench.put(&slot, &[512; SHARDS]).await?;
+    bench.fence(&slot).await?;
+    let mut read = Vec::new();
+    // By the days for which the machine was off before it: the shards that all runs so far have read.
+    for (days_off, expected) in [(0, 4), (6, 8), (6, 12), (6, SHARDS)] {
+        runtime::side::step_calendar(DAY * days_off);
+        let server = Arc::new(Server::open(&rpc(1), vec![(DRIVE, bench.mount())]).await.0);
+        sleep(Duration::from_secs(1)).await;
+        bench.tricks.take_steps();
+        let scrub = storage::scrub(server, DAY * 14, Arc::default());
+        sleep(Duration::from_secs(10)).await;
+        drop(scrub);
+        read.extend(scrubbed(bench)?);
+        same("the shards that are read", distinct(&read), expected)?;
+    }
+    demand(read.len() <= SHARDS + SCRUBBED_AT_ONCE as usize, || format!("{} shards are read: the pauses do not come back", read.len()))
+}
+
 /// A step for each shard that was dropped from the cache. All of its record must be.
 fn scrubbed(bench: &Bench) -> Result<Vec<Step>, String> {
     let steps: Vec<Step> = bench.tricks.take_steps().into_iter().filter(|step| step.kind == StepKind::Forget).collect();
