@@ -30,6 +30,7 @@ const SETTLE: Duration = Duration::from_secs(2);
 /// An outlook asks every node and partition. So the next one waits this many times as long as the last took, up to a limit.
 const REST_FACTOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_secs(10);
+const TOO_LARGE: &str = "This upload is larger than all data on the drives together, so deleting other objects is unlikely to make it fit";
 
 /// Whether a full store will have more room without anybody's help.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -43,6 +44,9 @@ pub struct SpaceOutlook {
     pub queue_position: u64,
     /// What keeps space that no object uses, and what to do about it. `None` if only deleting objects or adding drives would help.
     pub obstacle: Option<String>,
+    /// The bytes of all blobs on the drives, without parity, which is the most that deleting could free. `None` if inline objects may
+    /// take more than that.
+    pub blob_bytes: Option<u64>,
 }
 
 /// Fetches an outlook, within a few seconds.
@@ -90,6 +94,7 @@ pub(crate) struct RefusedWrite<'a> {
     wait: &'a SpaceWait,
     /// The id of its body, if that is among the waiters.
     body: Option<usize>,
+    body_bytes: u64,
     refused: Instant,
     /// Its verdict, should its next attempt be refused too.
     pending: Option<SpaceVerdict>,
@@ -106,9 +111,9 @@ impl SpaceWait {
         self.source.get_or_init(|| source);
     }
 
-    /// Notes the first refusal of a write. `body` tells its body from others, and `memory_bytes` is the most that the body holds. `None`
-    /// if the gateway has no source of outlooks: the refusal is final then.
-    pub fn note_refusal(&self, body: usize, memory_bytes: usize) -> Option<RefusedWrite<'_>> {
+    /// Notes the first refusal of a write. `body` tells its body of `body_bytes` from others, and `memory_bytes` is the most that the body
+    /// holds. `None` if the gateway has no source of outlooks: the refusal is final then.
+    pub fn note_refusal(&self, body: usize, body_bytes: u64, memory_bytes: usize) -> Option<RefusedWrite<'_>> {
         self.source.get()?;
         let mut waiters = self.waiters();
         let held_bytes: usize = waiters.iter().map(|waiter| waiter.memory_bytes).sum();
@@ -119,7 +124,7 @@ impl SpaceWait {
             None if has_room => waiters.push(WaitingBody { id: body, memory_bytes, blobs: 1 }),
             None => may_wait = false,
         }
-        Some(RefusedWrite { wait: self, body: may_wait.then_some(body), refused: now(), pending: None })
+        Some(RefusedWrite { wait: self, body: may_wait.then_some(body), body_bytes, refused: now(), pending: None })
     }
 
     /// A recent observation. If it says `Full`, it was begun after `refused`: the client may have deleted objects just before.
@@ -154,9 +159,9 @@ impl RefusedWrite<'_> {
         if self.body.is_none() {
             // This write cannot stay for a last attempt. So its refusal counts only if nothing had been freed just before.
             let is_settled = seen.full_since.is_some_and(|since| since + SETTLE <= self.refused);
-            return Err(if is_settled { seen.verdict() } else { SpaceVerdict::Returning });
+            return Err(if is_settled { seen.verdict(self.body_bytes) } else { SpaceVerdict::Returning });
         }
-        let verdict = seen.verdict();
+        let verdict = seen.verdict(self.body_bytes);
         let pause = if verdict == SpaceVerdict::Returning { RETRY_PAUSE } else { SETTLE };
         if verdict != SpaceVerdict::Returning || now() + pause >= deadline {
             self.pending = Some(verdict);
@@ -192,11 +197,13 @@ impl Observation {
         Observation { outlook, begun, ended, stalled, full_since: is_full.then(|| full_since.unwrap_or(ended)) }
     }
 
-    fn verdict(&self) -> SpaceVerdict {
-        match self.full_since {
-            Some(_) => SpaceVerdict::Full { obstacle: self.outlook.obstacle.clone() },
-            None => SpaceVerdict::Returning,
+    /// For a body of `body_bytes`.
+    fn verdict(&self, body_bytes: u64) -> SpaceVerdict {
+        if self.full_since.is_none() {
+            return SpaceVerdict::Returning;
         }
+        let is_too_large = self.outlook.blob_bytes.is_some_and(|stored| body_bytes > stored);
+        SpaceVerdict::Full { obstacle: self.outlook.obstacle.clone().or_else(|| is_too_large.then(|| TOO_LARGE.to_owned())) }
     }
 }
 
@@ -209,7 +216,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     fn returning(returning_bytes: u64, queue_position: u64) -> SpaceOutlook {
-        SpaceOutlook { is_returning: true, returning_bytes, queue_position, obstacle: Some("a long read".to_owned()) }
+        SpaceOutlook { is_returning: true, returning_bytes, queue_position, obstacle: Some("a long read".to_owned()), blob_bytes: None }
     }
 
     /// The first of these seconds at which the verdict is `Full`.
@@ -219,7 +226,7 @@ mod tests {
         seconds.into_iter().find(|second| {
             let at = start + Duration::from_secs(*second);
             let next = Observation::after(last.as_ref(), outlook_at(*second), at, at);
-            last.insert(next).verdict() != SpaceVerdict::Returning
+            last.insert(next).verdict(1) != SpaceVerdict::Returning
         })
     }
 
@@ -233,6 +240,13 @@ mod tests {
     }
 
     #[test]
+    fn an_upload_that_is_larger_than_the_store_is_its_own_obstacle() {
+        let seen = Observation::after(None, SpaceOutlook { blob_bytes: Some(100), ..SpaceOutlook::default() }, now(), now());
+        assert_eq!(seen.verdict(100), SpaceVerdict::Full { obstacle: None });
+        assert_eq!(seen.verdict(101), SpaceVerdict::Full { obstacle: Some(TOO_LARGE.to_owned()) });
+    }
+
+    #[test]
     fn time_in_which_no_write_waits_is_no_stall() {
         assert_eq!(first_full_s((0..=30).chain(3000..9999), |_| returning(9, 1)), Some(3150));
         assert_eq!(first_full_s((0..=179).chain(3000..9999), |_| returning(9, 1)), Some(3020));
@@ -241,9 +255,9 @@ mod tests {
     #[test]
     fn eight_bodies_wait_within_their_memory_and_the_blobs_of_one_share_a_place() {
         let wait = SpaceWait::new(100);
-        assert!(wait.note_refusal(0, 1).is_none(), "without a source nothing waits");
+        assert!(wait.note_refusal(0, 1, 1).is_none(), "without a source nothing waits");
         wait.follow(Box::new(|| std::future::pending().boxed()));
-        let refuse = |body, memory_bytes| wait.note_refusal(body, memory_bytes).unwrap();
+        let refuse = |body, memory_bytes| wait.note_refusal(body, 1, memory_bytes).unwrap();
         let mut writes = Vec::from_iter((0..8).map(|body| refuse(body, 1)));
         assert!(writes.iter().all(|write| write.body.is_some()));
         assert_eq!([refuse(8, 1).body, refuse(7, 1).body, refuse(8, 1).body], [None, Some(7), None]);
@@ -262,10 +276,10 @@ mod tests {
             std::future::ready(SpaceOutlook { is_returning: seen.load(Ordering::Relaxed), ..SpaceOutlook::default() }).boxed()
         }));
         runtime::process::block_on(async {
-            assert_eq!(wait.observe(now()).await.verdict(), SpaceVerdict::Full { obstacle: None });
+            assert_eq!(wait.observe(now()).await.verdict(1), SpaceVerdict::Full { obstacle: None });
             has_garbage.store(true, Ordering::Relaxed);
             sleep(Duration::from_millis(1)).await;
-            assert_eq!(wait.observe(now()).await.verdict(), SpaceVerdict::Returning);
+            assert_eq!(wait.observe(now()).await.verdict(1), SpaceVerdict::Returning);
         });
     }
 }

@@ -112,6 +112,8 @@ impl SpaceAccount {
         account.all_counted = !may_lack_returning && !garbage.has_more_doubted && evidence.backups.held_bytes.is_some();
         account.outlook.is_returning = account.outlook.returning_bytes > 0 || may_lack_returning;
         account.outlook.queue_position = garbage.position;
+        let shard_bytes = evidence.shard_bytes();
+        account.outlook.blob_bytes = (shard_bytes >= account.metadata_bytes).then(|| evidence.object_bytes(shard_bytes));
         account.outlook.obstacle = account.obstacle(evidence);
         account
     }
@@ -211,7 +213,7 @@ impl SpaceAccount {
         if self.outlook.returning_bytes > 0 {
             return Some(format!("The store has yet to free {}", size(self.outlook.returning_bytes)));
         }
-        let own_bytes = self.metadata_bytes + evidence.open_drives().map(|drive| drive.shard_bytes).sum::<u64>();
+        let own_bytes = self.metadata_bytes + evidence.shard_bytes();
         (self.other_files_bytes > own_bytes)
             .then(|| format!("Other files take {} of the disks, which is more than the store does", size(self.other_files_bytes)))
     }
@@ -247,6 +249,10 @@ impl SpaceAccount {
 impl SpaceEvidence<'_> {
     fn open_drives(&self) -> impl Iterator<Item = &DriveReport> {
         self.reports.iter().flat_map(|report| &report.drives).filter(|drive| drive.closed.is_none())
+    }
+
+    fn shard_bytes(&self) -> u64 {
+        self.open_drives().map(|drive| drive.shard_bytes).sum()
     }
 
     fn sum(&self, bytes: impl Fn(&NodeFacts) -> Option<u64>) -> u64 {
@@ -338,7 +344,8 @@ mod tests {
     fn a_store_that_is_full_of_live_objects_has_no_other_obstacle() {
         let full = account(|_| {});
         assert!(full.all_counted && full.sums().is_empty());
-        assert_eq!(full.outlook(), SpaceOutlook::default());
+        let outlook = full.outlook();
+        assert_eq!((outlook.is_returning, outlook.obstacle, outlook.blob_bytes), (false, None, Some(880 * MIB)));
     }
 
     #[test]

@@ -1,14 +1,20 @@
 //! The checks of volumes: whether they are whole, how their rebuilds stand, and whether new ones can be made.
 
+use super::drive_checks::is_full;
 use super::judging::Finding;
 use super::{Overview, Root};
 use crate::check::Subject;
 use node_local::plural::count;
 use node_local::units::{lasting, size};
+use placement::scheme_choice::without_advice_to_delete;
+use protocol::DriveId;
 
 impl Overview {
     pub(super) fn refused_writes(&self, root: &Root) -> Vec<Finding> {
-        Finding::of_cluster(root.write_scheme().err().map(|why| format!("writes are refused: {why}")))
+        let Err(why) = root.write_scheme() else { return Vec::new() };
+        let text = format!("writes are refused: {why}");
+        let has_dead_data = self.open_drives().find(|drive| is_full(drive)).is_some_and(|drive| self.has_dead_data(DriveId(drive.drive)));
+        Finding::of_cluster(Some(if has_dead_data { without_advice_to_delete(&text) } else { text }))
     }
 
     pub(super) fn unwritable_classes(&self, root: &Root) -> Vec<Finding> {

@@ -34,7 +34,9 @@ impl WritePath {
         written: &Arc<WrittenBlobs>,
     ) -> Result<BlobRef, Error> {
         let blobs = body_bytes.div_ceil(self.blob_bytes as u64).min(BLOBS_MAX as u64) as usize;
-        let Some(mut write) = self.space.note_refusal(body_id(written), blobs * self.blob_memory(body_bytes)) else { return Err(refusal) };
+        let Some(mut write) = self.space.note_refusal(body_id(written), body_bytes, blobs * self.blob_memory(body_bytes)) else {
+            return Err(refusal);
+        };
         let mut outcome = Err(refusal);
         while self.await_next_attempt(&mut write, &outcome).await? {
             outcome = self.place_shards(home, to, shards, now() + WORK_MAX - COMMIT_RESERVE, written).await;
@@ -50,7 +52,7 @@ impl WritePath {
         memory_bytes: usize,
         written: &Arc<WrittenBlobs>,
     ) -> Result<(), Error> {
-        let Some(mut write) = self.space.note_refusal(body_id(written), memory_bytes) else { return Err(refusal) };
+        let Some(mut write) = self.space.note_refusal(body_id(written), 0, memory_bytes) else { return Err(refusal) };
         let mut outcome = Err(refusal);
         while self.await_next_attempt(&mut write, &outcome).await? {
             outcome = self.admit_inline(bytes, now()).await;
