@@ -59,6 +59,8 @@ pub(super) struct State {
     pub refuses_writes: Vec<&'static str>,
     /// Files of this folder cannot be opened.
     pub refuses_opens: Option<String>,
+    /// Its files say how many blocks they take.
+    pub tells_allocation: bool,
     pub next: PendingFaults,
     /// Operations until power is lost, and what decides about the rest.
     cut_after: Option<(u64, ChaCha12Rng)>,
@@ -110,6 +112,7 @@ impl SimDrive {
             stuck: false,
             refuses_writes: Vec::new(),
             refuses_opens: None,
+            tells_allocation: false,
             next: PendingFaults::default(),
             cut_after: None,
             was_cut: false,
@@ -337,6 +340,12 @@ impl SimDrive {
     /// Changing a file fails with EIO if its path contains one of `parts`. `""` is in every path. All other changes work.
     pub fn set_refuses_writes(&self, parts: &[&'static str]) {
         self.state().refuses_writes = parts.to_vec();
+    }
+
+    /// From now on its files say how many blocks they take, as on ext4. By default they do not, so that holes count as used space, and
+    /// slots are vacuumed far more often.
+    pub fn tell_allocation(&self) {
+        self.state().tells_allocation = true;
     }
 
     /// Files in `folder` cannot be opened, as if too many were open; `None` lifts that.

@@ -274,6 +274,11 @@ impl Platter {
         (self.capacity_pages * PAGE_BYTES, self.free_pages() * PAGE_BYTES)
     }
 
+    /// What `file` takes of the drive. `None` if it is gone.
+    pub fn allocated_bytes(&self, file: u64) -> Option<u64> {
+        Some(self.files.get(&file)?.content.blocks() * PAGE_BYTES)
+    }
+
     fn free_pages(&self) -> u64 {
         self.capacity_pages.saturating_sub(self.used_pages).min(self.free_max.unwrap_or(u64::MAX))
     }

@@ -487,6 +487,11 @@ impl DiskFile for SimFile {
         self.mount.act(operation, |state| state.platter.allocate(self.file, bytes))
     }
 
+    fn allocated_bytes(&self) -> Option<u64> {
+        let state = self.mount.drive.state();
+        state.tells_allocation.then(|| state.platter.allocated_bytes(self.file))?
+    }
+
     fn punch(&self, offset: u64, bytes: u64) -> Result<()> {
         let operation = self.operation(Kind::Alter, "disk punch").at(offset, bytes);
         self.mount.act(operation, |state| {
