@@ -90,7 +90,7 @@ pub struct NodeFacts {
     pub filled_bytes_per_s: Option<u64>,
     /// What deleted shards take of its drives in slots that need a vacuum: see [`repair::SlotRepairer::waste_bytes`].
     pub vacuum_due_bytes: Option<u64>,
-    /// The same in slots that have too few of them for a vacuum.
+    /// The same in slots that have too few of them for a vacuum, or too many live shards for the free space.
     pub scattered_bytes: Option<u64>,
     /// See [`repair::SlotRepairer::oldest_read`].
     pub oldest_read_s: Option<u64>,

@@ -348,7 +348,7 @@ impl Reporter {
         let generations = directory.as_ref().map(|directory| directory.transit_generations()).unwrap_or_default();
         let transit_failures = self.transit_keys.get().map(|keys| keys.failures(&generations)).unwrap_or_default();
         let untried_keys = self.transit_keys.get().cloned().unwrap_or_default().untried(&generations);
-        let (vacuum_due_bytes, scattered_bytes) = self.repairer.upgrade().map(|repairer| repairer.waste_bytes()).unwrap_or_default();
+        let (vacuum_due_bytes, scattered_bytes) = self.waste_bytes();
         let mut facts = NodeFacts {
             untried_transit_keys: Some(untried_keys.into_iter().take(FAILING_KEYS_MAX).collect()),
             transit_failures: Some(transit_failures.into_iter().take(FAILING_KEYS_MAX).collect()),
@@ -390,6 +390,16 @@ impl Reporter {
         };
         self.copies.get().iter().for_each(|source| source(&mut facts));
         facts
+    }
+
+    /// [`NodeFacts::vacuum_due_bytes`] and [`NodeFacts::scattered_bytes`].
+    fn waste_bytes(&self) -> (u64, u64) {
+        let drives = self.drive_table.last_health(&BTreeSet::new());
+        let room_bytes = |id: DriveId| {
+            let health = drives.iter().find(|health| health.drive == id);
+            health.map_or(0, |health| protocol::limits::room_for_rewriting(health.free_bytes, health.total_bytes))
+        };
+        self.repairer.upgrade().map(|repairer| repairer.waste_bytes(room_bytes)).unwrap_or_default()
     }
 
     /// Sets [`NodeFacts::unapplied`].

@@ -26,14 +26,16 @@ struct DueSlot {
 }
 
 impl SlotRepairer {
-    /// The bytes that deleted shards still take on this node's drives: in slots that need a vacuum, and in the others.
-    pub fn waste_bytes(&self) -> (u64, u64) {
+    /// The bytes that deleted shards still take on this node's drives: in slots that need a vacuum and have room for it, and in the others.
+    /// `room_bytes` gives the [room for rewriting](protocol::limits::room_for_rewriting) on a drive.
+    pub fn waste_bytes(&self, room_bytes: impl Fn(DriveId) -> u64) -> (u64, u64) {
         let mut due = 0;
         let mut scattered = 0;
-        for (_, drive) in self.server.open_drives() {
+        for (id, drive) in self.server.open_drives() {
+            let room_bytes = room_bytes(id);
             for slot in drive.read_slots().into_iter().filter_map(|(_, slot)| slot).filter(|slot| !slot.is_stray()) {
                 let space = slot.space();
-                let sum = if space.needs_vacuum() { &mut due } else { &mut scattered };
+                let sum = if space.needs_vacuum() && space.needed <= room_bytes { &mut due } else { &mut scattered };
                 *sum += space.allocated.saturating_sub(space.needed);
             }
         }

@@ -167,7 +167,7 @@ impl SpaceAccount {
             Some(VACUUM_S),
         );
         let scattered = evidence.object_bytes(evidence.sum(|facts| facts.scattered_bytes));
-        self.hold(SpaceKind::Scattered, scattered, SMALL, "a quarter of their file is deleted");
+        self.hold(SpaceKind::Scattered, scattered, SMALL, "a quarter of their file is deleted, and the rest fits into the free space");
     }
 
     fn add_copies(&mut self, evidence: &SpaceEvidence<'_>) {
