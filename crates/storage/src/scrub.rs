@@ -85,6 +85,12 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
     let (mut has_skipped, job) = (false, server.jobs.job("scrub"));
     let mut schedule = ScrubSchedule::read(id, &drive, round, &server).await;
     while drive.disk().closed().is_none() {
+        // After a start the drive opens its slots one by one. The scrub would pass over those that are still to come, and over the rest of
+        // the one in which it stopped. A machine that starts often would then never read them.
+        if is_opening_slots(&drive) {
+            sleep(REST_OF_NOTHING).await;
+            continue;
+        }
         let begun = now();
         let within = place.filter(|place| place.after.is_some()).and_then(|place| drive.slot(place.slot).ok());
         let Some(slot) = within.or_else(|| drive.slot_behind(place.map(|place| place.slot))) else {
@@ -137,6 +143,12 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
             sleep(left.min(REST_MAX)).await;
         }
     }
+}
+
+/// Slots that have failed to open do not count: they must not keep the others from being scrubbed.
+fn is_opening_slots(drive: &Drive) -> bool {
+    let unread = drive.usage().unread;
+    unread > 0 && unread > drive.unopenable_slots(usize::MAX).len() as u64
 }
 
 /// About what a round reads: the shards with their headers.
