@@ -133,7 +133,7 @@ impl LifeTrial {
         let (key, content) = self.ledger.new_object("daily", 100 << 10);
         let key = &key;
         let created = self.insist(|client| async move { client.create_upload(LOGS, key).await }).await?;
-        let Some(id) = self.judge_write(key, 0, created)? else { return Ok(()) };
+        let Some(id) = self.judge_write(key, 0, false, created)? else { return Ok(()) };
         let part = put_request(LOGS, key, content).query("partNumber", "1").query("uploadId", &id);
         self.write(key, &part).await?;
         self.ledger.uploads.push(HeldItem { key: key.clone(), id, content, end: daily });
@@ -170,11 +170,12 @@ impl LifeTrial {
 
     async fn write(&mut self, key: &str, request: &Request) -> Judged<Option<WriteReply>> {
         let outcome = self.insist(|client| async move { client.put_with(request.clone()).await }).await?;
-        self.judge_write(key, request.source.length(), outcome)
+        let is_part = request.query.iter().any(|(name, _)| name == "partNumber");
+        self.judge_write(key, request.source.length(), is_part, outcome)
     }
 
     /// The reply to a write of `bytes`, or `None` if it was rightly refused for lack of space.
-    fn judge_write<T>(&mut self, key: &str, bytes: u64, outcome: Result<T, Error>) -> Judged<Option<T>> {
+    fn judge_write<T>(&mut self, key: &str, bytes: u64, is_part: bool, outcome: Result<T, Error>) -> Judged<Option<T>> {
         let error = match outcome {
             Ok(reply) => {
                 self.ledger.note_write(bytes);
@@ -190,7 +191,7 @@ impl LifeTrial {
         let free_mib = self.least_free_bytes() >> 20;
         tracing::info!(key, bytes, live_mib, free_mib, "a write is refused");
         // A repair needs room beside the slot that it replaces.
-        if self.ledger.is_write_owed(bytes) && self.are_drives_sound() {
+        if self.ledger.is_write_owed(bytes, is_part) && self.are_drives_sound() {
             let space = format!("live data and overhead take at most {live_mib} MiB of each drive, and {free_mib} MiB are free");
             return Err(Violation::new(ROOM, format!("{what} is refused, although {space}: {error}")));
         }

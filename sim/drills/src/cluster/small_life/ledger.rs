@@ -12,6 +12,8 @@ const MIB: u64 = 1 << 20;
 /// Objects up to this size still fit after larger ones are refused.
 pub const SMALL_BYTES_MAX: u64 = 4 * MIB;
 const INLINE_BYTES_MAX: u64 = 8 << 10;
+/// With its header.
+const BLOB_BYTES_MAX: u64 = 8 * MIB + (8 << 10);
 /// The Raft log of a small drive: a segment, a spare and a reserve.
 const LOG_BYTES: u64 = 48 * MIB;
 /// The databases without their objects, notes, slot headers, and waste that is too little for a vacuum.
@@ -105,11 +107,12 @@ impl Ledger {
         (self.drive_bytes - self.kept_free_bytes() - LOG_BYTES) * self.data_shards * percent / 100
     }
 
-    /// Whether the store must take a write of `bytes`: live data leaves room, or it is small and large objects have filled the store.
-    pub fn is_write_owed(&self, bytes: u64) -> bool {
+    /// Whether the store must take a write of `bytes`: live data leaves room, or it is a small object and large ones have filled the store.
+    /// A part is no small object, as it belongs to an upload of any size.
+    pub fn is_write_owed(&self, bytes: u64, is_part: bool) -> bool {
         let footprint = self.footprint(bytes);
         let fits = self.live_bytes() + footprint + self.kept_free_bytes() <= self.drive_bytes;
-        fits || (bytes <= SMALL_BYTES_MAX && self.small_bytes_since_large + footprint <= self.margin_bytes() / 8)
+        fits || (!is_part && bytes <= SMALL_BYTES_MAX && self.small_bytes_since_large + footprint <= self.margin_bytes() / 8)
     }
 
     /// What live data and the fixed overhead take of each drive, at most.
@@ -127,7 +130,9 @@ impl Ledger {
 
     /// A drive with less free space is full.
     pub fn kept_free_bytes(&self) -> u64 {
-        self.drive_bytes / 50 + self.margin_bytes()
+        // A very small drive is full a little sooner, so that its last large blob leaves three quarters of the margin.
+        let with_one_blob = (self.margin_bytes() * 3 / 4 + BLOB_BYTES_MAX).min(self.drive_bytes / 5);
+        self.drive_bytes / 50 + self.margin_bytes().max(with_one_blob)
     }
 
     /// The objects that no rule removes.
