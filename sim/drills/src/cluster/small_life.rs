@@ -83,6 +83,8 @@ struct LifeTrial {
     hidden_rot: Option<Due>,
     next_look: Instant,
     unwell_since: Option<Instant>,
+    /// A disk was seen full since the last look at the status. A refused upload fills it only for moments, and the status lags a little.
+    was_full: bool,
 }
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
@@ -127,6 +129,7 @@ impl LifeTrial {
             hidden_rot: None,
             next_look: now(),
             unwell_since: None,
+            was_full: false,
         }
     }
 
@@ -238,7 +241,9 @@ impl LifeTrial {
     {
         let deadline = now() + PATIENCE;
         loop {
-            match request(self.client.clone()).await {
+            let outcome = request(self.client.clone()).await;
+            self.was_full |= self.is_full();
+            match outcome {
                 Err(error) if is_passing(&error) && now() < deadline => tracing::debug!(%error, "a request is repeated"),
                 outcome => return Ok(outcome),
             }
@@ -261,6 +266,10 @@ impl LifeTrial {
 
     fn machine(&self) -> &Machine {
         &self.store.cluster.machines[0]
+    }
+
+    fn is_full(&self) -> bool {
+        self.least_free_bytes() < self.ledger.kept_free_bytes()
     }
 
     /// What `df` shows for the fullest disk that works.

@@ -77,6 +77,7 @@ impl LifeTrial {
 
     /// Demands that a healthy store is well, and notes when one has got over its trouble.
     pub(super) async fn look_at_status(&mut self) -> Judged {
+        let is_full = std::mem::take(&mut self.was_full) || self.is_full();
         let status = self.fetch_status().await;
         self.next_look = now() + LOOK_EVERY;
         let checks = status.checks();
@@ -93,7 +94,6 @@ impl LifeTrial {
             self.tend_cluster_time(&status).await;
         }
 
-        let is_full = self.least_free_bytes() < self.ledger.kept_free_bytes();
         let is_in_order = |check: &CheckRow| check.result == CheckResult::Passed || (is_full && FULL_CHECKS.contains(&check.code));
         if checks.iter().filter(|check| check.severity.is_required()).all(is_in_order) {
             self.unwell_since = None;
