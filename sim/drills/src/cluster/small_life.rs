@@ -101,6 +101,8 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
     };
     let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
     cluster.give_state_folder(0);
+    // As on ext4 and XFS. Otherwise the store takes its own holes for waste.
+    cluster.machines[0].drives().iter().for_each(SimDrive::tell_allocation);
     cluster.machines[0].drives().iter().for_each(|drive| drive.tell_allocation());
     let clients = Machine::start("small-life-drill", Outsider::StoreDrill.address(), Vec::new(), std::future::pending::<()>);
     let machines = [cluster.machines[0].clone(), clients.clone()];
