@@ -5,13 +5,15 @@
 //! It keeps its durable blobs meanwhile: their deletion would end the shortage, and the metadata copy would hold the garbage again.
 //!
 //! Always holds:
-//! - A write that is not refused does nothing here.
+//! - While no write is refused, a write only reads one flag here.
 //! - At most [`WAITERS_MAX`] bodies wait, with a bounded part of the memory that reads need too.
 //! - Only an outlook that was fetched after a write's refusal can make that refusal final.
 //! - The gateway's own failed writes are no part of an outlook. Otherwise an upload that is too large for the store would never get 507.
 
 use futures::future::BoxFuture;
+use protocol::ClassName;
 use runtime::time::{Instant, now, sleep, sleep_until, timeout_at};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -67,13 +69,25 @@ pub(crate) struct SpaceWait {
     /// Locked while an outlook is fetched, so that all writes share it.
     latest: runtime::sync::Mutex<Option<Observation>>,
     waiters: Mutex<Vec<WaitingBody>>,
+    /// Whether `waiters` has any, so that an ordinary write takes no lock.
+    has_waiters: AtomicBool,
     memory_bytes_max: usize,
+}
+
+/// The body of a refused write.
+#[derive(Clone, Copy)]
+pub(crate) struct RefusedBody {
+    /// Tells it from all other bodies that are being written.
+    pub id: usize,
+    pub class: ClassName,
+    pub bytes: u64,
+    /// The most memory that it holds.
+    pub memory_bytes: usize,
 }
 
 /// A body of which some blobs wait.
 struct WaitingBody {
-    id: usize,
-    memory_bytes: usize,
+    body: RefusedBody,
     blobs: usize,
 }
 
@@ -103,7 +117,13 @@ pub(crate) struct RefusedWrite<'a> {
 impl SpaceWait {
     /// The waiting bodies may hold `memory_bytes_max` together. One body may always wait.
     pub fn new(memory_bytes_max: usize) -> SpaceWait {
-        SpaceWait { source: OnceLock::new(), latest: Default::default(), waiters: Mutex::default(), memory_bytes_max }
+        SpaceWait {
+            source: OnceLock::new(),
+            latest: Default::default(),
+            waiters: Mutex::default(),
+            has_waiters: AtomicBool::new(false),
+            memory_bytes_max,
+        }
     }
 
     /// Sets the source of outlooks, once.
@@ -111,20 +131,34 @@ impl SpaceWait {
         self.source.get_or_init(|| source);
     }
 
-    /// Notes the first refusal of a write. `body` tells its body of `body_bytes` from others, and `memory_bytes` is the most that the body
-    /// holds. `None` if the gateway has no source of outlooks: the refusal is final then.
-    pub fn note_refusal(&self, body: usize, body_bytes: u64, memory_bytes: usize) -> Option<RefusedWrite<'_>> {
+    /// Notes the first refusal of a write. `None` if the gateway has no source of outlooks: the refusal is final then.
+    pub fn note_refusal(&self, body: RefusedBody) -> Option<RefusedWrite<'_>> {
         self.source.get()?;
         let mut waiters = self.waiters();
-        let held_bytes: usize = waiters.iter().map(|waiter| waiter.memory_bytes).sum();
-        let has_room = waiters.is_empty() || (waiters.len() < WAITERS_MAX && held_bytes + memory_bytes <= self.memory_bytes_max);
+        let has_room = self.has_room(&waiters, body.memory_bytes);
         let mut may_wait = true;
-        match waiters.iter_mut().find(|waiter| waiter.id == body) {
+        match waiters.iter_mut().find(|waiter| waiter.body.id == body.id) {
             Some(waiter) => waiter.blobs += 1,
-            None if has_room => waiters.push(WaitingBody { id: body, memory_bytes, blobs: 1 }),
+            None if has_room => waiters.push(WaitingBody { body, blobs: 1 }),
             None => may_wait = false,
         }
-        Some(RefusedWrite { wait: self, body: may_wait.then_some(body), body_bytes, refused: now(), pending: None })
+        self.has_waiters.store(true, Ordering::Relaxed);
+        Some(RefusedWrite { wait: self, body: may_wait.then_some(body.id), body_bytes: body.bytes, refused: now(), pending: None })
+    }
+
+    /// Whether `class` refuses writes, and a further body that holds `memory_bytes` could not wait.
+    pub fn is_crowded(&self, class: ClassName, memory_bytes: impl FnOnce() -> usize) -> bool {
+        if !self.has_waiters.load(Ordering::Relaxed) {
+            return false;
+        }
+        let memory_bytes = memory_bytes();
+        let waiters = self.waiters();
+        waiters.iter().any(|waiter| waiter.body.class == class) && !self.has_room(&waiters, memory_bytes)
+    }
+
+    fn has_room(&self, waiters: &[WaitingBody], memory_bytes: usize) -> bool {
+        let held_bytes: usize = waiters.iter().map(|waiter| waiter.body.memory_bytes).sum();
+        waiters.is_empty() || (waiters.len() < WAITERS_MAX && held_bytes + memory_bytes <= self.memory_bytes_max)
     }
 
     /// A recent observation. If it says `Full`, it was begun after `refused`: the client may have deleted objects just before.
@@ -174,8 +208,9 @@ impl RefusedWrite<'_> {
 impl Drop for RefusedWrite<'_> {
     fn drop(&mut self) {
         let mut waiters = self.wait.waiters();
-        waiters.iter_mut().filter(|waiter| Some(waiter.id) == self.body).for_each(|waiter| waiter.blobs -= 1);
+        waiters.iter_mut().filter(|waiter| Some(waiter.body.id) == self.body).for_each(|waiter| waiter.blobs -= 1);
         waiters.retain(|waiter| waiter.blobs > 0);
+        self.wait.has_waiters.store(!waiters.is_empty(), Ordering::Relaxed);
     }
 }
 
@@ -213,7 +248,6 @@ mod tests {
     use super::*;
     use futures::FutureExt;
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicBool, Ordering};
 
     fn returning(returning_bytes: u64, queue_position: u64) -> SpaceOutlook {
         SpaceOutlook { is_returning: true, returning_bytes, queue_position, obstacle: Some("a long read".to_owned()), blob_bytes: None }
@@ -255,13 +289,16 @@ mod tests {
     #[test]
     fn eight_bodies_wait_within_their_memory_and_the_blobs_of_one_share_a_place() {
         let wait = SpaceWait::new(100);
-        assert!(wait.note_refusal(0, 1, 1).is_none(), "without a source nothing waits");
+        let body = |id, memory_bytes| RefusedBody { id, class: ClassName::Standard, bytes: 1, memory_bytes };
+        assert!(wait.note_refusal(body(0, 1)).is_none(), "without a source nothing waits");
         wait.follow(Box::new(|| std::future::pending().boxed()));
-        let refuse = |body, memory_bytes| wait.note_refusal(body, 1, memory_bytes).unwrap();
-        let mut writes = Vec::from_iter((0..8).map(|body| refuse(body, 1)));
+        let refuse = |id, memory_bytes| wait.note_refusal(body(id, memory_bytes)).unwrap();
+        let mut writes = Vec::from_iter((0..8).map(|id| refuse(id, 1)));
         assert!(writes.iter().all(|write| write.body.is_some()));
         assert_eq!([refuse(8, 1).body, refuse(7, 1).body, refuse(8, 1).body], [None, Some(7), None]);
+        assert_eq!(ClassName::ALL.into_iter().filter(|class| wait.is_crowded(*class, || 1)).collect::<Vec<_>>(), [ClassName::Standard]);
         writes.pop();
+        assert!(!wait.is_crowded(ClassName::Standard, || 1));
         assert_eq!([refuse(8, 94).body, refuse(8, 93).body], [None, Some(8)]);
         writes.clear();
         assert_eq!(refuse(9, 1000).body, Some(9));

@@ -221,6 +221,9 @@ impl WritePath {
             return self.store_inline(incoming, memory).await;
         }
         let is_small_object = kind == BodyKind::Object && incoming.remaining_stored() <= protocol::limits::SMALL_OBJECT_BYTES_MAX;
+        if !is_small_object && self.is_wait_crowded(class, incoming.remaining_stored()) {
+            Box::pin(self.await_place_in_wait(class, incoming.remaining_stored())).await;
+        }
         let mut writer = BodyWriter::new(self, home, class, incoming, memory);
         writer.is_small_object = is_small_object;
         loop {

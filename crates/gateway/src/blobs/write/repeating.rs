@@ -6,11 +6,11 @@ use super::pipeline::BLOBS_MAX;
 use super::shards::Shards;
 use super::{Error, WritePath};
 use crate::blobs::orphans::WrittenBlobs;
-use crate::blobs::space_wait::RefusedWrite;
+use crate::blobs::space_wait::{RefusedBody, RefusedWrite};
 use crate::blobs::volumes::{self, Destination};
-use protocol::{BlobRef, Home};
-use runtime::rpc::flow::{COMMIT_RESERVE, WORK_MAX};
-use runtime::time::now;
+use protocol::{BlobRef, ClassName, Home};
+use runtime::rpc::flow::{ADMISSION_MAX, COMMIT_RESERVE, TICK, WORK_MAX};
+use runtime::time::{now, sleep};
 use std::sync::Arc;
 
 impl Error {
@@ -24,6 +24,25 @@ impl Error {
 }
 
 impl WritePath {
+    /// Whether a new body of `body_bytes` would be refused, and find no place among the writes that wait.
+    pub(super) fn is_wait_crowded(&self, class: ClassName, body_bytes: u64) -> bool {
+        self.space.is_crowded(class, || self.body_memory(body_bytes))
+    }
+
+    /// Keeps such a body unread for a while, which takes no memory. A client that sends ten parts at once would otherwise use up the
+    /// retries of two within seconds, and give up the whole upload.
+    pub(super) async fn await_place_in_wait(&self, class: ClassName, body_bytes: u64) {
+        let deadline = now() + ADMISSION_MAX;
+        while now() < deadline && self.is_wait_crowded(class, body_bytes) && !self.admission.is_stopping() {
+            sleep(TICK).await;
+        }
+    }
+
+    /// The most memory that the blobs of a body hold at once.
+    fn body_memory(&self, body_bytes: u64) -> usize {
+        body_bytes.div_ceil(self.blob_bytes as u64).min(BLOBS_MAX as u64) as usize * self.blob_memory(body_bytes)
+    }
+
     /// Repeats the write of a blob after its `refusal`. The blob's body has `body_bytes`, and its other blobs are `written`.
     pub(super) async fn place_once_space_returns(
         &self,
@@ -33,10 +52,9 @@ impl WritePath {
         body_bytes: u64,
         written: &Arc<WrittenBlobs>,
     ) -> Result<BlobRef, Error> {
-        let blobs = body_bytes.div_ceil(self.blob_bytes as u64).min(BLOBS_MAX as u64) as usize;
-        let Some(mut write) = self.space.note_refusal(body_id(written), body_bytes, blobs * self.blob_memory(body_bytes)) else {
-            return Err(refusal);
-        };
+        let memory_bytes = self.body_memory(body_bytes);
+        let body = RefusedBody { id: body_id(written), class: to.volumes.class(), bytes: body_bytes, memory_bytes };
+        let Some(mut write) = self.space.note_refusal(body) else { return Err(refusal) };
         let mut outcome = Err(refusal);
         while self.await_next_attempt(&mut write, &outcome).await? {
             outcome = self.place_shards(home, to, shards, now() + WORK_MAX - COMMIT_RESERVE, written).await;
@@ -52,7 +70,8 @@ impl WritePath {
         memory_bytes: usize,
         written: &Arc<WrittenBlobs>,
     ) -> Result<(), Error> {
-        let Some(mut write) = self.space.note_refusal(body_id(written), 0, memory_bytes) else { return Err(refusal) };
+        let body = RefusedBody { id: body_id(written), class: ClassName::Standard, bytes: 0, memory_bytes };
+        let Some(mut write) = self.space.note_refusal(body) else { return Err(refusal) };
         let mut outcome = Err(refusal);
         while self.await_next_attempt(&mut write, &outcome).await? {
             outcome = self.admit_inline(bytes, now()).await;
