@@ -196,7 +196,7 @@ pub fn of_write(error: write::Error) -> S3Error {
     match error {
         write::Error::Body(error) => error,
         write::Error::Busy => slow_down(),
-        error @ write::Error::Standstill { .. } => store_fault_because(slow_down(), error.to_string()),
+        error @ write::Error::Unready { .. } => store_fault_because(slow_down(), error.to_string()),
         write::Error::Volumes(error) => of_volumes(error),
         write::Error::NoSpace { missing, verdict: SpaceVerdict::Full { obstacle } } => store_full(&missing, obstacle.as_deref()),
         write::Error::NoSpace { verdict: SpaceVerdict::Returning, .. } => {
@@ -376,7 +376,7 @@ mod tests {
             unplaced(FOLDER),
             too_few(false),
             of_write(write::Error::Late { waiting: why() }),
-            of_write(write::Error::Standstill { waiting: why() }),
+            of_write(write::Error::Unready { waiting: why() }),
             of_metadata(Partition::Unknown(why())),
         ];
         for error in of_drives {

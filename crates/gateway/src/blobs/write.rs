@@ -86,8 +86,6 @@ pub struct WritePath {
     inline_bytes_max: usize,
     /// Blob ids given out so far.
     counter: AtomicU64,
-    /// Blobs that have become durable so far.
-    durable_blobs: AtomicU64,
     throttle: Throttle,
     pub(crate) space: SpaceWait,
     laggards: Laggards,
@@ -120,9 +118,9 @@ pub enum Error {
     /// It was not admitted in time, or its slots worked and did not finish.
     #[error("memory, links or drives are overloaded")]
     Busy,
-    /// It waited for its slots until its deadline, and meanwhile no other blob became durable. Under overload some would have.
-    #[error("clients get SlowDown, as no blob reaches the drives. Waiting for: {waiting}")]
-    Standstill { waiting: String },
+    /// It waited until its deadline for a slot that had said that it is not ready. Load does not cause that.
+    #[error("clients get SlowDown, as a slot stays unready on {waiting}")]
+    Unready { waiting: String },
     /// No volume could be had, or the store is full.
     #[error(transparent)]
     Volumes(volumes::Error),
@@ -161,7 +159,6 @@ impl WritePath {
             blob_bytes: blob_bytes.clamp(1, protocol::limits::BLOB_BYTES_MAX),
             inline_bytes_max,
             counter: AtomicU64::new(0),
-            durable_blobs: AtomicU64::new(0),
             throttle: Throttle::default(),
             laggards: Laggards::default(),
             hedges: Budget::default(),

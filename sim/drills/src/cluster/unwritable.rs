@@ -40,10 +40,11 @@ enum Trial {
     MostDrives,
     EmptiedVolume,
     Overload,
+    UnopenableSlots,
 }
 
 pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
-    let trial = [Trial::OneDrive, Trial::MostDrives, Trial::EmptiedVolume, Trial::Overload][(seed % 4) as usize];
+    let trial = [Trial::OneDrive, Trial::MostDrives, Trial::EmptiedVolume, Trial::Overload, Trial::UnopenableSlots][(seed % 5) as usize];
     // With one parity shard, two drives make a volume unreadable and leave the metadata its majority.
     let (k, m) = if matches!(trial, Trial::EmptiedVolume) { (2, 1) } else { (DATA, PARITY) };
     let shape = Shape { zones: 1, nodes_per_zone: 1, drives_per_node: 6, scheme: Scheme::ReedSolomon { k, m } };
@@ -57,6 +58,7 @@ pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
             match trial {
                 Trial::OneDrive => store.one_drive_is_closed().await,
                 Trial::MostDrives => store.needed_drives_stay_open().await,
+                Trial::UnopenableSlots => store.slow_downs_of_unopenable_slots_count().await,
                 Trial::Overload => store.overload_raises_no_check().await,
                 Trial::EmptiedVolume => store.emptied_volume_is_not_unreadable().await,
             }
@@ -119,6 +121,22 @@ impl Store {
         same("the open checks after two minutes", self.open_checks().await, vec!["requests-resumed"])?;
         self.put("key", BLOB_BYTES).await?;
         same("the open checks after a success", self.open_checks().await, Vec::new())
+    }
+
+    /// After a start, the open volume has a slot that its drive cannot open. Uploads wait for it, as they would under overload.
+    async fn slow_downs_of_unopenable_slots_count(&mut self) -> Verdict {
+        self.put("key", BLOB_BYTES).await?;
+        self.cluster.machines[0].kill();
+        self.drawn_drives(1)[0].set_refuses_opens(Some("slots"));
+        self.cluster.machines[0].restart();
+        let client = self.client();
+        served("a HEAD", || client.head(BUCKET, "key")).await?;
+        let end = now() + FAILING_MIN * 3;
+        while !self.open_checks().await.contains(&"requests-succeed") {
+            let outcome = client.put(BUCKET, "key", blob()).await;
+            demand(outcome.is_err() && now() < end, || format!("an upload ends with {outcome:?}, and `requests-succeed` passes"))?;
+        }
+        Ok(())
     }
 
     /// Slow drives get many times the uploads that they can take, and another client keeps writing to a bucket that does not exist.

@@ -49,12 +49,10 @@ const ATTEMPTS_MAX: usize = 8;
 const FAIL_FAST_ATTEMPTS: usize = 3;
 /// The pause after no volume could be picked, before the next try.
 const PICK_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// If no blob at all becomes durable for this long, the cause is not load.
-const STANDSTILL_MIN: Duration = Duration::from_secs(10);
 
 impl WritePath {
     /// Make `blob` durable on all slots of one volume, and add it to `written`. Fails with [`Error::Busy`] under overload, with
-    /// [`Error::Volumes`] if no volume can be placed, and with [`Error::Late`] or [`Error::Standstill`] if the slots keep failing or stalling.
+    /// [`Error::Volumes`] if no volume can be placed, and with [`Error::Late`] or [`Error::Unready`] if the slots keep failing or stalling.
     pub async fn place(
         &self,
         home: Home,
@@ -99,6 +97,7 @@ impl WritePath {
             failed: FailedTargets::default(),
             full: Vec::new(),
             likely_full: Vec::new(),
+            unready: Vec::new(),
             has_transient_failure: false,
             picking: false,
             pick_error: None,
@@ -144,6 +143,8 @@ struct BlobWrite<'a> {
     /// Drives that answered `Full` twice. Even that is no proof: open volumes take blobs in turn, so their slots fill together. These
     /// drives are avoided only while there are others.
     likely_full: Vec<DriveId>,
+    /// Drives on which a slot has answered `NotReady`.
+    unready: Vec<DriveId>,
     /// A slot was slow, or failed in a way that may end by itself. A failed pick is then worth repeating.
     has_transient_failure: bool,
     /// `events` holds a pick.
@@ -208,7 +209,6 @@ impl Drop for BlobWrite<'_> {
 impl BlobWrite<'_> {
     /// Handle events until one attempt is durable. Returns its volume and blob id.
     async fn run(&mut self) -> Result<(protocol::VolumeId, BlobId), Error> {
-        let durable_before = self.path.durable_blobs.load(Ordering::Relaxed);
         self.pick(self.failed.clone());
         loop {
             // A slot that hangs causes no event, so a timer must wake the loop too.
@@ -218,7 +218,7 @@ impl BlobWrite<'_> {
             // and no drive is blamed.
             if now() >= self.deadline {
                 self.ticket.take().into_iter().for_each(Ticket::expire);
-                return Err(self.overload_error(durable_before).await);
+                return Err(self.deadline_error().await);
             }
             let Ok(event) = event else {
                 self.check_progress();
@@ -276,7 +276,6 @@ impl BlobWrite<'_> {
     /// Keep the attempt `winner`. If there was a race, its result guides this gateway's later writes.
     fn finish(&mut self, winner: usize) {
         self.winner = Some(winner);
-        self.path.durable_blobs.fetch_add(1, Ordering::Relaxed);
         self.ticket.take().into_iter().for_each(Ticket::finish);
         if winner > 0 {
             runtime::probe!("second-volume-won");
@@ -444,6 +443,7 @@ impl BlobWrite<'_> {
             }
             NotReady { .. } | Busy => {
                 self.has_transient_failure = true;
+                self.unready.extend(matches!(error, NotReady { .. }).then_some(place.drive));
                 false
             }
             Corrupt { .. } => true,
@@ -546,14 +546,12 @@ impl BlobWrite<'_> {
         self.pick(failed);
     }
 
-    /// The error of a write that has reached its deadline. `durable_before` counts the blobs that were durable when it began.
-    async fn overload_error(&mut self, durable_before: u64) -> Error {
-        // A blob that has waited for the throttle has had too little time to tell.
-        if self.path.durable_blobs.load(Ordering::Relaxed) > durable_before || self.clock.age() < STANDSTILL_MIN {
-            return Error::Busy;
-        }
-        let pending = self.attempts.last().map(Attempt::pending).unwrap_or_default();
-        Error::Standstill { waiting: self.path.names(&pending).await }
+    /// The error of a write that has reached its deadline. Slots that are only slow prove no fault: under enough load, no blob at all is
+    /// finished in time.
+    async fn deadline_error(&mut self) -> Error {
+        let mut pending = self.attempts.last().map(Attempt::pending).unwrap_or_default();
+        pending.retain(|place| self.unready.contains(&place.drive));
+        if pending.is_empty() { Error::Busy } else { Error::Unready { waiting: self.path.names(&pending).await } }
     }
 
     /// The error of a write that gives up because no attempt works.
