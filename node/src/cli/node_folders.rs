@@ -202,8 +202,10 @@ impl NodeFolders {
             if MAP.decode_file(fs::read(state.join(MAP.name()))).intact().is_some_and(|note| note.map.head.cluster != cluster) {
                 return Err("It now holds the notes of another store: mount the right disk".to_owned());
             }
-            let advice = "Mount its disk, or create the folder for the node's user on a new one";
-            let disk = runtime::disk::open_folder(state).map_err(|error| format!("The node cannot open it again ({error}). {advice}"))?;
+            let disk = runtime::disk::open_folder(state).map_err(|error| match error {
+                runtime::disk::Error::NotFound { .. } => "Mount its disk, or create the folder anew for the node's user".to_owned(),
+                other => format!("The node cannot open it again ({other}): check its disk, and its owner"),
+            })?;
             let listed = folders.drives();
             let mut forgotten = folders.known.all().into_iter().filter(|drive| !listed.contains(drive));
             forgotten.try_for_each(|drive| folders.remember(&drive)).map_err(|error| format!("The node {error}"))?;

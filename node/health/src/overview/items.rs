@@ -120,6 +120,11 @@ impl FindingGroup<'_> {
             let is_alike = self.findings[0].0.code == check.code;
             return is_alike || self.has(OUTAGES) || self.has(CONSEQUENCES[row].1);
         }
+        if let ("state-folder-writes", Subject::Node(node), Subject::Drive(drive)) =
+            (check.code, &finding.subject, &self.findings[0].1.subject)
+        {
+            return self.has(OUTAGES) && seen.is_state_beside(*node, *drive);
+        }
         let Subject::Drive(drive) = finding.subject else { return false };
         let node = seen.map.drive(drive).map(|(node, _)| node).filter(|_| self.has(OUTAGES));
         let (cause_check, cause) = self.findings[0];

@@ -3,7 +3,8 @@
 use super::Overview;
 use super::judging::Finding;
 use node_local::report::Report;
-use protocol::NodeId;
+use protocol::{DriveId, NodeId};
+use std::path::Path;
 
 impl Overview {
     pub(super) fn unwritable_state(&self, node: NodeId, _: &Report) -> Option<Finding> {
@@ -23,7 +24,14 @@ impl Overview {
         state.path.is_none().then(|| Finding::failed(node, format!("node {node} runs without a state folder, so {effect}. {advice}")))
     }
 
+    /// Whether the state folder of `node` lies in the same folder as `drive`, as with `keepstone server`. The two then fail together.
+    pub(super) fn is_state_beside(&self, node: NodeId, drive: DriveId) -> bool {
+        let state = self.facts.get(&node).and_then(|facts| facts.state_folder.as_ref()?.path.as_ref());
+        let Some((state, (owner, drive))) = state.zip(self.map.drive(drive)) else { return false };
+        owner.id == node && Path::new(state).parent() == Path::new(&drive.label).parent()
+    }
+
     fn is_mirror(&self) -> bool {
-        self.root.as_ref().is_ok_and(|root| root.growth.voters == 2)
+        self.root.as_ref().is_ok_and(|root| root.growth.voters == 2) || !self.mirror_troubles().is_empty()
     }
 }

@@ -86,10 +86,6 @@ pub(super) static CHECKS: &[Check] = &[
             "let the store write to the folder, or move the wrong file to a safe place",
         )
         .see("folders.md#what-each-folder-holds"),
-    Check::new("state-folder-writes", Problem, EachNode(Overview::unwritable_state))
-        .counts("such node")
-        .says("every state folder that a node has answers and takes writes", "check its disk and its free space, or replace the disk")
-        .see("drives.md#the-state-folder"),
     Check::new("keys-usable", Critical, WithRoot(Overview::undecryptable_objects))
         .counts("such key")
         .needs(&[Rows])
@@ -149,6 +145,10 @@ pub(super) static CHECKS: &[Check] = &[
         .forbids_stopping("takes no writes: see `keepstone status`")
         .says("every open drive answers and takes writes", "check the disk and the kernel's log")
         .see("drives.md#drives-that-hang"),
+    Check::new("state-folder-writes", Problem, EachNode(Overview::unwritable_state))
+        .counts("such node")
+        .says("every state folder that a node has answers and takes writes", "check its disk and its free space, or replace the disk")
+        .see("drives.md#the-state-folder"),
     Check::new("drive-scrubbed", Problem, EachOpenDrive(Overview::scrubbing))
         .counts("such drive")
         .says("no drive is being scrubbed because it had damage", "wait, and follow it with `keepstone scrub`")

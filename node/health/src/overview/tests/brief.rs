@@ -38,6 +38,18 @@ fn a_dead_drive_is_one_item_with_one_command() {
 }
 
 #[test]
+fn a_failed_state_folder_stands_below_the_dead_drive_only_if_it_lies_beside_it() {
+    for (path, items) in [("/data/state", 1), ("/var/lib/keepstone", 2)] {
+        let mut seen = with_dead_drive();
+        let state = seen.facts.entry(NodeId(2)).or_default().state_folder.get_or_insert_default();
+        state.path = Some(path.to_owned());
+        state.failure = Some("it is gone".to_owned());
+        let text = seen.brief_text();
+        assert!(text.matches("\n* ").count() == items && text.contains(path), "{text}");
+    }
+}
+
+#[test]
 fn a_rollback_of_all_groups_is_one_item() {
     let mut seen = well(6);
     for node in [1, 2] {
