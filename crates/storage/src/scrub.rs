@@ -14,7 +14,7 @@
 //! restart continues the round. The [full scrub](crate::FullScrubs) is a separate job, which damage or an operator starts.
 //!
 //! Always holds:
-//! - A round counts as ended only if it reached the last slot, and met no slot that could not be read.
+//! - A round counts as complete only if it reached the last slot, every slot is open, and no step has failed since the node started.
 //! - The position is saved before every long pause. Otherwise a node that is stopped in that pause would read the same step at each start.
 
 use crate::scrub_schedule::ScrubSchedule;
