@@ -49,6 +49,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a search is at least this multiple of the time that the search took.
 const REST_FACTOR: u32 = 4;
+/// The least pause after a search has met an outage. All nodes meet it, and their searches would add to the load of the repair.
+const OUTAGE_PAUSE: Duration = Duration::from_secs(30);
 /// The longest pause before a search or a deletion that has failed is tried again.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 /// Searches may fail for this long, as they do right after a start, before refused PUTs stop waiting for their result.
@@ -266,9 +268,10 @@ impl<'a> CutUploads<'a> {
         let is_ready = if self.searches.failing_for() > COUNTING_PATIENCE { self.call_roll().await } else { Ok(()) };
         let outcome = match is_ready {
             Ok(()) => search::find_remains(self.auditor, self.node, self.losses, scope, &ended).await,
-            Err(reason) => Err(Obstacle::Waiting(reason)),
+            Err(reason) => Err(Obstacle::Outage(reason)),
         };
-        self.searches.note(outcome.is_ok(), since(begun) * REST_FACTOR);
+        let pause_min = if matches!(outcome, Err(Obstacle::Outage(_))) { OUTAGE_PAUSE } else { Duration::ZERO };
+        self.searches.note(outcome.is_ok(), pause_min.max(since(begun) * REST_FACTOR));
         match outcome {
             Ok(found) => {
                 job.note(Ok::<(), String>(()));
@@ -287,7 +290,7 @@ impl<'a> CutUploads<'a> {
                 self.losses.note_counting_orphans(false);
             }
             // No failure of the job: the status names these causes by checks of their own.
-            Err(Obstacle::Waiting(reason)) => tracing::debug!(reason, "the search for cut uploads waits"),
+            Err(Obstacle::Distrust(reason) | Obstacle::Outage(reason)) => tracing::debug!(reason, "the search for cut uploads waits"),
             Err(Obstacle::Failed(error)) => job.note(Err(error)),
         }
     }

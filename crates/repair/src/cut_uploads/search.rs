@@ -40,8 +40,10 @@ pub(super) enum Scope {
 
 /// Why a search has no result.
 pub(super) enum Obstacle {
-    /// A node or drive is away, or the metadata cannot be trusted. Nothing could be deleted then.
-    Waiting(String),
+    /// The metadata cannot be trusted, as for some seconds after each start. Nothing was listed.
+    Distrust(String),
+    /// A node or drive is away. Nothing could be deleted then.
+    Outage(String),
     Failed(String),
 }
 
@@ -70,7 +72,7 @@ pub(super) async fn find_remains(
     known_ended: &BTreeSet<WriterId>,
 ) -> Result<Option<Remains>, Obstacle> {
     let trusted = trust(&auditor.placement, Purpose::Unreferenced, &auditor.partitions(), losses.held_orphans()).await;
-    trusted.map_err(|why| Obstacle::Waiting(why.to_string()))?;
+    trusted.map_err(|why| Obstacle::Distrust(why.to_string()))?;
     let own = auditor.placement.volumes_at(|place| place.node == auditor.node, REPLY_TIMEOUT).await.map_err(failed)?;
     let wants_all = scope == Scope::AllVolumes || (scope == Scope::AfterStart && own.len() <= FEW_VOLUMES);
     // A volume that is being built may be one that reopens, with all its blobs.
@@ -113,7 +115,7 @@ impl Pass<'_> {
                 Ok(()) => holders.push(holder),
                 // It has no list to give, and the other slots have its blobs too.
                 Err(NotFound | Corrupt { .. }) => {}
-                Err(error) => return Err(Obstacle::Waiting(format!("volume {id}: {error}"))),
+                Err(error) => return Err(Obstacle::Outage(format!("volume {id}: {error}"))),
             }
         }
         // As in the audit, the first slot that responds elects the node.
@@ -194,7 +196,7 @@ impl Pass<'_> {
         if writers.is_empty() {
             return Ok(writers);
         }
-        let roll = (self.node.call_roll)().await.map_err(Obstacle::Waiting)?;
+        let roll = (self.node.call_roll)().await.map_err(Obstacle::Outage)?;
         Ok(&writers - &roll.writers)
     }
 

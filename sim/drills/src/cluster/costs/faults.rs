@@ -33,7 +33,8 @@ const STRUCK: Background = Background {
         (ShardReads, 24),
         (ShardKib, 240),
         (SlotCalls, 150),
-        (RaftCasts, 500),
+        // The fault comes so soon after the start that each node's first search for cut uploads falls into this time.
+        (RaftCasts, 800),
         (OtherCalls, 240),
         (Syncs, 260),
         (DiskOperations, 800),
