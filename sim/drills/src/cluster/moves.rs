@@ -12,7 +12,7 @@ use crate::flaky::flaky;
 use crate::{Verdict, demand};
 use consensus::{Members, ReplicaPlace};
 use jepsen_like::s3::Content;
-use protocol::{BlobId, Scheme};
+use protocol::{BlobId, Home, Scheme};
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha12Rng;
@@ -46,6 +46,7 @@ struct Kept {
     key: String,
     content: Content,
     blob: BlobId,
+    home: Home,
     /// It has intact shards of at least so many slots, on drives that are there or away.
     floor: usize,
 }
@@ -147,7 +148,8 @@ impl Moves {
             let content = self.store.put(&key, OBJECT_BYTES).await?;
             // A write that was tried twice may have left two.
             if let [blob] = self.store.blobs_since(&before)[..] {
-                self.kept.push(Kept { key, content, blob, floor: self.slots });
+                let home = self.store.shards().iter().find(|shard| shard.blob == blob).expect("it is whole").home;
+                self.kept.push(Kept { key, content, blob, home, floor: self.slots });
             }
         }
         demand(!self.kept.is_empty(), || "the drives show no whole blob of any object".to_owned())?;
@@ -292,6 +294,12 @@ impl Moves {
     fn look(&mut self) -> Result<Vec<Shard>, String> {
         let shards = self.store.shards();
         for object in &mut self.kept {
+            // The mover copies a blob whose missing shard cannot be rebuilt in its slot. The collector then deletes the original.
+            if intact_slots(&shards, object.blob) < object.floor
+                && let Some(copy) = shards.iter().find(|shard| shard.home == object.home && intact_slots(&shards, shard.blob) == self.slots)
+            {
+                object.blob = copy.blob;
+            }
             let slots = intact_slots(&shards, object.blob);
             demand(slots >= object.floor, || format!("{} is left with {slots} intact slots", object.key))?;
             if is_one_whole_copy(&shards, object.blob, self.slots) {

@@ -5,7 +5,7 @@ use crate::{Verdict, same};
 use drive::inspect::SlotView;
 use jepsen_like::s3::Content;
 use protocol::limits::SHARD_BLOCK_BYTES;
-use protocol::{BlobId, SlotIndex, VolumeId};
+use protocol::{BlobId, Home, SlotIndex, VolumeId};
 use rand::Rng;
 use rand::seq::{IteratorRandom, SliceRandom};
 use runtime::disk::Open;
@@ -24,6 +24,8 @@ pub struct Shard {
     pub file: String,
     pub volume: VolumeId,
     pub blob: BlobId,
+    /// The bucket and key that it was written for.
+    pub home: Home,
     pub slot: SlotIndex,
     pub bytes: Range<u64>,
 }
@@ -124,8 +126,16 @@ impl Store {
                 let Ok(file) = disk.open(&name, Open::Existing) else { continue };
                 let Ok(Ok(view)) = SlotView::open(&*file) else { continue };
                 let Ok(scan) = slots::scan(&*file, &view) else { continue };
-                let shard = |blob, bytes| Shard { drive: drive.clone(), file: name.clone(), volume: at.volume, blob, slot: at.slot, bytes };
-                shards.extend(scan.living().map(|found| shard(found.address.blob, found.bytes.clone())));
+                let shard = |blob, home, bytes| Shard {
+                    drive: drive.clone(),
+                    file: name.clone(),
+                    volume: at.volume,
+                    blob,
+                    home,
+                    slot: at.slot,
+                    bytes,
+                };
+                shards.extend(scan.living().map(|found| shard(found.address.blob, found.header.home, found.bytes.clone())));
             }
         }
         shards
