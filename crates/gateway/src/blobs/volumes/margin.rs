@@ -6,28 +6,30 @@
 //! - A volume in the margin is not kept. Otherwise the small blobs of a large upload would be written to it, and drives cannot tell those
 //!   from small objects.
 
-use super::{Error, FailedTargets, SlotRoom, Volumes};
+use super::{Destination, Error, FailedTargets, SlotRoom, Volumes};
 use protocol::{Epoch, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, timeout_at};
 use std::sync::Arc;
 
-impl Volumes {
+impl Destination<'_> {
     /// As [`pick`](Self::pick), for a blob of a small object. `refused` lists the volumes that have answered it with `Full`.
     pub(in crate::blobs) async fn pick_for_small_object(
-        self: &Arc<Self>,
+        self,
         blob_bytes: u32,
         failed: &FailedTargets,
         refused: &[(VolumeId, Epoch)],
         deadline: Instant,
     ) -> Result<Arc<Volume>, Error> {
-        let picked = self.pick(blob_bytes as usize, failed, deadline).await;
+        let picked = self.pick(blob_bytes as usize, failed.clone(), deadline).await;
         if !matches!(&picked, Err(Error::CannotPlace { missing, .. }) if placement::scheme_choice::names_a_full_drive(missing)) {
             return picked;
         }
         // Boxed, because every small write would otherwise carry the state of a build that it hardly ever needs.
-        Box::pin(self.obtain_in_margin(blob_bytes, failed, refused, deadline)).await?.map_or(picked, Ok)
+        Box::pin(self.volumes.obtain_in_margin(blob_bytes, failed, refused, deadline)).await?.map_or(picked, Ok)
     }
+}
 
+impl Volumes {
     async fn obtain_in_margin(
         &self,
         blob_bytes: u32,

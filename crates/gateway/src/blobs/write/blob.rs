@@ -321,8 +321,7 @@ impl BlobWrite<'_> {
         }
         let refused =
             Vec::from_iter(self.attempts.iter().filter(|attempt| attempt.full).map(|attempt| (attempt.volume.id, attempt.volume.epoch)));
-        self.events
-            .push(Box::pin(async move { Event::Picked(to.volumes.pick_for_small_object(bytes, &failed, &refused, deadline).await) }));
+        self.events.push(Box::pin(async move { Event::Picked(to.pick_for_small_object(bytes, &failed, &refused, deadline).await) }));
     }
 
     fn pause(&self) {
