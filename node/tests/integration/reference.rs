@@ -93,6 +93,7 @@ fn the_page_of_status_lines_names_each_line_and_no_other() {
         "health/src/overview/items",
         "health/src/overview/readability",
         "health/src/overview/replication",
+        "health/src/overview/space",
         "health/src/overview/spares",
         "health/src/overview/splits",
         "health/src/overview/summary",
