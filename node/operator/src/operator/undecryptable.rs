@@ -6,13 +6,14 @@
 //! Always holds: the obstacle is stored when the first such version is met, so an interrupted walk hides nothing. Only a walk that has
 //! tried every version removes it.
 
-use super::keys::STEP_WAIT;
 use gateway::encryption::transit;
 use placement::{AcknowledgedLoss, Directory, Edit, Error, KeyObstacle};
 use protocol::encryption::MasterKey;
 use runtime::time::now;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+const EDIT_WAIT: Duration = Duration::from_secs(30);
 /// The most outdated acknowledgements that one edit removes, so that it stays small.
 const FORGOTTEN_AT_ONCE: usize = 1000;
 
@@ -71,7 +72,7 @@ impl<'a> UndecryptableTally<'a> {
                 batch.iter().for_each(|(name, _)| edit.remove::<AcknowledgedLoss>(name));
                 Ok(())
             };
-            self.placement.edit(now() + STEP_WAIT, forget).await?;
+            self.placement.edit(now() + EDIT_WAIT, forget).await?;
         }
         if self.has_unacknowledged {
             return Ok(());
@@ -90,6 +91,6 @@ impl<'a> UndecryptableTally<'a> {
             }
             Ok(())
         };
-        self.placement.edit(now() + STEP_WAIT, store).await
+        self.placement.edit(now() + EDIT_WAIT, store).await
     }
 }
