@@ -197,8 +197,14 @@ impl NodeFolders {
     /// one on a bare mount point would be hidden when the disk comes back, and the outdated notes on that disk would be believed.
     pub fn state_opener(&self, cluster: ClusterId) -> StateOpener {
         let folders = self.clone();
+        let path = self.state.clone();
+        let was_mount_point = self.answering_state().ok().and_then(|_| unless_blocked(STATE_WAIT, move || is_mount_point(&path)));
         StateOpener::new(move || {
             let state = &folders.state;
+            // If the folder itself is the mount point, it exists without its disk too.
+            if was_mount_point != Some(false) && !is_mount_point(state) {
+                return Err("Mount its disk, or restart the node if the folder is to stay where it is now".to_owned());
+            }
             if MAP.decode_file(fs::read(state.join(MAP.name()))).intact().is_some_and(|note| note.map.head.cluster != cluster) {
                 return Err("It now holds the notes of another store: mount the right disk".to_owned());
             }
@@ -268,4 +274,10 @@ pub fn check_owner(made: &Path, state: &Path) -> Result<(), String> {
         }
         _ => Ok(()),
     }
+}
+
+/// Whether `folder` lies on another file system than its parent.
+fn is_mount_point(folder: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    device(folder).zip(device(&folder.join(".."))).is_some_and(|(own, parents)| own != parents)
 }
