@@ -8,7 +8,7 @@ use crate::losses::{LostObject, PartitionLosses, names_max};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
 use metadata::short::ShortPage;
 use metadata::{Partitions, Visit, Walks};
-use placement::{AcknowledgedLoss, Directory, feature};
+use placement::{AcknowledgedLoss, Directory, KeyObstacle, feature};
 use protocol::{BucketId, DriveId, GroupId, ROOT};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -128,8 +128,14 @@ pub(crate) async fn forget_acknowledgement(placement: &placement::Client, row: &
     if !is_acknowledged(&*placement.directory_now(deadline).await?, row) {
         return Ok(());
     }
-    let forget = |_: &Directory, edit: &mut placement::Edit| {
+    let forget = |directory: &Directory, edit: &mut placement::Edit| {
         acknowledgement_name(row).iter().for_each(|name| edit.remove::<AcknowledgedLoss>(name));
+        // The version may be undecryptable too. A key's walk that has found only acknowledged ones must then be repeated.
+        for (key, obstacle) in directory.all::<KeyObstacle>() {
+            if matches!(*obstacle, KeyObstacle::OnlyAcknowledged(_)) {
+                edit.remove::<KeyObstacle>(&key);
+            }
+        }
         Ok(())
     };
     placement.edit(deadline, forget).await

@@ -7,6 +7,7 @@ use super::keys::STEP_WAIT;
 use super::{Error, Operator};
 use gateway::encryption::keys::ObjectName;
 use gateway::encryption::masters::MasterKeys;
+use gateway::encryption::transit;
 use metadata::losses::RecordedLoss;
 use metadata::{BucketRef, Extra, Partitions, StoredEntry, StoredPosition, Visit, Walks};
 use placement::{AcknowledgedLoss, Bucket, Directory, Edit, RingKey, feature};
@@ -106,7 +107,10 @@ impl Operator {
         let object = ObjectName { bucket: &version.bucket.name, key: version.key };
         match MasterKeys::new(&self.secret_keys, &self.placement).check_decryptable(envelope, object).await {
             Ok(()) => return Ok(None),
-            Err(error) if error.is_outage() => return Err(Error::Incomplete(format!("{error}. Then run the command again"))),
+            // An expired token or an overloaded engine proves no loss, and an acknowledgement would hide the real one later.
+            Err(error) if error.is_outage() || matches!(error, transit::Error::Denied | transit::Error::Unexpected(_)) => {
+                return Err(Error::Incomplete(format!("{error}. Then run the command again")));
+            }
             Err(_) => {}
         }
         let key_name = ring_key.current.key_name();
