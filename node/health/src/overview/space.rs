@@ -203,19 +203,26 @@ impl SpaceAccount {
         }));
     }
 
-    /// Why a full store stays full, unless the reason is its objects.
+    /// Why a full store stays full, unless the reason is its objects. Every client that may write can read this text, so it has no figures
+    /// and tells nothing of other tenants.
     fn obstacle(&self, evidence: &SpaceEvidence<'_>) -> Option<String> {
         // Deleting more objects is the cure for scattered ones, and unfinished uploads are live data.
         let held = self.held.iter().filter(|part| !matches!(part.kind, SpaceKind::Scattered | SpaceKind::UnfinishedUploads));
         if let Some(largest) = held.max_by_key(|part| part.bytes) {
-            return Some(format!("The store keeps {}", largest.text));
+            let cause = match largest.kind {
+                SpaceKind::Backup => "A backup holds deleted data: the operator frees it with `keepstone backup release`",
+                SpaceKind::KeptOrphans => "The store keeps unused data until the operator runs `keepstone metadata-group confirm`",
+                SpaceKind::Doubt => "The store keeps deleted data until the operator runs `keepstone recover`",
+                SpaceKind::Absence => "The store keeps deleted data until its absent nodes and drives are back",
+                _ => "The store keeps deleted data for now",
+            };
+            return Some(cause.to_owned());
         }
         if self.outlook.returning_bytes > 0 {
-            return Some(format!("The store has yet to free {}", size(self.outlook.returning_bytes)));
+            return Some("The store has yet to free deleted data".to_owned());
         }
         let own_bytes = self.metadata_bytes + evidence.shard_bytes();
-        (self.other_files_bytes > own_bytes)
-            .then(|| format!("Other files take {} of the disks, which is more than the store does", size(self.other_files_bytes)))
+        (self.other_files_bytes > own_bytes).then(|| "Other files take more of the disks than the store does".to_owned())
     }
 
     pub fn outlook(self) -> SpaceOutlook {
@@ -371,14 +378,14 @@ mod tests {
         };
         assert!(obstacle(|store| store.backups.held_bytes = Some(MIB)).contains("`keepstone backup release`"));
         assert!(obstacle(|store| store.facts.kept_orphan_bytes = Some(MIB)).contains("`keepstone metadata-group confirm`"));
-        assert!(obstacle(|store| store.drive.shard_bytes = 0).starts_with("Other files take 880 MiB"));
+        assert!(obstacle(|store| store.drive.shard_bytes = 0).starts_with("Other files take more"));
         let doubted = obstacle(|store| {
             store.garbage.bytes = 9 * MIB;
             store.garbage.doubted_bytes = 9 * MIB;
             store.garbage.is_loss_unconfirmed = true;
             add_copy(store, MIB);
         });
-        assert!(doubted.contains("9.0 MiB of deleted objects") && doubted.contains("`keepstone recover`"), "{doubted}");
+        assert!(!doubted.contains("MiB") && doubted.contains("`keepstone recover`"), "{doubted}");
     }
 
     #[test]
