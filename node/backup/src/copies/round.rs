@@ -64,9 +64,11 @@ impl CopyKeeper {
                 let due_s = outcome.iter().flatten().map(|copy| copy.every_s.saturating_sub(copy.age_s)).min().unwrap_or(0);
                 // Garbage from before a start is freed only by the second copy after it. On a machine that runs briefly, that must come soon.
                 let rest = PAUSE_MIN.max(round.spent * (TIME_PARTS - 1));
-                pause = JobPause::begin(Duration::from_secs(due_s.min(EVERY_S_MAX))).at_least(rest);
                 let failure = outcome.err().map(|error| error.to_string());
                 lacked_room = failure.as_deref().is_some_and(says_no_room);
+                // A copy that almost fits is written and discarded. An idle store must not do that every minute.
+                let due_s = if lacked_room && !round.spent.is_zero() { EVERY_S_MAX } else { due_s };
+                pause = JobPause::begin(Duration::from_secs(due_s.min(EVERY_S_MAX))).at_least(rest);
                 self.note_failure(failure);
                 if lacked_room {
                     let _ = self.follow_commands(&hold, lacked_room).await;
