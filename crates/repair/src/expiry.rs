@@ -89,7 +89,8 @@ impl Walker {
         let status = self.placement.stored_clock_status(now() + REPLY_TIMEOUT).await?;
         // Without rules, a store whose cluster time lags after each stop has nothing that its owner must know.
         if has_rules && !settled {
-            self.job.note_skipped("cluster time is not current, so new objects get no age, and rules that count days do not expire them");
+            self.job
+                .note_skipped("at its last round cluster time was not current, so rules that count days do not apply to new objects yet");
         }
         pending.retain(|(at_ms, _)| *at_ms <= now_ms);
         if settled && pending.len() < PENDING_MAX {
