@@ -3,15 +3,13 @@
 //! Always holds: every field is an `Option`, and `None` says only that the node's release does not know the field. A node that has not
 //! looked yet, or cannot, says so inside the value.
 
-use crate::state_folder::StateReport;
-use crate::witness::NotedLosses;
 use consensus::ReplicaPlace;
 use gateway::encryption::transit::TransitFailure;
 use gateway::{FailingRequests, SlashScan};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What a drive is stored on: see [`runtime::disk::Backing`].
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
@@ -55,6 +53,30 @@ pub struct FileCopies {
     pub kept: usize,
     /// The folders of its command line; 0 for any other node.
     pub folders: usize,
+}
+
+/// What a node reports about its state folder.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct StateReport {
+    /// `None` if the node has started without one.
+    pub path: Option<String>,
+    /// Why it takes no writes, and what to do.
+    pub failure: Option<String>,
+}
+
+/// What a node's notes show that the groups have lost. The order of the fields is a wire format.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct NotedLosses {
+    /// Each group with the recovery number and the index of a log entry that it lacks.
+    pub entries: BTreeSet<(GroupId, u64, u64)>,
+    /// The root group has lost a change of accounts, keys or policies.
+    pub has_lost_rights: bool,
+    /// Below level 10: when the node last saw the lost state, in milliseconds since 1970.
+    pub noted_ms: u64,
 }
 
 /// What a node reports under the key `facts`. Fields are never removed and never change meaning.

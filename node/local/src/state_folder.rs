@@ -10,10 +10,10 @@
 
 use crate::drives::drive_watch::{PROBE_AFTER_S, SYNC_FREE_BYTES_MIN, write_probe};
 use crate::drives::{HANGS, times, without_label};
+use crate::facts::StateReport;
 use protocol::DriveId;
 use runtime::disk::{self, Disk, Lane, timed};
 use runtime::time::sleep;
-use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -27,17 +27,6 @@ type Open = dyn Fn() -> Result<Arc<dyn Disk>, String> + Send + Sync + RefUnwindS
 /// Opens the state folder of a running node again, after it was closed.
 #[derive(Clone)]
 pub struct StateOpener(Arc<Open>);
-
-/// What a node reports about its state folder.
-#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct StateReport {
-    /// `None` if the node has started without one.
-    pub path: Option<String>,
-    /// Why it takes no writes, and what to do.
-    pub failure: Option<String>,
-}
 
 /// A folder that gets the node's notes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -8,11 +8,11 @@
 
 mod outdated;
 
-pub use outdated::{NotedLosses, accept_losses};
+pub use outdated::accept_losses;
 
 use crate::drives::drive_watch::SYNC_FREE_BYTES_MIN;
 use crate::drives::{MountedDrive, times};
-use crate::facts::NodeFacts;
+use crate::facts::{NodeFacts, NotedLosses};
 use crate::map_follower::MapFollower;
 use crate::notes::fence_note::Fences;
 use crate::notes::reached_note::{NotedLoss, REACHED, ReachedNote};

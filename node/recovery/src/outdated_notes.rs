@@ -2,8 +2,9 @@
 //! Its body is the [`NotedLosses`] that the operator has accepted, and that of the reply a `Result<(), String>`.
 
 use crate::messages::ACCEPT_LOSSES;
+use node_local::facts::NotedLosses;
 use node_local::map_follower::MapFollower;
-use node_local::witness::{NotedLosses, accept_losses};
+use node_local::witness::accept_losses;
 use protocol::{NodeId, wire};
 use runtime::rpc::{Class, Reply, Request, Rpc};
 use runtime::time::Instant;

@@ -2,7 +2,7 @@
 
 use super::judging::Finding;
 use super::{Overview, Root};
-use node_local::witness::NotedLosses;
+use node_local::facts::NotedLosses;
 use placement::feature;
 use protocol::{GroupId, NodeId, ROOT};
 use std::collections::{BTreeMap, BTreeSet};

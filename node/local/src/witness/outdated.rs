@@ -5,29 +5,14 @@
 //! Always holds: notes are removed only below level 10, and only for exactly the losses that the operator has been shown.
 
 use super::{Evidence, REPLY_TIMEOUT, Witness, WitnessRounds};
+use crate::facts::NotedLosses;
 use crate::map_follower::MapFollower;
 use crate::notes::reached_note::REACHED;
 use futures::FutureExt;
 use placement::feature;
-use protocol::GroupId;
 use runtime::disk;
 use runtime::time::now;
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::sync::{OnceLock, Weak};
-
-/// What a node's notes show that the groups have lost. The order of the fields is a wire format.
-#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct NotedLosses {
-    /// Each group with the recovery number and the index of a log entry that it lacks.
-    pub entries: BTreeSet<(GroupId, u64, u64)>,
-    /// The root group has lost a change of accounts, keys or policies.
-    pub has_lost_rights: bool,
-    /// Below level 10: when the node last saw the lost state, in milliseconds since 1970.
-    pub noted_ms: u64,
-}
 
 /// An annex of a node's clients, by which a request finds the node's witness.
 #[derive(Default)]

@@ -5,9 +5,9 @@
 
 use node_health::cause::Cause;
 use node_health::missed_restores::MissedRestore;
+use node_local::facts::NotedLosses;
 use node_local::plural::count;
 use node_local::units::size;
-use node_local::witness::NotedLosses;
 use node_recovery::restore::diagnosis::RestoreOutline;
 use placement::DivergedReplica;
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ROOT};

@@ -204,7 +204,7 @@ fn drop_slashes(seen: &mut Overview, node: NodeId) -> &mut gateway::SlashScan {
     facts.slash_scan.get_or_insert_default()
 }
 
-fn state(seen: &mut Overview) -> &mut node_local::state_folder::StateReport {
+fn state(seen: &mut Overview) -> &mut node_local::facts::StateReport {
     seen.facts.entry(NODE).or_default().state_folder.get_or_insert_default()
 }
 
