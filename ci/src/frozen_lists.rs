@@ -9,7 +9,8 @@ use crate::blank;
 use crate::tree::Tree;
 
 /// Functions that take a list as lineages.
-const TAKERS: [&str; 6] = ["Partitions::new", "BackupList::fetch", "Health::new", "LossSurvey::fetch", "by_home", "check_founding"];
+const TAKERS: [&str; 7] =
+    ["Partitions::new", "BackupList::fetch", "GarbageCount::fetch", "Health::new", "LossSurvey::fetch", "by_home", "check_founding"];
 /// Uses that yield no partition to ask.
 const HARMLESS: [&str; 3] = [".len()", ".is_empty()", ".contains("];
 
