@@ -171,8 +171,10 @@ impl Round<'_> {
     }
 
     async fn renew(&mut self, (node, drive): Place, name: &str, known: Option<DriveCopy>, clock_ms: u64) -> Result<DriveCopy, String> {
-        // Half, so that all copies come to be renewed in the same round.
-        let is_recent = |copy: &DriveCopy| copy.age_s < pause_by_uptime(Duration::from_secs(copy.every_s)).as_secs() / 2;
+        // Half of the time since the last round, so that all copies come to be renewed in the same one. Soon after a start, that time is
+        // half of the uptime.
+        let uptime_s = pause_by_uptime(Duration::MAX).as_secs();
+        let is_recent = |copy: &DriveCopy| copy.age_s < copy.every_s.min(uptime_s / 2) / 2;
         if let Some(recent) = known.map(|copy| aged(&copy, clock_ms)).filter(|copy| !self.is_forced && is_recent(copy)) {
             return Ok(recent);
         }
