@@ -49,7 +49,9 @@ function otherSpace({ space, metadata_bytes }) {
     paragraph(`Returning: ${least}${size(space.returning_bytes)}. Held: ${least}${size(space.held_bytes)}.`),
     ...space.returning.map((part) => paragraph(prose(`Returning: ${part.text}.`))),
     ...space.held.map((part) => paragraph(prose(`Held: ${part.text}.`))),
-    small(`Also on the disks: ${size(metadata_bytes)} of metadata and inline objects, and ${size(space.other_files_bytes)} of other files.`),
+    small(
+      `Also on the disks: ${size(metadata_bytes)} of metadata and inline objects, and ${size(space.other_files_bytes)} of other files.`,
+    ),
   );
 }
 
