@@ -140,9 +140,16 @@ fn keepstones_agree(journal: &Journal, key: &str, ours: &[ServedVersion], theirs
 }
 
 /// Only a repeated request can be late. So the first copies of our objects are in our order, and each object got its last tag and lock.
+///
+/// A version that is damaged on the way lets newer ones go first. It may still be sent while a newer one's try is in doubt, and so follow
+/// the copy that this try has left. The newer one is then sent again, so some copy of each object is in our order even then.
 fn plain_store_agrees(bucket: &PlainBucket, key: &str, ours: &[ServedVersion], theirs: &[ServedVersion]) -> Finding {
-    let first_copies = ours.iter().filter_map(|version| theirs.iter().rposition(|copy| copy.name == version.name));
-    require("later-write-wins", first_copies.is_sorted(), || format!("{key} has {:?}, and arrived as {:?}", names(ours), names(theirs)))?;
+    let first_copy = |version: &ServedVersion| theirs.iter().rposition(|copy| copy.name == version.name);
+    let first_copies = ours.iter().filter(|version| !super::plain::is_damaged_on_the_way(&version.name)).filter_map(first_copy);
+    let mut older = theirs.iter();
+    let mut arrived = ours.iter().filter(|version| first_copy(version).is_some());
+    let is_in_order = first_copies.is_sorted() && arrived.all(|version| older.any(|copy| copy.name == version.name));
+    require("later-write-wins", is_in_order, || format!("{key} has {:?}, and arrived as {:?}", names(ours), names(theirs)))?;
     for version in ours.iter().filter(|version| version.status == "COMPLETED") {
         let kept = |of: &ServedVersion| (of.etag.clone(), of.content_type.clone(), of.is_held, remote::parse_time(&of.retained_until));
         let copies: BTreeSet<_> = theirs.iter().filter(|copy| copy.name == version.name).map(kept).collect();
