@@ -132,6 +132,8 @@ pub struct NodeFacts {
     pub is_counting_orphans: Option<bool>,
     /// The writer of its gateway, once it has one. A writer is named here before it writes its first blob.
     pub writers: Option<Vec<protocol::WriterId>>,
+    /// Whether its mirror runs on both drives, and its watch has not noted that yet. A failover without an operator needs that note.
+    pub awaits_mirror_sighting: Option<bool>,
     /// Why the copies were not renewed, if it leads the root group.
     pub copy_failures: Option<Vec<String>>,
     /// The open drives whose metadata copy is ahead of a group, or was not compared with all groups yet.

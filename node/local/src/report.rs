@@ -356,6 +356,7 @@ impl Reporter {
             copy_failures: Some(Vec::new()),
             uncleared_copies: Some(Vec::new()),
             are_notes_compared: Some(false),
+            awaits_mirror_sighting: Some(false),
             groups_gone_back: Some(Vec::new()),
             noted_losses: Some(Default::default()),
             waiting_groups: Some(Vec::new()),

@@ -158,6 +158,7 @@ impl Witness {
         let evidence = testimony.0.borrow();
         facts.are_notes_compared = Some(evidence.uncompared.is_empty());
         facts.groups_gone_back = Some(evidence.note.losses.iter().map(|loss| loss.group).collect());
+        facts.awaits_mirror_sighting = Some(crate::notes::failover_notes::awaits_sighting(&self.follower));
         facts.noted_losses = Some(NotedLosses::of(&evidence));
         let waiting = self.follower.host.upgrade().map(|host| host.waiting_groups()).unwrap_or_default();
         facts.waiting_groups = Some(waiting.into_iter().filter_map(|(group, source)| Some((group, advice(source)?))).collect());

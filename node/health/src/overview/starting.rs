@@ -28,6 +28,10 @@ impl Overview {
             return false;
         }
         let open = Vec::from_iter(self.judged(Severity::is_required).filter(|judged| judged.result() != CheckResult::Passed));
-        !open.is_empty() && open.iter().all(|judged| judged.result() == CheckResult::Unknown || OF_NEW_VOTERS.contains(&judged.check.code))
+        if open.is_empty() {
+            // A mirror can fail over by itself only once its watch has seen both drives, up to a second after the last voter was added.
+            return self.facts.values().any(|facts| facts.awaits_mirror_sighting == Some(true));
+        }
+        open.iter().all(|judged| judged.result() == CheckResult::Unknown || OF_NEW_VOTERS.contains(&judged.check.code))
     }
 }

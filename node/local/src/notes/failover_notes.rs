@@ -149,6 +149,16 @@ pub fn note_sighting(follower: &MapFollower, seen: SeenRecoveries) {
     }
 }
 
+/// Whether this process runs a mirror on both its drives, and has not noted that yet. Until it has, it may be unable to fail over by itself.
+pub(crate) fn awaits_sighting(follower: &MapFollower) -> bool {
+    let has_two_voters = follower.note().is_some_and(|note| note.map.head.voters == 2);
+    if !has_two_voters || follower.state_folder.disk().is_none() || MirrorSighting::last(follower).is_some() {
+        return false;
+    }
+    let (drives, working) = mirror_drives(follower);
+    drives.len() == 2 && drives.is_subset(&working)
+}
+
 pub(super) fn forget_sighting(follower: &MapFollower) {
     *follower.groups.annex::<LastSighting>().0.lock().expect("no holder panics") = None;
 }

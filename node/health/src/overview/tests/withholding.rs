@@ -360,6 +360,8 @@ fn the_status_waits_only_for_missing_results_and_only_just_after_a_start() {
     let founded: Change = |seen| (root(seen).growth.rises_to, root(seen).short) = (Some(2), 1);
     let cases = [&[][..], &[unchecked], &[founded], &[unchecked, damaged], &[unchecked, founded, long_ago]];
     assert_eq!(cases.map(|changes| after(changes).awaits_first_checks()), [false, true, true, false, false]);
+    let unsighted: Change = |seen| seen.facts.entry(NODE).or_default().awaits_mirror_sighting = Some(true);
+    assert_eq!([&[unsighted][..], &[unsighted, long_ago]].map(|changes| after(changes).awaits_first_checks()), [true, false]);
 }
 
 #[test]
