@@ -18,6 +18,7 @@ use super::schedule::{ComparisonSchedule, DriveSchedule, LOOK, SlotFinding, why_
 use super::suspects::SuspectBlobs;
 use crate::loss_survey::uses_short_rows;
 use futures::future::join_all;
+use placement::root::volumes::FIRST;
 use placement::trust::Distrust;
 use placement::{DeletionDeferral, Error};
 use protocol::layout::SlotAddress;
@@ -203,7 +204,7 @@ impl SlotRepairer {
                 continue;
             }
             match self.placement.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await {
-                Ok((volume, None)) if volume.state != VolumeState::Building && is_at(&volume, at, here) => {
+                Ok((volume, None)) if !is_in_first_build(&volume) && is_at(&volume, at, here) => {
                     // Where a volume was given up before it was built some of its slots were never made.
                     let others: Vec<SlotIndex> = indices(&volume).filter(|index| *index != at.slot).collect();
                     let digests = self.digests(&volume, &others).await;
@@ -456,6 +457,11 @@ fn partly_compared(volume: &Volume, own: SlotIndex, others: &[Result<Digest, sto
         true => Ok(SlotFinding::Sufficient),
         false => Err(format!("too few other slots of volume {} answer", volume.id)),
     }
+}
+
+/// Only such a volume may lack a slot's file. One that is being reopened is Building too, but it holds blobs.
+fn is_in_first_build(volume: &Volume) -> bool {
+    volume.state == VolumeState::Building && volume.epoch == FIRST
 }
 
 fn is_at(volume: &Volume, at: SlotAddress, here: SlotPlace) -> bool {

@@ -1,8 +1,9 @@
 //! Cases of comparing a slot of the layout with the others. It counts as damaged exactly if it lacks what it must have.
 
-use super::bench::{Bench, HOME, NEVER, NODE, READING_MS, SPARE, place, secs};
+use super::bench::{Bench, EPOCH, HOME, NEVER, NODE, READING_MS, SPARE, place, secs};
 use super::script::{Call, NodeReport};
 use crate::{Verdict, demand, done, same};
+use placement::root::volumes::FIRST;
 use placement::{DriveRoom, RoomySlot};
 use protocol::VolumeState;
 use protocol::layout::ShardAddress;
@@ -147,7 +148,7 @@ impl Bench {
             DuringWork => self.begin_work(SPARE),
             OthersAreSilent => others.iter().for_each(|(drive, _)| self.silence(*drive)),
             Refused(call) => self.refuse(call),
-            BeingBuilt => self.change_volume(|volume| volume.state = VolumeState::Building),
+            BeingBuilt => self.change_volume(|volume| (volume.state, volume.epoch) = (VolumeState::Building, FIRST)),
             NeverBuilt => self.hide_file(others[0].0),
         }
         self.keep(NEVER, STAY).await;
@@ -171,8 +172,12 @@ impl Bench {
             self.move_slot(HOME);
             sleep(secs(1)).await;
             self.ask_for_digest().await;
+        } else if absence == BeingBuilt {
+            // Building at a later epoch means that the volume is being reopened. It holds blobs, so the file must be there.
+            self.change_volume(|volume| volume.epoch = EPOCH);
+            self.ask_for_digest().await;
         }
-        if matches!(absence, BeingBuilt | NeverBuilt) { Ok(()) } else { self.is_reported(6).await }
+        if absence == NeverBuilt { Ok(()) } else { self.is_reported(6).await }
     }
 
     /// As another node does when it compares its slot.
