@@ -3,7 +3,7 @@
 
 use crate::log::Key;
 use crate::milestone::{Milestone, MilestoneCheck};
-use crate::state::{Error, State, catching};
+use crate::state::{Error, FreePageBytes, FreePages, State, catching};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::{self, Disk};
 use std::collections::BTreeMap;
@@ -32,18 +32,31 @@ struct RegisteredState {
     drive: DriveId,
     disk: Arc<dyn Disk>,
     state: Weak<State>,
+    free_pages: Weak<Mutex<FreePages>>,
 }
 
 impl States {
     /// The state that replica `key` has from now on.
     pub fn show(&self, key: Key, drive: DriveId, disk: &Arc<dyn Disk>, state: &Arc<State>) {
-        let shown = RegisteredState { drive, disk: disk.clone(), state: Arc::downgrade(state) };
+        let free_pages = Arc::downgrade(&state.free_pages);
+        let shown = RegisteredState { drive, disk: disk.clone(), state: Arc::downgrade(state), free_pages };
         self.0.lock().expect("no holder panics").insert(key, shown);
     }
 
     /// Let go of the disk of `drive`.
     pub fn forget(&self, drive: DriveId) {
         self.0.lock().expect("no holder panics").retain(|_, registered| registered.drive != drive);
+    }
+
+    /// See [`Host::free_page_bytes`](crate::Host::free_page_bytes).
+    pub fn free_page_bytes(&self) -> BTreeMap<DriveId, FreePageBytes> {
+        let mut sums = BTreeMap::new();
+        for registered in self.0.lock().expect("no holder panics").values() {
+            if let Some(pages) = registered.free_pages.upgrade() {
+                pages.lock().expect("no holder panics").add_to(sums.entry(registered.drive).or_default());
+            }
+        }
+        sums
     }
 
     /// What `measure` says of the state of `key`, on a thread of its drive. `None` if it is closed or cannot be read.
@@ -72,7 +85,7 @@ impl States {
     pub async fn digests(&self) -> Vec<RowsDigest> {
         let states = self.0.lock().expect("no holder panics").clone();
         let mut digests = Vec::new();
-        for (key, RegisteredState { drive, disk, state }) in states {
+        for (key, RegisteredState { drive, disk, state, .. }) in states {
             let read = move || {
                 let state = state.upgrade()?;
                 Some(catching(|| {

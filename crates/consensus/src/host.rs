@@ -16,6 +16,7 @@ use crate::log::Key;
 use crate::opening::{DriveOpener, FoundLog, OpenedDrive};
 use crate::place::{Bootstrap, GroupSpec, HostDrive, ReplicaPlace};
 use crate::settings::Settings;
+use crate::state::FreePageBytes;
 use crate::status::ReplicaStatus;
 use crate::switchboard::{Switchboard, VersionLimit};
 use crate::{Client, StateMachine, lost_log, methods};
@@ -363,6 +364,12 @@ impl Host {
     /// read for two minutes has no entry.
     pub fn read_wait_percents(&self) -> BTreeMap<DriveId, u64> {
         self.shared.read_waits.percents(runtime::time::now())
+    }
+
+    /// For each drive, the space that deleted rows have left in its replicas' files. It is an estimate, which measurements keep current
+    /// only while the drive is nearly full.
+    pub fn free_page_bytes(&self) -> BTreeMap<DriveId, FreePageBytes> {
+        self.shared.states.free_page_bytes()
     }
 
     /// What the entries of all replicas of this node take of its memory at present.

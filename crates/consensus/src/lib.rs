@@ -58,6 +58,7 @@ pub use place::{Bootstrap, GroupSpec, HostDrive, ReplicaPlace};
 pub use rows::{Rows, RowsMut};
 pub use screen::CommandScreen;
 pub use settings::Settings;
+pub use state::FreePageBytes;
 pub use status::ReplicaStatus;
 
 /// A deterministic state machine over ordered rows. Runs on every replica of its group.

@@ -38,6 +38,8 @@ pub struct RowsMut<'a> {
     inner: RowsMutInner<'a>,
     hash: &'a mut StateHash,
     version: u32,
+    /// By how much the writes so far have made the rows of a database larger.
+    growth_bytes: i64,
 }
 
 enum RowsMutInner<'a> {
@@ -93,6 +95,10 @@ pub(crate) fn decode_value<'v>(key: &[u8], stored: &'v [u8]) -> Result<&'v [u8],
         Some((sum, value)) if u32::from_le_bytes(*sum) == value_crc(key, value) => Ok(value),
         _ => Err(redb::StorageError::Corrupted(format!("row {} fails its checksum", key.escape_ascii()))),
     }
+}
+
+fn row_bytes(key: &[u8], stored: &[u8]) -> i64 {
+    (key.len() + stored.len()) as i64
 }
 
 fn value_crc(key: &[u8], value: &[u8]) -> u32 {
@@ -199,7 +205,7 @@ impl<'a> Rows<'a> {
 
 impl<'a> RowsMut<'a> {
     pub(crate) fn of_table(table: redb::Table<'a, &'static [u8], &'static [u8]>, hash: &'a mut StateHash, version: u32) -> RowsMut<'a> {
-        RowsMut { inner: RowsMutInner::Database(table), hash, version }
+        RowsMut { inner: RowsMutInner::Database(table), hash, version, growth_bytes: 0 }
     }
 
     /// The version of commands and rows at which this group is, see [`StateMachine::version`](crate::StateMachine::version).
@@ -215,6 +221,10 @@ impl<'a> RowsMut<'a> {
     /// Commands after this one are applied at `version`.
     pub(crate) fn set_version(&mut self, version: u32) {
         self.version = version;
+    }
+
+    pub(crate) fn growth_bytes(&self) -> i64 {
+        self.growth_bytes
     }
 
     /// The rolling hash, for writes beside the rows.
@@ -256,7 +266,9 @@ impl<'a> RowsMut<'a> {
         self.hash.write(StateHash::TAG_ROWS, key, Some(value));
         match &mut self.inner {
             RowsMutInner::Database(table) => {
-                or_unwind(table.insert(key, encode_value(key, value).as_slice()));
+                let stored = encode_value(key, value);
+                let replaced = or_unwind(table.insert(key, stored.as_slice()));
+                self.growth_bytes += row_bytes(key, &stored) - replaced.map_or(0, |old| row_bytes(key, old.value()));
             }
             RowsMutInner::Memory(rows) => {
                 rows.insert(key.to_vec(), Bytes::copy_from_slice(value));
@@ -269,7 +281,7 @@ impl<'a> RowsMut<'a> {
         self.hash.write(StateHash::TAG_ROWS, key, None);
         match &mut self.inner {
             RowsMutInner::Database(table) => {
-                or_unwind(table.remove(key));
+                self.growth_bytes -= or_unwind(table.remove(key)).map_or(0, |old| row_bytes(key, old.value()));
             }
             RowsMutInner::Memory(rows) => {
                 rows.remove(key);
@@ -301,7 +313,7 @@ impl MemoryRows {
 
     /// Rows for [`StateMachine::apply`](crate::StateMachine::apply).
     pub fn rows_mut(&mut self) -> RowsMut<'_> {
-        RowsMut { inner: RowsMutInner::Memory(&mut self.rows), hash: &mut self.hash, version: self.version }
+        RowsMut { inner: RowsMutInner::Memory(&mut self.rows), hash: &mut self.hash, version: self.version, growth_bytes: 0 }
     }
 
     /// From now on commands are applied at `version`.

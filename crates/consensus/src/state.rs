@@ -12,11 +12,14 @@ mod compaction;
 mod conversion;
 mod database;
 mod error;
+mod free_pages;
 mod staging;
 mod write_queue;
 
 pub(crate) use conversion::CHILD_START;
 pub(crate) use error::{Error, catching};
+pub use free_pages::FreePageBytes;
+pub(crate) use free_pages::FreePages;
 
 use crate::StateMachine;
 use crate::budget::Budget;
@@ -66,6 +69,8 @@ pub(crate) struct State {
     meta: Mutex<Meta>,
     /// A copy of the stored one, for the driver, which must not block.
     history: Mutex<History>,
+    /// Shared, so that a report can read it without holding the state: the last holder of a state closes it, which may block.
+    pub free_pages: Arc<Mutex<FreePages>>,
     mark_interval: u64,
 }
 
@@ -142,7 +147,15 @@ impl State {
             write_meta(&transaction, &meta)?;
             transaction.commit()?;
             disk.sync_dir(crate::log::FOLDER)?;
-            Ok(State { database, file, queue, meta: Mutex::new(meta), history: Mutex::default(), mark_interval })
+            Ok(State {
+                database,
+                file,
+                queue,
+                meta: Mutex::new(meta),
+                history: Mutex::default(),
+                free_pages: Arc::default(),
+                mark_interval,
+            })
         })
     }
 
@@ -171,7 +184,8 @@ impl State {
         if meta.members.machine > known {
             return Err(Error::newer(meta.members.machine, known));
         }
-        Ok(State { history: Mutex::new(read_history(&database)?), database, file, queue, meta: Mutex::new(meta), mark_interval })
+        let history = Mutex::new(read_history(&database)?);
+        Ok(State { database, file, queue, meta: Mutex::new(meta), history, free_pages: Arc::default(), mark_interval })
     }
 
     /// What was applied, as of the last commit.
@@ -181,6 +195,10 @@ impl State {
 
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().expect("no holder panics")
+    }
+
+    fn free_pages(&self) -> MutexGuard<'_, FreePages> {
+        self.free_pages.lock().expect("no holder panics")
     }
 
     pub(crate) fn read_timer(&self) -> &ReadTimer {
@@ -196,7 +214,7 @@ impl State {
         let mut bytes = 0;
         let mut transaction = self.database.begin_write()?;
         transaction.set_durability(Durability::None)?;
-        {
+        let growth_bytes = {
             let mut rows = RowsMut::of_table(transaction.open_table(ROWS)?, &mut hash, meta.members.machine);
             let mut sessions = transaction.open_table(SESSIONS)?;
             for entry in entries {
@@ -235,10 +253,13 @@ impl State {
                     meta.marks.drain(..surplus);
                 }
             }
-        }
+            rows.growth_bytes()
+        };
         meta.state_hash = hash.0;
         write_meta(&transaction, &meta)?;
         transaction.commit()?;
+        // Before the applied index rises. A measurement that counts these rows twice is then followed by another.
+        self.free_pages().note_apply(growth_bytes);
         *self.meta.lock().expect("no holder panics") = meta.clone();
         let is_routine = |entry: &Entry| {
             kind_of(entry) == 0 && wire::decode_command(&entry.data).is_some_and(|(_, command)| machine.is_routine(command))

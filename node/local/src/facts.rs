@@ -114,6 +114,11 @@ pub struct NodeFacts {
     pub vacuum_due_bytes: Option<u64>,
     /// The same in slots that have too few of them for a vacuum, or too many live shards for the free space.
     pub scattered_bytes: Option<u64>,
+    /// For each drive, by its id: the free pages of metadata files that will be compacted if the drive is full. See
+    /// [`consensus::Host::free_page_bytes`].
+    pub returning_page_bytes: Option<BTreeMap<u64, u64>>,
+    /// The same in files that have too few of them for a compaction.
+    pub kept_page_bytes: Option<BTreeMap<u64, u64>>,
     /// See [`repair::SlotRepairer::oldest_read`].
     pub oldest_read_s: Option<u64>,
     /// Whether `single_copy_writes` is in force on it.

@@ -349,6 +349,7 @@ impl Reporter {
         let transit_failures = self.transit_keys.get().map(|keys| keys.failures(&generations)).unwrap_or_default();
         let untried_keys = self.transit_keys.get().cloned().unwrap_or_default().untried(&generations);
         let (vacuum_due_bytes, scattered_bytes) = self.waste_bytes();
+        let free_pages = self.host.upgrade().map(|host| host.free_page_bytes()).unwrap_or_default();
         let mut facts = NodeFacts {
             untried_transit_keys: Some(untried_keys.into_iter().take(FAILING_KEYS_MAX).collect()),
             transit_failures: Some(transit_failures.into_iter().take(FAILING_KEYS_MAX).collect()),
@@ -372,6 +373,8 @@ impl Reporter {
             allows_single_copy: Some(self.single_copy.get() == Some(&true)),
             vacuum_due_bytes: Some(vacuum_due_bytes),
             scattered_bytes: Some(scattered_bytes),
+            returning_page_bytes: Some(free_pages.iter().map(|(drive, bytes)| (drive.0, bytes.returning)).collect()),
+            kept_page_bytes: Some(free_pages.iter().map(|(drive, bytes)| (drive.0, bytes.kept)).collect()),
             oldest_read_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.oldest_read().as_secs())),
             drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),
             failing_requests: Some(self.outcomes.get().map(|outcomes| outcomes.failing()).unwrap_or_default()),

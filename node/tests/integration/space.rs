@@ -104,9 +104,10 @@ mod slow {
         let Some(store) = SmallStore::start("replicas(3)") else { return };
         let new = store.taken_by("raft");
         store.delete(&store.fill(8000));
+        // At once, and with retries only after 503: the write must wait for the compaction, and not get 507.
+        let client = store.zones.clients().remove(0).with_timeout(Duration::from_secs(90));
+        block_on(put_with_retries(&client, "small", "again", Content::new(1, 20 << 20))).unwrap();
         await_shrinking("the space of the metadata", || store.taken_by("raft"), new + (6 << 20));
-        let is_taken = || block_on(store.zones.clients()[0].put("small", "again", Content::new(1, 30 << 20))).is_ok();
-        assert!((0..60).inspect(|_| std::thread::sleep(Duration::from_secs(1))).any(|_| is_taken()));
     }
 
     #[test]

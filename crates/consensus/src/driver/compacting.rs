@@ -50,8 +50,10 @@ fn measure(
             is_short,
             has_rested,
         ) {
-            used = Some(state.used_bytes()?).filter(|used| is_worth_compacting(allocated, *used, is_short));
+            used = Some(state.measure_pages(allocated)?).filter(|used| is_worth_compacting(allocated, *used, is_short));
         }
+    } else {
+        state.note_no_free_pages(allocated);
     }
     Ok(CompactionStep::Measured { history, used, is_short, begun })
 }

@@ -31,6 +31,21 @@ impl State {
         Ok(tables.iter().map(|table| table.stored_bytes() + table.metadata_bytes() + table.fragmented_bytes()).sum())
     }
 
+    /// As [`State::used_bytes`], for a file of `allocated_bytes`. The result replaces the estimate of its free pages.
+    pub(crate) fn measure_pages(&self, allocated_bytes: u64) -> Result<u64, Error> {
+        let before = *self.free_pages();
+        let used_bytes = self.used_bytes()?;
+        self.free_pages().note_measurement(before, allocated_bytes, used_bytes);
+        Ok(used_bytes)
+    }
+
+    /// Notes that a file of `allocated_bytes` has nothing to return, because it was just compacted or is very small.
+    pub(crate) fn note_no_free_pages(&self, allocated_bytes: u64) {
+        let mut pages = self.free_pages();
+        let before = *pages;
+        pages.note_measurement(before, allocated_bytes, allocated_bytes);
+    }
+
     /// Shrink the file in place, and make a checkpoint. `None`, and nothing is done, while a reader holds the rows.
     pub(crate) fn compact(&self) -> Result<Option<Meta>, Error> {
         if !self.database.compact()? {
@@ -38,7 +53,9 @@ impl State {
         }
         runtime::probe::blocking_waypoint("consensus-compaction-before-checkpoint");
         // A compaction does not store the allocator's state. Without the checkpoint, the next start would read the whole file.
-        self.checkpoint().map(Some)
+        let meta = self.checkpoint()?;
+        self.note_no_free_pages(self.allocated_bytes()?);
+        Ok(Some(meta))
     }
 }
 

@@ -16,6 +16,7 @@ impl State {
             Ok(State {
                 meta: Mutex::new(read_meta(&database)?),
                 history: Mutex::default(),
+                free_pages: Default::default(),
                 database,
                 queue: WriteQueue::new(file.clone()),
                 file,

@@ -7,6 +7,7 @@
 //! Always holds: all parts are in object bytes, like the room that the status shows. What takes space on the drives without being an
 //! object is converted by the scheme of STANDARD.
 
+use super::drive_checks::is_full;
 use gateway::SpaceOutlook;
 use node_backup::{BackupSummary, is_low};
 use node_local::facts::NodeFacts;
@@ -17,7 +18,7 @@ use protocol::Scheme;
 use protocol::limits::is_short;
 use repair::GarbageCount;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// From a deletion to its freed space, without a metadata copy: the grace period, and rounds of the collector.
@@ -67,7 +68,7 @@ pub(super) struct SpaceAccount {
 struct SpacePart {
     kind: SpaceKind,
     bytes: u64,
-    /// When it is expected back at the latest. `None` if that depends on somebody's action.
+    /// When it is expected back at the latest. `None` if that depends on somebody's action, or on the size of the work.
     within_s: Option<u64>,
     /// For people: how much of what, and when it returns.
     text: String,
@@ -78,6 +79,7 @@ struct SpacePart {
 enum SpaceKind {
     Deleted,
     Vacuum,
+    Compaction,
     CutUploads,
     MetadataCopy,
     Doubt,
@@ -86,6 +88,7 @@ enum SpaceKind {
     Absence,
     KeptOrphans,
     Scattered,
+    FreePages,
     UnfinishedUploads,
 }
 
@@ -100,6 +103,7 @@ impl SpaceAccount {
         account.add_garbage(evidence);
         account.add_orphans(evidence);
         account.add_waste(evidence);
+        account.add_free_pages(evidence);
         account.add_copies(evidence);
         let until = "each is completed or aborted: see `keepstone usage`";
         account.hold(SpaceKind::UnfinishedUploads, evidence.unfinished_bytes, "of unfinished multipart uploads", until);
@@ -170,6 +174,15 @@ impl SpaceAccount {
         self.hold(SpaceKind::Scattered, scattered, SMALL, "a quarter of their file is deleted, and the rest fits into the free space");
     }
 
+    fn add_free_pages(&mut self, evidence: &SpaceEvidence<'_>) {
+        const PAGES: &str = "of deleted inline objects and records";
+        let returning = evidence.object_bytes(evidence.sum_of_full_drives(|facts| facts.returning_page_bytes.as_ref()));
+        self.outlook.returning_bytes += returning;
+        self.expect(SpaceKind::Compaction, returning, PAGES, "within minutes, when the metadata's files are compacted", None);
+        let kept = evidence.object_bytes(evidence.sum_of_full_drives(|facts| facts.kept_page_bytes.as_ref()));
+        self.hold(SpaceKind::FreePages, kept, PAGES, "a quarter of their metadata file is deleted");
+    }
+
     fn add_copies(&mut self, evidence: &SpaceEvidence<'_>) {
         const COPIES: &str = "of metadata copies";
         let mut yielding = 0;
@@ -206,8 +219,11 @@ impl SpaceAccount {
     /// Why a full store stays full, unless the reason is its objects. Every client that may write can read this text, so it has no figures
     /// and tells nothing of other tenants.
     fn obstacle(&self, evidence: &SpaceEvidence<'_>) -> Option<String> {
-        // Deleting more objects is the cure for scattered ones, and unfinished uploads are live data.
-        let held = self.held.iter().filter(|part| !matches!(part.kind, SpaceKind::Scattered | SpaceKind::UnfinishedUploads));
+        // Deleting more objects is the cure for scattered ones and for free pages, and unfinished uploads are live data.
+        let held = self
+            .held
+            .iter()
+            .filter(|part| !matches!(part.kind, SpaceKind::Scattered | SpaceKind::FreePages | SpaceKind::UnfinishedUploads));
         if let Some(largest) = held.max_by_key(|part| part.bytes) {
             let cause = match largest.kind {
                 SpaceKind::Backup => "A backup holds deleted data: the operator frees it with `keepstone backup release`",
@@ -264,6 +280,13 @@ impl SpaceEvidence<'_> {
 
     fn sum(&self, bytes: impl Fn(&NodeFacts) -> Option<u64>) -> u64 {
         self.facts.iter().filter_map(|facts| bytes(facts)).sum()
+    }
+
+    /// Free pages matter only on a full drive: elsewhere new rows reuse them, and their estimate may be old.
+    fn sum_of_full_drives(&self, by_drive: impl Fn(&NodeFacts) -> Option<&BTreeMap<u64, u64>>) -> u64 {
+        let full = BTreeSet::from_iter(self.open_drives().filter(|drive| is_full(drive)).map(|drive| drive.drive));
+        let all = self.facts.iter().filter_map(|facts| by_drive(facts)).flatten();
+        all.filter(|(drive, _)| full.contains(*drive)).map(|(_, bytes)| bytes).sum()
     }
 
     /// The bytes of objects that take `drive_bytes` on the drives.
@@ -357,16 +380,17 @@ mod tests {
 
     #[test]
     fn a_write_waits_for_what_returns_unaided_or_is_not_counted_yet() {
-        let changes: [fn(&mut FullStore); 7] = [
+        let changes: [fn(&mut FullStore); 8] = [
             |store| store.garbage.bytes = 1,
             |store| store.garbage.has_more = true,
             |store| store.garbage.silent.push(protocol::GroupId(1)),
             |store| store.facts.returning_orphan_bytes = Some(1),
             |store| store.facts.is_counting_orphans = Some(true),
             |store| store.facts.vacuum_due_bytes = Some(1),
+            |store| store.facts.returning_page_bytes = Some([(1, 1)].into()),
             |store| add_copy(store, 1),
         ];
-        assert_eq!(changes.map(|change| account(change).outlook().is_returning), [true; 7]);
+        assert_eq!(changes.map(|change| account(change).outlook().is_returning), [true; 8]);
     }
 
     #[test]
@@ -406,6 +430,17 @@ mod tests {
             "held: 400 MiB of deleted objects, until a read ends that has run for 10 minutes"
         );
         assert!(line(|store| store.has_absence = true).starts_with("held: 400 MiB of deleted objects, until the absent"));
+    }
+
+    #[test]
+    fn no_write_waits_for_free_pages_that_stay_or_that_lie_on_a_drive_with_room() {
+        let kept = account(|store| store.facts.kept_page_bytes = Some([(1, 5 * MIB)].into()));
+        assert_eq!((kept.held_bytes, kept.outlook.is_returning, kept.outlook.obstacle), (5 * MIB, false, None));
+        let with_room = account(|store| {
+            store.drive.free_bytes = 500 * MIB;
+            store.facts.returning_page_bytes = Some([(1, 5 * MIB)].into());
+        });
+        assert!(!with_room.outlook.is_returning);
     }
 
     #[test]
