@@ -1,4 +1,4 @@
-//! The cluster's level: what every node is known to enforce. `docs/operating/levels.md` lists what each level adds.
+//! The cluster's level: what every node is known to enforce. `docs/internals/levels.md` lists what each level adds.
 //!
 //! Before code stores or sends what an older release would misread, it passes a [feature gate](crate::feature). The gateway maps the error
 //! of [`require_level_of`](crate::Client::require_level_of) with `error::of_level`, and an `Operator` with `?`.
