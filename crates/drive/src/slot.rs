@@ -74,6 +74,7 @@ impl Admission {
 
     /// Room for an append, unless the drive is too far behind.
     async fn admit(&self, bytes: usize) -> Option<AppendPermit> {
+        let bytes = bytes.max(runtime::shrinkable("scarce-drive-queue", 0, ACCEPTED_BYTES_MAX / 2));
         // Beyond the hard limit, refuse at once: the gateway can send the blob to another volume.
         let queued = self.queued.clone().try_acquire_many_owned(permit_count(bytes)).ok()?;
         // Between the two limits, wait briefly. That absorbs a burst, while a hung drive keeps only the smaller amount.

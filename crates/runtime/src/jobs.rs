@@ -311,7 +311,7 @@ impl Job {
 
     /// The output of `work`, or the message of its panic.
     async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
-        AssertUnwindSafe(work).catch_unwind().await.map_err(|panic| {
+        crate::side::on_behalf(self.name, AssertUnwindSafe(work).catch_unwind()).await.map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
             let message = shortened(text.unwrap_or("no message"));
             tracing::error!(job = self.name, panic = message, "a background job panicked: report this bug");

@@ -21,7 +21,7 @@ use runtime::rpc::{self, Rpc, Secret};
 use runtime::side::{self, Link, Machine, stream_for};
 use sim_base::driver::drill::Drill;
 use sim_base::hazards::take_hazards;
-use sim_base::inventory::{LIMITS, SCALE_LIMITS, SPLIT_LIMIT};
+use sim_base::inventory::{LIMITS, SCALE_LIMITS, SCARCE_LIMIT, SPLIT_LIMIT};
 use sim_base::outsider::Outsider;
 use sim_base::panics::take_panics;
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,6 +71,7 @@ pub fn small_limits(drill: Drill, seed: u64) -> BTreeSet<String> {
     }
     let bears_scale = matches!(drill, Drill::Backup | Drill::Mirror);
     let limits = LIMITS.iter().map(|(name, _)| *name).filter(|name| bears_scale || !SCALE_LIMITS.contains(name));
+    let limits = limits.filter(|name| !name.starts_with(SCARCE_LIMIT));
     let limits = limits.filter(|name| !name.starts_with(SPLIT_LIMIT));
     // A stream for each, so that a new limit changes no other draw.
     limits.filter(|name| stream_for(seed, name, 0, 0).random()).map(str::to_owned).collect()

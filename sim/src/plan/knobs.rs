@@ -3,7 +3,7 @@
 
 use super::budget::{Cost, cost};
 use super::{Phase, Shape};
-use crate::inventory::{self, SCALE_LIMITS, SPLIT_LIMIT};
+use crate::inventory::{self, SCALE_LIMITS, SCARCE_LIMIT, SPLIT_LIMIT};
 use jepsen_like::scenario::{Chores, Fault, Protection, Scenario, When};
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, DefaultMemory, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
@@ -351,6 +351,7 @@ impl Knobs {
         // Parts of 5 MiB make a run much dearer.
         let share_of = |name: &str| if name == "part-bytes" { 0.9 } else { small_share };
         let limits = inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned()).filter(|name| !DRILL_LIMITS.contains(&name.as_str()));
+        let limits = limits.filter(|name| !name.starts_with(SCARCE_LIMIT));
         Knobs {
             small_limits: limits.filter(|name| !name.starts_with(SPLIT_LIMIT) && stream(name).random_bool(share_of(name))).collect(),
             latency_us,

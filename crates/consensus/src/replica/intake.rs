@@ -24,7 +24,8 @@ impl Replica {
             return;
         }
         let uncommitted = self.raw.raft.uncommitted_size();
-        let full = uncommitted > 0 && uncommitted + data.len() > UNCOMMITTED_BYTES_MAX as usize;
+        let uncommitted_max = runtime::shrinkable("scarce-proposals", UNCOMMITTED_BYTES_MAX as usize, 512);
+        let full = uncommitted > 0 && uncommitted + data.len() > uncommitted_max;
         let store = self.raw.store();
         let bytes = weight_of(data.len());
         let crowded = !store.share().admits(store.held(), bytes);
@@ -33,6 +34,7 @@ impl Replica {
             self.give_back();
         }
         if self.proposals.is_full() || full || crowded {
+            runtime::probe!("consensus: a command is refused as busy");
             let _ = waiter.send((Answer::Busy, Bytes::new()));
             return;
         }

@@ -65,7 +65,8 @@ impl Reads {
 
     /// Queue a query, or refuse it as busy.
     pub(super) fn push(&mut self, query: Query) {
-        if self.new.len() >= READS_MAX {
+        if self.new.len() >= runtime::shrinkable("scarce-reads", READS_MAX, 4) {
+            runtime::probe!("consensus: a query finds the queue full");
             let _ = query.waiter.send((Answer::Busy, Bytes::new()));
         } else {
             self.new.push(query);
@@ -75,7 +76,7 @@ impl Reads {
     /// Drop new queries whose callers gave up. True if a read index can be requested for the rest.
     pub(super) fn prepare(&mut self) -> bool {
         self.new.retain(|query| !query.waiter.is_closed());
-        !self.new.is_empty() && self.under_way.len() < READ_FLIGHTS_MAX
+        !self.new.is_empty() && self.under_way.len() < runtime::shrinkable("scarce-read-flights", READ_FLIGHTS_MAX, 1)
     }
 
     /// Put all new queries into one request. Returns its context, for Raft.

@@ -123,6 +123,7 @@ impl Instance {
         let closed = Arc::new(AtomicBool::new(false));
         let compacting = Arc::new(AtomicBool::new(false));
         let storage = HeaderBarrier::new(SummedStorage::new(storage, closed.clone()), compacting.clone());
+        let cache_bytes = runtime::shrinkable("scarce-state-cache", cache_bytes, 16 << 10);
         let database = redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(storage)?;
         Ok(Instance { redb: Some(database), compacting, closed })
     }

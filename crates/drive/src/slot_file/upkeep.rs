@@ -177,13 +177,13 @@ impl SlotFile {
     /// Record that these blobs are missing. The slot counts as damaged until it is rebuilt or they are deleted.
     pub(crate) fn note_lacking(&self, blobs: &[BlobId]) {
         let mut state = self.state();
-        let room = SUSPECTS_MAX.saturating_sub(state.lacking.len());
+        let room = runtime::shrinkable("scarce-suspects", SUSPECTS_MAX, 1).saturating_sub(state.lacking.len());
         state.lacking.extend(blobs.iter().take(room));
     }
 
     pub(super) fn suspect(&self, blob: BlobId) {
         let mut state = self.state();
-        if state.suspects.len() < SUSPECTS_MAX && !state.beyond_repair.remains.contains(&blob) {
+        if state.suspects.len() < runtime::shrinkable("scarce-suspects", SUSPECTS_MAX, 1) && !state.beyond_repair.remains.contains(&blob) {
             state.suspects.insert(blob);
         }
     }

@@ -62,7 +62,7 @@ impl FailedWrites {
 impl OrphanQueue {
     /// Also returns the task that deletes them, and a view of its progress. Dropping the task stops it.
     pub fn new(cluster: Cluster) -> (OrphanQueue, Task<()>, FailedWrites) {
-        let (sender, waiting) = channel(WAITING_MAX);
+        let (sender, waiting) = channel(runtime::shrinkable("scarce-failed-writes", WAITING_MAX, 1));
         let job = cluster.placement.job("delete-failed-writes");
         let progress = FailedWrites { queue: OrphanQueue(sender.clone()), batch: Arc::default() };
         (OrphanQueue(sender), job.spawn_vital(delete_orphans(cluster, waiting, progress.batch.clone())), progress)

@@ -49,7 +49,7 @@ impl Reads {
     /// Too many shards of `blob` are missing or damaged, not merely out of reach, or they decode to other bytes.
     pub(crate) fn note_failed(&self, bucket: &BucketRef, key: &str, blob: BlobRef) {
         let mut failed = self.failed.lock().expect("nothing panics under this lock");
-        if failed.len() < FAILED_MAX && !failed.iter().any(|(.., known)| *known == blob) {
+        if failed.len() < runtime::shrinkable("scarce-failed-reads", FAILED_MAX, 1) && !failed.iter().any(|(.., known)| *known == blob) {
             failed.push((bucket.clone(), key.to_owned(), blob));
         }
     }

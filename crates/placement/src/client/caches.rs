@@ -28,6 +28,10 @@ const OFFERED_MAX: usize = 4096;
 /// The name of the only entry of [`Caches::directory`].
 pub(super) const DIRECTORY: &str = "";
 
+fn volumes_max() -> usize {
+    runtime::shrinkable("scarce-volume-cache", VOLUMES_MAX, 3)
+}
+
 pub(super) struct Caches {
     /// A random id of this client, for the simulator.
     client: u64,
@@ -80,7 +84,7 @@ impl Caches {
             client: runtime::entropy::u64(),
             map: Cache::new(1, AGE_MAX),
             buckets: Cache::new(runtime::shrinkable("bucket-cache", BUCKETS_MAX, 3), AGE_MAX),
-            volumes: Cache::new(VOLUMES_MAX, AGE_MAX),
+            volumes: Cache::new(volumes_max(), AGE_MAX),
             fetched_map: None,
             table: Cache::new(1, AGE_MAX),
             remembered: RememberedTable::default(),
@@ -298,7 +302,8 @@ impl Caches {
         match self.volumes.peek(&volume.id) {
             Some(known) if revision == 0 && !is_later(volume, known) => self.volumes.touch(&volume.id, now()),
             known => {
-                if known.is_none() {
+                // No simulation fills a cache of the usual size, so only a bug removes an entry from it.
+                if known.is_none() && volumes_max() == VOLUMES_MAX {
                     runtime::probe::never_twice("place of a volume in a client's cache", &[self.client, volume.id.0]);
                 }
                 let covered = self.is_covered(revision);

@@ -101,6 +101,24 @@ pub(crate) async fn pass(_to: protocol::NodeId, _method: crate::rpc::Method, _le
     Ok(())
 }
 
+/// Only a simulator holds the calls of jobs.
+#[inline(always)]
+pub(crate) fn call_step(
+    _to: protocol::NodeId,
+    _method: crate::rpc::Method,
+    _leg: crate::rpc::Leg,
+    _meta: &[u8],
+    deadline: crate::time::Instant,
+) -> std::future::Ready<crate::time::Instant> {
+    std::future::ready(deadline)
+}
+
+/// Only a simulation knows which job runs.
+#[inline(always)]
+pub(crate) fn on_behalf<F: Future>(_job: &'static str, work: F) -> F {
+    work
+}
+
 /// Only a simulated machine forgets methods.
 #[inline(always)]
 pub(crate) fn served_as(method: u16) -> u16 {

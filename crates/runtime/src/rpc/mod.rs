@@ -363,6 +363,7 @@ impl Rpc {
         deadline: Instant,
     ) -> Result<ReceivedReply, Error> {
         crate::side::count_call(method.0);
+        let deadline = crate::side::call_step(to, method, Leg::Request, &meta, deadline).await;
         crate::side::pass(to, method, Leg::Request).await?;
         let reply = if to == self.node() {
             if self.stands_aside() && DRIVE_SERVICES.contains(&(method.0 >> 8)) {
@@ -377,6 +378,7 @@ impl Rpc {
         };
         crate::side::count_reply(method.0, reply.body.len());
         crate::side::pass(to, method, Leg::Reply).await?;
+        crate::side::call_step(to, method, Leg::Reply, &reply.meta, deadline).await;
         Ok(reply)
     }
 

@@ -28,6 +28,7 @@ mod probes;
 pub(crate) mod process;
 mod run;
 mod starvation;
+mod steps;
 pub(crate) mod tls;
 mod waypoint;
 
@@ -53,6 +54,7 @@ pub use pages::shared_page_bytes;
 pub use probes::{listen, places_of_bugs, plant, probes, shrink_limits};
 pub use run::{Settings, run};
 pub use starvation::{Starvation, starve};
+pub use steps::{Step, StepNamer, name_steps};
 pub use waypoint::{ArmedWaypoint, ReachedWaypoint, arm_waypoint};
 
 pub(crate) use clock::{is_wall_clock_synchronised, now, since_boot, sleep, sleep_until, timeout, wall_ms};
@@ -66,6 +68,7 @@ pub(crate) use net::{TcpListener, TcpStream};
 pub(crate) use probes::{is_shrunk, tell};
 pub use probes::{planted, probe};
 pub(crate) use starvation::scheduled;
+pub(crate) use steps::{call_step, on_behalf};
 pub(crate) use waypoint::{blocking_waypoint, waypoint};
 
 /// Refused: a simulation's drives are handed over by the simulator.

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use super::Machine;
 use super::clock::{Sleep, sleep};
+use super::steps::{OnBehalf, inherited};
 
 /// How the tasks of a machine starve.
 #[derive(Clone, Debug)]
@@ -51,13 +52,14 @@ fn draw_wait() -> Option<Duration> {
 
 /// The future of a task, which may have to wait before each poll.
 pub(crate) struct Scheduled<T> {
-    future: Pin<Box<dyn Future<Output = T> + Send>>,
+    future: OnBehalf<dyn Future<Output = T> + Send>,
     wait: Option<Sleep>,
 }
 
 /// `future` as the executor is to run it.
 pub(crate) fn scheduled<F: Future + Send + 'static>(future: F) -> Scheduled<F::Output> {
-    Scheduled { future: Box::pin(future), wait: None }
+    let future: Pin<Box<dyn Future<Output = F::Output> + Send>> = Box::pin(future);
+    Scheduled { future: inherited(future), wait: None }
 }
 
 impl<T> Future for Scheduled<T> {
@@ -72,6 +74,6 @@ impl<T> Future for Scheduled<T> {
             ready!(Pin::new(wait).poll(cx));
             self.wait = None;
         }
-        self.future.as_mut().poll(cx)
+        Pin::new(&mut self.future).poll(cx)
     }
 }

@@ -3,6 +3,7 @@
 //! Invariant: a waypoint that is not armed costs neither time nor a yield, so that arming one changes nothing before it is
 //! reached.
 
+use protocol::NodeId;
 use std::sync::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -29,6 +30,7 @@ pub struct ArmedWaypoint {
 pub struct ReachedWaypoint {
     /// Number of the machine that it runs on.
     machine: u64,
+    callee: Option<NodeId>,
     _go: oneshot::Sender<()>,
 }
 
@@ -66,6 +68,11 @@ impl ReachedWaypoint {
     pub fn is_on(&self, machine: &super::Machine) -> bool {
         self.machine == machine.number()
     }
+
+    /// The node that the task calls, if it stands at the [step](super::Step) of a call.
+    pub fn callee(&self) -> Option<NodeId> {
+        self.callee
+    }
 }
 
 /// See [`crate::probe::waypoint`].
@@ -81,17 +88,21 @@ pub(crate) fn blocking_waypoint(name: &'static str) {
     }
 }
 
-async fn let_go(held: Vec<oneshot::Receiver<()>>) {
+pub(super) async fn let_go(held: Vec<oneshot::Receiver<()>>) {
     for wait in held {
         // An error means that it was let go.
         let _ = wait.await;
     }
 }
 
-/// Trigger the armings of this waypoint that are due. The task must wait for every returned receiver.
 fn reach(name: &'static str) -> Vec<oneshot::Receiver<()>> {
     assert!(crate::probe::WAYPOINTS.contains(&name), "the waypoint {name} is not in the list");
     super::probe(name);
+    trigger(name, None)
+}
+
+/// Trigger the armings of this waypoint or step that are due. The task must wait for every returned receiver.
+pub(super) fn trigger(name: &'static str, callee: Option<NodeId>) -> Vec<oneshot::Receiver<()>> {
     let mut held = Vec::new();
     ARMED.lock().expect("nothing panics under this lock").retain_mut(|waiting| {
         if waiting.name != name {
@@ -103,7 +114,7 @@ fn reach(name: &'static str) -> Vec<oneshot::Receiver<()>> {
         }
         let (go, wait) = oneshot::channel();
         // If the arming was dropped, the task is not held.
-        if waiting.reached.try_send(ReachedWaypoint { machine: super::machine_or_simulator(), _go: go }).is_ok() {
+        if waiting.reached.try_send(ReachedWaypoint { machine: super::machine_or_simulator(), callee, _go: go }).is_ok() {
             held.push(wait);
         }
         false

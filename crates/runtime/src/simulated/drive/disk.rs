@@ -17,6 +17,7 @@ use crate::side::habits::{HabitState, Kind};
 use crate::side::hard_disk::HardDisk;
 use crate::side::job::{self, Job};
 use crate::side::platter::is_within;
+use crate::side::steps::disk_step;
 
 /// Waits below this are left to the operations that follow: each costs the simulator a timer.
 const WAIT_MIN: Duration = Duration::from_micros(250);
@@ -63,6 +64,10 @@ impl<'a> Operation<'a> {
 
     fn at(self, offset: u64, bytes: u64) -> Operation<'a> {
         Operation { offset, bytes, ..self }
+    }
+
+    fn changes(&self) -> bool {
+        matches!(self.kind, Kind::Write | Kind::Sync | Kind::Alter)
     }
 }
 
@@ -118,7 +123,7 @@ impl Mount {
         if !operation.name.is_empty() && !is_sound_name(operation.name) {
             return Err(self.error(operation.name, Fault::Io { offset: 0, reason: "not a name that a drive may have" }));
         }
-        let changes = matches!(operation.kind, Kind::Write | Kind::Sync | Kind::Alter);
+        let changes = operation.changes();
         if self.looks().is_some() {
             return if changes { self.refuse("it is only looked at") } else { Ok(None) };
         }
@@ -130,8 +135,16 @@ impl Mount {
         Ok(served)
     }
 
+    /// Let the simulator strike before `operation`. The job may wait here, so the drive's state must not be locked.
+    fn step(&self, operation: &Operation<'_>) {
+        if operation.changes() && self.looks().is_none() {
+            disk_step(operation.what, operation.name);
+        }
+    }
+
     /// Do one operation that is no sync.
     fn act<T>(&self, operation: Operation<'_>, work: impl FnOnce(&mut State) -> Outcome<T>) -> Result<T> {
+        self.step(&operation);
         let (outcome, served, cut) = {
             let mut state = self.drive.state();
             let served = self.begin(&mut state, &operation)?;
@@ -155,6 +168,7 @@ impl Mount {
         write_back: impl FnOnce(),
         end: impl FnOnce(&mut State, S) -> Outcome<()>,
     ) -> Result<()> {
+        self.step(&operation);
         let (begun, served, cut) = {
             let mut state = self.drive.state();
             let served = self.begin(&mut state, &operation)?;
