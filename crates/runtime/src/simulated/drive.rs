@@ -315,6 +315,12 @@ impl SimDrive {
         self.state().slow = factor.max(1);
     }
 
+    /// No operation that begins in the next `span` returns before its end, as on a disk that spins up or resets. A power cut ends that.
+    pub fn delay(&self, span: Duration) {
+        let mut state = self.state();
+        state.busy_until = state.busy_until.max(super::clock::true_now().map(|now| now + span));
+    }
+
     /// Files in `folder` ("" is the whole drive) are read and written at this speed, rounded to whole nanoseconds a byte. Panics at zero.
     pub fn set_bandwidth(&self, folder: &'static str, bytes_per_second: u64) {
         self.state().throttled = Some((folder, 1_000_000_000u64.div_ceil(bytes_per_second)));

@@ -69,6 +69,11 @@ impl Machine {
         Machine { id, name: name.into(), drives: drives.into() }
     }
 
+    /// The machine of the present task, as one end of links. The handle has a fixed name and no drives.
+    pub fn of_caller() -> Machine {
+        Machine { id: madsim::plugin::node(), name: "caller".into(), drives: Vec::new().into() }
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
         &self.name
