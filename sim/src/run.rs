@@ -297,7 +297,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     if goes_on && plan.knobs.runs(Phase::Repair) && jepsen_like::swarm::restores_snapshots(&scenario, plan.seed) {
         is_judged.store(true, Ordering::Relaxed);
         let (cluster, random) = (cluster.clone(), stream_for(plan.seed, "snapshots", 0, 0));
-        match clients_machine.spawn(async move { snapshots::restore_together(&cluster, Duration::ZERO, random).await }).await {
+        match clients_machine.spawn(async move { snapshots::restore_together(&cluster, Default::default(), random).await }).await {
             Ok(given_up) => report.tally.extend(given_up.map(|(replicas, _)| ("diverged replicas".to_owned(), replicas))),
             Err(text) => report.violations.push(Violation::new("diverged-set-aside", text)),
         }

@@ -1,7 +1,7 @@
 //! Snapshots of all machines are restored together. One is newer than the others, and boots after they have taken new writes.
 //!
 //! - That machine's diverged replicas are set aside, and no others. They outlast crashes and their replacement.
-//! - The status is not well, and orphans stay, until an operator confirms. Then the files go.
+//! - The status is not well, and orphans stay, until an operator confirms. That holds on full drives too. Then the files go.
 //! - From level 10 on, the branches share no id.
 //! - All voters agree again, and what was written since reads back without a node that `ok-to-stop` lets go.
 //!
@@ -13,6 +13,7 @@ use consensus::{ReplicaPlace, ReplicaStatus};
 use jepsen_like::s3::{Content, Request};
 use placement::DivergedReplica;
 use placement::feature;
+use protocol::limits::takes_slots;
 use protocol::{GroupId, ReplicaId};
 use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -37,8 +38,19 @@ const KEYS: u64 = 6;
 const PATIENCE: Duration = Duration::from_secs(240);
 const WAIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_secs(2);
+/// Enough for a node with a full drive to find the orphans of ended writers, and to delete them if nothing forbade it.
+const FULL_FOR: Duration = Duration::from_secs(120);
 
 type Verdict = Result<(), String>;
+
+/// What the machine with the newest snapshot meets.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct LateBoot {
+    /// It boots this long after the others.
+    pub absence: Duration,
+    /// All drives are full from its boot until shortly before the confirmation.
+    pub on_full_drives: bool,
+}
 
 struct SnapshotTrial<'a> {
     cluster: &'a Cluster,
@@ -52,8 +64,7 @@ struct SnapshotTrial<'a> {
 
 /// Call it on the operator's machine. Returns the numbers of diverged replicas and of orphans.
 /// `None`, and nothing is restored, unless the cluster is well and can do without some node.
-/// The newest snapshot boots after `absence`.
-pub async fn restore_together(cluster: &Cluster, absence: Duration, mut random: ChaCha12Rng) -> Result<Option<(usize, u64)>, String> {
+pub async fn restore_together(cluster: &Cluster, boot: LateBoot, mut random: ChaCha12Rng) -> Result<Option<(usize, u64)>, String> {
     let (status, mut others) = (cluster.following_operator().overview(soon()).await, Vec::from_iter(cluster.members()));
     others.shuffle(&mut random);
     let all_run = others.iter().all(|index| cluster.node(*index).is_some());
@@ -62,14 +73,43 @@ pub async fn restore_together(cluster: &Cluster, absence: Duration, mut random: 
     let mut trial = SnapshotTrial { cluster, random, late: others.remove(at), others, forked: Vec::new() };
     let ids_jump = cluster.members().filter_map(|index| cluster.node(index)).any(|node| node.placement().level() >= feature::ID_JUMPS);
     trial.fork().await?;
-    sleep(absence).await;
+    sleep(boot.absence).await;
+    if boot.on_full_drives {
+        fill_drives(cluster)?;
+    }
     let diverged = trial.boot_late().await?;
+    if boot.on_full_drives {
+        sleep(FULL_FOR).await;
+        free_drives(cluster)?;
+    }
     trial.do_without_another().await?;
     let repeated = side::repeated();
     demand(!ids_jump || repeated.is_empty(), format!("both branches have given out {repeated:?}"))?;
     let orphans = trial.confirm(&diverged).await?;
     crate::judge::served_records_are_whole(cluster).await?;
     Ok(Some((diverged.len(), orphans)))
+}
+
+/// Lets other files take so much of every drive that it refuses large objects. The store then deletes the orphans of ended writers at
+/// once, instead of after a day, so only its doubts keep what a rollback has left without a record.
+pub fn fill_drives(cluster: &Cluster) -> Verdict {
+    for drive in cluster.members().flat_map(|index| cluster.machines[index].drives()) {
+        let total = told(drive.inspect().space())?.total;
+        let margin = (0..total).step_by(1 << 20).find(|free| takes_slots(*free, total)).ok_or("an empty drive takes no slots")?;
+        drive.set_free(Some(margin - margin / 8));
+    }
+    Ok(())
+}
+
+/// Undoes [`fill_drives`]. Fails if no drive is full any more, because the trial has then shown nothing.
+pub fn free_drives(cluster: &Cluster) -> Verdict {
+    let mut has_full_drive = false;
+    for drive in cluster.members().flat_map(|index| cluster.machines[index].drives()) {
+        let space = told(drive.inspect().space())?;
+        has_full_drive |= !takes_slots(space.free, space.total);
+        drive.set_free(None);
+    }
+    demand(has_full_drive, "no drive has stayed full".to_owned())
 }
 
 impl SnapshotTrial<'_> {

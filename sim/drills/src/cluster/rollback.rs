@@ -6,7 +6,7 @@
 //!
 //! 1. If a lost write has a witness, the status is not well until an operator accepts a loss.
 //! 2. If the status is well, every listed object reads, also without as many drives as there is parity.
-//! 3. Until a confirmation, nothing is deleted that could make up for a loss.
+//! 3. Until a confirmation, nothing is deleted that could make up for a loss, even if the drives are full.
 //! 4. No version id names two contents.
 //!
 //! An operator then follows `recover`, and the store must be well and take writes. After a power cut, or a whole copy of a stopped store,
@@ -67,6 +67,8 @@ struct Case {
     seal_tick: u32,
     boot_order: Vec<usize>,
     boot_gap: Duration,
+    /// The drives are full while the store is left alone after its boot.
+    on_full_drives: bool,
 }
 
 struct RollbackTrial<'a> {
@@ -131,6 +133,7 @@ impl Case {
             seal_tick: random.random_range(0..2 * TICKS),
             boot_order,
             boot_gap: PAUSE * *[0, 3, 3].choose(random).expect("there are some"),
+            on_full_drives: method != control && random.random(),
         }
     }
 
@@ -145,6 +148,9 @@ impl RollbackTrial<'_> {
         self.ledger.fill(self.store).await?;
         let disk_times = self.write_and_go_back().await?;
         self.ledger.note_what_is_left(self.store, &disk_times).await;
+        if self.case.on_full_drives {
+            sim::snapshots::fill_drives(&self.store.cluster)?;
+        }
         for index in &self.case.boot_order {
             self.store.cluster.machines[*index].restart();
             sleep(self.case.boot_gap).await;
@@ -155,6 +161,9 @@ impl RollbackTrial<'_> {
         self.leave_unattended().await;
         let kept = self.ledger.judge_what_is_kept(self.store).await;
         self.note("deleted before a confirmation", kept);
+        if self.case.on_full_drives {
+            sim::snapshots::free_drives(&self.store.cluster)?;
+        }
         if self.case.is_control() {
             let status = self.status().await;
             demand(status.is_well(), || format!("nothing went back, and the status is not well:\n{status}"))?;

@@ -1,5 +1,6 @@
 //! The drill of [restored snapshots](sim::snapshots), on three machines whose audits are quick. With one drive each, a new voter shares
-//! the drive of the diverged one. With more, the late machine may stay away until its voters are replaced.
+//! the drive of the diverged one. With more, the late machine may stay away until its voters are replaced. With even seeds,
+//! it comes back to full drives.
 
 use super::{BUCKET, PATIENCE, Store, on_own_machine};
 use crate::{Verdict, demand, done, same};
@@ -12,6 +13,7 @@ use runtime::time::{now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
 use sim::plan::{Knobs, Shape};
+use sim::snapshots::LateBoot;
 use std::time::Duration;
 
 /// Long enough for an audit to find an orphan, and to delete it.
@@ -21,6 +23,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("snapshots-drill", Outsider::StoreDrill, async move {
         let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: random.random_range(1..=2), scheme: Scheme::Replicas { n: 3 } };
         let absence = Duration::from_secs(if shape.drives_per_node > 1 && random.random() { 150 } else { 0 });
+        let boot = LateBoot { absence, on_full_drives: seed.is_multiple_of(2) };
         let knobs = Knobs {
             partitions: 2,
             inline_bytes_max: protocol::limits::INLINE_BYTES_MAX,
@@ -30,20 +33,20 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             ..Knobs::draw_all(seed, &shape)
         };
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
-        let verdict = go_through(&store, absence).await;
-        store.end((shape.drives_per_node, absence), verdict)
+        let verdict = go_through(&store, boot).await;
+        store.end((shape.drives_per_node, boot), verdict)
     })
     .await
 }
 
-async fn go_through(store: &Store, absence: Duration) -> Verdict {
+async fn go_through(store: &Store, boot: LateBoot) -> Verdict {
     let deadline = now() + PATIENCE;
     create_buckets(store.cluster.client(0), vec![BUCKET.to_owned()], deadline).await?;
     store.await_level().await?;
     while now() < deadline {
-        if let Some((replicas, orphans)) = sim::snapshots::restore_together(&store.cluster, absence, store.random.clone()).await? {
+        if let Some((replicas, orphans)) = sim::snapshots::restore_together(&store.cluster, boot, store.random.clone()).await? {
             // The review does not count the shards in slots that have moved away.
-            let is_kept = replicas > 0 && (orphans > 0 || !absence.is_zero());
+            let is_kept = replicas > 0 && (orphans > 0 || !boot.absence.is_zero());
             demand(is_kept, || format!("{replicas} replicas and {orphans} orphans were left to confirm"))?;
             audits_wait(store).await?;
             return members_of_a_lost_branch_hide_no_leader(store).await;
