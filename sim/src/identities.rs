@@ -247,6 +247,7 @@ pub async fn watch(clients: &[Client], book: &Book, until: Instant) -> Vec<Viola
                 book.count(said);
                 found.extend(book.judge(index, gateway, said, began));
             }
+            crate::fail_fast::offer(&found);
             time::sleep(ASK_PAUSE).await;
         }
         found

@@ -184,6 +184,27 @@ fn a_run_that_fails_fast_ends_sooner_with_the_same_violation_at_the_same_time() 
 }
 
 #[test]
+fn a_chore_ends_a_run_that_fails_fast_and_explain_names_the_files_of_its_check() {
+    let scenario = scratch("backups.toml");
+    let text = r#"# Claim: a backup keeps its blobs.
+invariants = ["I5"]
+runs_on = ["sim"]
+cluster = { zones = 1, nodes_per_zone = 1, drives_per_node = 1, scheme = "replicas(1)" }
+chores = { backup_every = "1s" }
+workload = [{ kind = "put-get-delete", clients = 1, keys = 4, object_bytes = "200KiB..201KiB", pause = "500ms", until = "20s" }]
+"#;
+    std::fs::write(&scenario, text).unwrap();
+    let run = [scenario.to_str().unwrap(), "--seed", "1", "--canary", "lying-drive", "--fail-fast=backup-keeps-its-blobs"];
+    // Each later backup would find the same again.
+    let short = finds(&[&["run"], &run[..]].concat());
+    assert_eq!(short.matches("VIOLATION: backup-keeps-its-blobs").count(), 1, "{short}");
+    let blob = short.lines().find_map(|line| line.split_once(" --blob ")).unwrap().1;
+    let story = succeeds(&[&["explain"], &run[..], &["--blob", blob]].concat());
+    assert_eq!(story.lines().last(), short.lines().last());
+    assert!(story.contains("backup-keeps-its-blobs is kept in: crates/metadata/src/hold.rs"), "{story}");
+}
+
+#[test]
 fn a_group_is_explained_by_its_leaders() {
     assert!(succeeds(&["explain", "--plan", CANARY_PLAN, "--group", "1"]).contains("leader     replica "));
 }

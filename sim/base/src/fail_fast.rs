@@ -26,6 +26,12 @@ pub async fn until_violation<T>(check: Option<String>, run: impl Future<Output =
     }
 }
 
+/// [Offers](offer) a violation and returns it, for a task that reports its findings only when it ends.
+pub fn offered(violation: Violation) -> Violation {
+    offer(std::slice::from_ref(&violation));
+    violation
+}
+
 /// Ends the run if it awaits one of `found`. Offer nothing that a later step could excuse.
 pub fn offer(found: &[Violation]) {
     let mut awaited = AWAITED.lock().expect("nothing panics under this lock");

@@ -6,6 +6,7 @@
 use super::shelf::{KeptBackup, Shelf};
 use super::{WAIT, repeated};
 use crate::cluster::{Cluster, Site};
+use crate::fail_fast::offered;
 use crate::judge::Judge;
 use crate::violation::Violation;
 use jepsen_like::protection::Findings;
@@ -64,13 +65,14 @@ impl Backups {
     async fn take(&mut self) -> Result<(), String> {
         let shelf = self.shelf.clone();
         let _turn = shelf.turn.acquire().await;
-        self.found.extend(shelf.kept().iter().find_map(|kept| self.judge.keeps_held(&kept.held)));
+        self.found.extend(shelf.kept().iter().find_map(|kept| self.judge.keeps_held(&kept.held)).map(offered));
         let (begun, committed, before) = (now(), self.judge.committed(), self.judge.living_blobs());
         let (operator, store) = (self.cluster.operator(), shelf.store());
         let manifest = operator.create_backup(&store, REQUEST, |_| ()).await.map_err(|error| error.to_string())?.manifest;
         let (id, applied): (_, BTreeMap<_, _>) =
             (manifest.id, manifest.groups.iter().map(|file| (file.group, file.head.applied)).collect());
-        let mut wrong = |why: String| self.found.push(Violation::new("backup-is-whole", format!("backup {id} was taken, but {why}")));
+        let mut wrong =
+            |why: String| self.found.push(offered(Violation::new("backup-is-whole", format!("backup {id} was taken, but {why}"))));
         // A recovery may have given a child's range back to its parent.
         let owners = self.judge.committed();
         if let Some((group, index)) =

@@ -77,6 +77,8 @@ impl RunningChores {
     pub async fn end(self, clients: &Machine) -> Findings {
         let mut all = Findings::default();
         let mut add = |findings: Findings| {
+            // The next chore may wait for minutes.
+            crate::fail_fast::offer(&findings.violations);
             all.violations.extend(findings.violations);
             all.tally.extend(findings.tally);
         };

@@ -5,6 +5,7 @@
 
 use super::{PAUSE, WAIT, repeated};
 use crate::cluster::Cluster;
+use crate::fail_fast::offered;
 use crate::first_buckets::create_buckets;
 use crate::judge::Judge;
 use crate::violation::Violation;
@@ -175,6 +176,7 @@ impl QuotaClient {
     }
 
     fn wrong(&mut self, text: String) {
-        self.found.push(Violation::new("quota-as-set", format!("a bucket has a quota for {} objects: {text}", self.objects_max)));
+        let text = format!("a bucket has a quota for {} objects: {text}", self.objects_max);
+        self.found.push(offered(Violation::new("quota-as-set", text)));
     }
 }

@@ -3,6 +3,7 @@
 //! A call that fails proves nothing. Their race of two drains is among the changes of the map.
 
 use crate::cluster::Cluster;
+use crate::fail_fast::offered;
 use crate::violation::Violation;
 use access::AccountId;
 use futures::join;
@@ -25,7 +26,7 @@ pub async fn work(cluster: Arc<Cluster>, until: Instant) -> Findings {
         rounds += 1;
         let (one, other) = (cluster.following_operator(), cluster.following_operator());
         let outcome = race(&one, &other, &format!("rival-{rounds}")).await;
-        findings.violations.extend(outcome.err().map(|text| Violation::new("rivals-take-turns", text)));
+        findings.violations.extend(outcome.err().map(|text| offered(Violation::new("rivals-take-turns", text))));
     }
     findings.tally.insert("races of administrators".to_owned(), rounds);
     findings

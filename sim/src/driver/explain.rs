@@ -9,9 +9,11 @@ use clap::{ArgGroup, Args};
 use protocol::BlobId;
 
 use crate::driver::defects::Defects;
+use crate::driver::lists;
 use crate::driver::once::{self, Options};
 use crate::driver::outcome::Outcome;
 use crate::driver::which::{self, RunSelector};
+use crate::fail_fast::ANY_CHECK;
 use crate::judge::Life;
 use crate::subject::{self, Subject};
 
@@ -29,6 +31,9 @@ pub struct Arguments {
     /// Or a Raft group, by its number: the terms, leaders, members and troubles of its replicas
     #[arg(long, group = "subject", value_name = "NUMBER")]
     group: Option<u64>,
+    /// End the run at its first violation, or at the first of CHECK
+    #[arg(long, value_name = "CHECK", num_args = 0..=1, require_equals = true, default_missing_value = ANY_CHECK)]
+    fail_fast: Option<String>,
     #[command(flatten)]
     defects: Defects,
 }
@@ -44,7 +49,8 @@ pub fn run(arguments: Arguments) -> Result<ExitCode, String> {
         .expect("clap requires one");
     eprintln!("running {} seed {}; times count from the start of the workloads", plan.scenario, plan.seed);
     Life::follow(subject.clone());
-    let report = once::run_plan(plan, &Options { defects: arguments.defects, json: true, ..Options::default() })?;
+    let options = Options { defects: arguments.defects, fail_fast: arguments.fail_fast, json: true, ..Options::default() };
+    let report = once::run_plan(plan, &options)?;
     let began_ns = sim_base::passages::BEGAN_NS.load(Ordering::Relaxed);
     let mut lines = Vec::new();
     Life::with(|life| lines = life.story.lines(began_ns));
@@ -56,6 +62,9 @@ pub fn run(arguments: Arguments) -> Result<ExitCode, String> {
     let violations = crate::violation::abridged(report.violations);
     let outcome = Outcome { violations, began_ns, hash: Some(hash.clone()), ..Outcome::default() };
     outcome.violation_lines().for_each(|line| println!("VIOLATION: {line}"));
+    for check in outcome.checks() {
+        lists::files_of(&check)?.iter().for_each(|files| println!("{check} is kept in: {files}"));
+    }
     println!("event hash: {hash}");
     Ok(ExitCode::SUCCESS)
 }

@@ -373,6 +373,6 @@ impl World {
     /// `check` has failed. The message gets what `status` said last.
     fn violated(&self, check: &str, text: &str) {
         let violation = Violation::new(check, format!("{text}; status: {:?}", self.standing().problems));
-        self.done.lock().expect("nothing panics under this lock").found.push(violation);
+        self.done.lock().expect("nothing panics under this lock").found.push(crate::fail_fast::offered(violation));
     }
 }
