@@ -26,7 +26,7 @@ pub use splitting::{LearnerCondition, LearnerReport};
 
 use crate::members::Members;
 use crate::place::{GroupSpec, ReplicaPlace};
-use crate::wire::{Answer, SessionStamp};
+use crate::wire::{Answer, ELECTING, SessionStamp};
 use bytes::Bytes;
 use calls::{Calls, Purpose};
 use protocol::limits::COMMAND_BYTES_MAX;
@@ -42,6 +42,8 @@ use std::time::Duration;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The reason given when a request ends while one of its calls is still unanswered.
 const STALLED: &str = "a replica's node or drive stands still";
+/// The reason given when a request ends during an election.
+const SLOW_ELECTION: &str = "it is electing a leader, on slow drives";
 /// How long a request may spend on refreshing a stale membership before it tries the next replica.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(300);
 /// The pause after each fruitless round, which gives an election time to finish.
@@ -99,6 +101,8 @@ enum Attempt {
     Reply(Bytes),
     /// Not accepted; may carry a hint at the leader.
     Elsewhere(Option<ReplicaId>, String),
+    /// Not accepted, because the group is at work on an election.
+    Electing,
     /// There is no such replica there (any more).
     Missing(String),
     /// The group is not ready for this request yet. A retry may succeed.
@@ -147,7 +151,8 @@ impl Client {
     }
 
     /// The same client, whose commands and queries fail before their deadline once no replica has worked on them for `limit` in all.
-    /// So a deadline can be long enough for a slow group, and a group without a leader is still reported soon.
+    /// So a deadline can be long enough for a slow group, and a group without a leader is still reported soon. An election that waits
+    /// for slow drives starts the count again.
     pub fn with_outage_limit(&self, limit: Duration) -> Client {
         Client { inner: self.inner.clone(), outage_limit: Some(limit) }
     }
@@ -199,6 +204,7 @@ impl Client {
                     return Ok(reply);
                 }
                 Attempt::Elsewhere(_, why) | Attempt::Missing(why) | Attempt::Later(why) => reason = why,
+                Attempt::Electing => SLOW_ELECTION.clone_into(&mut reason),
                 Attempt::NodeBusy(why) => {
                     reason = why;
                     busy = true;
@@ -258,6 +264,7 @@ impl Client {
                     return Ok(reply);
                 }
                 Attempt::Elsewhere(_, why) | Attempt::Missing(why) | Attempt::Later(why) | Attempt::Unknown(why) => reason = Some(why),
+                Attempt::Electing => reason = Some(SLOW_ELECTION.to_owned()),
                 Attempt::Busy if was_shed => return Err(Error::Busy { group }),
                 // The full queue belongs to one replica or its drive, so another replica may have room.
                 Attempt::Busy => {
@@ -345,6 +352,7 @@ impl Client {
         };
         match decode::<Answer>(&received.meta) {
             Ok(Answer::Reply) => Attempt::Reply(received.body),
+            Ok(Answer::NotLeader { leader: None }) if received.body == ELECTING => Attempt::Electing,
             Ok(Answer::NotLeader { leader }) => Attempt::Elsewhere(leader, "it has no leader".to_owned()),
             Ok(Answer::Dropped) => Attempt::Elsewhere(None, "its leader changed".to_owned()),
             Ok(Answer::NoReplica) => Attempt::Missing(format!("replica {} does not run", place.replica)),

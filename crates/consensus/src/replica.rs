@@ -7,6 +7,7 @@ mod backlog;
 mod batching;
 mod branch;
 pub(crate) mod compaction;
+mod drive_lag;
 mod fanout;
 mod followers;
 mod handover;
@@ -23,6 +24,7 @@ pub(crate) use backlog::Backlog;
 pub(crate) use branch::HeldStep;
 pub(crate) use proposals::Command;
 pub(crate) use reads::{QUERY_JOBS_MAX, Query};
+pub(crate) use slow_log::LogCondition;
 pub(crate) use snapshots::{FetchedSnapshot, SnapshotSwitch};
 
 use crate::StateMachine;
@@ -319,7 +321,7 @@ impl Replica {
         if self.agreement.disputed {
             let _ = query.waiter.send((Answer::Failed, Bytes::from_static(DISPUTED.as_bytes())));
         } else if self.leader().is_none() {
-            let _ = query.waiter.send((Answer::NotLeader { leader: None }, Bytes::new()));
+            let _ = query.waiter.send(self.redirect());
         } else {
             self.reads.push(query);
         }

@@ -299,6 +299,9 @@ pub(crate) struct ConvertRequest {
     pub hash: u64,
 }
 
+/// The body of [`Answer::NotLeader`] while votes are being synced on working drives. Clients up to 0.4.0 ignore that body.
+pub(crate) const ELECTING: &[u8] = b"electing";
+
 /// The answer to a proposal or a query; what the state machine said is in the body.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {

@@ -36,7 +36,7 @@ pub(super) struct Calls<'a> {
     is_asked: bool,
     hint: Option<ReplicaId>,
     open: Vec<OpenCall<'a>>,
-    /// The request's beginning, postponed by the time in which a replica worked on it.
+    /// The request's beginning or the last sign of an election, postponed by the time in which a replica worked on it.
     outage_since: Instant,
     working_since: Option<Instant>,
     /// The latest wait was for a replica that worked.
@@ -116,6 +116,12 @@ impl<'a> Calls<'a> {
             Attempt::Missing(_) | Attempt::Later(_) => self.order.may_be_stale = true,
             Attempt::Unknown(_) => self.order.silent.push(replica),
             Attempt::Busy if !self.is_open() => (self.outage_since, self.working_since) = (time::now(), None),
+            // On busy disks an election takes several slow syncs in a row. The group works meanwhile, so that is no outage.
+            Attempt::Electing => {
+                runtime::probe!("consensus-client-waited-for-an-election");
+                self.hint = None;
+                (self.outage_since, self.working_since) = (time::now(), None);
+            }
             _ => {}
         }
     }

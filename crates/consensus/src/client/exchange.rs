@@ -142,7 +142,9 @@ impl Client {
                     order.note_silent(place.replica);
                     self.try_next_replica(&mut order, None, deadline).await;
                 }
-                Attempt::Busy | Attempt::NodeBusy(_) | Attempt::TooOld => self.try_next_replica(&mut order, None, deadline).await,
+                Attempt::Electing | Attempt::Busy | Attempt::NodeBusy(_) | Attempt::TooOld => {
+                    self.try_next_replica(&mut order, None, deadline).await
+                }
                 Attempt::Refused(reason) => return Err(Error::Unavailable { group, reason }),
             }
         }
@@ -177,7 +179,7 @@ impl Client {
                 Attempt::Refused(reason) => return Err(Error::Unavailable { group, reason }),
                 Attempt::Missing(_) => format!("node {} does not have drive {}", place.node, place.drive),
                 Attempt::Elsewhere(_, why) | Attempt::Unknown(why) | Attempt::Later(why) => why,
-                Attempt::Busy | Attempt::NodeBusy(_) | Attempt::TooOld => "it is busy".to_owned(),
+                Attempt::Electing | Attempt::Busy | Attempt::NodeBusy(_) | Attempt::TooOld => "it is busy".to_owned(),
             };
             if time::now() + STEP_PAUSE >= deadline {
                 return Err(Error::Unknown { group, reason });

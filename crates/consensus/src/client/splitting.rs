@@ -141,7 +141,9 @@ impl Client {
             Attempt::Reply(reply) => decode(&reply).map_err(|error| error.to_string()),
             Attempt::Elsewhere(_, reason) | Attempt::Refused(reason) | Attempt::NodeBusy(reason) => Err(reason),
             Attempt::Missing(_) => Err(format!("node {} does not have drive {}", place.node, place.drive)),
-            Attempt::Unknown(_) | Attempt::Later(_) | Attempt::Busy | Attempt::TooOld => Err(format!("drive {} is silent", place.drive)),
+            Attempt::Unknown(_) | Attempt::Later(_) | Attempt::Electing | Attempt::Busy | Attempt::TooOld => {
+                Err(format!("drive {} is silent", place.drive))
+            }
         }
     }
 

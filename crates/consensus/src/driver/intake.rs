@@ -5,7 +5,7 @@ use super::{Driver, TURN_BYTES_MAX};
 use crate::history::Comparison;
 use crate::input::Input;
 use crate::log::Key;
-use crate::replica::{Command, Replica};
+use crate::replica::{Command, LogCondition, Replica};
 use crate::wire::{Answer, Note};
 use bytes::Bytes;
 use protocol::{NodeId, ReplicaId};
@@ -173,9 +173,8 @@ impl Driver {
 
     /// Send the answers to heartbeats that wait for a slow log. A log without room is not slow.
     fn answer_heartbeats(&mut self, now: time::Instant) {
-        let is_stalled = || self.shared.rpc.is_stalled(Target::drive(self.shared.node, Class::Control, self.drive));
         let waiting = self.replicas.values_mut().filter(|replica| !replica.waiting.is_empty() && !self.held.has(replica.key));
-        let answers: Vec<_> = waiting.map(|replica| (replica.key, replica.take_heartbeat_answers(now, is_stalled))).collect();
+        let answers: Vec<_> = waiting.map(|replica| (replica.key, replica.take_heartbeat_answers(now))).collect();
         for (key, messages) in answers {
             self.send(key, messages);
         }
@@ -298,7 +297,10 @@ impl Driver {
         self.ticks += 1;
         let (mut tell, mut at_rest) = (Vec::new(), Vec::new());
         let (tail, kept) = (self.tail_bytes(), self.kept_bytes(now));
+        let is_stalled = self.shared.rpc.is_stalled(Target::drive(self.shared.node, Class::Control, self.drive));
+        let condition = if is_stalled { LogCondition::Stalled } else { LogCondition::Working };
         for replica in self.replicas.values_mut() {
+            replica.log_wait.condition = if self.held.has(replica.key) { LogCondition::Full } else { condition };
             replica.raw.mut_store().tail = replica.stays(tail, kept, now);
             replica.tick_reads();
             replica.finish_exchange();

@@ -1,15 +1,12 @@
 //! A leader on a slow or full drive, or on a node that stops, hands leadership to another voter.
 
 use super::Replica;
+use super::drive_lag::{DriveLag, LogIndexes};
+use super::slow_log::LogCondition;
 use protocol::ReplicaId;
-use runtime::rpc::flow::lag_after;
 use runtime::time::Instant;
 use std::time::Duration;
 
-/// How far a leader's drive may lag behind a majority of the others. A checkpoint delays a healthy drive for less.
-pub(super) const SLOW_DRIVE: Duration = Duration::from_millis(500);
-/// Where the majority is slow too, it may lag by a multiple of their time, up to this.
-const SLOW_DRIVE_MAX: Duration = Duration::from_secs(3);
 /// The least time between two handovers because of the drive: the successor's drive may be no better.
 pub(super) const HANDOVER_PAUSE: Duration = Duration::from_secs(10);
 /// How far a chosen successor may lag behind the commit index.
@@ -17,46 +14,29 @@ const LAG_ENTRIES_MAX: u64 = 64;
 
 #[derive(Default)]
 pub(super) struct Handover {
-    /// While its drive lags behind a majority: the commit index when the lag was noticed, the time, and the lag that is tolerated.
-    outrun: Option<(u64, Instant, Duration)>,
-    /// An entry that is timed until a majority has it, and the first and the latest tick at which none had.
-    timed: Option<(u64, Instant, Instant)>,
+    /// Only while it leads.
+    lag: Option<DriveLag>,
     /// The time and the term of the last handover.
     last: Option<(Instant, u64)>,
 }
 
-impl Handover {
-    /// Count a tick. Returns how long a majority has needed for a recent entry, at least.
-    fn time_majority(&mut self, committed: u64, last: u64, now: Instant) -> Duration {
-        let needed = self.timed.map_or(Duration::ZERO, |(_, first, latest)| latest.saturating_duration_since(first));
-        self.timed = match self.timed {
-            Some((index, first, _)) if committed < index && index <= last => Some((index, first, now)),
-            _ => (committed < last).then_some((last, now, now)),
-        };
-        needed
-    }
-}
-
 impl Replica {
-    /// Hand leadership over if this drive has not synced, for [`SLOW_DRIVE`], entries that a majority of the others has. A leader cannot
-    /// answer before its own drive has synced. The comparison is relative, so nothing happens if all drives are slow.
+    /// Count a tick, and hand leadership over if this drive [lags](DriveLag) far behind a majority of the others.
     pub(super) fn leave_slow_drive(&mut self, now: Instant) -> bool {
-        let (committed, persisted) = (self.raw.raft.raft_log.committed, self.raw.raft.raft_log.persisted);
-        let majority = self.handover.time_majority(committed, self.raw.raft.raft_log.last_index(), now);
-        if !self.leads() || committed <= persisted {
-            self.handover.outrun = None;
+        let (leads, term) = (self.leads(), self.raw.raft.term);
+        self.handover.lag.take_if(|lag| !leads || lag.term != term);
+        if !leads {
             return false;
         }
-        let noticed = (committed, now, lag_after(majority, SLOW_DRIVE).min(SLOW_DRIVE_MAX));
-        let (index, since, tolerated) = *self.handover.outrun.get_or_insert(noticed);
-        if index <= persisted {
-            self.handover.outrun = Some(noticed);
+        let log = &self.raw.raft.raft_log;
+        let indexes = LogIndexes { last: log.last_index(), committed: log.committed, persisted: log.persisted };
+        let is_stalled = self.log_wait.condition != LogCondition::Working;
+        let Some(late) = self.handover.lag.get_or_insert_with(|| DriveLag::new(term, now)).tick(indexes, is_stalled, now) else {
             return false;
-        }
-        let late = now.saturating_duration_since(since);
+        };
         // Pause after a failed handover too: the group takes no command during one, and a slow leader is better than that.
         let lately = self.handover.last.is_some_and(|(at, _)| now.saturating_duration_since(at) < HANDOVER_PAUSE);
-        if late < tolerated || lately || self.raw.raft.lead_transferee.is_some() {
+        if lately || self.raw.raft.lead_transferee.is_some() {
             return false;
         }
         let Some(successor) = self.successor() else { return false };

@@ -20,7 +20,7 @@ impl Replica {
             return;
         }
         if !self.leads() {
-            let _ = waiter.send((Answer::NotLeader { leader: self.leader() }, Bytes::new()));
+            let _ = waiter.send(self.redirect());
             return;
         }
         let uncommitted = self.raw.raft.uncommitted_size();

@@ -1,9 +1,12 @@
 //! A follower whose log is slow still answers heartbeats. Otherwise a long sync on a majority would hold up reads and depose the leader,
 //! and no successor would be faster. An election also gets more time on slow logs, because it needs two syncs in a row.
+//! Meanwhile the voters tell their clients that the election is under way, so that these do not take it for an outage.
 //!
 //! Always holds: an answer leaves early only if its term is durable. It acknowledges no entry.
 
 use super::Replica;
+use crate::wire::{Answer, ELECTING};
+use bytes::Bytes;
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 use runtime::rpc::flow::BACKLOG_MAX;
@@ -15,8 +18,22 @@ const STALLED_WAIT: Duration = Duration::from_secs(3);
 /// The most ticks that a candidate adds to its timeout. Its own drive may have hung, which says nothing about those of the voters.
 pub(super) const VOTE_TICKS_MAX: usize = 20;
 
+/// Whether the log of a replica gets on.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum LogCondition {
+    /// However slowly.
+    #[default]
+    Working,
+    /// Its drive stands still.
+    Stalled,
+    /// Its records wait for room.
+    Full,
+}
+
 #[derive(Default)]
 pub(crate) struct LogWait {
+    /// The driver sets it before each tick.
+    pub condition: LogCondition,
     /// The number of the latest ready with a new term or vote.
     pub voted_in: u64,
     /// The number of the oldest waiting ready, and when a tick first saw it as that.
@@ -41,12 +58,23 @@ impl Replica {
         waits
     }
 
-    /// Take the answers to heartbeats that wait behind entries. Called at each tick; `is_stalled` says whether the drive stands still.
-    pub(crate) fn take_heartbeat_answers(&mut self, now: Instant, is_stalled: impl Fn() -> bool) -> Vec<Message> {
+    /// The answer to a request that needs a leader. It says [`ELECTING`] while this replica waits for votes to be synced.
+    ///
+    /// A minority that is cut off fails its pre-votes, and so syncs no vote. Its clients still learn of the outage in time.
+    pub(super) fn redirect(&self) -> (Answer, Bytes) {
+        let leader = self.leader();
+        // No ticks are counted during a switch to a snapshot.
+        let waits_for_votes = self.log_wait.vote_ticks > 0 && !self.takes_snapshot();
+        let is_electing = leader.is_none() && waits_for_votes && self.log_wait.condition == LogCondition::Working;
+        (Answer::NotLeader { leader }, if is_electing { Bytes::from_static(ELECTING) } else { Bytes::new() })
+    }
+
+    /// Take the answers to heartbeats that wait behind entries. Called at each tick.
+    pub(crate) fn take_heartbeat_answers(&mut self, now: Instant) -> Vec<Message> {
         let Some(number) = self.waiting.front().map(|ready| ready.number) else { return Vec::new() };
         self.log_wait.oldest.take_if(|(oldest, _)| *oldest != number);
         let waited = now.saturating_duration_since(self.log_wait.oldest.get_or_insert((number, now)).1);
-        let is_hung = waited >= BACKLOG_MAX || (waited >= STALLED_WAIT && is_stalled());
+        let is_hung = waited >= BACKLOG_MAX || (waited >= STALLED_WAIT && self.log_wait.condition == LogCondition::Stalled);
         if is_hung || number <= self.log_wait.voted_in || self.takes_snapshot() {
             return Vec::new();
         }

@@ -1,6 +1,7 @@
 //! What a replica takes, and when it waits.
 
-use super::handover::{HANDOVER_PAUSE, SLOW_DRIVE};
+use super::drive_lag::{LAG_MIN, PERIOD};
+use super::handover::HANDOVER_PAUSE;
 use super::slow_log::VOTE_TICKS_MAX;
 use super::*;
 use crate::log::tests::MemoryDisk;
@@ -119,39 +120,10 @@ fn raft_stands_still_while_a_snapshot_is_switched_to() {
     assert!(std::panic::catch_unwind(ticks).is_err());
 }
 
-#[test]
-fn a_leader_whose_drive_is_slower_than_the_others_hands_over() {
-    let mut replica = lonely_leader();
-    let mut ready = replica.raw.ready();
-    let entries = ready.take_entries();
-    let last = entries.last().unwrap().index;
-    replica.raw.mut_store().append(&entries);
-    let number = ready.number();
-    replica.raw.advance_append_async(ready);
-    let now = runtime::time::now();
-    let late = now + SLOW_DRIVE + HANDOVER_PAUSE;
-    replica.tick(now);
-    replica.tick(late);
-    assert_eq!(replica.raw.raft.lead_transferee, None, "nobody else has it either");
-    for peer in [2, 3] {
-        let mut message = Message::default();
-        message.set_msg_type(raft::eraftpb::MessageType::MsgAppendResponse);
-        (message.from, message.to, message.term, message.index) = (peer, 1, replica.raw.raft.term, last);
-        replica.raw.step(message).unwrap();
-    }
-    assert_eq!(replica.raw.raft.raft_log.committed, last);
-    replica.tick(late);
-    replica.tick(late + SLOW_DRIVE / 2);
-    assert_eq!(replica.raw.raft.lead_transferee, None, "not yet");
-    let mut healthy = replica;
-    healthy.raw.on_persist_ready(number);
-    healthy.tick(late + SLOW_DRIVE);
-    assert_eq!(healthy.raw.raft.lead_transferee, None, "its drive has it now");
-}
-
-/// A leader whose entries all others have, and its own drive not yet.
+/// A leader whose entries all others have, and its own drive not yet. That stands still.
 fn outrun_leader() -> Replica {
     let mut replica = lonely_leader();
+    replica.log_wait.condition = LogCondition::Stalled;
     let mut ready = replica.raw.ready();
     let entries = ready.take_entries();
     replica.raw.mut_store().append(&entries);
@@ -166,16 +138,26 @@ fn outrun_leader() -> Replica {
 }
 
 #[test]
+fn a_working_drive_is_not_left_in_the_first_period_of_any_term() {
+    let mut replica = outrun_leader();
+    replica.log_wait.condition = LogCondition::Working;
+    let now = runtime::time::now();
+    assert!(!replica.leave_slow_drive(now));
+    replica.raw.raft.term += 1;
+    assert_eq!([2, 3, 4].map(|halves| replica.leave_slow_drive(now + PERIOD * halves / 2)), [false, false, true]);
+}
+
+#[test]
 fn a_slow_drive_is_left_once_in_a_while() {
     let mut replica = outrun_leader();
     let now = runtime::time::now();
     replica.tick(now);
-    replica.tick(now + SLOW_DRIVE);
+    replica.tick(now + LAG_MIN);
     assert!(replica.raw.raft.lead_transferee.is_some());
     replica.raw.raft.lead_transferee = None;
-    replica.tick(now + 2 * SLOW_DRIVE);
+    replica.tick(now + 2 * LAG_MIN);
     assert_eq!(replica.raw.raft.lead_transferee, None, "whoever it was given to may be as slow");
-    replica.tick(now + SLOW_DRIVE + HANDOVER_PAUSE);
+    replica.tick(now + LAG_MIN + HANDOVER_PAUSE);
     assert!(replica.raw.raft.lead_transferee.is_some());
 }
 
@@ -190,10 +172,10 @@ fn a_slow_drive_is_left_as_soon_as_somebody_is_there_to_lead() {
     let now = runtime::time::now();
     replica.tick(now);
     heard(&mut replica, false);
-    replica.tick(now + SLOW_DRIVE);
+    replica.tick(now + LAG_MIN);
     assert_eq!(replica.raw.raft.lead_transferee, None, "nobody is heard of");
     heard(&mut replica, true);
-    replica.tick(now + 2 * SLOW_DRIVE);
+    replica.tick(now + 2 * LAG_MIN);
     assert!(replica.raw.raft.lead_transferee.is_some(), "nothing was handed over yet, so there is nothing to pause after");
 }
 
@@ -214,6 +196,36 @@ fn a_candidate_waits_for_the_sync_of_its_vote_and_as_long_for_those_of_the_voter
         replica.waiting.clear();
         assert_eq!((1..100).find(|_| gives_up(&mut replica)), Some(timeout_ticks + added_ticks));
     }
+}
+
+#[test]
+fn a_replica_tells_of_an_election_only_while_votes_are_synced_on_a_working_drive() {
+    let tells = |replica: &mut Replica| {
+        let (waiter, mut command) = oneshot::channel();
+        replica.propose(vec![1], waiter);
+        let (waiter, mut query) = oneshot::channel();
+        replica.read(Query { query: Bytes::new(), since: runtime::time::now(), waiter });
+        let (answer, body) = command.try_recv().unwrap();
+        assert_eq!(answer, Answer::NotLeader { leader: None });
+        assert_eq!(query.try_recv().unwrap(), (answer, body.clone()));
+        body == b"electing"[..]
+    };
+    let mut replica = voter(&[]);
+    let now = runtime::time::now();
+    (0..50).for_each(|_| _ = replica.tick(now));
+    assert!(!tells(&mut replica), "no voter answers its pre-votes");
+    replica.raw.raft.become_candidate();
+    replica.log_wait.voted_in = 1;
+    replica.waiting.push_back(PendingReady { number: 1, batch: 1, messages: Vec::new(), snapshot: None });
+    for condition in [LogCondition::Stalled, LogCondition::Full, LogCondition::Working] {
+        replica.log_wait.condition = condition;
+        replica.tick(now);
+        assert_eq!(tells(&mut replica), condition == LogCondition::Working);
+    }
+    replica.waiting.clear();
+    assert!(tells(&mut replica), "the voters sync now");
+    (0..3).for_each(|_| _ = replica.tick(now));
+    assert!(!tells(&mut replica), "they have had as long as it needed itself");
 }
 
 #[test]
