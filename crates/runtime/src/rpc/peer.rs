@@ -3,6 +3,9 @@
 //! One task encrypts and copies all bytes of a connection, so a core bounds it. *Further* bulk links lift that bound. They serve only
 //! while the peer is *fast*: a slow network gains nothing from them, and a node accepts only so many connections.
 //!
+//! Small calls cost that task time too, but they gain from sharing the writes of one connection. So they make a peer fast only behind a
+//! deep backlog, and leave the first link only while it has one.
+//!
 //! Always holds:
 //! - A further link gets calls only while it and the first one work. So a failure to dial it fails no call.
 //! - The first bulk link alone says whether the peer is reachable, as the others may never be dialled again.
@@ -22,17 +25,24 @@ use crate::time::{Instant, now};
 
 /// Every release accepts four connections of a class. That leaves one for a renewal.
 const BULK_LINKS: usize = 3;
-/// Smaller calls do not make a peer fast, as they gain from sharing a connection's writes.
+/// Calls that move fewer bytes are small.
 const LARGE_CALL_BYTES: usize = 128 << 10;
 /// A peer is fast once the bytes of so many large calls have moved within a tick: 64 MiB/s.
 const FAST_CALLS: usize = 128;
-/// It stays so for this long.
+/// Or once so many small calls were answered within a tick. Each costs about as much as 32 KiB of a large one.
+const FAST_SMALL_CALLS: usize = 512;
+/// A deep backlog: the pending bytes of 64 small calls.
+const BACKLOG_BYTES: usize = 64 * LARGE_CALL_BYTES;
+/// A peer stays fast for this long.
 const FAST_FOR: Duration = Duration::from_secs(2);
 
 pub(super) struct Peer {
     pub control: Arc<Link>,
     bulk: [BulkLink; BULK_LINKS],
-    throughput: Mutex<Throughput>,
+    /// In bytes.
+    large_calls: Throughput,
+    /// In calls.
+    small_calls: Throughput,
 }
 
 struct BulkLink {
@@ -41,12 +51,40 @@ struct BulkLink {
     pending_bytes: Arc<AtomicUsize>,
 }
 
+/// Whether calls of one kind have lately been answered fast.
 #[derive(Default)]
-struct Throughput {
-    /// Of the large calls that were answered in the tick up to `tick_end`.
-    bytes: usize,
+struct Throughput(Mutex<TickCount>);
+
+#[derive(Default)]
+struct TickCount {
+    /// What was answered in the tick up to `tick_end`.
+    amount: usize,
     tick_end: Option<Instant>,
     fast_until: Option<Instant>,
+}
+
+impl Throughput {
+    /// `fast_amount` within one tick makes the peer fast.
+    fn add(&self, amount: usize, fast_amount: usize) {
+        let now = now();
+        let mut count = self.count();
+        if count.tick_end.is_none_or(|end| end <= now) {
+            count.tick_end = Some(now + TICK);
+            count.amount = 0;
+        }
+        count.amount += amount;
+        if count.amount >= fast_amount {
+            count.fast_until = Some(now + FAST_FOR);
+        }
+    }
+
+    fn is_fast(&self) -> bool {
+        self.count().fast_until.is_some_and(|until| now() < until)
+    }
+
+    fn count(&self) -> MutexGuard<'_, TickCount> {
+        self.0.lock().expect("nothing panics under this lock")
+    }
 }
 
 impl BulkLink {
@@ -62,7 +100,8 @@ impl Peer {
         let third = link(Class::Bulk, Vec::new());
         let bulk = [link(Class::Bulk, vec![second.clone(), third.clone()]), second, third];
         let control = link(Class::Control, bulk.to_vec());
-        Peer { control, bulk: bulk.map(|link| BulkLink { link, pending_bytes: Arc::default() }), throughput: Mutex::default() }
+        let bulk = bulk.map(|link| BulkLink { link, pending_bytes: Arc::default() });
+        Peer { control, bulk, large_calls: Throughput::default(), small_calls: Throughput::default() }
     }
 
     /// Call and wait for the reply until `deadline`.
@@ -89,7 +128,7 @@ impl Peer {
     /// The working link with the fewest pending bytes. If even that has some, another is dialled for later calls.
     fn choose_bulk(&self) -> &BulkLink {
         let first = &self.bulk[0];
-        if first.pending_bytes() == 0 || !self.is_fast() || !first.link.is_working() {
+        if !self.needs_further_links() || !first.link.is_working() {
             return first;
         }
         let chosen = self.bulk.iter().filter(|bulk| bulk.link.is_working()).min_by_key(|bulk| bulk.pending_bytes()).unwrap_or(first);
@@ -103,24 +142,17 @@ impl Peer {
         chosen
     }
 
-    fn is_fast(&self) -> bool {
-        self.throughput().fast_until.is_some_and(|until| now() < until)
+    fn needs_further_links(&self) -> bool {
+        let pending_bytes = self.bulk[0].pending_bytes();
+        (pending_bytes > 0 && self.large_calls.is_fast()) || (pending_bytes >= BACKLOG_BYTES && self.small_calls.is_fast())
     }
 
     fn note_moved(&self, bytes: usize) {
         let large_bytes = crate::shrinkable("large-call", LARGE_CALL_BYTES, 2 << 10);
-        if bytes < large_bytes {
-            return;
-        }
-        let now = now();
-        let mut throughput = self.throughput();
-        if throughput.tick_end.is_none_or(|end| end <= now) {
-            throughput.tick_end = Some(now + TICK);
-            throughput.bytes = 0;
-        }
-        throughput.bytes += bytes;
-        if throughput.bytes >= FAST_CALLS * large_bytes {
-            throughput.fast_until = Some(now + FAST_FOR);
+        if bytes >= large_bytes {
+            self.large_calls.add(bytes, FAST_CALLS * large_bytes);
+        } else if self.bulk.iter().map(BulkLink::pending_bytes).sum::<usize>() >= BACKLOG_BYTES {
+            self.small_calls.add(1, FAST_SMALL_CALLS);
         }
     }
 
@@ -140,9 +172,5 @@ impl Peer {
 
     pub fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
         std::iter::once(&self.control).chain(self.bulk.iter().map(|bulk| &bulk.link))
-    }
-
-    fn throughput(&self) -> MutexGuard<'_, Throughput> {
-        self.throughput.lock().expect("nothing panics under this lock")
     }
 }

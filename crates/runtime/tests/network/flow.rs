@@ -25,6 +25,7 @@ pub const CLAIMS: &[Claim] = &[
     ("a-hung-drive-is-a-stall-until-it-answers", || Box::pin(a_hung_drive_stalls())),
     ("small-frames-overtake-large-ones", || Box::pin(small_frames_overtake())),
     ("only-a-fast-peer-gets-three-bulk-connections", || Box::pin(a_fast_peer_gets_three_connections())),
+    ("small-calls-get-three-bulk-connections-only-under-load", || Box::pin(small_calls_get_three_connections())),
 ];
 
 const ECHO: Method = Method(0x0101);
@@ -88,6 +89,16 @@ impl Nodes {
         self.call_with_patience(method, body, STALLED_AFTER)
     }
 
+    /// The time that `callers` need for 3072 calls of 16 KiB in all, each with one under way.
+    async fn time_small_calls(&self, callers: usize) -> Duration {
+        let caller = |_| async move {
+            for _ in 0..3072 / callers {
+                assert!(self.call(ECHO, &LARGE[..16 << 10]).await);
+            }
+        };
+        time(join_all((0..callers).map(caller))).await.0
+    }
+
     fn call_with_patience(&self, method: Method, body: &'static [u8], limit: Duration) -> Task<bool> {
         let client = self.client.clone();
         self.one.spawn(async move {
@@ -135,6 +146,26 @@ async fn a_fast_peer_gets_three_connections() {
         sleep(ms(35_000)).await;
         assert_eq!(side::connections(&nodes.one).open, 0);
     }
+}
+
+async fn small_calls_get_three_connections() {
+    // A simulated connection has a fixed window. At this latency that bounds it, as one core bounds a real one.
+    side::set_default_link(side::Link::calm(ms(1)..Duration::from_micros(1100)));
+    let nodes = Nodes::start(1 << 30).await;
+    let on_one = nodes.time_small_calls(48).await;
+    assert!(on_one < 6 * TICK, "{on_one:?} are too slow for further connections anyway");
+    assert_eq!(side::connections(&nodes.one).open, 1, "a light load shares its writes");
+    for _ in 0..3 {
+        assert_eq!(join_all((0..256).map(|_| nodes.call(WAIT, &[]))).await, [true; 256]);
+    }
+    assert_eq!(side::connections(&nodes.one).open, 1, "more would not help a backlog that waits for drives");
+
+    nodes.time_small_calls(256).await;
+    assert_eq!(side::connections(&nodes.one).open, 3);
+    let on_three = nodes.time_small_calls(256).await;
+    assert!(on_three * 5 < on_one * 2, "each carries about a third: {on_three:?} after {on_one:?}");
+    let light_again = nodes.time_small_calls(48).await;
+    assert!(light_again * 5 > on_one * 4, "a light load returns to the first: {light_again:?} after {on_one:?}");
 }
 
 async fn a_paused_caller_blames_nobody() {
