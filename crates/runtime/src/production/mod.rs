@@ -4,6 +4,8 @@
 mod cgroup;
 mod clock;
 mod disk;
+#[cfg(target_env = "gnu")]
+mod heaps;
 pub(crate) mod hosts;
 mod mounts;
 mod net;

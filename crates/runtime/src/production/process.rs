@@ -5,20 +5,10 @@ use std::future::Future;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Buffers of at least this many bytes are given back to the system when they are freed. Fixed, because glibc would
-/// otherwise raise it to the size of the largest buffer freed so far, and from then on keep such buffers in its heaps.
-#[cfg(target_env = "gnu")]
-const MMAP_THRESHOLD_BYTES: libc::c_int = 4 << 20;
-/// Free bytes at the end of a heap that are kept for the next allocation.
-#[cfg(target_env = "gnu")]
-const TRIM_THRESHOLD_BYTES: libc::c_int = 8 << 20;
-/// Heaps: by default there are eight per core, and what a burst leaves in one of them does not serve the others.
-#[cfg(target_env = "gnu")]
-const HEAPS_MAX: libc::c_int = 4;
-
 /// Run `future` on a new multi-threaded executor; everything that it started ends with it.
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
-    bound_the_allocator();
+    #[cfg(target_env = "gnu")]
+    super::heaps::configure(cores(), memory_bytes().unwrap_or(0).min(memory_limit_bytes().unwrap_or(u64::MAX)));
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("the system gives threads");
     let output = executor.block_on(future);
     executor.shutdown_timeout(std::time::Duration::from_secs(1));
@@ -68,19 +58,6 @@ pub fn memory_limit_bytes() -> Option<u64> {
 /// Disable core dumps, and access to this process's memory by other processes of the same user. The memory holds every secret.
 pub fn forbid_core_dumps() -> std::io::Result<()> {
     Ok(rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?)
-}
-
-/// Keep what is resident close to what is in use: a bound on memory is worth nothing if glibc keeps as much again in its heaps. In a node
-/// it holds the database pages.
-fn bound_the_allocator() {
-    #[cfg(target_env = "gnu")]
-    for (parameter, value) in
-        [(libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES), (libc::M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES), (libc::M_ARENA_MAX, HEAPS_MAX)]
-    {
-        // SAFETY: mallopt takes two numbers and locks for itself.
-        let taken = unsafe { libc::mallopt(parameter, value) };
-        debug_assert_eq!(taken, 1, "parameter {parameter} of the allocator is not {value}");
-    }
 }
 
 /// Tells systemd that the process serves, if `NOTIFY_SOCKET` asks for that: see sd_notify(3). Fails if the socket takes no message.
