@@ -6,6 +6,7 @@
 //! - Operations are served one at a time, so a busy drive is slow for all its users. The head of a hard disk has a queue of its own.
 
 mod disk;
+mod record;
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
@@ -14,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use self::disk::{Mount, MountOwner, SimDisk};
+use self::record::FaultRecord;
 use super::content::{Cut, View};
 use super::fault::{Fault, FaultMark};
 use super::habits::{HabitState, Habits, Kind};
@@ -69,6 +71,9 @@ pub(super) struct State {
     pub temper: Option<HabitState>,
     pub hard_disk: Option<HardDisk>,
     busy_until: Option<Instant>,
+    /// The end of the last [delay](SimDrive::delay).
+    delayed_until: Option<Instant>,
+    record: FaultRecord,
     busy_time: Duration,
     operations: u64,
     syncs: u64,
@@ -119,6 +124,8 @@ impl SimDrive {
             temper: None,
             hard_disk: None,
             busy_until: None,
+            delayed_until: None,
+            record: FaultRecord::default(),
             busy_time: Duration::ZERO,
             operations: 0,
             syncs: 0,
@@ -196,6 +203,7 @@ impl SimDrive {
         let mut platter = copy.state().platter.clone();
         platter.close_everything();
         self.state().platter = platter;
+        self.note_damage("");
         self.empty_cache();
     }
 
@@ -218,8 +226,10 @@ impl SimDrive {
         self.end_mounts(|_| true);
         other.end_mounts(|_| true);
         std::mem::swap(&mut self.state().platter, &mut other.state().platter);
-        self.empty_cache();
-        other.empty_cache();
+        for drive in [self, other] {
+            drive.empty_cache();
+            drive.note_damage("");
+        }
     }
 
     /// The processes that had it mounted are no more; what they wrote stays, synced or not.
@@ -232,6 +242,7 @@ impl SimDrive {
         // A mount made by the simulator belongs to the machine that has the drive.
         let ended = self.end_mounts(|of| of == machine || of == 0);
         ended.iter().for_each(|mount| mount.abandon_jobs());
+        self.forget_past_impairments();
     }
 
     fn end_mounts(&self, which: impl Fn(u64) -> bool) -> Vec<Arc<Mount>> {
@@ -291,6 +302,9 @@ impl SimDrive {
                 state.gone = reason.map(str::to_string);
             }
         }
+        if reason.is_some() {
+            self.note_damage("");
+        }
         self.body.changed.notify_waiters();
     }
 
@@ -312,24 +326,27 @@ impl SimDrive {
 
     /// Operations take `factor` times as long, and the seeks and transfers of a hard disk a tenth of that factor; 1 is healthy.
     pub fn set_slow(&self, factor: u32) {
-        self.state().slow = factor.max(1);
+        self.impair(|state| state.slow = factor.max(1));
     }
 
     /// No operation that begins in the next `span` returns before its end, as on a disk that spins up or resets. A power cut ends that.
     pub fn delay(&self, span: Duration) {
-        let mut state = self.state();
-        state.busy_until = state.busy_until.max(super::clock::true_now().map(|now| now + span));
+        let until = super::clock::true_now().map(|now| now + span);
+        self.impair(|state| {
+            state.busy_until = state.busy_until.max(until);
+            state.delayed_until = state.delayed_until.max(until);
+        });
     }
 
     /// Files in `folder` ("" is the whole drive) are read and written at this speed, rounded to whole nanoseconds a byte. Panics at zero.
     pub fn set_bandwidth(&self, folder: &'static str, bytes_per_second: u64) {
-        self.state().throttled = Some((folder, 1_000_000_000u64.div_ceil(bytes_per_second)));
+        self.impair(|state| state.throttled = Some((folder, 1_000_000_000u64.div_ceil(bytes_per_second))));
     }
 
     /// Syncs that begin or are under way do not come back, and make nothing durable, until this is undone. Each holds one of
     /// the drive's few threads, so that soon nothing of the drive answers.
     pub fn set_stuck(&self, stuck: bool) {
-        self.state().stuck = stuck;
+        self.impair(|state| state.stuck = stuck);
         self.body.changed.notify_waiters();
     }
 
@@ -340,12 +357,15 @@ impl SimDrive {
 
     /// Limit free space to `bytes`, so that it runs out in the middle of a write. `None` lifts the limit.
     pub fn set_free(&self, bytes: Option<u64>) {
-        self.state().platter.free_max = bytes.map(|bytes| bytes / super::pages::PAGE_BYTES);
+        self.impair(|state| state.platter.free_max = bytes.map(|bytes| bytes / super::pages::PAGE_BYTES));
     }
 
     /// Changing a file fails with EIO if its path contains one of `parts`. `""` is in every path. All other changes work.
     pub fn set_refuses_writes(&self, parts: &[&'static str]) {
         self.state().refuses_writes = parts.to_vec();
+        if !parts.is_empty() {
+            self.note_damage("");
+        }
     }
 
     /// From now on its files say how many blocks they take, as on ext4. By default they do not, so that holes count as used space, and
@@ -356,33 +376,37 @@ impl SimDrive {
 
     /// Files in `folder` cannot be opened, as if too many were open; `None` lifts that.
     pub fn set_refuses_opens(&self, folder: Option<&str>) {
-        self.state().refuses_opens = folder.map(str::to_string);
+        self.impair(|state| state.refuses_opens = folder.map(str::to_string));
     }
 
     /// The next read in `folder` ("" is the whole drive) fails with EIO, once.
     pub fn fail_next_read(&self, folder: &str) {
-        self.state().next.failing_read = Some(folder.to_string());
+        self.impair(|state| state.next.failing_read = Some(folder.to_string()));
     }
 
     /// The next sync of a file fails, and drops some of what it should have made durable.
     pub fn fail_next_sync(&self, random: &mut ChaCha12Rng) {
         self.state().next.failing_sync = Some(branch(random));
+        self.note_damage("");
     }
 
     /// The next write in `folder` ("" is the whole drive) is reported as done, and synced, but the old bytes stay.
     pub fn lose_next_write(&self, folder: &str) {
         self.state().next.lost_write = Some(folder.to_string());
+        self.note_damage(folder);
     }
 
     /// The next write in `folder` ("" is the whole drive) is reported as done but lands in another place of that folder. Both
     /// places are wrong then; where there is no other place, the write is lost.
     pub fn misdirect_next_write(&self, folder: &str, random: &mut ChaCha12Rng) {
         self.state().next.misdirected_write = Some((folder.to_string(), branch(random)));
+        self.note_damage(folder);
     }
 
     /// The next read in `folder` ("" is the whole drive) gives the bytes of another place of that folder, once.
     pub fn misdirect_next_read(&self, folder: &str, random: &mut ChaCha12Rng) {
         self.state().next.misdirected_read = Some((folder.to_string(), branch(random)));
+        self.note_damage(folder);
     }
 
     /// Whether a fault that was to strike once has not struck yet.
@@ -395,11 +419,13 @@ impl SimDrive {
 
     /// Flip a bit in each of `bytes` bytes of file `name` as they are shown, until they are written again.
     pub fn rot(&self, name: &str, offset: u64, bytes: u64, random: &mut ChaCha12Rng) -> Result<()> {
+        self.note_damage(name);
         self.state().platter.rot(name, offset, bytes, random).map_err(|fault| self.error(name, fault))
     }
 
     /// Make the sectors of this range of file `name` unreadable (EIO), until they are written again.
     pub fn damage(&self, name: &str, offset: u64, bytes: u64) -> Result<()> {
+        self.note_damage(name);
         self.state().platter.damage(name, offset, bytes).map_err(|fault| self.error(name, fault))
     }
 
@@ -506,6 +532,7 @@ impl State {
             }
             cut => {
                 let (_, random) = cut.take()?;
+                self.record.was_impaired = true;
                 self.was_cut = true;
                 Some(random)
             }

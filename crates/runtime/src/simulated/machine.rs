@@ -74,6 +74,11 @@ impl Machine {
         Machine { id: madsim::plugin::node(), name: "caller".into(), drives: Vec::new().into() }
     }
 
+    /// Whether the present task runs on this machine.
+    pub fn runs_caller(&self) -> bool {
+        super::machine_or_simulator() == self.number()
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
         &self.name
