@@ -24,7 +24,32 @@ impl Filling {
     }
 }
 
+/// Whole shards of one slot, **not verified**.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct ShardBatch {
+    /// Each blob, with the bytes of its shard.
+    pub lengths: Vec<(BlobId, u32)>,
+    /// The shards in that order, one after another.
+    pub bytes: Vec<u8>,
+}
+
 impl Slot {
+    /// [`Slot::read_shards`], copied into one buffer.
+    pub async fn read_batch<F: Future>(
+        &self,
+        blobs: BTreeSet<BlobId>,
+        bytes_max: usize,
+        turn: impl Fn() -> F,
+    ) -> Result<ShardBatch, Refusal> {
+        let mut batch = ShardBatch::default();
+        for (blob, shard) in self.read_shards(blobs, bytes_max, turn).await? {
+            batch.lengths.push((blob, u32::try_from(shard.len()).expect("a shard's header has its length in 32 bits")));
+            batch.bytes.extend_from_slice(&shard);
+        }
+        Ok(batch)
+    }
+
     /// The former name of [`Slot::delete`].
     #[doc(hidden)]
     pub async fn bury(self: &Arc<Slot>, blobs: Vec<BlobId>) -> WriteResult {

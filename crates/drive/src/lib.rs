@@ -25,6 +25,7 @@ mod unread;
 mod waste;
 
 pub use crate::drive::{Drive, DriveUsage, SLOTS_OF_DRIVE_MAX};
+pub use compat::ShardBatch;
 pub use filling::{Filling, Shards};
 pub use horizon::horizon_in;
 pub use read_error::ReadErrorPolicy;
@@ -32,7 +33,7 @@ pub use record::{block_checksum, block_count, verify_blocks};
 pub use recovery::{Damage, DamagedRange};
 pub use slot::{IDS_PAGE_MAX, LIST_PAGE_MAX, Slot};
 pub use slot_file::{
-    Blocks, Digest, Operation, Page, Positions, STEP_BYTES_MAX, ScrubStep, ShardBatch, SlotFile, Sweep, Verifier, WriteResult, file_name,
+    Blocks, Digest, Operation, Page, Positions, STEP_BYTES_MAX, ScrubStep, SlotFile, Sweep, Verifier, WriteResult, file_name,
 };
 pub use superblock::{Identity, Inspection, NOTES, REQUEST, format, inspect, mount};
 pub use waste::SlotSpace;

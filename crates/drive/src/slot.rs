@@ -15,7 +15,7 @@ use crate::claims::SpaceClaims;
 use crate::prefetch_credit::PrefetchCredit;
 use crate::record::Shard;
 use crate::slot_file::{
-    Blocks, Digest, Operation, Page, Positions, Reading, STEP_BYTES_MAX, ScrubStep, ShardBatch, SlotFile, Sweep, Verifier, WriteResult,
+    Blocks, Digest, Operation, Page, Positions, Reading, STEP_BYTES_MAX, ScrubStep, SlotFile, Sweep, Verifier, WriteResult,
 };
 use crate::{Damage, Refusal};
 use bytes::Bytes;
@@ -300,13 +300,15 @@ impl Slot {
     }
 
     /// The shards of `blobs` in the order of the file, until they have `bytes_max` or more. Absent and unreadable ones are left out.
+    /// They are **not verified**. Neighbours share the buffer that they were read into, which is at most an eighth larger than they are.
+    ///
     /// Awaits `turn` before each step that no prefetch by [`headers`](Self::headers) covers, and holds its result during the step.
-    pub async fn read_batch<F: Future>(
+    pub async fn read_shards<F: Future>(
         &self,
         blobs: BTreeSet<BlobId>,
         bytes_max: usize,
         turn: impl Fn() -> F,
-    ) -> Result<ShardBatch, Refusal> {
+    ) -> Result<Vec<(BlobId, Bytes)>, Refusal> {
         let mut unread = self.run_read(move |file| file.locate(blobs)).await?;
         let mut room = bytes_max;
         unread.retain(|(_, entry)| {
@@ -314,11 +316,11 @@ impl Slot {
             room = room.saturating_sub(entry.shard_bytes as usize);
             has_room
         });
-        let mut batch = ShardBatch::default();
+        let mut batch = Vec::with_capacity(unread.len());
         while !unread.is_empty() {
             let step = Reading::Record.take_step(&mut unread, STEP_BYTES_MAX);
             let _turn = if self.prefetched.spend(&step) { None } else { Some(turn().await) };
-            batch = self.run_read(move |file| file.read_into(&step, &mut batch).map(|()| batch)).await?;
+            batch.extend(self.run_read(move |file| file.read_shards(&step)).await?);
         }
         Ok(batch)
     }

@@ -25,7 +25,7 @@ mod upkeep;
 
 pub(crate) use resuming::EarlierShards;
 pub(crate) use spans::Reading;
-pub use spans::{STEP_BYTES_MAX, ShardBatch};
+pub use spans::STEP_BYTES_MAX;
 pub use sweep::Sweep;
 pub(crate) use upkeep::Syncing;
 

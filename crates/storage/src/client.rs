@@ -218,9 +218,10 @@ impl Client {
         blobs: Vec<BlobId>,
         deadline: Instant,
     ) -> Result<Vec<(BlobId, Bytes)>, Error> {
-        let message = messages::BatchQuery { drive: place.drive, at, blobs };
-        let reply = self.call(place, Class::Bulk, messages::READ_BATCH, Epoch(0), &message, Vec::new(), deadline).await?;
-        messages::decode_batch(&reply.meta, reply.body)
+        let meta = messages::encode(&messages::BatchQuery { drive: place.drive, at, blobs });
+        let call = self.rpc.call_in_parts(place.node, Class::Bulk, messages::READ_BATCH, 0, meta, Vec::new(), self.call_deadline(deadline));
+        let reply = if self.is_patient { self.unless_stalled(place, Class::Bulk, deadline, call).await? } else { call.await? };
+        messages::decode_batch(reply)
     }
 
     /// Seal the slot durably at `epoch`, and return its list. No append succeeds afterwards until it is reopened. All pages share
@@ -393,7 +394,7 @@ impl Client {
     #[allow(clippy::too_many_arguments)] // They are the fields of a request.
     async fn call<T: Serialize>(
         &self,
-        SlotPlace { node, drive }: SlotPlace,
+        place: SlotPlace,
         class: Class,
         method: Method,
         epoch: Epoch,
@@ -401,14 +402,28 @@ impl Client {
         body: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<ReceivedReply, Error> {
-        let call_deadline = if self.is_patient { deadline.max(now() + PATIENT_TIMEOUT) } else { deadline };
-        let call = self.rpc.call(node, class, method, epoch.0, messages::encode(message), body, call_deadline);
+        let call = self.rpc.call(place.node, class, method, epoch.0, messages::encode(message), body, self.call_deadline(deadline));
         if !self.is_patient {
             return Ok(call.await?);
         }
-        let limit = deadline.saturating_duration_since(now());
         // Boxed, so that the calls of other clients stay small.
-        let reply = Box::pin(self.rpc.unless_stalled(Target::drive(node, class, drive), limit, call)).await;
+        Box::pin(self.unless_stalled(place, class, deadline, call)).await
+    }
+
+    fn call_deadline(&self, deadline: Instant) -> Instant {
+        if self.is_patient { deadline.max(now() + PATIENT_TIMEOUT) } else { deadline }
+    }
+
+    /// Await the call of a patient client. It fails if the drive stands still for as long as is left until `deadline`.
+    async fn unless_stalled<R>(
+        &self,
+        SlotPlace { node, drive }: SlotPlace,
+        class: Class,
+        deadline: Instant,
+        call: impl Future<Output = Result<R, runtime::rpc::Error>>,
+    ) -> Result<R, Error> {
+        let limit = deadline.saturating_duration_since(now());
+        let reply = self.rpc.unless_stalled(Target::drive(node, class, drive), limit, call).await;
         Ok(reply.ok_or_else(|| Error::Unknown { detail: format!("drive {drive} of node {node} stood still for {limit:.0?}") })??)
     }
 }

@@ -7,7 +7,7 @@ use crate::Error;
 use bytes::Bytes;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::{BlobId, DriveId, Scheme, wire};
-use runtime::rpc::Method;
+use runtime::rpc::{Method, Reply};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -250,14 +250,34 @@ pub(crate) fn decode_read_reply(meta: &[u8], wants_time: bool) -> Result<(ReadRe
     Ok((decode_reply(meta)?, None))
 }
 
-/// Decode the reply to [`READ_BATCH`].
-pub(crate) fn decode_batch(meta: &[u8], mut body: Bytes) -> Result<Vec<(BlobId, Bytes)>, Error> {
-    let lengths: Vec<(BlobId, u32)> = decode_reply(meta)?;
+/// The reply to [`READ_BATCH`]. Each shard is a part of its body, so that none is copied.
+pub(crate) fn encode_batch(shards: Vec<(BlobId, Bytes)>) -> Reply {
+    let length = |shard: &Bytes| u32::try_from(shard.len()).expect("a shard's header has its length in 32 bits");
+    let lengths: Vec<(BlobId, u32)> = shards.iter().map(|(blob, shard)| (*blob, length(shard))).collect();
+    Reply { meta: encode(&Ok::<_, Error>(lengths)), body: shards.into_iter().map(|(_, shard)| shard).collect() }
+}
+
+/// Decode the reply to [`READ_BATCH`]. Its body is in one part if it came from a peer, and otherwise as [`encode_batch`] left it.
+pub(crate) fn decode_batch(reply: Reply) -> Result<Vec<(BlobId, Bytes)>, Error> {
+    let lengths: Vec<(BlobId, u32)> = decode_reply(&reply.meta)?;
     let announced: u64 = lengths.iter().map(|(_, bytes)| u64::from(*bytes)).sum();
-    if announced != body.len() as u64 {
-        return Err(Error::Corrupt { detail: format!("{} bytes of shards came, {announced} were announced", body.len()) });
+    let came: u64 = reply.body.iter().map(|part| part.len() as u64).sum();
+    if announced != came {
+        return Err(Error::Corrupt { detail: format!("{came} bytes of shards came, {announced} were announced") });
     }
-    Ok(lengths.into_iter().map(|(blob, bytes)| (blob, body.split_to(bytes as usize))).collect())
+    let mut parts = reply.body.into_iter().filter(|part| !part.is_empty());
+    let mut part = Bytes::new();
+    let mut shards = Vec::with_capacity(lengths.len());
+    for (blob, bytes) in lengths {
+        if part.is_empty() {
+            part = parts.next().unwrap_or_default();
+        }
+        if part.len() < bytes as usize {
+            return Err(Error::Corrupt { detail: format!("the shard of {blob:?} is split between two parts of the reply") });
+        }
+        shards.push((blob, part.split_to(bytes as usize)));
+    }
+    Ok(shards)
 }
 
 #[cfg(test)]
@@ -270,9 +290,13 @@ mod tests {
         let [first, second] = [6, 7].map(|counter| BlobId { writer: WriterId(5), counter });
         let at = SlotAddress { volume: VolumeId(2), generation: Generation(3), slot: SlotIndex(4) };
         assert_eq!(wire::encode(&BatchQuery { drive: DriveId(9), at, blobs: vec![first, second] }), [1, 9, 2, 3, 4, 2, 5, 6, 5, 7]);
-        let decode = |body: &'static str| decode_batch(&[1, 0, 2, 5, 6, 1, 5, 7, 2], Bytes::from(body));
-        assert_eq!(decode("abc"), Ok(vec![(first, Bytes::from("a")), (second, Bytes::from("bc"))]));
-        assert!(decode("ab").is_err() && decode("abcd").is_err());
+        let shards = vec![(first, Bytes::from("a")), (second, Bytes::from("bc"))];
+        let Reply { meta, body } = encode_batch(shards.clone());
+        assert_eq!((&meta[..], &body.concat()[..]), (&[1, 0, 2, 5, 6, 1, 5, 7, 2][..], &b"abc"[..]));
+        let decode =
+            |parts: &[&'static str]| decode_batch(Reply { meta: meta.clone(), body: parts.iter().copied().map(Bytes::from).collect() });
+        assert_eq!([decode(&["abc"]), decode(&["a", "bc"])], [Ok(shards.clone()), Ok(shards)]);
+        assert!(decode(&["ab"]).is_err() && decode(&["abcd"]).is_err() && decode(&["ab", "c"]).is_err());
     }
 
     /// As it was before there was a code for slots that are not ready. Never changes.

@@ -298,7 +298,7 @@ impl Drives {
                 Err(error) => (encode(&Err::<ReadReply, _>(error)), Bytes::new()),
             },
             messages::READ_BATCH => match self.read_batch(&request, pace).boxed().await {
-                Ok(batch) => (encode(&Ok::<_, Error>(batch.lengths)), Bytes::from(batch.bytes)),
+                Ok(shards) => return messages::encode_batch(shards),
                 Err(error) => (encode(&Err::<(), _>(error)), Bytes::new()),
             },
             messages::FENCE => (encode(&self.fence(&request).await), Bytes::new()),
@@ -390,14 +390,14 @@ impl Drives {
         run_until_deadline(request, slot.disk(), slot.headers(Epoch(request.epoch), blobs, prefetch, turn)).await.map(Page::from)
     }
 
-    async fn read_batch(&self, request: &Request, pace: &Pace) -> Result<drive::ShardBatch, Error> {
+    async fn read_batch(&self, request: &Request, pace: &Pace) -> Result<Vec<(BlobId, Bytes)>, Error> {
         let messages::BatchQuery { drive, at, blobs } = decode_request(&request.meta)?;
         if blobs.len() > messages::SOUGHT_MAX {
             return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::SOUGHT_MAX) });
         }
         let slot = self.slot(request, drive, at, READY_WAIT).await?;
         let turn = || self.fill_turn(drive, pace);
-        run_until_deadline(request, slot.disk(), slot.read_batch(blobs.into_iter().collect(), messages::BATCH_BYTES_MAX, turn)).await
+        run_until_deadline(request, slot.disk(), slot.read_shards(blobs.into_iter().collect(), messages::BATCH_BYTES_MAX, turn)).await
     }
 
     async fn fill_turn(&self, id: DriveId, node_pace: &Pace) -> (DriveTurn, usize) {

@@ -16,19 +16,12 @@ pub const STEP_BYTES_MAX: usize = 8 << 20;
 const SPAN_BYTES_MAX: u64 = 2 << 20;
 /// Headers further apart are read singly: an SSD gains by that, and a hard disk loses little.
 const HEADER_GAP_MAX: u64 = 64 << 10;
+/// A slice keeps its whole span in memory. So shards are sliced only if the span's headers and gaps add at most one byte to so many of
+/// theirs. Otherwise they are copied, and the span is freed.
+const SHARD_BYTES_PER_SPARE_BYTE: u64 = 8;
 
 /// Shards in the order of their file.
 pub(crate) type Sorted = VecDeque<(BlobId, Entry)>;
-
-/// Whole shards of one slot, **not verified**.
-#[derive(Default)]
-#[non_exhaustive]
-pub struct ShardBatch {
-    /// Each blob, with the bytes of its shard.
-    pub lengths: Vec<(BlobId, u32)>,
-    /// The shards in that order, one after another.
-    pub bytes: Vec<u8>,
-}
 
 /// What is read of each record.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -114,17 +107,23 @@ impl SlotFile {
         Ok(shards.into())
     }
 
-    /// Append the unverified bytes of `shards`, which are sorted by offset, to `batch`. Those of an unreadable span are left out.
-    pub(crate) fn read_into(&self, shards: &[(BlobId, Entry)], batch: &mut ShardBatch) -> Result<(), Refusal> {
-        batch.bytes.reserve(shards.iter().map(|(_, entry)| entry.shard_bytes as usize).sum());
-        self.read_spans(shards, Reading::Record, |blob, entry, record| {
-            if let Some(record) = record {
-                // A slice would keep the whole span in memory, with its gaps.
-                batch.bytes.extend_from_slice(&record[entry.header_bytes as usize..][..entry.shard_bytes as usize]);
-                batch.lengths.push((blob, entry.shard_bytes));
-            }
-            Ok(())
-        })
+    /// The unverified bytes of `shards`, which are sorted by offset. Those of an unreadable span are left out.
+    pub(crate) fn read_shards(&self, mut shards: &[(BlobId, Entry)]) -> Result<Vec<(BlobId, Bytes)>, Refusal> {
+        let mut read = Vec::with_capacity(shards.len());
+        while let Some((span, count)) = Reading::Record.first_span(shards) {
+            let (in_span, rest) = shards.split_at(count);
+            let shard_bytes: u64 = in_span.iter().map(|(_, entry)| u64::from(entry.shard_bytes)).sum();
+            let is_dense = span.end - span.start <= shard_bytes + shard_bytes / SHARD_BYTES_PER_SPARE_BYTE;
+            self.read_spans(in_span, Reading::Record, |blob, entry, record| {
+                if let Some(record) = record {
+                    let shard = record.slice(entry.header_bytes as usize..entry.header_bytes as usize + entry.shard_bytes as usize);
+                    read.push((blob, if is_dense { shard } else { Bytes::copy_from_slice(&shard) }));
+                }
+                Ok(())
+            })?;
+            shards = rest;
+        }
+        Ok(read)
     }
 
     /// The headers of `shards`, which are sorted by offset, as a last page.

@@ -33,7 +33,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use self::incoming::Listener;
 use self::peer::Peer;
-use self::services::Services;
+use self::services::{Services, concat};
 use self::trust::Identity;
 use crate::jobs::Jobs;
 use crate::net::TcpListener;
@@ -92,6 +92,13 @@ pub struct Reply {
 pub struct ReceivedReply {
     pub meta: Bytes,
     pub body: Bytes,
+}
+
+/// A reply in the form in which it reached the caller.
+enum Arrival {
+    /// From a service of this node, which has handed over its parts.
+    Own(Reply),
+    FromPeer(ReceivedReply),
 }
 
 /// Why a call has no reply. What was refused inside a service travels in the reply's meta instead.
@@ -362,6 +369,43 @@ impl Rpc {
         body: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<ReceivedReply, Error> {
+        Ok(match self.exchange(to, class, method, epoch, meta, body, deadline).await? {
+            Arrival::Own(Reply { meta, body }) => ReceivedReply { meta, body: concat(body) },
+            Arrival::FromPeer(reply) => reply,
+        })
+    }
+
+    /// As [`call`](Self::call), for a caller that does not need the reply's body in one piece. A reply of this node keeps the parts that
+    /// its service made, which saves a copy. A peer's reply has one part.
+    #[allow(clippy::too_many_arguments)] // As for `call`.
+    #[crate::boxed]
+    pub async fn call_in_parts(
+        &self,
+        to: NodeId,
+        class: Class,
+        method: Method,
+        epoch: u64,
+        meta: Bytes,
+        body: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<Reply, Error> {
+        Ok(match self.exchange(to, class, method, epoch, meta, body, deadline).await? {
+            Arrival::Own(reply) => reply,
+            Arrival::FromPeer(ReceivedReply { meta, body }) => Reply { meta, body: vec![body] },
+        })
+    }
+
+    #[allow(clippy::too_many_arguments)] // As for `call`.
+    async fn exchange(
+        &self,
+        to: NodeId,
+        class: Class,
+        method: Method,
+        epoch: u64,
+        meta: Bytes,
+        body: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<Arrival, Error> {
         crate::side::count_call(method.0);
         let deadline = crate::side::call_step(to, method, Leg::Request, &meta, deadline).await;
         crate::side::pass(to, method, Leg::Request).await?;
@@ -369,14 +413,17 @@ impl Rpc {
             if self.stands_aside() && DRIVE_SERVICES.contains(&(method.0 >> 8)) {
                 return Err(Error::Unreachable { to, reason: "no other node has reached this process at the node's address".to_string() });
             }
-            self.inner.services.call_own(Method(crate::side::served_as(method.0)), epoch, meta, body, deadline).await?
+            let reply = self.inner.services.call_own(Method(crate::side::served_as(method.0)), epoch, meta, body, deadline).await?;
+            crate::side::count_reply(method.0, reply.body.iter().map(Bytes::len).sum());
+            Arrival::Own(reply)
         } else {
             frame::check_sizes(meta.len(), body.iter().map(Bytes::len).sum())
                 .map_err(|error| Error::Unreachable { to, reason: error.to_string() })?;
             let peer = self.peer(to).ok_or_else(|| Error::Unreachable { to, reason: "its address is not known".to_string() })?;
-            peer.call(class, method, epoch, meta, body, deadline).await?
+            let reply = peer.call(class, method, epoch, meta, body, deadline).await?;
+            crate::side::count_reply(method.0, reply.body.len());
+            Arrival::FromPeer(reply)
         };
-        crate::side::count_reply(method.0, reply.body.len());
         crate::side::pass(to, method, Leg::Reply).await?;
         crate::side::call_step(to, method, Leg::Reply, &reply.meta, deadline).await;
         Ok(reply)

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::progress::WatchedDrives;
-use super::{Class, Error, Method, ReceivedReply, Reply, Request, Service, frame};
+use super::{Class, Error, Method, Reply, Request, Service, frame};
 use crate::sync::{OwnedSemaphorePermit, Semaphore, Sender, channel, oneshot};
 use crate::task::TaskSet;
 use crate::time::{Instant, now, timeout_at};
@@ -171,14 +171,7 @@ impl Services {
     }
 
     /// A call of this node to itself: the same limits, deadline, admission and task, but no socket.
-    pub async fn call_own(
-        &self,
-        method: Method,
-        epoch: u64,
-        meta: Bytes,
-        body: Vec<Bytes>,
-        deadline: Instant,
-    ) -> Result<ReceivedReply, Error> {
+    pub async fn call_own(&self, method: Method, epoch: u64, meta: Bytes, body: Vec<Bytes>, deadline: Instant) -> Result<Reply, Error> {
         let to = self.own;
         let unreachable = |reason: String| Error::Unreachable { to, reason };
         let body_bytes = body.iter().map(Bytes::len).sum();
@@ -200,10 +193,9 @@ impl Services {
         let stopped = || Error::Unknown { to, reason: "the service stopped before its end".to_string() };
         match timeout_at(deadline, receiver).await {
             Ok(Ok(Outcome::Reply(reply))) => {
-                let body = concat(reply.body);
-                let fits = frame::check_sizes(reply.meta.len(), body.len());
+                let fits = frame::check_sizes(reply.meta.len(), reply.body.iter().map(Bytes::len).sum());
                 fits.map_err(|error| Error::Unknown { to, reason: format!("reply: {error}") })?;
-                Ok(ReceivedReply { meta: reply.meta, body })
+                Ok(reply)
             }
             Ok(_) => Err(stopped()),
             Err(_) => Err(Error::Unknown { to, reason: "no reply by the deadline".to_string() }),
@@ -239,7 +231,7 @@ impl Services {
 }
 
 /// The parts as one run; copied only if there are several.
-fn concat(mut parts: Vec<Bytes>) -> Bytes {
+pub(super) fn concat(mut parts: Vec<Bytes>) -> Bytes {
     match parts.len() {
         0 => Bytes::new(),
         1 => parts.remove(0),

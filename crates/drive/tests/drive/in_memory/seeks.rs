@@ -125,3 +125,18 @@ fn a_batch_takes_a_turn_unless_a_prefetch_took_one_for_it() {
         }
     });
 }
+
+#[test]
+fn neighbouring_shards_are_not_copied_and_scattered_ones_keep_no_gaps_in_memory() {
+    block_on(async {
+        let (_disk, _drive, slot) = written().await;
+        let written = Draw(1).bytes(RECORD_BYTES as usize - 512);
+        for (step, expected_copies) in [(1, 0), (2, 8)] {
+            let blobs = (0..16).step_by(step).map(blob).collect();
+            let shards = slot.read_shards(blobs, STEP_BYTES, || std::future::ready(())).await.unwrap();
+            assert!(shards.len() == 16 / step && shards.iter().all(|(_, shard)| shard[..] == written[..]));
+            // All lie in one span, so a shard that shares its buffer with no other is a copy.
+            assert_eq!(shards.iter().filter(|(_, shard)| shard.is_unique()).count(), expected_copies);
+        }
+    });
+}

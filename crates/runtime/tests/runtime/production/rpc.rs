@@ -108,6 +108,19 @@ async fn a_call_brings_meta_epoch_and_all_parts_of_the_body_there_and_back() {
 }
 
 #[tokio::test]
+async fn a_reply_in_parts_from_the_own_node_is_not_copied() {
+    let server = server(2, "secret").await;
+    let client = client(1, "secret", 2, server.address);
+    let sent = [Bytes::from(vec![1; 3]), Bytes::from(vec![2; 5])];
+    let echo = async |rpc: &Rpc| {
+        rpc.call_in_parts(NodeId(2), Class::Bulk, ECHO, 9, sent[0].clone(), vec![sent[1].clone()], soon(5000)).await.unwrap().body
+    };
+    let own = echo(&server.rpc).await;
+    assert_eq!(Vec::from_iter(own.iter().map(|part| part.as_ptr())), [sent[0].as_ptr(), sent[1].as_ptr()]);
+    assert_eq!(echo(&client).await.concat(), sent.concat());
+}
+
+#[tokio::test]
 async fn many_calls_at_once_share_one_connection() {
     let server = server(2, "secret").await;
     let client = client(1, "secret", 2, server.address);
