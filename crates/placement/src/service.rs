@@ -132,6 +132,8 @@ pub(crate) struct RootLeader {
     desk: SplitDesk,
     /// There is something to seal.
     wake: Notify,
+    /// A fill has ended, and a due volume can take its place.
+    place_freed: Notify,
     /// How long a drive may be away before its slots are rebuilt elsewhere.
     pub rebuild_after: RebuildDelays,
     stand_ins: StandInRules,
@@ -236,6 +238,7 @@ impl Service {
             splitting: runtime::sync::Mutex::new(()),
             desk: SplitDesk::default(),
             wake: Notify::new(),
+            place_freed: Notify::new(),
             rebuild_after,
             stand_ins,
             level_gate,

@@ -34,8 +34,9 @@ use metadata::{Partitions, Walks};
 use placement::{DriveRoom, Error, RoomySlot, Work};
 use protocol::{DriveId, GroupId, NodeId, SlotIndex, VolumeId};
 use runtime::jobs::JobPace;
+use runtime::sync::Notify;
 use runtime::task::{Task, spawn};
-use runtime::time::{now, sleep};
+use runtime::time::{now, sleep, timeout};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -47,6 +48,8 @@ pub use schedule::ComparisonSchedule;
 
 /// How often the root's leader is asked for work.
 const ASK_EVERY: Duration = Duration::from_secs(2);
+/// After a fill it is asked this soon, and then after pauses that double.
+const ASK_SOON: Duration = Duration::from_millis(50);
 /// How often slots with room are reported.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 /// The longest wait for its answer.
@@ -72,6 +75,10 @@ pub struct SlotRepairer {
     /// The age of the oldest object read in progress at this node's gateway.
     reading: Box<dyn Fn() -> Duration + Send + Sync>,
     chunks: ChunkBudget,
+    /// The root leader has accepted a filled slot.
+    slot_accepted: Notify,
+    /// Ends the pause between two requests for work.
+    ask_early: Notify,
     loads: DriveLoads,
     /// What a batch asks of each source at present.
     batch_bytes: AtomicUsize,
@@ -107,6 +114,8 @@ impl SlotRepairer {
             knows_partitions: AtomicBool::new(false),
             reading: Box::new(reading),
             chunks: ChunkBudget::of_process(),
+            slot_accepted: Notify::new(),
+            ask_early: Notify::new(),
             loads: DriveLoads::default(),
             batch_bytes: AtomicUsize::new(batch::BATCH_BYTES_MIN),
             filled_bytes: AtomicU64::new(0),
@@ -139,6 +148,7 @@ impl SlotRepairer {
             let _waste = spawn(repairer.clone().tell_waste());
             let _removed = spawn(repairer.clone().delete_removed_slots());
             let _needed = spawn(repairer.clone().tell_last_copies());
+            let _hurrying = spawn(repairer.clone().ask_early_after_fills());
             repairer.ask_for_work().await;
         })
     }
@@ -146,6 +156,7 @@ impl SlotRepairer {
     async fn ask_for_work(self: Arc<SlotRepairer>) {
         let job = self.placement.job("rebuild-slots");
         let parts = job.clone();
+        let waker = self.clone();
         let round = async move |under_way: &mut BTreeMap<u64, Task<()>>| {
             // A copy of the node would fill a slot on its own drives, and the layout would then name the original's.
             let damaged = if self.placement.stands_aside() { Vec::new() } else { self.damaged() };
@@ -153,12 +164,31 @@ impl SlotRepairer {
             works.retain(|_| !self.placement.stands_aside());
             under_way.retain(|attempt, task| !task.is_finished() && works.iter().any(|work| work.attempt == *attempt));
             self.progress().note_works(&Vec::from_iter(works.iter().map(|work| work.volume)), self.filled_bytes(), now());
+            // The leader lists the most urgent works first. Those that the memory does not admit wait here and not in a queue of
+            // their own, so that an urgent work which comes later takes the next free place.
             for work in works {
+                if under_way.len() >= self.chunks.fills_max() {
+                    break;
+                }
                 under_way.entry(work.attempt).or_insert_with(|| parts.spawn_part(self.clone().carry_out(work)));
             }
             Ok(())
         };
-        job.repeat(JobPace::every(ASK_EVERY).at_once(), round).await;
+        job.repeat_with_wake(JobPace::every(ASK_EVERY).at_once(), Some(&waker.ask_early), round).await;
+    }
+
+    /// The leader gives a drive its next work a moment after a fill. A small slot takes only seconds, so a drive that waited for the
+    /// next regular request would be idle for much of its rebuild.
+    async fn ask_early_after_fills(self: Arc<SlotRepairer>) {
+        loop {
+            self.slot_accepted.notified().await;
+            let mut pause = ASK_SOON;
+            while pause < ASK_EVERY {
+                let has_another_ended = timeout(pause, self.slot_accepted.notified()).await.is_ok();
+                pause = if has_another_ended { ASK_SOON } else { pause * 2 };
+                self.ask_early.notify_one();
+            }
+        }
     }
 
     /// Keep the list of damaged slots current.
@@ -266,6 +296,7 @@ impl SlotRepairer {
                 Err(FillError::Stuck(refusal)) => self.placement.not_filled(&work, refusal.clone(), until).await,
             };
             match told {
+                Ok(()) if outcome.is_ok() => return self.slot_accepted.notify_one(),
                 Ok(()) => return,
                 Err(error @ (Error::StaleAttempt | Error::Refused(_) | Error::NoSuchVolume)) => {
                     return tracing::debug!(volume = %work.volume, %error, "the outcome of a fill was refused");

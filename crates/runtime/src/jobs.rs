@@ -10,7 +10,7 @@ mod progress;
 
 pub use progress::OverdueWork;
 
-use crate::sync::watch;
+use crate::sync::{Notify, watch};
 use crate::task::{self, Task};
 use crate::time::{Backoff, Instant, now, since, sleep};
 use futures::FutureExt;
@@ -144,6 +144,19 @@ impl JobPause {
         }
     }
 
+    /// As [`wait`](Self::wait). Once `wake` is notified, the pause lasts only for `shortest`, or for its rest if that is longer.
+    async fn wait_or_wake(self, wake: &Notify, shortest: Duration) {
+        let earliest = self.began + self.rest.max(shortest);
+        let woken = async {
+            wake.notified().await;
+            sleep(earliest.saturating_duration_since(now())).await;
+        };
+        crate::select! {
+            () = self.wait() => {}
+            () = woken => {}
+        }
+    }
+
     fn left(&self) -> Duration {
         let lasted = since(self.began);
         let uptime = crate::side::uptime();
@@ -208,7 +221,18 @@ impl Job {
     /// A round that may last for minutes [reports its pages](Self::note_page), or the job counts as stalled.
     ///
     /// Pass an `async move` closure that owns what it uses: the compiler cannot prove that one which borrows is `Send`.
-    pub async fn repeat<Memory: Default>(self, pace: JobPace, mut round: impl AsyncFnMut(&mut Memory) -> Result<(), RoundFailure>) {
+    pub async fn repeat<Memory: Default>(self, pace: JobPace, round: impl AsyncFnMut(&mut Memory) -> Result<(), RoundFailure>) {
+        self.repeat_with_wake(pace, None, round).await;
+    }
+
+    /// As [`repeat`](Self::repeat), but a notification of `wake` ends a pause early. The pause still lasts as long as the round before it,
+    /// so that a job which is woken all the time works for at most half of it.
+    pub async fn repeat_with_wake<Memory: Default>(
+        self,
+        pace: JobPace,
+        wake: Option<&Notify>,
+        mut round: impl AsyncFnMut(&mut Memory) -> Result<(), RoundFailure>,
+    ) {
         self.edit(|record| record.pace = Some(pace));
         let (mut memory, mut restarts) = (Memory::default(), RESTART_PAUSES);
         if !pace.begins_at_once {
@@ -227,7 +251,11 @@ impl Job {
                 }
                 Err(_) => (memory, rest) = (Memory::default(), rest.max(restarts.next_pause())),
             }
-            JobPause::begin(pace.pause).at_least(rest).wait().await;
+            let pause = JobPause::begin(pace.pause).at_least(rest);
+            match wake {
+                None => pause.wait().await,
+                Some(wake) => pause.wait_or_wake(wake, since(begun)).await,
+            }
         }
     }
 

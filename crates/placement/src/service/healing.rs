@@ -18,14 +18,14 @@ use crate::rows::{NewDrive, Plan, Work};
 use protocol::limits::{HEARTBEAT, LARGE_SLOT_BYTES_MAX, SUSPECT_AFTER, left_by_rebuilding};
 use protocol::{ClusterMap, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::jobs::{Job, JobPace};
-use runtime::time::{Backoff, Instant, now};
+use runtime::time::{Backoff, Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use survey::Survey;
 use work_list::{WorkList, target};
 
-/// Interval between scheduling passes.
+/// Interval between scheduling passes. The end of a fill brings the next one forward, if due volumes are waiting.
 const LOOK: Duration = Duration::from_secs(2);
 /// The longest wait for the root group.
 pub(crate) const STEP: Duration = Duration::from_secs(5);
@@ -46,7 +46,8 @@ pub(crate) const CHOSEN_MAX: usize = 64;
 const REMEMBERED_MAX: usize = 1024;
 /// Most concurrent rebuilds onto one drive.
 pub const COMING_TO_DRIVE_MAX: usize = 2;
-/// From so many concurrent rebuilds onto one node on, only its drives without any take another.
+/// A drain, spread or balance begins a move onto a node only while it has fewer works than half of this. Repair has no limit for a node,
+/// which itself begins no more fills than its memory admits.
 pub const COMING_TO_NODE_MAX: usize = 8;
 /// The pauses after failed rebuilds of one volume.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(3600));
@@ -109,13 +110,21 @@ struct RepairerReport {
 
 /// Move slots, while leading.
 pub(crate) async fn heal(root_leader: Arc<RootLeader>, job: Job) {
-    let round = async move |(): &mut ()| {
-        if root_leader.term().is_some() {
-            root_leader.schedule_rebuilds().await?;
+    let waker = root_leader.clone();
+    let round = async move |lesser_begun: &mut Option<Instant>| {
+        if root_leader.term().is_none() {
+            return Ok(());
+        }
+        root_leader.schedule_rebuilds().await?;
+        // These may seal a volume in each pass. Early passes must not make them take volumes from writers any faster.
+        if lesser_begun.is_none_or(|begun| since(begun) >= LOOK) {
+            *lesser_begun = Some(now());
+            root_leader.begin_lesser_moves().await?;
+            root_leader.begin_vacuums().await?;
         }
         Ok(())
     };
-    job.repeat(JobPace::every(LOOK), round).await;
+    job.repeat_with_wake(JobPace::every(LOOK), Some(&waker.place_freed), round).await;
 }
 
 impl RootLeader {
@@ -151,9 +160,7 @@ impl RootLeader {
         self.abandon_lesser_works().await?;
         self.begin_moves().await?;
         self.bring_slots_back(|first| first == WorkKind::Move).await?;
-        self.mend_damaged(|first| first != WorkKind::InPlace).await?;
-        self.begin_lesser_moves().await?;
-        self.begin_vacuums().await
+        self.mend_damaged(|first| first != WorkKind::InPlace).await
     }
 
     /// Begin in-place rebuilds of damaged slots. Unsealed volumes are sealed first, one at a time. `chosen` selects volumes by the kind
@@ -179,6 +186,10 @@ impl RootLeader {
             };
             // If the slot has moved meanwhile, the damaged file is a stray slot.
             if volume.slots.get(usize::from(slot.0)) != Some(&to) || !self.state().healing.takes(node, drive) {
+                continue;
+            }
+            // The damage has taken one of the volume's spare slots.
+            if self.state().healing.reserved_drives(volume.scheme.parity().saturating_sub(1)).any(|reserved| reserved == drive) {
                 continue;
             }
             if volume.state != VolumeState::Sealed {
@@ -217,9 +228,11 @@ impl RootLeader {
         }
     }
 
-    /// The work for `node`. Fails until the rows were read in this term, because an empty answer makes the node cancel its work.
+    /// The work for `node`, in the order in which it should begin. Fails until the rows were read in this term, because an empty answer
+    /// makes the node cancel its work.
     pub fn works_of(&self, node: NodeId, damaged: &[(DriveId, VolumeId, SlotIndex)], reading_ms: u64) -> Result<Vec<Work>, Error> {
-        let healing = &mut self.state().healing;
+        let state = &mut *self.state();
+        let healing = &mut state.healing;
         let defers_deletions = reading_ms == crate::messages::leader::DEFERRING;
         let reading = match defers_deletions {
             // If the node falls silent now, it must hold garbage no longer than any other silent node.
@@ -232,7 +245,7 @@ impl RootLeader {
             _ => healing.damaged.insert(node, damaged.iter().take(DAMAGED_MAX).copied().collect()),
         };
         healing.since.ok_or_else(|| Error::Unavailable("the root leader has not loaded the list of work yet".into()))?;
-        Ok(healing.works.onto(node).to_vec())
+        Ok(healing.works_in_order(node, || state.last_copies.volumes()))
     }
 
     /// The age of the oldest object read in progress at any gateway, capped at a day. A silent gateway may still be reading, and counts as
@@ -282,6 +295,9 @@ impl RootLeader {
                 healing.damaged.values_mut().for_each(|slots| slots.retain(|(_, damaged, _)| *damaged != volume.id));
                 // Another slot of it may be due.
                 healing.survey.take_filled(&volume);
+                if healing.has_waiting_volumes() {
+                    self.place_freed.notify_one();
+                }
                 Ok(())
             }
             (_, other) => Err(unexpected(&other)),
@@ -455,9 +471,8 @@ impl RebuildState {
 
     /// Whether a drive of `node` can be given a slot now.
     pub(super) fn takes(&self, node: NodeId, drive: DriveId) -> bool {
-        let coming = self.works.onto(node);
-        let (to_drive, to_node) = (coming.iter().filter(|work| target(work).drive == drive).count(), coming.len());
-        self.repairers.contains_key(&node) && !self.refuses(drive) && priority::takes_repair(to_drive, to_node)
+        let to_drive = self.works.onto(node).iter().filter(|work| target(work).drive == drive).count();
+        self.repairers.contains_key(&node) && !self.refuses(drive) && priority::takes_repair(to_drive)
     }
 }
 

@@ -37,6 +37,11 @@ impl LastCopies {
         self.all().filter(|(_, slot)| slot.at.volume == volume).map(|(place, slot)| (slot.at.slot, place)).collect()
     }
 
+    /// The volumes that have last copies.
+    pub fn volumes(&self) -> BTreeSet<VolumeId> {
+        self.all().map(|(_, slot)| slot.at.volume).collect()
+    }
+
     /// Those that are needed by this layout.
     fn needed(&self, volume: &Volume) -> Vec<(SlotIndex, SlotPlace)> {
         let is_its = |slot: &LastCopy| (slot.at.volume, slot.at.generation, slot.epoch) == (volume.id, volume.generation, volume.epoch);
@@ -61,7 +66,7 @@ impl RootLeader {
         let its = state.drives_of(node)?;
         slots.retain(|slot| its.contains(&slot.drive));
         slots.truncate(KNOWN_MAX);
-        let known: BTreeSet<VolumeId> = state.last_copies.all().map(|(_, slot)| slot.at.volume).collect();
+        let known = state.last_copies.volumes();
         // With a new source, a rebuild that failed may succeed.
         let new = slots.iter().map(|slot| slot.at.volume).filter(|volume| !known.contains(volume));
         new.for_each(|volume| state.healing.try_again(volume));

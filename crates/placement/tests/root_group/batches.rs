@@ -27,12 +27,12 @@ fn batches_fill_all_targets_to_their_limits_with_the_most_endangered_volumes_and
         let lost = slots[0].drive;
         client.lose_drive(lost, soon()).await.unwrap();
 
-        // Eleven nodes hold no slot that stays, and each takes eight.
+        // Eleven nodes hold no slot that stays, and each of their 54 drives takes two.
         let end = soon();
         let works = loop {
             let by_node = ask().await;
-            assert!(by_node.iter().all(|works| works.len() <= 8) && now() < end, "{by_node:?}");
-            if by_node.concat().len() == 88 {
+            assert!(by_node.iter().all(|works| works.len() <= 10) && now() < end, "{by_node:?}");
+            if by_node.concat().len() == 108 {
                 break by_node.concat();
             }
             sleep(Duration::from_millis(200)).await;
@@ -48,6 +48,42 @@ fn batches_fill_all_targets_to_their_limits_with_the_most_endangered_volumes_and
         let retired = [(VolumeId(19), (VolumeId(10), placement::relocation::Retirement::Empty))].into();
         let tally = client.tally(TallyRequest { drives, retired, ..TallyRequest::default() }, soon()).await.unwrap().unwrap();
         let counts: Vec<_> = tally.kinds.iter().map(|(kind, count)| (kind.readable_slots, kind.retired.is_some(), count.volumes)).collect();
-        assert_eq!(counts, [(5, false, 140), (5, true, 10), (5, false, 62), (6, false, 88)]);
+        assert_eq!(counts, [(5, false, 140), (5, true, 10), (5, false, 42), (6, false, 108)]);
+    });
+}
+
+#[test]
+fn an_urgent_volume_shares_its_target_with_no_less_urgent_one() {
+    runtime::process::block_on(async {
+        let (folder, bootstrap) = (tempfile::tempdir().unwrap(), bootstrap(&ports(16), 5));
+        let nodes = || (1..=16).map(NodeId);
+        let processes = join_all(nodes().map(|node| start(node, &bootstrap, folder.path()))).await;
+        let (client, groups) = (&processes[0].client, processes[0].host.client());
+        client.health(soon()).await.unwrap();
+        let propose = async |command: Command| groups.propose(ROOT, None, wire::encode(&command).into(), soon()).await.unwrap();
+        let slots: Vec<_> = nodes().skip(10).map(|node| SlotPlace { node, drive: DriveId::at_bootstrap(node, 4) }).collect();
+        // The first three will have no spare slot.
+        for (scheme, count) in [("rs(5,1)", 3), ("rs(4,2)", 120)] {
+            let scheme = scheme.parse().unwrap();
+            join_all((0..count).map(|_| propose(Command::CreateVolume { scheme, slots: slots.clone(), at_risk: false }))).await;
+        }
+        join_all((1..=123).map(|id| propose(Command::SealVolume { volume: VolumeId(id), epoch: Epoch(1) }))).await;
+        let ask =
+            async || join_all(nodes().map(async |node| client.works(node, &[], Duration::ZERO, soon()).await.unwrap())).await.concat();
+        ask().await;
+        client.lose_drive(slots[0].drive, soon()).await.unwrap();
+
+        // Of 54 drives, three take one work and the others two. No later pass adds any.
+        let end = soon();
+        while ask().await.len() < 105 {
+            assert!(now() < end, "{:?}", ask().await);
+            sleep(Duration::from_millis(200)).await;
+        }
+        sleep(Duration::from_secs(3)).await;
+        let works = ask().await;
+        let drive_of = |placement::Work { plan: Plan::Move { to, .. }, .. }: &placement::Work| to.drive;
+        let urgent: Vec<DriveId> = works.iter().filter(|work| work.volume.0 <= 3).map(drive_of).collect();
+        let on_their_drives = works.iter().filter(|work| urgent.contains(&drive_of(work))).count();
+        assert_eq!((works.len(), urgent.len(), on_their_drives), (105, 3, 3), "{works:?}");
     });
 }

@@ -35,7 +35,6 @@ impl SlotRepairer {
     /// Fill the slot of `work` on its new drive. When this returns it is whole and durable there, and no reader knows of it yet.
     pub(crate) async fn fill(&self, work: &Work) -> Result<(), FillError> {
         let Plan::Move { slot, to, .. } = work.plan;
-        let _admitted = self.chunks.admit_fill().await;
         let _writing = self.loads.add(vec![to.drive]);
         let volume = self.placement.refresh_volume(work.volume, now() + ANSWER_WAIT).await.map_err(stuck)?;
         if volume.state != VolumeState::Sealed || volume.epoch != work.epoch {

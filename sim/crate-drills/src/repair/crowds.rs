@@ -21,13 +21,15 @@ impl Bench {
         }
     }
 
-    /// While the target takes nothing, it has two chunks for all its works. Work that is withdrawn gives its chunk to the others.
+    /// While the target takes nothing, it has four chunks for all its works, or two on a small node. Work that is withdrawn gives its
+    /// chunk to the others.
     async fn fills_several_slots(&mut self) -> Verdict {
         let are_large = shrinkable("chunk-bytes", false, true) && self.maybe("large blobs", 2);
         let (chunk, shard_bytes) = if are_large { (3, 100_000 / self.k) } else { (shrinkable("rebuild-chunk", 512, 8), 10) };
         let source = if self.maybe("from stray slots", 2) { (HOME, self.slot) } else { self.own() };
+        let chunks = shrinkable("fill-memory", 4, 2);
         let mut works = Vec::new();
-        for _ in 0..4 {
+        for _ in 0..chunks + 2 {
             let (volume, mut blobs) = (self.next_volume(1), Vec::new());
             self.stock_with(0, &self.layout()).await;
             for _ in 0..=chunk {
@@ -40,7 +42,7 @@ impl Bench {
         self.keep(NEVER, NEVER).await;
         self.hold(Call::Read).await?;
         sleep(secs(1)).await;
-        same("the blobs that are read at once", self.state().read.len(), 2 * chunk.min(8))?;
+        same("the blobs that are read at once", self.state().read.len(), chunks * chunk.min(8))?;
         let turn = self.take_turn().await;
         self.release();
         sleep(secs(3)).await;
@@ -49,7 +51,7 @@ impl Bench {
         self.state().works.retain(|work| waiting.iter().any(|(volume, _)| *volume == work.volume));
         sleep(secs(3)).await;
         drop(turn);
-        same("the blobs in memory, and their works", (read.len(), begun.len()), (2 * chunk, 2))?;
+        same("the blobs in memory, and their works", (read.len(), begun.len()), (chunks * chunk, chunks))?;
         self.within(30, "the other works end", |bench| bench.state().works.is_empty()).await?;
         for (volume, _) in waiting {
             let shards = self.drive(HOME).await.slot(SlotAddress { volume: *volume, ..self.address(self.slot) }).map(|slot| slot.usage().0);

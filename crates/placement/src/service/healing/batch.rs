@@ -11,7 +11,7 @@ use crate::service::following::StoredCluster;
 use crate::service::{RootLeader, State};
 use futures::future::{join_all, try_join_all};
 use protocol::limits::SLOT_BYTES_MAX;
-use protocol::{Volume, VolumeId, VolumeState};
+use protocol::{DriveId, Volume, VolumeId, VolumeState};
 
 /// The reason shown for a volume that has no possible target drive.
 const NO_DRIVE: &str = "no drive is free (it needs 5% free space and no slot of this volume): bring one back, replace one, or make room";
@@ -55,17 +55,25 @@ impl RootLeader {
         Ok(())
     }
 
-    /// Whether any work began.
+    /// Whether any work began. The most urgent of `ids` must come first.
     async fn begin_batch(&self, ids: &[VolumeId]) -> Result<bool, Error> {
         let read = try_join_all(ids.iter().map(|id| self.read_volume(*id))).await?;
         let (cluster, limit, mut chosen) = (self.cluster()?, self.works_max(), Vec::new());
         let (mut targets, heirs, running) =
             self.with_gone(|state, map, gone| (state.targets(map, gone), state.able_heirs(map), state.healing.works.all().len()))?;
+        // The targets of this batch, each with the spare slots of its volume. Their works are not listed until the batch ends.
+        let mut taken: Vec<(usize, DriveId)> = Vec::new();
+        let mut former_spare = None;
         for (&id, read) in ids.iter().zip(read) {
             let Some((volume, used)) = read else {
                 self.state().healing.survey.remove(id);
                 continue;
             };
+            let spare = self.state().healing.spare_slots(id).unwrap_or(usize::MAX);
+            if former_spare.replace(spare) != Some(spare) {
+                targets.busy.extend(self.state().healing.reserved_drives(spare));
+                targets.busy.extend(taken.iter().filter(|(its, _)| *its < spare).map(|(_, drive)| *drive));
+            }
             targets.large_slot = self.state().large_slot(id);
             let next = match cluster.class(used.class).next_repair(cluster.moves(), &volume, &cluster.with_heir(&targets, &heirs, &volume))
             {
@@ -83,9 +91,12 @@ impl RootLeader {
                 NextMove::Move(_) if volume.state != VolumeState::Sealed => {
                     state.volumes.report(id, Some(volume.epoch), "it is at risk, and better drives are available");
                 }
-                NextMove::Move(plan) => {
+                NextMove::Move(plan @ Plan::Move { to, .. }) => {
                     targets.add_repair(cluster.moves(), plan);
+                    taken.push((spare, to.drive));
                     chosen.push(self.begin_repair(volume, plan));
+                    // It stays in the queue, which knows how urgent its work is.
+                    continue;
                 }
             }
             state.healing.survey.remove(id);

@@ -1,20 +1,24 @@
-//! What lesser moves need to know about repair, in order to stay out of its way.
+//! Decides which works share a target drive, and in which order a node begins them. *Lesser* moves are drains, spreads and balance.
+//!
+//! A fill waits for its busiest source much of the time, so a drive takes a second one. That rebuilds a whole drive sooner, but each slot
+//! later. So a volume never joins one that has fewer spare slots. Equally urgent volumes do share, because their total time is what counts.
 
+use super::work_list::target;
 use super::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX, LOOK, RebuildState};
 use crate::policy::move_choice::{NextMove, Targets};
 use crate::policy::move_map::MoveMap;
-use crate::rows::Plan;
+use crate::rows::{Plan, Work};
 use crate::service::State;
-use protocol::{ClusterMap, DriveId, Node, Volume, VolumeId};
+use protocol::{ClusterMap, DriveId, Node, NodeId, Volume, VolumeId};
 use runtime::time::{now, since};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Lesser moves get one in this many places: of a drive, of a node and of the cluster.
 const LESSER_SHARE: usize = 2;
 
-/// Whether a drive takes a repair, by the works onto it and onto its node. A second one only fills the pauses of the first.
-pub(super) fn takes_repair(to_drive: usize, to_node: usize) -> bool {
-    to_drive == 0 || (to_drive < COMING_TO_DRIVE_MAX && to_node < COMING_TO_NODE_MAX)
+/// Whether a drive with so many works takes a repair.
+pub(super) fn takes_repair(to_drive: usize) -> bool {
+    to_drive < COMING_TO_DRIVE_MAX
 }
 
 fn takes_lesser(to_drive: usize, to_node: usize) -> bool {
@@ -33,7 +37,7 @@ impl State {
 impl Targets {
     /// Count a repair that is about to begin.
     pub fn add_repair(&mut self, map: &MoveMap, plan: Plan) {
-        self.add(map, plan, takes_repair);
+        self.add(map, plan, |to_drive, _| takes_repair(to_drive));
     }
 
     /// Count a lesser move that is about to begin.
@@ -54,6 +58,33 @@ impl Targets {
 }
 
 impl RebuildState {
+    /// The drives that are being filled for a volume with fewer than `spare` spare slots.
+    pub(super) fn reserved_drives(&self, spare: usize) -> impl Iterator<Item = DriveId> {
+        let is_more_urgent = move |work: &&Work| self.spare_slots(work.volume).is_some_and(|its| its < spare);
+        self.works.all().filter(is_more_urgent).map(|work| target(work).drive)
+    }
+
+    /// The works onto `node`. A node with little memory begins only the first ones, so the order is: volumes with last copies, then by
+    /// spare slots, and among equals one work for each drive before any second one.
+    pub(super) fn works_in_order(&self, node: NodeId, with_last_copies: impl FnOnce() -> BTreeSet<VolumeId>) -> Vec<Work> {
+        let mut works = self.works.onto(node).to_vec();
+        if works.len() < 2 {
+            return works;
+        }
+        let with_last_copies = with_last_copies();
+        let urgency = |work: &Work| (!with_last_copies.contains(&work.volume), self.spare_slots(work.volume).unwrap_or(usize::MAX));
+        works.sort_by_cached_key(|work| (urgency(work), work.attempt));
+        let mut to_drives: BTreeMap<DriveId, usize> = BTreeMap::new();
+        let mut ranked = Vec::with_capacity(works.len());
+        for work in works {
+            let to_drive = to_drives.entry(target(&work).drive).or_default();
+            ranked.push(((urgency(&work), *to_drive), work));
+            *to_drive += 1;
+        }
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, work)| work).collect()
+    }
+
     /// How many more lesser moves may begin, if the root group takes `works_max` works.
     pub fn lesser_places(&self, works_max: usize) -> usize {
         (works_max / LESSER_SHARE).saturating_sub(self.works.all().len())

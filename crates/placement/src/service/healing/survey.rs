@@ -139,7 +139,7 @@ impl Survey {
     }
 
     /// The least urgent volume makes room.
-    fn queue(&mut self, spare: usize, volume: VolumeId) {
+    pub(super) fn queue(&mut self, spare: usize, volume: VolumeId) {
         self.remove(volume);
         match self.due.last().copied().filter(|_| self.due.len() >= DUE_MAX) {
             Some(last) if last < (spare, volume) => return,
@@ -161,6 +161,11 @@ impl RebuildState {
         self.survey.due.iter().map(|(_, volume)| *volume).filter(|volume| self.is_free(*volume)).collect()
     }
 
+    /// Whether work may begin on any due volume.
+    pub(super) fn has_waiting_volumes(&self) -> bool {
+        self.survey.due.iter().any(|(_, volume)| self.is_free(*volume))
+    }
+
     /// The due volumes for this pass: the most urgent ones, and then those after the last one of the previous pass.
     pub fn due(&mut self) -> Vec<VolumeId> {
         let may_begin = |(_, volume): &&(usize, VolumeId)| self.is_free(*volume);
@@ -178,6 +183,11 @@ impl RebuildState {
     /// Whether the volume is queued for a rebuild, or to be spread.
     pub fn is_due(&self, volume: VolumeId) -> bool {
         self.survey.spares.contains_key(&volume)
+    }
+
+    /// The spare readable slots of a volume that is due. It stays due while it is worked on.
+    pub(super) fn spare_slots(&self, volume: VolumeId) -> Option<usize> {
+        self.survey.spares.get(&volume).copied()
     }
 
     /// Slots that are still on a drive which is gone; `None` while they are not counted.

@@ -52,16 +52,32 @@ fn a_full_table_of_blocked_volumes_still_updates_their_reasons() {
     assert_eq!((healing.waits().len(), &*healing.waits()[0].1), (REMEMBERED_MAX, "new"));
 }
 
+fn work_onto(drive: u64, volume: u64) -> Work {
+    let to = SlotPlace { node: NodeId(1), drive: DriveId(drive) };
+    Work { volume: VolumeId(volume), epoch: Epoch(2), attempt: volume, plan: Plan::Move { slot: SlotIndex(0), to, at_risk: false } }
+}
+
 #[test]
-fn every_drive_of_a_wide_node_takes_one_rebuild() {
+fn every_drive_of_a_wide_node_takes_two_rebuilds() {
     let node = NodeId(1);
     let mut healing = RebuildState::default();
     healing.repairers.insert(node, RepairerReport { asked: now(), reading: Duration::ZERO, defers_deletions: false });
-    for number in 1..=60 {
-        let to = SlotPlace { node, drive: DriveId(number) };
-        assert!(healing.takes(node, to.drive), "{to:?}");
-        let plan = Plan::Move { slot: SlotIndex(0), to, at_risk: false };
-        healing.works.insert(Work { volume: VolumeId(number), epoch: Epoch(2), attempt: number, plan });
-        assert_eq!(healing.takes(node, to.drive), number < 8, "a second one onto {to:?}");
+    for volume in 0..120 {
+        let drive = volume % 60;
+        assert!(healing.takes(node, DriveId(drive)), "volume {volume}");
+        healing.works.insert(work_onto(drive, volume));
+        assert_eq!(healing.takes(node, DriveId(drive)), volume < 60, "after volume {volume}");
     }
+}
+
+#[test]
+fn a_node_is_told_of_urgent_works_first_and_of_one_for_each_drive_before_a_second() {
+    let works = [(1, 1), (2, 2), (2, 3), (3, 4), (4, 5), (4, 6), (5, 7)].map(|(drive, volume)| work_onto(drive, volume));
+    let mut healing = RebuildState { works: WorkList::new(&works), ..RebuildState::default() };
+    // Volume 1 is not due, as in a drain, and volume 7 has last copies.
+    for (volume, spare) in [(2, 1), (3, 1), (4, 1), (5, 1), (6, 0)] {
+        healing.survey.queue(spare, VolumeId(volume));
+    }
+    let told = healing.works_in_order(NodeId(1), || [VolumeId(7)].into());
+    assert_eq!(Vec::from_iter(told.iter().map(|work| work.volume.0)), [7, 6, 2, 4, 3, 5, 1]);
 }
