@@ -261,9 +261,10 @@ fn the_studies_of_wide_nodes_are_bound_by_their_hard_disks() {
     // A disk moves 143 MiB/s. A third is added, because the measured requests may have begun earlier.
     let table = succeeds(&["scaling", "--only", "wide", "--disks", "6", "--rounds", "3"]);
     assert!(matches!(cells(&table, 4)[..], [put, get] if (1.0..763.0).contains(&put) && (1.0..1144.0).contains(&get)), "{table}");
-    // Two disks take the slots.
-    let table = succeeds(&["scaling", "--only", "wide-rebuild", "--disks", "3", "--blobs", "4"]);
-    assert!(matches!(cells(&table, 3)[..], [by_clock, steady] if 0.0 < by_clock && by_clock <= steady && steady < 286.0), "{table}");
+    // Two disks take the slots, two at a time. Each writes them and reads them back.
+    let table = succeeds(&["scaling", "--only", "wide-rebuild", "--disks", "3", "--slots-per-disk", "3", "--blobs", "4"]);
+    // The 48 MiB would take over two seconds if the third slot of a disk waited for the regular pass of the root leader.
+    assert!(matches!(cells(&table, 3)[..], [rate] if (24.0..143.0).contains(&rate)), "{table}");
 }
 
 #[test]

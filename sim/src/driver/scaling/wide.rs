@@ -40,9 +40,15 @@ pub struct WideNodes {
     /// For `wide`: measured PUTs for each disk, and as many GETs
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = value_parser!(u16).range(1..=200))]
     rounds: u16,
-    /// For `wide-rebuild`: blobs of 8 MiB in each volume of the dead disk
-    #[arg(long, value_name = "N", default_value_t = 48, value_parser = value_parser!(u64).range(1..=120))]
+    /// For `wide-rebuild`: slots of the dead disk for each other disk of its node
+    #[arg(long, value_name = "N", default_value_t = 6, value_parser = value_parser!(u16).range(1..=20))]
+    slots_per_disk: u16,
+    /// For `wide-rebuild`: blobs in each volume of the dead disk
+    #[arg(long, value_name = "N", default_value_t = 48, value_parser = value_parser!(u64).range(1..=1000))]
     blobs: u64,
+    /// For `wide-rebuild`: KiB of each of these blobs
+    #[arg(long, value_name = "N", default_value_t = 8192, value_parser = value_parser!(u16).range(64..=8192))]
+    blob_kib: u16,
 }
 
 impl WideNodes {

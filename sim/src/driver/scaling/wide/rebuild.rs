@@ -1,9 +1,8 @@
 //! [`RebuildRate`]: a disk of a wide node dies, and is rebuilt beside light clients.
 //!
-//! A real disk has hundreds of slots, so a new fill begins whenever one ends. Here it has one slot for each other disk of its node, and
-//! most disks idle while the slowest fill ends. The rate by the clock is therefore too low. The *steady* rate follows from Little's law:
-//! the most fills that ran at once, times the bytes of a slot, over the mean time of a fill. It is somewhat too high, because the last
-//! fills have less competition, and the seconds between two fills of a disk do not count.
+//! A full disk has one or two hundred slots, so each other disk of its node takes several, one after another. The study has about as many,
+//! but they are a thousandth of the size. Its rate by the clock includes the end, when most disks idle while the last slots are filled.
+//! That takes the same share of a real rebuild. The start and the end of each fill count for more here than they do in large slots.
 
 use super::{BUCKET, WideNodes, start};
 use crate::cluster::Cluster;
@@ -11,7 +10,6 @@ use crate::driver::scaling::hardware::{Measurement, Stopwatch};
 use crate::driver::scaling::objects::{Objects, Verb};
 use crate::driver::scaling::victim::{Victim, VolumeContent};
 use futures::future::try_join_all;
-use protocol::limits::BLOB_BYTES;
 use protocol::{ClusterMap, Scheme, SlotPlace};
 use rand::seq::{IteratorRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
@@ -38,8 +36,6 @@ pub struct RebuildRate {
     /// From the start of the first fill to the end of the last.
     by_clock: Measurement,
     fills_max: usize,
-    /// The sum over all fills.
-    fill_seconds: f64,
 }
 
 impl WideNodes {
@@ -52,8 +48,9 @@ impl WideNodes {
             objects.request(&cluster.client(number % shape.nodes()), Verb::Put).await?;
         }
         let mut random = stream_for(seed, "layouts", 0, 0);
-        let layouts = (1..disks).map(|_| draw_layout(&cluster.bootstrap.map, self.scheme, &mut random)).collect();
-        let content = VolumeContent { scheme: self.scheme, blobs: self.blobs, blob_bytes: BLOB_BYTES };
+        let slots = (disks - 1) * usize::from(self.slots_per_disk);
+        let layouts = (0..slots).map(|_| draw_layout(&cluster.bootstrap.map, self.scheme, &mut random)).collect();
+        let content = VolumeContent { scheme: self.scheme, blobs: self.blobs, blob_bytes: usize::from(self.blob_kib) << 10 };
         let victim = Victim::write(&cluster, layouts, content).await?;
 
         self.slow_down(&cluster, GBIT);
@@ -75,17 +72,15 @@ impl WideNodes {
 }
 
 impl RebuildRate {
-    pub const HEADER: &str = "| nodes, drives | fills at once | MiB/s: by the clock, steady | hours for 12 TB: by the clock, steady \
+    pub const HEADER: &str = "| nodes, drives | fills at once | MiB/s | hours for 12 TB \
         | drives busy: mean, most | failed requests |\n|---|---|---|---|---|---|";
 
     /// Its line under [`RebuildRate::HEADER`].
     pub fn row(&self) -> String {
-        let Measurement { nodes, drives, seconds, mib_per_second, busy_mean, busy_most, failed, .. } = self.by_clock;
-        let both = [mib_per_second, mib_per_second * seconds * self.fills_max as f64 / self.fill_seconds];
-        let rates = both.map(|rate| format!("{rate:.0}")).join(", ");
-        let hours = both.map(|rate| format!("{:.1}", DISK_BYTES / f64::from(1 << 20) / rate / 3600.0)).join(", ");
+        let Measurement { nodes, drives, mib_per_second, busy_mean, busy_most, failed, .. } = self.by_clock;
+        let hours = DISK_BYTES / f64::from(1 << 20) / mib_per_second / 3600.0;
         let busy = [busy_mean, busy_most].map(|share| format!("{:.0} %", 100.0 * share)).join(", ");
-        format!("| {nodes}, {drives} | {} | {rates} | {hours} | {busy} | {failed} |", self.fills_max)
+        format!("| {nodes}, {drives} | {} | {mib_per_second:.0} | {hours:.1} | {busy} | {failed} |", self.fills_max)
     }
 }
 
@@ -96,15 +91,12 @@ async fn watch_fills(cluster: &Cluster, victim: &Victim, rate: &mut Option<Rebui
     }
     let stopwatch = Stopwatch::start(cluster);
     let mut fills_max = 0;
-    let mut fill_seconds = 0.0;
     loop {
         let fills = victim.running_fills(cluster);
-        let counted = time::now();
         time::sleep(LOOK).await;
         if fills > 0 {
             fills_max = fills.max(fills_max);
-            fill_seconds += fills as f64 * time::since(counted).as_secs_f64();
-            *rate = Some(RebuildRate { by_clock: stopwatch.stop("rebuild", victim.bytes(), 0), fills_max, fill_seconds });
+            *rate = Some(RebuildRate { by_clock: stopwatch.stop("rebuild", victim.bytes(), 0), fills_max });
         }
     }
 }
