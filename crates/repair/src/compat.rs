@@ -1,6 +1,6 @@
 //! Released functions that only forward to their successors. They keep their paths and signatures; product code does not call them.
 
-use crate::{Auditor, Expiries, carry_out_lifecycles_and_tiers};
+use crate::{Auditor, Expiries, walk_for_expiry};
 use metadata::Walks;
 use protocol::GroupId;
 use runtime::task::Task;
@@ -32,4 +32,15 @@ pub fn carry_out_and_report_lifecycles(
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
 ) -> (Task<()>, Expiries) {
     carry_out_lifecycles_and_tiers(placement, walks, every, protocol::lifecycle::DAY_MS, led)
+}
+
+/// [`walk_for_expiry`] without drives for its note. Age marks that wait for cluster time are then lost at a restart.
+pub fn carry_out_lifecycles_and_tiers(
+    placement: placement::Client,
+    walks: Walks,
+    every: Duration,
+    day_ms: u64,
+    led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
+) -> (Task<()>, Expiries) {
+    walk_for_expiry(placement, walks, every, day_ms, led, Vec::new)
 }

@@ -4,24 +4,30 @@
 //! - The partition decides what expires, in the command that removes it. A walk only says where to look, and supplies the lesser of cluster
 //!   time and this node's clock.
 //! - After an acceptance of the clocks, no partition is walked before it has forgotten its wrong times. That covers restored rows too.
+//! - No age mark reaches a partition before cluster time has reached its date. Until then it [waits](waiting_marks).
+
+mod waiting_marks;
 
 use metadata::tiers::{TierClock, TierRules};
 use metadata::{Cursor, Cutoff, Error, ExpiredItem, Walks};
 use placement::feature;
 use placement::trust::{Basis, Purpose, Trust};
 use protocol::{BucketId, GroupId, Revision};
+use runtime::disk::Disk;
 use runtime::jobs::{Job, JobPace, RoundFailure};
 use runtime::probe;
 use runtime::sync;
 use runtime::task::Task;
 use runtime::time::{Instant, now, since, sleep, timeout, wall_ms};
+use std::sync::Arc;
 use std::time::Duration;
+use waiting_marks::WaitingMarks;
 
 /// How long one request to a metadata group may wait for its reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between readings of cluster time, which advances every ten seconds.
 const SETTLE_PAUSE: Duration = Duration::from_secs(3);
-/// Readings before a round gives up on age marks: twice the time that two steps need.
+/// Readings before a round takes cluster time for lagging: twice the time that two steps need.
 const SETTLE_TRIES: u32 = 16;
 /// After each answer a walk rests for this multiple of its duration. So it uses at most a fifth of a partition's time.
 const REST: u32 = 4;
@@ -30,32 +36,30 @@ const REST_MIN: Duration = Duration::from_millis(1);
 const REPORTS_MAX: usize = 64;
 const REPORT_WAIT: Duration = Duration::from_secs(1);
 
-/// Rounds whose marks wait for this node's clock.
-const PENDING_MAX: usize = 64;
 /// A node whose clock is further behind cluster time changes no tiers. Their days must not begin by a slow clock.
 const TIER_LAG_MS_MAX: u64 = 15 * 60_000;
-
-/// The marks of some rounds, oldest first: a cluster time, and the revisions that partitions had made by then.
-type PendingMarks = Vec<(u64, Vec<(GroupId, Revision)>)>;
 
 /// What each step of a walk has expired, and in which bucket. A step is missing if its answer was lost, or if the reader is 64 steps behind.
 pub type Expiries = sync::Receiver<(BucketId, Vec<ExpiredItem>)>;
 
 /// Walk every `every` over the partitions that `led` says this node leads, until the task is dropped.
-/// The second result reports what expired. The days of access tiers last `day_ms`.
-pub fn carry_out_lifecycles_and_tiers(
+/// The second result reports what expired. The days of access tiers last `day_ms`. `disks` are the drives that can take a note.
+pub fn walk_for_expiry(
     placement: placement::Client,
     walks: Walks,
     every: Duration,
     day_ms: u64,
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
+    disks: impl Fn() -> Vec<Arc<dyn Disk>> + Send + Sync + 'static,
 ) -> (Task<()>, Expiries) {
     let (reports, expiries) = sync::channel(REPORTS_MAX);
     let job = placement.job("lifecycles");
-    let walker = Walker { job: job.clone(), placement, walks, day_ms, reports };
-    let task = runtime::task::spawn(job.repeat(JobPace::every(every), async move |pending: &mut PendingMarks| {
+    let walker = Walker { job: job.clone(), placement, walks, day_ms, reports, disks: Box::new(disks) };
+    let task = runtime::task::spawn(job.repeat(JobPace::every(every), async move |waiting: &mut WaitingMarks| {
+        waiting.read_note_once((walker.disks)()).await;
         let partitions = led();
-        if partitions.is_empty() { Ok(()) } else { walker.round(partitions, pending).await }
+        // The marks of the last run are sent even if other nodes lead their partitions now.
+        if partitions.is_empty() && waiting.is_empty() { Ok(()) } else { walker.round(partitions, waiting).await }
     }));
     (task, expiries)
 }
@@ -66,11 +70,12 @@ struct Walker {
     walks: Walks,
     day_ms: u64,
     reports: sync::Sender<(BucketId, Vec<ExpiredItem>)>,
+    disks: Box<dyn Fn() -> Vec<Arc<dyn Disk>> + Send + Sync>,
 }
 
 impl Walker {
     /// A partition that fails holds up no other. The last failure is returned.
-    async fn round(&self, partitions: Vec<GroupId>, pending: &mut PendingMarks) -> Result<(), RoundFailure> {
+    async fn round(&self, partitions: Vec<GroupId>, waiting: &mut WaitingMarks) -> Result<(), RoundFailure> {
         let mut outcome = Ok(());
         // Read revisions first: every row up to them then exists before the time is read.
         let mut seen: Vec<(GroupId, Revision)> = Vec::new();
@@ -87,22 +92,22 @@ impl Walker {
         let (now_ms, settled) = self.read_time().await?;
         // After the time, so that an accepted time never comes without its acceptance.
         let status = self.placement.stored_clock_status(now() + REPLY_TIMEOUT).await?;
-        // Without rules, a store whose cluster time lags after each stop has nothing that its owner must know.
-        if has_rules && !settled {
-            self.job
-                .note_skipped("at its last round cluster time was not current, so rules that count days do not apply to new objects yet");
-        }
-        pending.retain(|(at_ms, _)| *at_ms <= now_ms);
-        if settled && pending.len() < PENDING_MAX {
-            pending.push((now_ms, seen.clone()));
-        }
+        let date_ms = if settled { Some(now_ms) } else { self.date_by_clocks().await };
+        waiting.add(&seen, date_ms);
         // All of them before the first walk, which may take long.
-        for (partition, revision, at_ms) in take_reached(pending, wall_ms()) {
+        for (at_ms, partition, revision) in waiting.take_reached(now_ms.min(status.reached_ms).min(wall_ms())) {
             if let Err(error) = self.walks.mark_age(partition, revision, at_ms, now() + REPLY_TIMEOUT).await
                 && !error.awaits_split()
             {
                 outcome = Err(format!("partition {partition} took no age mark: {error}"));
             }
+        }
+        let is_kept = waiting.keep_note(now_ms, (self.disks)()).await;
+        // Without rules, a store whose objects get no age has nothing that its owner must know.
+        if has_rules && date_ms.is_none() {
+            self.job.note_skipped("at its last round the date was in doubt, so rules that count days do not apply to new objects yet");
+        } else if has_rules && !is_kept {
+            self.job.note_skipped("no drive took the note of the ages of new objects, so rules that count days may apply to them late");
         }
         let now_ms = now_ms.min(status.reached_ms);
         for (partition, _) in seen.into_iter().filter(|_| now_ms > 0) {
@@ -166,6 +171,12 @@ impl Walker {
         }
         probe!("lifecycle-walk-without-marks");
         Ok((before, false))
+    }
+
+    /// The date for age marks while cluster time lags. The walk does not need it, so a failure does not end the round.
+    async fn date_by_clocks(&self) -> Option<u64> {
+        let date_ms = self.placement.time_ms_max(now() + REPLY_TIMEOUT).await;
+        date_ms.inspect_err(|error| tracing::debug!(%error, "new objects get no age in this round")).ok().flatten()
     }
 
     /// Over all buckets of a partition that have a lifecycle; how much was removed.
@@ -301,13 +312,6 @@ impl Walker {
             tracing::warn!(%partition, "expiries are in no access log: the gateway does not take them");
         }
     }
-}
-
-/// The marks whose time this node's clock has reached. A partition refuses steps that are earlier than its last mark, so with the others
-/// a node whose clock is a little slow would never expire anything.
-fn take_reached(pending: &mut PendingMarks, clock_ms: u64) -> Vec<(GroupId, Revision, u64)> {
-    let reached = pending.extract_if(.., |(at_ms, _)| *at_ms <= clock_ms);
-    reached.flat_map(|(at_ms, seen)| seen.into_iter().map(move |(partition, revision)| (partition, revision, at_ms))).collect()
 }
 
 fn unavailable(error: placement::Error) -> Error {

@@ -27,9 +27,9 @@ mod write_off;
 
 pub use auditing::Auditor;
 pub use collecting::Collector;
-pub use compat::{carry_out_and_report_lifecycles, carry_out_lifecycles};
+pub use compat::{carry_out_and_report_lifecycles, carry_out_lifecycles, carry_out_lifecycles_and_tiers};
 pub use cut_uploads::{NodeAccess, RollCall};
-pub use expiry::{Expiries, carry_out_lifecycles_and_tiers};
+pub use expiry::{Expiries, walk_for_expiry};
 pub use forgotten_volumes::FoundVolumes;
 pub use garbage_count::GarbageCount;
 pub use inventory::Inventory;

@@ -64,6 +64,7 @@ pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(
         }
         (_, Some(next_ms)) => {
             outln!("Cluster time goes on from {}, and catches up in about {}.", format_time(next_ms), catching_up(next_ms));
+            outln!("That is running time. A later stop closes as much of the gap as it has lasted.");
             outln!("Locks and holds end as it passes their dates: if the clocks are wrong, they end EARLY.");
             show_ending_locks(&operator, status.reached_ms + 1..=clocks_ms).await;
             if status.doubt == Some(ClockDoubt::Behind) {

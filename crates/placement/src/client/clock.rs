@@ -6,7 +6,7 @@ use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
 use crate::{Error, feature};
 use protocol::limits::HEARTBEAT;
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{Instant, now, sleep, wall_ms};
 
 impl Client {
     /// Cluster time beside the clocks as the root leader last heard them. A leader below level 6 answers [`Error::Malformed`].
@@ -31,6 +31,25 @@ impl Client {
     #[runtime::boxed]
     pub async fn stored_clock_status(&self, deadline: Instant) -> Result<ClockStatus, Error> {
         self.fetch_clock_status(None, deadline).await
+    }
+
+    /// A time by which all writes before this call were made, even if cluster time lags. It may be in the future, so it must end nothing.
+    /// `None` below level 10, and while the clocks disagree or are in doubt.
+    #[runtime::boxed]
+    pub async fn time_ms_max(&self, deadline: Instant) -> Result<Option<u64>, Error> {
+        if self.level() < feature::CLOCK_JUMPS {
+            return Ok(None);
+        }
+        let status = self.clock_status(deadline).await?;
+        let Some(shown_ms) = status.clocks_ms.filter(|_| status.doubt.is_none()) else { return Ok(None) };
+        match self.root_query(RootQuery::CatchUp, deadline).await {
+            // A leader that was paused may answer with a reading from before the pause. This node's clock is then far ahead of it.
+            Ok((_, RootReply::CatchUp(catch_up))) => Ok(catch_up.time_ms_max(shown_ms).filter(|time_ms| *time_ms >= wall_ms())),
+            Ok((_, other)) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
+            // An older release notes no readings.
+            Err(Error::Malformed(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Accept the gap that `status` shows. Needs level 9. [`Error::Refused`] if it shows none that can be accepted, or is outdated.

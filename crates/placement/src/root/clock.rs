@@ -50,6 +50,7 @@ pub(super) fn query_catch_up(rows: &Rows<'_>) -> CatchUp {
         has_jump: time::jumped_from_ms(|key| rows.get(key)).is_some(),
         standing: tables::query_standing(rows),
         noted: tables::find_in(rows, NotedReadings::NAME).unwrap_or_default(),
+        highest_ms: tables::find_in::<NotedReadings>(rows, NotedReadings::HIGHEST).and_then(|highest| highest.0.last().copied()),
     }
 }
 

@@ -4,10 +4,10 @@
 //! further mark is proposed.
 
 use super::{MARK_EVERY, RootLeader, State, WORK};
-use crate::catch_up::{CatchUp, NotedReadings, WatchedClocks};
-use crate::clock::{AHEAD_MS_MAX, FLOOR_MS, STEP_MS_MAX};
+use crate::catch_up::{CatchUp, HurriedMarks, WatchedClocks};
+use crate::clock::{AHEAD_MS_MAX, FLOOR_MS};
 use crate::commands::{Command, Query, Reply, VERSION_12, decoded};
-use crate::directory::{EncodedRow, Writes, key};
+use crate::directory::Writes;
 use crate::messages::leader::error_of;
 use crate::root::time::{AGREE_MS, agreed_ms};
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
@@ -17,9 +17,6 @@ use consensus::ReplicaPlace;
 use protocol::{NodeId, ROOT, ReplicaId};
 use runtime::time::{Instant, is_wall_clock_synchronised, now, wall_ms};
 use std::time::Duration;
-
-/// Hurried marks that are proposed together, so that they share a few syncs of the log. They cover eight hours.
-const MARKS_AT_ONCE: u64 = 96;
 
 /// What the tick remembers of cluster time within one term.
 #[derive(Default)]
@@ -126,14 +123,13 @@ impl RootLeader {
         }
         clocks.is_synchronised = is_wall_clock_synchronised() && wall_ms().abs_diff(clocks.shown_ms) <= AGREE_MS;
         // A mirror refuses the edit while its writes are paused. That is no reason not to hurry.
-        if let Err(error) = self.note_readings(&catch_up, catch_up.readings(&clocks)).await {
+        if let Err(error) = self.note_readings(&catch_up, &clocks).await {
             tracing::debug!(%error, "the reading of the clocks was not noted");
         }
-        let Some(goal_ms) = catch_up.goal_ms(&clocks) else { return Ok(()) };
+        let Some(HurriedMarks { reading_ms, count }) = catch_up.hurried_marks(&clocks) else { return Ok(()) };
         runtime::probe!("placement: cluster time is hurried");
         let voters = self.groups.known(ROOT).map_err(error_of)?.voters;
-        let readings = Vec::from_iter(voters.iter().map(|voter| (voter.replica, Some(goal_ms))));
-        let count = (goal_ms - catch_up.status.reached_ms).div_ceil(STEP_MS_MAX).min(MARKS_AT_ONCE);
+        let readings = Vec::from_iter(voters.iter().map(|voter| (voter.replica, Some(reading_ms))));
         let deadline = now() + WORK;
         let marks = (0..count).map(|_| self.propose(Command::MarkTime { clocks: readings.clone() }, deadline));
         for outcome in futures::future::join_all(marks).await {
@@ -145,14 +141,15 @@ impl RootLeader {
         Ok(())
     }
 
-    async fn note_readings(&self, catch_up: &CatchUp, readings: NotedReadings) -> Result<(), Error> {
+    async fn note_readings(&self, catch_up: &CatchUp, clocks: &WatchedClocks) -> Result<(), Error> {
+        let readings = catch_up.readings(clocks);
+        let highest_ms = catch_up.next_highest_ms(clocks);
         // Any edit would change the digest of the permissions that an operator is about to confirm. Forgetting a reading cannot wait.
-        let is_addition = readings.0.last() > catch_up.noted.0.last();
-        if readings == catch_up.noted || (is_addition && catch_up.standing.unconfirmed) {
+        let can_wait = readings == catch_up.noted || readings.0.last() > catch_up.noted.0.last();
+        if (readings == catch_up.noted && highest_ms == catch_up.highest_ms) || (can_wait && catch_up.standing.unconfirmed) {
             return Ok(());
         }
-        let row = (!readings.0.is_empty()).then(|| EncodedRow::of(&readings));
-        let rows = [(key::<NotedReadings>(NotedReadings::NAME), row)].into();
+        let rows = readings.rows_with(highest_ms);
         self.propose(Command::Edit(Writes { seen: catch_up.standing.edited, rows }), now() + WORK).await.map(drop)
     }
 

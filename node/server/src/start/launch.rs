@@ -131,7 +131,9 @@ impl<'a> Launch<'a> {
     /// Applies lifecycle rules and counts usage in the partitions that the node leads. Returns what the rules expire.
     pub fn walk_partitions(&mut self, is_new_cluster: bool) -> repair::Expiries {
         let (every, day_ms) = (self.settings.lifecycle_every, self.settings.gateway.day_ms);
-        let (walker, expiries) = repair::carry_out_lifecycles_and_tiers(self.placement(), self.walks(), every, day_ms, self.led());
+        let drive_table = self.follower.drive_table.clone();
+        let disks = move || drive_table.disks_for_notes();
+        let (walker, expiries) = repair::walk_for_expiry(self.placement(), self.walks(), every, day_ms, self.led(), disks);
         self.tasks.push(walker);
         self.tasks.push(task::spawn(repair::seed_usage(self.placement(), self.walks(), self.led())));
         if is_new_cluster {

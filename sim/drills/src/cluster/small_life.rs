@@ -71,8 +71,12 @@ struct LifeTrial {
     clock_offset_ms: i64,
     /// By how much the present clock may end locks and objects early, as the manual admits.
     early_ms: u64,
-    /// The clock was wrong or a stop was too long, and the status has not shown since that cluster time is current.
+    /// The latest date that a clock has shown which was fast by under 30 days.
+    fast_reading_ms: u64,
+    /// The clock was wrong or a stop was too long, and cluster time has not had to catch up yet.
     is_time_upset: bool,
+    /// Since the upset, the status has shown no doubt about the right clock. The owner accepts nothing from then on.
+    catching_up: Option<Due>,
     /// A drive fails now.
     is_drive_failing: bool,
     /// The drives work again, and the status has not been well since.
@@ -124,7 +128,9 @@ impl LifeTrial {
             has_time_server: life.has_time_server,
             clock_offset_ms: 0,
             early_ms: 0,
+            fast_reading_ms: 0,
             is_time_upset: false,
+            catching_up: None,
             is_drive_failing: false,
             healing: None,
             archive: Vec::new(),
@@ -152,7 +158,9 @@ impl LifeTrial {
 
     /// One run, from its start after a `stop` to the end of the next stop.
     async fn go_through(&mut self, run: &Run, stop: Duration) -> Judged {
-        self.is_time_upset |= stop > STOP_MAX;
+        if stop > STOP_MAX {
+            self.upset_time();
+        }
         self.set_clock_for(run);
         self.start_if_off();
         let begun = now();
@@ -174,9 +182,8 @@ impl LifeTrial {
         if !self.is_drive_failing {
             // Cluster time follows a former run's clock only from an hour later on. So a quick restart adds nothing to the run before it.
             if run.lasts >= FULL_RUN && stop >= HOUR && self.clock_offset_ms == 0 {
-                let confirmed_stop_max = if self.has_time_server { 8 * DAY } else { DAY };
-                let has_current_time = stop + MINUTE <= confirmed_stop_max;
-                self.note_full_run(&FullRun { began_ms, ended_ms: self.true_ms(), has_current_time });
+                let follows_fast_clock = began_ms < self.fast_reading_ms;
+                self.note_full_run(&FullRun { began_ms, ended_ms: self.true_ms(), follows_fast_clock });
             }
             self.review().await?;
             self.demand_due_work()?;
@@ -190,6 +197,9 @@ impl LifeTrial {
             Some(upload) => Some(self.begin_upload(upload).await),
             None => None,
         };
+        if (1..=STOP_MAX.as_millis() as i64).contains(&self.clock_offset_ms) {
+            self.fast_reading_ms = wall_ms();
+        }
         match run.ending {
             Ending::Stop => {
                 self.store.cluster.stop(0);

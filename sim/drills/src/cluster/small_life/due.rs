@@ -11,14 +11,14 @@ use std::time::Duration;
 pub struct FullRun {
     pub began_ms: u64,
     pub ended_ms: u64,
-    /// The stop before it was so short that cluster time must reach the present in this run.
-    pub has_current_time: bool,
+    /// A fast clock has shown a later date than this run's. The store cannot tell which was right, and may count ages from the later one.
+    pub follows_fast_clock: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
     After(Duration),
-    /// Ages begin only in a run with current cluster time.
+    /// The next run, unless it [follows a fast clock](FullRun::follows_fast_clock).
     AgeBegins,
 }
 
@@ -45,7 +45,12 @@ impl Due {
 
     /// The deletion of what a cut upload has left, on drives that have room.
     pub fn of_orphans(now_ms: u64) -> Due {
-        Due::new(now_ms, &[Stage::AgeBegins, Stage::After(AUDIT_AFTER), NEXT_RUN])
+        Due::new(now_ms, &[NEXT_RUN, Stage::After(AUDIT_AFTER), NEXT_RUN])
+    }
+
+    /// Catching up with `lag`. Each later stop closes as much as it has lasted, less what passes at 30 times real speed after its start.
+    pub fn of_lag(now_ms: u64, lag: Duration) -> Due {
+        Due::new(now_ms, &[Stage::After(lag * 3 / 2)])
     }
 
     /// Finding rot takes two rounds of the scrub, as the first may just have passed the place.
@@ -60,7 +65,7 @@ impl Due {
     pub fn note(&mut self, run: &FullRun) {
         let ends_stage = match self.stages.get(self.ended_stages) {
             Some(Stage::After(wait)) => run.began_ms >= self.since_ms + wait.as_millis() as u64,
-            Some(Stage::AgeBegins) => run.began_ms >= self.since_ms && run.has_current_time,
+            Some(Stage::AgeBegins) => run.began_ms >= self.since_ms && !run.follows_fast_clock,
             None => false,
         };
         if ends_stage {
@@ -87,9 +92,9 @@ mod tests {
     const DAY_MS: u64 = DAY.as_millis() as u64;
 
     /// The day on which `due` is overdue, if there is a full run on each day from the first.
-    fn overdue_on(mut due: Due, has_current_time: bool) -> Option<u64> {
+    fn overdue_on(mut due: Due, follows_fast_clock: bool) -> Option<u64> {
         (1..100).find(|day| {
-            due.note(&FullRun { began_ms: day * DAY_MS, ended_ms: day * DAY_MS + 600_000, has_current_time });
+            due.note(&FullRun { began_ms: day * DAY_MS, ended_ms: day * DAY_MS + 600_000, follows_fast_clock });
             due.is_overdue()
         })
     }
@@ -102,8 +107,8 @@ mod tests {
     }
 
     #[test]
-    fn days_count_only_from_a_run_with_current_time() {
-        assert_eq!(overdue_on(Due::after_days(0, 1), true), Some(5));
-        assert_eq!(overdue_on(Due::after_days(0, 1), false), None);
+    fn days_count_from_the_next_run_unless_a_clock_was_fast() {
+        assert_eq!(overdue_on(Due::after_days(0, 1), false), Some(5));
+        assert_eq!(overdue_on(Due::after_days(0, 1), true), None);
     }
 }

@@ -58,6 +58,12 @@ impl LifeTrial {
         if self.healing.is_none() && !self.is_time_upset {
             self.ledger.dues().for_each(|due| due.note(run));
         }
+        if let Some(catching_up) = &mut self.catching_up {
+            catching_up.note(run);
+            if catching_up.is_overdue() {
+                self.end_time_upset();
+            }
+        }
     }
 
     /// Demands the work that no listing shows: freeing space, and finding and repairing damage.

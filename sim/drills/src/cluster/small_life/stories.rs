@@ -19,6 +19,8 @@ const STORIES: [Story; SMALL_LIFE_STORIES as usize] = [
     ("a laptop sleeps over the weekend", 1, 200, weekend),
     ("a default retention in weekly use", 1, 200, weekly_use),
     ("lifecycle rules on a laptop that is never restarted", 1, 200, daily_resume),
+    ("lifecycle rules on a store that is always one stop behind", 1, 200, always_behind),
+    ("short runs after an accepted stop", 1, 200, short_runs_after_acceptance),
 ];
 
 /// `None` for the seeds that draw their life.
@@ -71,4 +73,18 @@ fn weekly_use() -> Vec<Run> {
 fn daily_resume() -> Vec<Run> {
     let day = |chores: &[Chore]| Run { ending: Ending::Suspension, ..Run::new(chores, 10 * MINUTE, 23 * HOUR) };
     vec![day(&[Wait(70 * MINUTE), Logs]), day(&[]), day(&[])]
+}
+
+/// Without a time server, ten minutes are too short to catch up with three days. So cluster time is never current after the first run.
+fn always_behind() -> Vec<Run> {
+    let run = |chores| Run { ending: Ending::PowerCut, ..Run::new(chores, 10 * MINUTE, 3 * DAY) };
+    vec![Run::new(&[], BRIEFLY, 3 * DAY), run(&[Logs]), run(&[]), run(&[]), run(&[])]
+}
+
+/// The later stops add up to over 30 days, and must need no second acceptance. The last lock shows that the accepted gap has been closed.
+fn short_runs_after_acceptance() -> Vec<Run> {
+    let lock = [Lock { days: None }];
+    let short = Run::new(&[], 3 * MINUTE, 16 * DAY);
+    let full = |chores| Run::new(chores, 10 * MINUTE, 4 * DAY);
+    [vec![Run::new(&lock, BRIEFLY, 31 * DAY)], vec![short; 3], vec![full(&[]), full(&lock), full(&[]), full(&[])]].concat()
 }

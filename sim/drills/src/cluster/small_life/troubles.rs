@@ -77,26 +77,45 @@ impl LifeTrial {
         !self.is_drive_failing && self.healing.is_none() && self.hidden_rot.is_none()
     }
 
-    /// Accepts the clock, which is right, if `status` advises that. Once cluster time is current again, the store owes its work again.
+    /// Accepts the clock, which is right, if `status` advises that. One upset gives the store no right to ask again later.
     pub(super) async fn tend_cluster_time(&mut self, status: &Overview) {
-        let placement = self.operator.placement();
-        if status.to_string().contains("keepstone clock accept") {
-            // If the command fails, the next look repeats it.
-            if let Ok(clocks) = placement.clock_status(now() + ANSWER_WAIT).await {
-                let accepted = placement.accept_clock(&clocks, now() + ANSWER_WAIT).await;
-                tracing::info!(?accepted, "the owner accepts the clock");
-            }
-        } else if status.checks().iter().all(|check| !check.code.starts_with("cluster-time-") || check.result == CheckResult::Passed) {
-            tracing::info!("cluster time is current again");
-            self.is_time_upset = false;
-            let now_ms = self.true_ms();
-            self.ledger.dues().for_each(|due| due.begin_again(now_ms));
+        if status.checks().iter().all(|check| !check.code.starts_with("cluster-time-") || check.result == CheckResult::Passed) {
+            return self.end_time_upset();
         }
+        if self.catching_up.is_some() {
+            return;
+        }
+        // `keepstone clock accept` prints these times. If it fails, the next look repeats it.
+        let placement = self.operator.placement();
+        let Ok(clocks) = placement.clock_status(now() + ANSWER_WAIT).await else { return };
+        if status.to_string().contains("keepstone clock accept") {
+            let accepted = placement.accept_clock(&clocks, now() + ANSWER_WAIT).await;
+            tracing::info!(?accepted, "the owner accepts the clock");
+        } else if let (Some(shown_ms), None) = (clocks.clocks_ms, clocks.doubt) {
+            let lag = Duration::from_millis(shown_ms.saturating_sub(clocks.reached_ms));
+            self.catching_up = Some(Due::of_lag(self.true_ms(), lag));
+        }
+    }
+
+    pub(super) fn upset_time(&mut self) {
+        self.is_time_upset = true;
+        self.catching_up = None;
+    }
+
+    /// Cluster time is current again, or has had its time to catch up. So the store owes its work again.
+    pub(super) fn end_time_upset(&mut self) {
+        tracing::info!("cluster time has got over its upset");
+        self.is_time_upset = false;
+        self.catching_up = None;
+        let now_ms = self.true_ms();
+        self.ledger.dues().for_each(|due| due.begin_again(now_ms));
     }
 
     fn set_clock(&mut self, days: i64) {
         let offset_ms = days * DAY.as_millis() as i64;
-        self.is_time_upset |= offset_ms != 0;
+        if offset_ms != 0 {
+            self.upset_time();
+        }
         self.clock_offset_ms = offset_ms;
         self.early_ms = 0;
         [self.machine(), &self.clients].into_iter().for_each(|machine| machine.set_clock(Clock { offset_ms, ..Clock::default() }));
