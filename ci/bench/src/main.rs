@@ -5,6 +5,7 @@
 //! Bodies are incompressible and never repeated. Client and server share the machine's processors.
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "starts processes and measures the bare machine")]
 
+mod budget;
 mod ceilings;
 mod cells;
 mod certificate;
@@ -29,6 +30,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use budget::MetadataBudget;
 use cells::{Plan, Series};
 use minio::Minio;
 use rounds::Contender;
@@ -234,7 +236,8 @@ async fn run(options: Options) -> Result<(), String> {
     let wants_minio =
         options.minio && [REQUESTS, idle::NAME, rebuild::NAME, select::NAME, copies::IMPORT].into_iter().any(|name| options.wants(name));
     let minio = if wants_minio { Minio::find(options.is_isolated) } else { None };
-    let contenders = if options.wants(REQUESTS) { contenders(&options, minio.as_ref()) } else { Vec::new() };
+    let budget = options.wants(REQUESTS).then(|| MetadataBudget::fix(&options.out.join("keepstone-bench-launchers"))).transpose()?;
+    let contenders = budget.as_ref().map(|budget| contenders(&options, budget, minio.as_ref())).transpose()?.unwrap_or_default();
     // A folder of our own, because it is removed at the end.
     let data = options.data.as_ref().unwrap_or(&options.out).join("keepstone-bench-data");
     let fail = |error: std::io::Error| format!("{}: {error}", data.display());
@@ -286,10 +289,10 @@ async fn run(options: Options) -> Result<(), String> {
     if options.wants(root::NAME) {
         upkeep.extend(root::run(&options.nodes, &data.join(root::NAME), &options.plan).await);
     }
-    let table = report::table(&limits, &results, &upkeep);
+    let table = report::table(&limits, &results, budget.as_ref(), &upkeep);
     println!("{table}");
     let garage = contenders.iter().find(|(_, contender)| matches!(contender, Contender::Garage(_)));
-    let json = report::json(&limits, &results, garage.map(|(version, _)| version.as_str()), &upkeep);
+    let json = report::json(&limits, &results, budget.as_ref(), garage.map(|(version, _)| version.as_str()), &upkeep);
     let seconds = runtime::time::wall_ms() / 1000;
     for (name, text) in [(format!("{seconds}.json"), &json), (format!("{seconds}.md"), &table)] {
         let path = options.out.join(name);
@@ -302,11 +305,13 @@ async fn run(options: Options) -> Result<(), String> {
 }
 
 /// The stores to measure, with their names: ours, then the base and our variants, then the installed peers. May start this program again, isolated.
-fn contenders(options: &Options, minio: Option<&Minio>) -> Vec<(String, Contender)> {
-    let mut all = vec![("keepstone".to_owned(), Contender::Keepstone(options.keepstone.clone()))];
-    all.extend(options.base.clone().map(|binary| ("base".to_owned(), Contender::Keepstone(binary))));
-    all.extend(options.variants.iter().map(|variant| (variant.name(), Contender::Variant(options.keepstone.clone(), *variant))));
-    if let Some(base) = &options.base {
+fn contenders(options: &Options, budget: &MetadataBudget, minio: Option<&Minio>) -> Result<Vec<(String, Contender)>, String> {
+    let ours = budget.launcher("ours", &options.keepstone)?;
+    let base = options.base.as_ref().map(|binary| budget.launcher("base", binary)).transpose()?;
+    let mut all = vec![("keepstone".to_owned(), Contender::Keepstone(ours.clone()))];
+    all.extend(base.clone().map(|binary| ("base".to_owned(), Contender::Keepstone(binary))));
+    all.extend(options.variants.iter().map(|variant| (variant.name(), Contender::Variant(ours.clone(), *variant))));
+    if let Some(base) = &base {
         // A filled store is kept between rounds, and belongs to our binary.
         let variants = options.variants.iter().filter(|variant| !matches!(variant, Variant::Stored(_)));
         all.extend(variants.map(|variant| (format!("base {}", variant.name()), Contender::Variant(base.clone(), *variant))));
@@ -340,5 +345,5 @@ fn contenders(options: &Options, minio: Option<&Minio>) -> Vec<(String, Contende
             Some((binary, version)) => all.push((version, Contender::Garage(binary))),
         }
     }
-    all
+    Ok(all)
 }

@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use serde_json::{Value, json};
 
+use crate::budget::MetadataBudget;
 use crate::cells::{Cell, Verb};
 use crate::limits::Limits;
 use crate::rounds::Results;
@@ -35,13 +36,14 @@ fn share(limits: &Limits, cell: &Cell) -> (&'static str, f64) {
     }
 }
 
-pub fn table(limits: &Limits, results: &[Results], upkeep: &[Upkeep]) -> String {
+pub fn table(limits: &Limits, results: &[Results], budget: Option<&MetadataBudget>, upkeep: &[Upkeep]) -> String {
     let mut text = String::from("## The machine\n\n| limit | |\n|---|---|\n");
     for (name, value, unit) in figures(limits) {
         let _ = writeln!(text, "| {name} | {value:.0} {unit} |");
     }
-    if !results.is_empty() {
+    if let Some(budget) = budget {
         cells_table(&mut text, limits, results);
+        memory_lines(&mut text, results, budget);
         processor_table(&mut text, results);
     }
     if !upkeep.is_empty() {
@@ -95,11 +97,15 @@ fn cells_table(text: &mut String, limits: &Limits, results: &[Results]) {
         }
         text.push('\n');
     }
+}
+
+fn memory_lines(text: &mut String, results: &[Results], budget: &MetadataBudget) {
     text.push_str("\nResident at the most:");
     for Results { name, resident_peak, .. } in results {
         let _ = write!(text, " {name} {} MiB;", resident_peak >> 20);
     }
-    text.push('\n');
+    let kind = if budget.is_fixed() { "fixed for all releases" } else { "NOT fixed, so another release may have another" };
+    let _ = writeln!(text, "\nKeepstone's budget for metadata: {} MiB in each process, {kind}.", budget.bytes >> 20);
 }
 
 /// One row for each cell and store.
@@ -125,7 +131,7 @@ fn processor_table(text: &mut String, results: &[Results]) {
     }
 }
 
-pub fn json(limits: &Limits, results: &[Results], garage: Option<&str>, upkeep: &[Upkeep]) -> String {
+pub fn json(limits: &Limits, results: &[Results], budget: Option<&MetadataBudget>, garage: Option<&str>, upkeep: &[Upkeep]) -> String {
     let limits_json: serde_json::Map<String, Value> =
         figures(limits).into_iter().map(|(name, value, unit)| (format!("{name} ({unit})"), json!(value))).collect();
     let servers: Vec<Value> = results
@@ -140,8 +146,11 @@ pub fn json(limits: &Limits, results: &[Results], garage: Option<&str>, upkeep: 
         .iter()
         .map(|upkeep| json!({ "cell": upkeep.name, "figures": upkeep.figures.iter().copied().collect::<BTreeMap<_, _>>() }))
         .collect();
-    let whole =
-        json!({ "format": 1, "cores": limits.cores, "limits": limits_json, "garage": garage, "servers": servers, "upkeep": upkeep });
+    let budget = budget.map(|budget| json!({ "bytes": budget.bytes, "is_fixed": budget.is_fixed() }));
+    let whole = json!({
+        "format": 1, "cores": limits.cores, "limits": limits_json, "garage": garage, "metadata_budget": budget, "servers": servers,
+        "upkeep": upkeep,
+    });
     serde_json::to_string_pretty(&whole).expect("plain values")
 }
 
