@@ -68,6 +68,8 @@ pub struct Measurement {
     pub busy_most: f64,
     /// Requests that got an error.
     pub failed: u64,
+    /// Leaders that left a drive because it seemed slow. All drives are equal, so there should be about none.
+    pub handovers: u64,
 }
 
 /// The start of a [`Measurement`].
@@ -75,12 +77,13 @@ pub struct Stopwatch {
     begun: Instant,
     nodes: usize,
     busy: Vec<(SimDrive, Duration)>,
+    handovers: u64,
 }
 
 impl Stopwatch {
     pub fn start(cluster: &Cluster) -> Stopwatch {
         let busy = cluster.machines.iter().flat_map(Machine::drives).map(|drive| (drive.clone(), busy_time(drive))).collect();
-        Stopwatch { begun: time::now(), nodes: cluster.machines.len(), busy }
+        Stopwatch { begun: time::now(), nodes: cluster.machines.len(), busy, handovers: handovers() }
     }
 
     /// The measurement until now, during which `bytes` were moved.
@@ -98,8 +101,13 @@ impl Stopwatch {
             busy_mean,
             busy_most,
             failed,
+            handovers: handovers() - self.handovers,
         }
     }
+}
+
+fn handovers() -> u64 {
+    side::probes().get("consensus-leader-left-its-slow-drive").copied().unwrap_or(0)
 }
 
 /// A hard disk is as busy as its head.

@@ -91,8 +91,10 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 }
 
 fn print_throughput(parts: &[Part], sizes: &[usize]) -> Result<ExitCode, String> {
-    println!("| what | nodes, drives | seconds | MiB/s | of linear | drives busy: mean, most | failed requests |");
-    println!("|---|---|---|---|---|---|---|");
+    println!(
+        "| what | nodes, drives | seconds | MiB/s | of linear | drives busy: mean, most | failed requests | leaders that left a slow drive |"
+    );
+    println!("|---|---|---|---|---|---|---|---|");
     for part in parts {
         let mut first: Option<Vec<Measurement>> = None;
         for size in sizes {
@@ -130,10 +132,10 @@ fn print_put_rates(sizes: &[usize]) -> Result<ExitCode, String> {
 }
 
 fn row(measurement: &Measurement, base: &Measurement) -> String {
-    let Measurement { what, nodes, drives, seconds, mib_per_second, busy_mean, busy_most, failed } = measurement;
+    let Measurement { what, nodes, drives, seconds, mib_per_second, busy_mean, busy_most, failed, handovers } = measurement;
     let linear = base.mib_per_second * *drives as f64 / base.drives as f64;
     let [share, mean, most] = [mib_per_second / linear, *busy_mean, *busy_most].map(|share| format!("{:.0} %", 100.0 * share));
-    format!("| {what} | {nodes}, {drives} | {seconds:.1} | {mib_per_second:.2} | {share} | {mean}, {most} | {failed} |")
+    format!("| {what} | {nodes}, {drives} | {seconds:.1} | {mib_per_second:.2} | {share} | {mean}, {most} | {failed} | {handovers} |")
 }
 
 fn parse_nodes(text: &str) -> Result<usize, String> {

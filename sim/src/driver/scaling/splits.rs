@@ -111,18 +111,21 @@ impl PutBurst {
 
 impl PutRate {
     pub const HEADER: &str = "| nodes | partitions | splits, voters and leaders moved | PUT/s acknowledged, of linear | PUT/s on all replicas, of linear \
-        | busiest partition's PUTs | drives busy: mean, most | failed requests |\n|---|---|---|---|---|---|---|---|";
+        | busiest partition's PUTs | drives busy: mean, most | failed requests | leaders that left a slow drive |\n|---|---|---|---|---|---|---|---|---|";
 
     /// Its line under [`PutRate::HEADER`], compared with the smaller cluster `base`.
     pub fn row(&self, base: &PutRate) -> String {
-        let Measurement { nodes, busy_mean, busy_most, failed, .. } = &self.replicated;
+        let Measurement { nodes, busy_mean, busy_most, failed, handovers, .. } = &self.replicated;
         let growth = *nodes as f64 / base.replicated.nodes as f64;
         let cell = |rate: f64, first: f64| format!("{rate:.0}, {:.0} %", 100.0 * rate / first / growth);
         let (rates, firsts) = (self.rates(), base.rates());
         let (acknowledged, replicated) = (cell(rates[0], firsts[0]), cell(rates[1], firsts[1]));
         let [busiest, mean, most] = [self.busiest_share, *busy_mean, *busy_most].map(|share| format!("{:.0} %", 100.0 * share));
         let steps = self.steps.map(|count| count.to_string()).join(", ");
-        format!("| {nodes} | {} | {steps} | {acknowledged} | {replicated} | {busiest} | {mean}, {most} | {failed} |", self.partitions)
+        let partitions = self.partitions;
+        format!(
+            "| {nodes} | {partitions} | {steps} | {acknowledged} | {replicated} | {busiest} | {mean}, {most} | {failed} | {handovers} |"
+        )
     }
 
     /// Whether a drive was the bottleneck, and so the metadata.

@@ -16,6 +16,7 @@
 //! - A replica serves during its checkpoint, and survives a power cut at each of its writes and syncs.
 //! - A log that is never idle is cut, beside groups with few commands or none.
 //! - A snapshot is released once it is delivered, and a compaction waits until its group is quiet.
+//! - A leader leaves the only slow drive, and stays among equally busy ones. A client outwaits an election on slow drives.
 //!
 //! Always holds: each trial begins with empty drives.
 
@@ -37,6 +38,7 @@ mod recovery;
 mod script;
 mod sectors;
 mod senders;
+mod slow_drives;
 mod stalls;
 mod starts;
 mod survivor;
@@ -82,6 +84,8 @@ enum Trial {
     SnapshotIsReleased,
     CompactionWaitsForQuiet,
     CheckpointLosesPower,
+    OneDriveIsSlow,
+    ElectionIsSlow,
 }
 
 /// Every seed goes through these.
@@ -122,6 +126,8 @@ const TRIALS_OF_LOAD: [Trial; 10] = [
     Trial::LeaderIsAlone,
     Trial::LearnerLags,
 ];
+/// Every seed ends with these.
+const TRIALS_OF_SLOW_DRIVES: [Trial; 2] = [Trial::OneDriveIsSlow, Trial::ElectionIsSlow];
 
 pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
     let machine = Machine::start("host-drill", Outsider::HostDrill.address(), Vec::new(), std::future::pending::<()>);
@@ -139,7 +145,7 @@ pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
 
 async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
     let drawn: Vec<Trial> = TRIALS_OF_LOAD.choose_multiple(&mut bench.random, 2).copied().collect();
-    for trial in TRIALS.into_iter().chain(drawn) {
+    for trial in TRIALS.into_iter().chain(drawn).chain(TRIALS_OF_SLOW_DRIVES) {
         bench.story.clear();
         bench.tell(format!("{trial:?}"));
         match trial {
@@ -172,6 +178,8 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::CheckpointLosesPower => checkpoints::checkpoint_loses_power(bench).await,
             Trial::SnapshotIsReleased => free_pages::snapshot_is_released(bench).await,
             Trial::CompactionWaitsForQuiet => free_pages::compaction_waits_for_quiet(bench).await,
+            Trial::OneDriveIsSlow => slow_drives::one_drive_is_slow(bench).await,
+            Trial::ElectionIsSlow => slow_drives::election_is_slow(bench).await,
             Trial::LeaderIsAlone => leaders::leader_is_alone(bench).await,
             Trial::LearnerLags => leaders::learner_lags(bench).await,
         }?;
