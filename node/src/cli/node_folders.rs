@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
+use std::panic::RefUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -196,10 +197,15 @@ impl NodeFolders {
     /// Opens the state folder of a running node of `cluster` again, and gives it back the list of added drives. It creates no folder:
     /// one on a bare mount point would be hidden when the disk comes back, and the outdated notes on that disk would be believed.
     pub fn state_opener(&self, cluster: ClusterId) -> StateOpener {
+        StateOpener::new(self.open_state_later(cluster))
+    }
+
+    /// Notes whether the state folder is a mount point now, and returns the function that opens it later.
+    fn open_state_later(&self, cluster: ClusterId) -> impl Fn() -> Result<Arc<dyn Disk>, String> + Send + Sync + RefUnwindSafe + use<> {
         let folders = self.clone();
         let path = self.state.clone();
         let was_mount_point = self.answering_state().ok().and_then(|_| unless_blocked(STATE_WAIT, move || is_mount_point(&path)));
-        StateOpener::new(move || {
+        move || {
             let state = &folders.state;
             // If the folder itself is the mount point, it exists without its disk too.
             if was_mount_point != Some(false) && !is_mount_point(state) {
@@ -216,7 +222,7 @@ impl NodeFolders {
             let mut forgotten = folders.known.all().into_iter().filter(|drive| !listed.contains(drive));
             forgotten.try_for_each(|drive| folders.remember(&drive)).map_err(|error| format!("The node {error}"))?;
             Ok(disk)
-        })
+        }
     }
 
     /// Opens a folder only while it holds a request. Any other may be in the middle of being wiped or unmounted.
@@ -280,4 +286,31 @@ pub fn check_owner(made: &Path, state: &Path) -> Result<(), String> {
 fn is_mount_point(folder: &Path) -> bool {
     let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
     device(folder).zip(device(&folder.join(".."))).is_some_and(|(own, parents)| own != parents)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn an_empty_state_folder_is_opened_again_unless_it_was_a_mount_point() {
+        let root = tempfile::tempdir().unwrap();
+        let empty = root.path().join("empty");
+        fs::create_dir(&empty).unwrap();
+        // Mounting needs root. So the state folder is a link, which first leads to a mount point that every system has.
+        for (name, first_target, is_refused) in [("mounted", Path::new("/dev"), true), ("plain", empty.as_path(), false)] {
+            let state = root.path().join(name);
+            symlink(first_target, &state).unwrap();
+            let open = NodeFolders::new(NodeId(1), state.clone(), Vec::new()).open_state_later(ClusterId(1));
+            fs::remove_file(&state).unwrap();
+            symlink(&empty, &state).unwrap();
+            let refusal = open().err();
+            assert_eq!(
+                refusal.as_ref().map(|text| text.starts_with("Mount its disk, or restart")),
+                is_refused.then_some(true),
+                "{refusal:?}"
+            );
+        }
+    }
 }

@@ -60,15 +60,12 @@ impl CopyKeeper {
                 let mut report = |line: &str| tracing::debug!("{line}");
                 let mut round =
                     Round { client: &self.client, report: &mut report, is_forced: false, spent: Duration::ZERO, hold: &hold, lacked_room };
-                let outcome = round.run().await;
-                let due_s = outcome.iter().flatten().map(|copy| copy.every_s.saturating_sub(copy.age_s)).min().unwrap_or(0);
+                let outcome = round.run().await.map_err(|error| error.to_string());
                 // Garbage from before a start is freed only by the second copy after it. On a machine that runs briefly, that must come soon.
                 let rest = PAUSE_MIN.max(round.spent * (TIME_PARTS - 1));
-                let failure = outcome.err().map(|error| error.to_string());
+                pause = JobPause::begin(pause_after(&outcome, round.spent)).at_least(rest);
+                let failure = outcome.err();
                 lacked_room = failure.as_deref().is_some_and(says_no_room);
-                // A copy that almost fits is written and discarded. An idle store must not do that every minute.
-                let due_s = if lacked_room && !round.spent.is_zero() { EVERY_S_MAX } else { due_s };
-                pause = JobPause::begin(Duration::from_secs(due_s.min(EVERY_S_MAX))).at_least(rest);
                 self.note_failure(failure);
                 if lacked_room {
                     let _ = self.follow_commands(&hold, lacked_room).await;
@@ -210,6 +207,17 @@ fn folders(survey: &NodeSurvey) -> Folders {
     all
 }
 
+/// The time until the next round is due, after one that has `spent` so long on copying.
+fn pause_after(outcome: &Result<Vec<DriveCopy>, String>, spent: Duration) -> Duration {
+    let due_s = match outcome {
+        Ok(copies) => copies.iter().map(|copy| copy.every_s.saturating_sub(copy.age_s)).min().unwrap_or(0),
+        // A copy that almost fits is written and discarded. An idle store must not do that every minute.
+        Err(failure) if says_no_room(failure) && !spent.is_zero() => EVERY_S_MAX,
+        Err(_) => 0,
+    };
+    Duration::from_secs(due_s.min(EVERY_S_MAX))
+}
+
 /// Of copies with these ages, the ages of those that hold garbage.
 fn holding_ages(ages_s: impl Iterator<Item = u64>, lacked_room: bool) -> impl Iterator<Item = Duration> {
     ages_s.map(Duration::from_secs).filter(move |age| !lacked_room || *age <= CopyHold::AGE_MAX)
@@ -239,6 +247,12 @@ fn candidates(map: &LiveMap, survey: &NodeSurvey, voters: &BTreeSet<DriveId>) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_round_is_repeated_soon_unless_it_wrote_a_copy_that_found_no_room() {
+        let pause_s = |failure: &str, spent_ms| pause_after(&Err(format!("drive 1: {failure}")), Duration::from_millis(spent_ms)).as_secs();
+        assert_eq!([pause_s(NO_ROOM, 20), pause_s(NO_ROOM, 0), pause_s("the drive is closed", 20)], [3600, 0, 0]);
+    }
 
     #[test]
     fn an_old_copy_stops_holding_only_once_there_is_no_room_for_a_newer_one() {

@@ -105,13 +105,8 @@ impl Operator {
         // With a wrong secret, every version would seem undecryptable.
         directory.check_fingerprint(self.store_key().fingerprint())?;
         let object = ObjectName { bucket: &version.bucket.name, key: version.key };
-        match MasterKeys::new(&self.secret_keys, &self.placement).check_decryptable(envelope, object).await {
-            Ok(()) => return Ok(None),
-            // An expired token or an overloaded engine proves no loss, and an acknowledgement would hide the real one later.
-            Err(error) if error.is_outage() || matches!(error, transit::Error::Denied | transit::Error::Unexpected(_)) => {
-                return Err(Error::Incomplete(format!("{error}. Then run the command again")));
-            }
-            Err(_) => {}
+        if !proves_loss(MasterKeys::new(&self.secret_keys, &self.placement).check_decryptable(envelope, object).await)? {
+            return Ok(None);
         }
         let key_name = ring_key.current.key_name();
         let range = metadata::keys::versions(version.bucket.id, version.key);
@@ -157,6 +152,32 @@ impl Operator {
     }
 }
 
+/// Whether this outcome of unwrapping a version's key shows that the key is lost. Fails if it shows neither that nor the opposite.
+fn proves_loss(unwrapped: Result<(), transit::Error>) -> Result<bool, Error> {
+    match unwrapped {
+        Ok(()) => Ok(false),
+        // An expired token or an overloaded engine proves no loss, and an acknowledgement would hide the real one later.
+        Err(error) if error.is_outage() || matches!(error, transit::Error::Denied | transit::Error::Unexpected(_)) => {
+            Err(Error::Incomplete(format!("{error}. Then run the command again")))
+        }
+        Err(_) => Ok(true),
+    }
+}
+
 fn failed(error: metadata::Error) -> Error {
     Error::Incomplete(format!("a partition failed, so run the command again: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_key_proves_a_loss_but_a_refused_token_or_a_failing_engine_does_not() {
+        assert!(matches!(proves_loss(Ok(())), Ok(false)));
+        assert!(matches!(proves_loss(Err(transit::Error::KeyRefused("records".into()))), Ok(true)));
+        for error in [transit::Error::Denied, transit::Error::Unexpected("status 500".into()), transit::Error::Sealed] {
+            assert!(matches!(proves_loss(Err(error.clone())), Err(Error::Incomplete(_))), "{error}");
+        }
+    }
 }
