@@ -88,7 +88,9 @@ impl Guard {
         let may_lose = plan.faults.iter().any(|planned| planned.beyond) || crate::plan::restarts_groups(plan);
         let counts_what_is_kept = expect.nothing_grows || expect.none_sealed || expect.slots_max.is_some();
         let has_short_days = plan.knobs.day_ms.is_some();
-        let is_its_scenario = has_short_days || matches!(scenario.knobs.protection, Some(Protection::Lock | Protection::Encryption));
+        let is_its_scenario = scenario.chores.guarded
+            || has_short_days
+            || matches!(scenario.knobs.protection, Some(Protection::Lock | Protection::Encryption));
         let is_timed = expect.outages_max.is_some() || expect.unreadable_max.is_some() || expect.mended_within.is_some();
         let (is_early, is_late) = (random.random_bool(EARLY_SHARE), random.random_bool(LATE_SHARE));
         let is_unfit = !plan.knobs.runs(Phase::Guarded) || scenario.knobs.protection == Some(Protection::Tiers);

@@ -28,6 +28,7 @@ pub mod receiver;
 mod releases;
 pub mod rights;
 pub mod run;
+pub mod shaped_reads;
 pub mod snapshots;
 mod status_checks;
 mod strike;

@@ -18,6 +18,7 @@ use crate::margin::SimulatedWorld;
 use crate::nemesis::{self, FaultLog, Trial};
 use crate::plan::{DriveAddress, LOAD_LIMIT, Phase, Plan, SPLIT_LIMIT};
 use crate::ranking::rank_buckets;
+use crate::shaped_reads::ShapedObjects;
 use crate::snapshots;
 use crate::timeline::Watch;
 use crate::violation::Violation;
@@ -134,7 +135,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let margin = if scenario.expect.margin_as_said { Some(clients_machine.spawn(margin).await) } else { None };
 
     if scenario.chores.attended {
-        let prepared = clients_machine.spawn(nemesis::demands::prepare(founders[0].clone(), time::now() + START_MAX)).await;
+        let shaped = scenario.chores.reads_after_damage.then(|| ShapedObjects::new(plan.knobs.blob_bytes));
+        let prepared = clients_machine.spawn(nemesis::demands::prepare(founders[0].clone(), shaped, time::now() + START_MAX)).await;
         report.violations.extend(prepared.err().map(|why| Violation::new("serves-at-start", why)));
     }
     let chores = RunningChores::begin(stage, plan.knobs.chores(&scenario), plan.seed, scenario.until(), &mut report.violations).await;

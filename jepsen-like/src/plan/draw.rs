@@ -106,7 +106,7 @@ fn moments(
             before.iter().enumerate().map(after).collect()
         }
         When::On { waypoint, nth, during } => {
-            if !WAYPOINTS.contains(&waypoint.as_str()) {
+            if !WAYPOINTS.iter().chain(&[scenario::ANY_JOB_CALL, scenario::ANY_DISK_CHANGE]).any(|known| known == waypoint) {
                 return Err(Error::Waypoint(waypoint.clone()));
             }
             let nth = stream("nth".to_string()).random_range(nth.clone());

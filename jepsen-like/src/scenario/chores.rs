@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::fault::Fault;
 use super::text::Time;
-use super::{Protection, Scenario};
+use super::{Phase, Protection, Scenario};
 
 /// The levels of earlier releases.
 pub const OLDER_LEVELS: RangeInclusive<u32> = 1..=9;
@@ -50,6 +50,12 @@ pub struct Chores {
     pub quota_of_account: bool,
     /// It works beside that of the knob `protection`.
     pub second_protection: Option<Protection>,
+    /// The workload of events and access logs runs for certain. Otherwise the seed decides.
+    pub guarded: bool,
+    /// Caches, queues and sizes are too small for the load.
+    pub scarce: bool,
+    /// Rot strikes many shards of its drive, and requests of many shapes follow each damage at once.
+    pub reads_after_damage: bool,
 }
 
 /// Groups lose all their replicas, and are restored.
@@ -117,6 +123,7 @@ pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
         knobs.collect_after >= Some(Duration::from_secs(60)) && scenario.nemeses.iter().all(|nemesis| nemesis.fault != Fault::DriveFull);
     let may_be_mirror = (cluster.nodes(), cluster.drives_per_node) == (1, 2) || !scenario.changes.is_empty();
     let is_no_second = |kind| matches!(kind, Protection::Classes | Protection::Tiers) || knobs.protection == Some(kind);
+    let may_guard = !(recovers || chores.restarts_groups() || scenario.beyond_budget() || scenario.has_protection(Protection::Tiers));
     let rules = [
         ((chores.quota_in_bytes || chores.quota_of_account) && chores.quota_objects.is_none(), "each kind of quota needs `quota_objects`"),
         (
@@ -155,6 +162,11 @@ pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
             chores.witness && scenario.roster.founders.contains(&(cluster.nodes() - 1)),
             "`witness` needs a change by which the last node joins",
         ),
+        (chores.reads_after_damage && !chores.attended, "`reads_after_damage` needs `attended`"),
+        (
+            chores.guarded && (scenario.skipped_phases.contains(&Phase::Guarded) || !may_guard),
+            "`guarded` needs its phase, and cannot be combined with tiers, losses, groups-recovered, `restore` or `failover_every`",
+        ),
         (chores.splits.is_some() && !scenario.has_splits(), "`splits` needs the invariant I14"),
         (chores.splits.is_some_and(|splits| !SPLIT_KIB.contains(&splits.above_kib)), "`above_kib` is 16, 32, 64 or 128"),
     ];
@@ -181,6 +193,9 @@ pub(super) struct ChoresTable {
     witness: bool,
     quota_of_account: bool,
     second_protection: Option<Protection>,
+    guarded: bool,
+    scarce: bool,
+    reads_after_damage: bool,
 }
 
 #[derive(Deserialize)]
@@ -232,6 +247,9 @@ impl From<ChoresTable> for Chores {
             witness: table.witness,
             quota_of_account: table.quota_of_account,
             second_protection: table.second_protection,
+            guarded: table.guarded,
+            scarce: table.scarce,
+            reads_after_damage: table.reads_after_damage,
         }
     }
 }

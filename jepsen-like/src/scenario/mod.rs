@@ -26,7 +26,7 @@ pub use cluster::{Cluster, Knobs, Protection, RunsOn, Sweep};
 pub use expect::{Acknowledged, Expect, Redundancy};
 pub use fault::{Budget, Fault, Side, Strikes};
 pub use hardware::Hardware;
-pub use nemesis::{Nemesis, When};
+pub use nemesis::{ANY_DISK_CHANGE, ANY_JOB_CALL, Nemesis, When};
 pub use phase::Phase;
 pub use roster::Roster;
 pub use target::{Target, Unit};

@@ -12,6 +12,11 @@ use super::target::Target;
 use super::text::{CountRange, Rate, Time, TimeRange};
 use super::{Cluster, RunsOn};
 
+/// Stands for a waypoint: a call of a background job, which the run draws.
+pub const ANY_JOB_CALL: &str = "any-job-call";
+/// Stands for a waypoint: an operation that opens, changes or syncs a file, which the run draws.
+pub const ANY_DISK_CHANGE: &str = "any-disk-change";
+
 /// Faults that copy, move or edit the files of a node, and so must know which nodes and drives are in use.
 const OF_FOUNDERS: [Fault; 6] = [
     Fault::ConfigurationEdited,

@@ -77,6 +77,11 @@ impl Changes {
         changes
     }
 
+    /// Whether a command contains `text`.
+    pub fn has(&self, text: &str) -> bool {
+        self.tables.iter().any(|table| table.contains(text))
+    }
+
     /// Does nothing if the cluster is too small for the step.
     fn take(&mut self, step: Step, layout: &Layout, random: &mut ChaCha12Rng) {
         let cluster = &layout.cluster;

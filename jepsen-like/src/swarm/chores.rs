@@ -96,6 +96,9 @@ pub(super) fn table(chores: &Chores) -> Option<String> {
         ("auto_failover", chores.auto_failover),
         ("single_copy_writes", chores.single_copy_writes),
         ("witness", chores.witness),
+        ("guarded", chores.guarded),
+        ("scarce", chores.scarce),
+        ("reads_after_damage", chores.reads_after_damage),
     ];
     let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| format!("{name} = true\n"));
     let lines: String = flags.chain(lines.into_iter().flatten()).collect();

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use protocol::Scheme;
 
 use crate::plan::budget::{Cost, cost};
-use crate::scenario::{ChangeKind, Fault, Protection, Scenario, Target, WorkloadKind};
+use crate::scenario::{ChangeKind, Fault, Phase, Protection, Scenario, Target, WorkloadKind};
+
+/// A node with so many drives is *wide*: its default memory exceeds that of a small one.
+pub const WIDE_DRIVES_MIN: usize = 7;
 
 /// Whether a scenario has a feature.
 type Test = fn(&Scenario) -> bool;
@@ -57,6 +60,10 @@ pub const FEATURES: &[(&str, Test)] = &[
     ("drives fill up", |scenario| scenario.chores.fill_at.is_some()),
     ("rival administrators", |scenario| scenario.chores.rivals),
     ("beyond the budget", Scenario::beyond_budget),
+    ("wide nodes", |scenario| scenario.cluster.drives_per_node >= WIDE_DRIVES_MIN),
+    ("calm", |scenario| !scenario.skipped_phases.contains(&Phase::Calm)),
+    ("events and access logs", |scenario| scenario.chores.guarded),
+    ("scarce memory", |scenario| scenario.chores.scarce),
 ];
 
 /// The names of those [`FEATURES`] that `scenario` has.

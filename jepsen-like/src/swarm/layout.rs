@@ -48,8 +48,8 @@ impl Layout {
     }
 
     /// Few machines with many drives each.
-    pub fn wide(random: &mut ChaCha12Rng) -> Layout {
-        let (zones, nodes_per_zone, drives_per_node) = one(random, &WIDE_SHAPES);
+    pub fn wide(is_small: bool, random: &mut ChaCha12Rng) -> Layout {
+        let (zones, nodes_per_zone, drives_per_node) = if is_small { (1, 1, 8) } else { one(random, &WIDE_SHAPES) };
         Layout::draw_on(Cluster { zones, nodes_per_zone, drives_per_node, nodes_per_rack: 1, scheme: Scheme::Replicas { n: 2 } }, random)
     }
 

@@ -9,12 +9,13 @@
 mod changes;
 mod chores;
 mod feature;
+mod focus;
 mod layout;
 mod nemeses;
 mod settings;
 mod waypoints;
 
-pub use feature::{FEATURES, features};
+pub use feature::{FEATURES, WIDE_DRIVES_MIN, features};
 
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -41,6 +42,9 @@ const SPLITTING_DIGITS: [u64; 3] = [1, 4, 7];
 /// Simulated mixes of full size have wide nodes under the seeds that are multiples of this.
 const WIDE_EVERY: u64 = 8;
 
+/// The rarest [focus] needs about a hundred draws of a mix. After so many the seed does without it.
+const DRAWS_MAX: u64 = 5000;
+
 /// All of a scenario but its faults, which must suit it.
 struct Mix {
     world: RunsOn,
@@ -55,7 +59,7 @@ struct Mix {
     settings: Settings,
 }
 
-/// Maps `seed` to one that draws a *small* mix in the simulator: a short one, with at most six drives, one light workload and no calm.
+/// Maps `seed` to one that draws a *small* mix in the simulator: a short one, with at most eight drives and one light workload.
 pub fn small_seed(seed: u64) -> u64 {
     FIRST_SMALL_SEED + seed % FIRST_SMALL_SEED
 }
@@ -83,34 +87,62 @@ pub fn restores_snapshots(scenario: &crate::scenario::Scenario, seed: u64) -> bo
         && stream_for(seed, "swarm snapshots", 0, 0).random_ratio(1, 3)
 }
 
+impl Mix {
+    /// The mix that `seed` draws at its `attempt`, from 0.
+    fn draw(world: RunsOn, seed: u64, attempt: u64) -> Mix {
+        let stream = |purpose: &str| stream_for(seed, &format!("swarm {purpose}"), attempt, 0);
+        let is_simulated = world == RunsOn::Sim;
+        let is_small = is_simulated && seed == small_seed(seed);
+        let seconds: &[u64] = if is_simulated { &SECONDS } else { &SECONDS_ON_PROCESSES };
+        let seconds = one(&mut stream("seconds"), if is_small { &SECONDS_IF_SMALL } else { seconds });
+        let is_beyond = is_simulated && attempt == 0 && stream("beyond").random_ratio(1, 10);
+        let is_wide =
+            if is_small { !is_beyond && stream("wide").random_ratio(1, 12) } else { is_simulated && seed.is_multiple_of(WIDE_EVERY) };
+        let has_witness = is_simulated && !is_beyond && !is_wide && stream("witness").random_ratio(1, 25);
+        let layout = if has_witness {
+            Layout::with_witness()
+        } else if is_wide {
+            Layout::wide(is_small, &mut stream("layout"))
+        } else if is_simulated && stream("mirror").random_ratio(1, 25) {
+            Layout::growing_mirror(&mut stream("layout"))
+        } else {
+            Layout::draw(is_small, &mut stream("layout"))
+        };
+        let changes = Changes::draw(&layout, seconds, if is_beyond || has_witness { 0 } else { u64::MAX }, &mut stream("changes"));
+        let settings = match world {
+            RunsOn::Sim if is_beyond => Settings::beyond_budget(&mut stream("settings")),
+            RunsOn::Sim => Settings::draw(&layout, &changes, seconds, &mut stream("settings")),
+            RunsOn::Processes => Settings::plain(&mut stream("settings")),
+        };
+        Mix { world, seconds, is_small, is_wide, is_beyond, layout, changes, settings }
+    }
+
+    /// A change of hardware may leave three voters, and the coldest tier has a parity of 1.
+    fn bears_two_damaged_drives(&self) -> bool {
+        let changes = &self.changes;
+        let has_room = changes.fewest.drives() >= 5 && changes.parity_min >= 2 && !changes.has_hardware;
+        has_room && self.world == RunsOn::Sim && self.settings.protection != Some("tiers")
+    }
+}
+
 fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     let stream = |purpose: &str| stream_for(seed, &format!("swarm {purpose}"), 0, 0);
-    let (seconds, runs_on): (&[u64], _) = if world == RunsOn::Sim { (&SECONDS, "sim") } else { (&SECONDS_ON_PROCESSES, "processes") };
     let is_simulated = world == RunsOn::Sim;
-    let is_small = is_simulated && seed == small_seed(seed);
-    let seconds = one(&mut stream("seconds"), if is_small { &SECONDS_IF_SMALL } else { seconds });
-    let is_beyond = is_simulated && stream("beyond").random_ratio(1, 10);
-    let is_wide = is_simulated && !is_small && seed.is_multiple_of(WIDE_EVERY);
-    let has_witness = is_simulated && !is_beyond && !is_wide && stream("witness").random_ratio(1, 25);
-    let layout = if has_witness {
-        Layout::with_witness()
-    } else if is_wide {
-        Layout::wide(&mut stream("layout"))
-    } else if is_simulated && stream("mirror").random_ratio(1, 25) {
-        Layout::growing_mirror(&mut stream("layout"))
-    } else {
-        Layout::draw(is_small, &mut stream("layout"))
-    };
-    let changes = Changes::draw(&layout, seconds, if is_beyond || has_witness { 0 } else { u64::MAX }, &mut stream("changes"));
-    let mut settings = match world {
-        RunsOn::Sim if is_beyond => Settings::beyond_budget(&mut stream("settings")),
-        RunsOn::Sim => Settings::draw(&layout, &changes, seconds, is_small, &mut stream("settings")),
-        RunsOn::Processes => Settings::plain(&mut stream("settings")),
-    };
-    settings.chores.splits = has_splits.then(|| chores::splits(settings.leaves_drives_idle(&layout), is_small, &mut stream("splits")));
-    settings.chores.attended = is_simulated;
-    let mix = Mix { world, seconds, is_small, is_wide, is_beyond, layout, changes, settings };
+    let runs_on = if is_simulated { "sim" } else { "processes" };
+    let first = Mix::draw(world, seed, 0);
+    let focus = focus::draw(&mut stream("focus")).filter(|_| first.is_small && !first.is_beyond);
+    let mut mix = focus.and_then(|has| (0..DRAWS_MAX).map(|attempt| Mix::draw(world, seed, attempt)).find(has)).unwrap_or(first);
+    let (is_small, is_beyond) = (mix.is_small, mix.is_beyond);
+    let has_idle_drives = mix.settings.leaves_drives_idle(&mix.layout);
+    mix.settings.chores.splits = has_splits.then(|| chores::splits(has_idle_drives, is_small, &mut stream("splits")));
+    mix.settings.chores.attended = is_simulated;
+    mix.settings.chores.scarce = is_simulated && stream("scarce").random_ratio(1, 4);
+    if is_simulated && !is_beyond && stream("guarded").random_ratio(1, 10) {
+        mix.settings.add_guarded();
+    }
     let kinds = nemeses::kinds(&mix, &mut stream("kinds"));
+    let damages = kinds.iter().any(|fault| nemeses::destroys(*fault));
+    mix.settings.chores.reads_after_damage = is_simulated && damages && stream("reads").random_ratio(2, 3);
     let claim = if is_beyond { "every lost object is named" } else { "nothing acknowledged is lost" };
     let head = format!(
         "# Claim: {claim}, and every answer is right, in the mix that seed {seed} of the swarm draws.\n\
@@ -127,6 +159,7 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     tables.extend(nemeses::clock_jumps(&mix, &mut stream("clock jumps")));
     tables.extend(nemeses::opening(&mix, &mut stream("opening")));
     tables.extend(nemeses::beyond_budget(&mix, &mut stream("losses")));
+    tables.extend(nemeses::at_steps(&mix, &kinds, &mut stream("steps")));
     tables.push(expectations(&mix, &kinds, &mut stream("expectations")));
     tables.join("\n")
 }

@@ -7,7 +7,7 @@ use rand_chacha::ChaCha12Rng;
 
 use super::{Mix, one, waypoints};
 use crate::plan::budget::{Cost, cost};
-use crate::scenario::{Fault, Hardware, RunsOn, Strikes, Target, Unit};
+use crate::scenario::{ANY_DISK_CHANGE, ANY_JOB_CALL, Fault, Hardware, RunsOn, Strikes, Target, Unit};
 
 /// For so many seconds a simulated mix has only its [`opening`].
 pub(super) const OPENING: u64 = 40;
@@ -34,7 +34,7 @@ pub(super) fn may_last(fault: Fault) -> bool {
 }
 
 /// Whether `fault` costs a copy of something, by itself or once the operator has dealt with it.
-fn destroys(fault: Fault) -> bool {
+pub(super) fn destroys(fault: Fault) -> bool {
     matches!(cost(fault), Cost::Damage | Cost::State)
         || LOG_ROT.contains(&fault)
         || matches!(fault, Fault::DriveDeclaredLost | Fault::GroupsRecovered)
@@ -71,6 +71,7 @@ fn suits(fault: Fault, mix: &Mix) -> bool {
         _ if mix.world == RunsOn::Processes && !fault.strikes_processes() => false,
         // These mixes spend the budget in ways of their own.
         _ if (mix.is_beyond || settings.chores.drive_deaths > 0) && destroys(fault) => false,
+        Fault::GroupsRecovered if settings.chores.guarded => false,
         Fault::GroupsRecovered if mix.is_small && !has_opening(mix.seconds) => false,
         // Until it is confirmed, the product refuses issued keys, and neither moves, expires nor replicates data. It is confirmed at level 4.
         Fault::GroupsRecovered => {
@@ -174,6 +175,29 @@ pub(super) fn clock_jumps(mix: &Mix, random: &mut ChaCha12Rng) -> Option<String>
     })
 }
 
+/// In two simulated mixes of three: power cuts at drawn disk operations and calls of jobs, holds of jobs, or both.
+pub(super) fn at_steps(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> Vec<String> {
+    let (cuts, holds) = if mix.world == RunsOn::Sim { one(random, &[(0, 0), (0, 0), (3, 0), (6, 0), (0, 2), (3, 1)]) } else { (0, 0) };
+    let first = if has_opening(mix.seconds) { OPENING } else { 1 };
+    // A recovery needs the nodes that it has left.
+    let first = first + if kinds.contains(&Fault::GroupsRecovered) { BURST_EVERY } else { 0 };
+    let strike = |step: &str, fault, lasts, end: u64, random: &mut ChaCha12Rng| {
+        let when = format!("on = \"{step}\"\nnth = \"1..6\"\nduring = \"{}s..{end}s\"", random.random_range(first..=first.midpoint(end)));
+        table(&when, fault, Target::NodeThere, lasts)
+    };
+    let mut tables = Vec::new();
+    for _ in 0..cuts {
+        let step = one(random, &[ANY_DISK_CHANGE, ANY_DISK_CHANGE, ANY_JOB_CALL]);
+        let fault = one(random, &[Fault::PowerCut, Fault::PowerCutMidWrite]);
+        tables.push(strike(step, fault, "200ms..4s", mix.seconds - 5, random));
+    }
+    for _ in 0..holds {
+        // It begins early enough that clients and other faults still give the other jobs work.
+        tables.push(strike(ANY_JOB_CALL, Fault::Pause, "10s..30s", mix.seconds - 20, random));
+    }
+    tables
+}
+
 fn table(when: &str, fault: Fault, target: Target, lasts: &str) -> String {
     let lasts = if fault.ends() { format!("lasts = \"{lasts}\"\n") } else { String::new() };
     format!("[[nemesis]]\n{when}\nfault = \"{}\"\ntarget = \"{target}\"\n{lasts}always = true\n", fault.name())
@@ -196,10 +220,8 @@ impl<'a> Aims<'a> {
             _ => (0..cluster.nodes()).flat_map(|node| Hardware::Node(node).drives(cluster)).collect(),
         };
         victims.shuffle(random);
-        // A change may leave three voters, and the last batch rots on all drives of a machine.
-        let bears_two =
-            changes.fewest.drives() >= 5 && changes.parity_min >= 2 && !changes.has_hardware && mix.settings.protection != Some("tiers");
-        victims.truncate(if bears_two && mix.world == RunsOn::Sim && !kinds.contains(&Fault::LastBatchRot) { 2 } else { 1 });
+        // The last batch rots on all drives of a machine.
+        victims.truncate(if mix.bears_two_damaged_drives() && !kinds.contains(&Fault::LastBatchRot) { 2 } else { 1 });
         Aims { mix, victims, spares_others: kinds.iter().any(|fault| LOG_ROT.contains(fault) || TAKE_A_DRIVE.contains(fault)) }
     }
 

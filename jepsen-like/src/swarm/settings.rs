@@ -47,7 +47,7 @@ impl Settings {
         Settings { skipped_phases: vec!["guarded", "callers", "calm"], ..Settings::plain(random) }
     }
 
-    pub fn draw(layout: &Layout, changes: &Changes, seconds: u64, is_small: bool, random: &mut ChaCha12Rng) -> Settings {
+    pub fn draw(layout: &Layout, changes: &Changes, seconds: u64, random: &mut ChaCha12Rng) -> Settings {
         let mut settings = Settings::plain(random);
         settings.founding_cut = random.random_ratio(1, 10) && layout.late.is_none();
         if has_opening(seconds) && random.random_ratio(1, 7) {
@@ -66,11 +66,19 @@ impl Settings {
             if bears_deaths && has_opening(seconds) && random.random_ratio(1, 6) { random.random_range(2..=4) } else { 0 };
         settings.chores.witness = layout.has_witness;
         // Most processor time is to go into faults, so most runs have a short ending.
-        let has_calm = random.random_ratio(1, 10) && !is_small;
+        let has_calm = random.random_ratio(1, 10);
         let has_callers = random.random_ratio(1, 5) && settings.chores.upgrade.is_none();
         let phases = [("guarded", has_calm), ("callers", has_callers), ("calm", has_calm)];
         settings.skipped_phases = phases.into_iter().filter(|(_, runs)| !runs).map(|(name, _)| name).collect();
         settings
+    }
+
+    /// Adds the workload of events and access logs, unless its model cannot bear the rest.
+    pub fn add_guarded(&mut self) {
+        if !self.chores.restarts_groups() && self.protection != Some("tiers") {
+            self.chores.guarded = true;
+            self.skipped_phases.retain(|phase| *phase != "guarded");
+        }
     }
 
     /// The features whose clients have models of their own.
@@ -115,7 +123,8 @@ impl Settings {
 
     /// Whether nothing but the clients works on the cluster.
     pub fn is_plain(&self) -> bool {
-        let has_chores = Chores { splits: None, attended: false, ..self.chores } != Chores::default();
+        let has_chores =
+            Chores { splits: None, attended: false, scarce: false, reads_after_damage: false, ..self.chores } != Chores::default();
         self.protection.is_none() && self.day.is_none() && !self.identities && !self.ranked && !has_chores
     }
 

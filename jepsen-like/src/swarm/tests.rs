@@ -28,7 +28,7 @@ fn small_mixes_are_sound_also_behind_a_byte_order_mark() {
     for seed in (0..300).map(small_seed) {
         let scenario = Scenario::parse(NAME, &format!("\u{feff}{}", scenario(seed))).unwrap();
         assert!(!faults(&scenario, &Shape::of(&scenario), seed).unwrap().is_empty(), "seed {seed}");
-        assert!(scenario.until() < Duration::from_secs(150) && scenario.roster.last_drives <= 6, "seed {seed}");
+        assert!(scenario.until() < Duration::from_secs(150) && scenario.roster.last_drives <= 8, "seed {seed}");
     }
 }
 
@@ -49,6 +49,14 @@ fn all_faults_and_features_are_drawn_and_each_seed_leaves_most_out() {
     assert_eq!(kinds, Fault::ALL.iter().copied().collect());
     assert_eq!(had, FEATURES.iter().map(|(name, _)| *name).collect());
     assert!((30..=90).contains(&calms) && (40..=80).contains(&beyond), "{calms}, {beyond}");
+}
+
+#[test]
+fn every_feature_is_in_one_small_mix_of_thirty() {
+    let drawn: Vec<_> = (0..1500).map(|seed| features(&parsed(small_seed(seed)))).collect();
+    let counts = FEATURES.iter().map(|(name, _)| (*name, drawn.iter().filter(|had| had.contains(name)).count()));
+    let rare: Vec<_> = counts.filter(|(_, count)| *count < 50).collect();
+    assert!(rare.is_empty(), "{rare:?}");
 }
 
 #[test]
@@ -109,6 +117,8 @@ fn chores_that_cannot_be_done_or_judged_are_refused() {
         ("second_protection = \"tiers\"".to_owned(), "permission, lock or encryption"),
         ("drive_deaths = 2".to_owned(), "need `attended`"),
         ("single_copy_writes = true".to_owned(), "need `failover_every`"),
+        ("reads_after_damage = true".to_owned(), "needs `attended`"),
+        (format!("{restore}backup_every = \"3s\"\nguarded = true"), "`guarded` needs"),
         ("witness = true".to_owned(), "the last node joins"),
         ("failover_every = \"9s\"".to_owned(), "two drives"),
         ("upgrade = { at = \"9s\", from_level = 10 }".to_owned(), "between 1 and 9"),

@@ -10,7 +10,7 @@ use crate::scenario::Fault;
 /// Whether the mix reaches `waypoint`, if that takes a feature or a kind of fault. `None`: any mix may.
 fn is_featured(waypoint: &str, mix: &Mix, kinds: &[Fault]) -> Option<bool> {
     let (settings, chores) = (&mix.settings, &mix.settings.chores);
-    let changes = |verbs: &[&str]| mix.changes.tables.iter().any(|table| verbs.iter().any(|verb| table.contains(verb)));
+    let changes = |verbs: &[&str]| verbs.iter().any(|verb| mix.changes.has(verb));
     let has_classes = matches!(settings.protection, Some("classes" | "tiers"));
     let moves_blobs = changes(&["\"set class"]) || has_classes;
     let replaces_drives = chores.drive_deaths > 0 || kinds.iter().any(|fault| matches!(fault, Fault::DriveReplaced | Fault::DriveGone));

@@ -15,6 +15,7 @@ pub mod outsider;
 pub mod panics;
 pub mod passages;
 pub mod root;
+pub mod steps;
 pub mod subject;
 
 use jepsen_like::violation;

@@ -5,7 +5,7 @@ use jepsen_like::swarm;
 use rand::Rng;
 use runtime::side::stream_for;
 
-use crate::plan::{Plan, WIDE_DRIVES_MIN};
+use crate::plan::Plan;
 
 /// Mixes that are tried for a seed. The rarest name needs about a hundred.
 const TRIES_MAX: usize = 10_000;
@@ -22,7 +22,7 @@ pub struct NarrowedSwarm {
 const SPLITS: &str = "splits";
 /// Stands among the features for the table `[hardware]`.
 const SLOW: &str = "slow hardware";
-/// Stands among the features too. Such mixes are costly, so only a name that asks for them has them.
+/// Such mixes are costly, so only a name that asks for them has them.
 const WIDE: &str = "wide nodes";
 
 pub const ALL: &[NarrowedSwarm] = &[
@@ -57,11 +57,9 @@ impl NarrowedSwarm {
                 continue;
             }
             let scenario = Scenario::parse(self.name, &text).map_err(|error| error.to_string())?;
-            let is_wide = scenario.cluster.drives_per_node >= WIDE_DRIVES_MIN;
             let mut features = swarm::features(&scenario);
-            features.extend(is_wide.then_some(WIDE));
             features.extend(text.contains("[hardware]").then_some(SLOW));
-            if is_wide != self.features.contains(&WIDE) || !self.features.iter().all(|feature| features.contains(feature)) {
+            if features.contains(WIDE) != self.features.contains(&WIDE) || !self.features.iter().all(|feature| features.contains(feature)) {
                 continue;
             }
             let plan = Plan::draw(self.name, &text, seed).map_err(|error| format!("{}: {error}", self.name))?;

@@ -2,7 +2,7 @@
 
 use super::World;
 use crate::plan::{Aim, DriveAddress, PlannedFault, node_names, sides};
-use jepsen_like::scenario::Strikes;
+use jepsen_like::scenario::{Fault, Strikes};
 use protocol::{DriveId, GroupId, ROOT, VolumeId};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -82,6 +82,9 @@ impl World {
                 let (reached, nodes) = (reached?, self.cluster.machines.len());
                 // An operator's command runs on no node.
                 let node = (0..nodes).find(|node| reached.is_on(self.machine(*node))).or_else(|| one(&Vec::from_iter(0..nodes), random))?;
+                // The writes that a call causes are those of the node that is called.
+                let callee = reached.callee().filter(|_| planned.fault == Fault::PowerCutMidWrite);
+                let node = callee.and_then(|callee| (0..nodes).find(|node| self.cluster.id(*node) == Some(callee))).unwrap_or(node);
                 let node = (node + super::NumberedCut::get().map_or(0, |cut| cut.nodes_further)) % nodes;
                 struck.nodes = vec![node];
                 if of_drives {

@@ -3,10 +3,12 @@
 
 use super::World;
 use super::aim::FaultTarget;
+use super::hold;
 use crate::first_buckets::create_buckets;
 use crate::judge::OwedRequests;
 use crate::plan::{DriveAddress, PlannedFault};
-use jepsen_like::s3::{Client, Content, Error};
+use crate::shaped_reads::{RequestFailure, RequestShape, ShapedObjects};
+use jepsen_like::s3::{Client, Content};
 use jepsen_like::scenario::{Fault, Scenario, WorkloadKind};
 use placement::stand_in::StandIns;
 use rand::Rng;
@@ -21,6 +23,7 @@ use std::time::Duration;
 /// Names in a run's tally: the seconds in which a fault impaired something, and those of them in which the drawn request was owed.
 pub const SECONDS_IMPAIRED: &str = "seconds impaired";
 pub const SECONDS_OWED: &str = "seconds impaired with service owed";
+const SHAPES_SERVED: &str = "shaped requests served after damage";
 const BUCKET: &str = "demanded";
 /// Each always has the same content, so no lost or late write changes an answer. The first is written only once.
 const OBJECTS: u64 = 5;
@@ -34,6 +37,9 @@ const OFFLINE_AFTER: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_secs(1);
 /// The time for a request that is repeated until it succeeds, from the last fault.
 const INSIST_FOR: Duration = Duration::from_secs(120);
+/// Shaped requests after each damage, and the most damages of a run that get them.
+const SHAPES: usize = 12;
+const DAMAGES_MAX: usize = 8;
 
 /// What a fault takes away, or makes worse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -69,6 +75,7 @@ pub(super) enum Call {
     Get(u64),
     Delete(u64),
     List,
+    Shaped(ShapedObjects, RequestShape),
 }
 
 impl Impairments {
@@ -77,6 +84,8 @@ impl Impairments {
         let parts = match planned.fault {
             Fault::ClockSkew | Fault::ClockDrift | Fault::ClockJump | Fault::ClockFreeze | Fault::LeaderTransfer => Vec::new(),
             _ if target.clients || !target.groups.is_empty() => vec![Part::Everything],
+            // A job that stands still in a node that answers is no fault that the store promises to serve through.
+            Fault::Pause if hold::is_at_step(planned) => vec![Part::Everything],
             Fault::DriveFull => drives.chain([Part::StandIns]).collect(),
             Fault::DriveSlow => target.drives.iter().map(|place| Part::Slow(*place)).chain([Part::StandIns]).collect(),
             Fault::DriveUnreadable => drives.chain([Part::StandIns]).collect(),
@@ -111,21 +120,31 @@ impl Impairments {
 }
 
 impl Call {
-    async fn send(self, client: &Client) -> Result<(), Error> {
+    async fn send(self, client: &Client) -> Result<(), RequestFailure> {
         // Those that fill drives are larger.
         let content = |number| Content::new(number, if number >= OBJECTS { 200 << 10 } else { [20_000, 300][number as usize % 2] });
         let key = |number| format!("demanded-{number}");
         match self {
-            Call::Put(number) => client.put(BUCKET, &key(number), content(number)).await.map(drop),
-            Call::Get(number) => client.get_stream(BUCKET, &key(number)).await?.verify(content(number)).await,
-            Call::Delete(number) => client.delete(BUCKET, &key(number)).await,
-            Call::List => client.list_all(BUCKET, "", usize::MAX).await.map(drop),
+            Call::Put(number) => drop(client.put(BUCKET, &key(number), content(number)).await?),
+            Call::Get(number) => client.get_stream(BUCKET, &key(number)).await?.verify(content(number)).await?,
+            Call::Delete(number) => client.delete(BUCKET, &key(number)).await?,
+            Call::List => drop(client.list_all(BUCKET, "", usize::MAX).await?),
+            Call::Shaped(objects, shape) => objects.ask(client, BUCKET, shape).await?,
+        }
+        Ok(())
+    }
+
+    fn needs(self) -> OwedRequests {
+        match self {
+            Call::Put(_) | Call::Delete(_) => OwedRequests::ReadsAndWrites,
+            Call::Shaped(_, shape) if shape.writes() => OwedRequests::ReadsAndWrites,
+            Call::Get(_) | Call::List | Call::Shaped(..) => OwedRequests::Reads,
         }
     }
 }
 
-/// Stores the objects. Call it on the clients' machine, before any fault or backup.
-pub async fn prepare(client: Client, deadline: Instant) -> Result<(), String> {
+/// Stores the objects, and the `shaped` ones. Call it on the clients' machine, before any fault or backup.
+pub async fn prepare(client: Client, shaped: Option<ShapedObjects>, deadline: Instant) -> Result<(), String> {
     create_buckets(client.clone(), vec![BUCKET.to_owned()], deadline).await?;
     for number in 0..OBJECTS {
         while let Err(error) = Call::Put(number).send(&client).await {
@@ -135,22 +154,28 @@ pub async fn prepare(client: Client, deadline: Instant) -> Result<(), String> {
             sleep(PAUSE).await;
         }
     }
+    let Some(shaped) = shaped else { return Ok(()) };
+    while let Err(error) = shaped.store(&client, BUCKET).await {
+        if now() >= deadline {
+            return Err(error.to_string());
+        }
+        sleep(PAUSE).await;
+    }
     Ok(())
 }
 
 /// Sends one request after another, and returns after the first that fails within the promise.
 pub(super) async fn demand(world: Arc<World>, scenario: Scenario, seed: u64) {
     let mut random = stream_for(seed, "service", 0, 0);
-    // An overloaded store may ask its clients to slow down.
-    let overloads = scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Overload);
-    sleep_until(world.start + overloads.map(|workload| workload.until + CATCH_UP).max().unwrap_or_default()).await;
+    sleep_until(world.start + overload_end(&scenario)).await;
     loop {
         sleep(PAUSE).await;
-        let (call, needs) = match random.random_range(0..5) {
-            0 | 1 => (Call::Put(random.random_range(1..OBJECTS)), OwedRequests::ReadsAndWrites),
-            2 | 3 => (Call::Get(random.random_range(0..OBJECTS)), OwedRequests::Reads),
-            _ => (Call::List, OwedRequests::Reads),
+        let call = match random.random_range(0..5) {
+            0 | 1 => Call::Put(random.random_range(1..OBJECTS)),
+            2 | 3 => Call::Get(random.random_range(0..OBJECTS)),
+            _ => Call::List,
         };
+        let needs = call.needs();
         let (begun, before) = (now(), world.impaired_since(now()));
         let is_under_faults = world.impaired().is_any();
         let is_sent = world.owed(&before) >= needs;
@@ -164,11 +189,38 @@ pub(super) async fn demand(world: Arc<World>, scenario: Scenario, seed: u64) {
             world.add(SECONDS_OWED, seconds);
         }
         if let Some(failures) = failures.filter(|_| is_owed) {
-            let (at, striking) = (begun.saturating_duration_since(world.start), world.standing().striking.clone());
-            let text = format!("{call:?} at {at:.1?} fails with only {impaired:?} impaired (from 0), under {striking:?}: {failures:?}");
-            return world.violated("served-within-promise", &text);
+            return world.was_unserved(call, begun, &impaired, &failures);
         }
     }
+}
+
+/// Sends requests of drawn shapes right after each damage. Their answers must be right even where no service is owed.
+pub(super) async fn read_after_damage(world: Arc<World>, scenario: Scenario, objects: ShapedObjects, seed: u64) {
+    let mut random = stream_for(seed, "reads after damage", 0, 0);
+    for _ in 0..DAMAGES_MAX {
+        world.damage.notified().await;
+        for _ in 0..SHAPES {
+            let call = Call::Shaped(objects, objects.draw(&mut random));
+            let begun = now();
+            let is_owed = || begun >= world.start + overload_end(&scenario) && world.owed(&world.impaired_since(begun)) >= call.needs();
+            if !is_owed() {
+                let outcome = world.attempt(random.random_range(0..world.shape.nodes()), call).await;
+                world.add(SHAPES_SERVED, usize::from(outcome.is_ok()));
+                continue;
+            }
+            match retried(&world, call, begun, &mut random).await {
+                Ok(()) => world.count(SHAPES_SERVED),
+                Err(failures) if is_owed() => return world.was_unserved(call, begun, &world.impaired_since(begun), &failures),
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+/// Until then the store may ask its clients to slow down.
+fn overload_end(scenario: &Scenario) -> Duration {
+    let overloads = scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Overload);
+    overloads.map(|workload| workload.until + CATCH_UP).max().unwrap_or_default()
 }
 
 /// Fails with the outcome of each attempt.
@@ -193,10 +245,17 @@ impl World {
         let client = self.cluster.client(gateway);
         let sending = self.clients.spawn(async move { call.send(&client).await });
         let Err(error) = timeout(ATTEMPT_MAX, sending).await.map_err(|_| "no answer")? else { return Ok(()) };
-        if matches!(error, Error::WrongBytes(_)) || error.status() == Some(404) {
+        if matches!(error, RequestFailure::Wrong(_)) {
             self.violated("wrong-bytes", &format!("{call:?} of {BUCKET} through node {}: {error}", gateway + 1));
         }
         Err(error.to_string())
+    }
+
+    /// `call` has failed, although it was owed.
+    fn was_unserved(&self, call: Call, begun: Instant, impaired: &BTreeSet<Part>, failures: &[String]) {
+        let (at, striking) = (begun.saturating_duration_since(self.start), self.standing().striking.clone());
+        let text = format!("{call:?} at {at:.1?} fails with only {impaired:?} impaired (from 0), under {striking:?}: {failures:?}");
+        self.violated("served-within-promise", &text);
     }
 
     /// Repeats `call` through one gateway after another, until it succeeds or the faults are long over.

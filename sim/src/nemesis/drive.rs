@@ -26,6 +26,8 @@ const READ_ONLY_MS: std::ops::Range<u64> = 100..2_000;
 /// Parts of the paths of the files that an unwritable drive does not change.
 const FILE_KINDS: [&str; 9] = ["", ".redb", ".redb", ".seg", ".manifest", ".tail", SHARDS, ".index", ".slot.new"];
 const SECTOR_BYTES: u64 = 512;
+/// Marks among the shards of a drive that counts as damaged anyway. The reads that follow would seldom meet a single one.
+const FURTHER_MARKS: std::ops::Range<usize> = 4..32;
 /// Draws of a place with content, before one without is taken.
 const DRAWS_MAX: usize = 20;
 
@@ -60,6 +62,13 @@ pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDri
         Fault::DriveGone => each(|drive, _, _| drive.fail_for_good("pulled"), random),
         Fault::SyncError => each(|drive, _, random| drive.fail_next_sync(random), random),
         Fault::SectorError | Fault::BitRot if blow.planned.beyond && world.is_attended => destroy_a_blob(blow, random),
+        Fault::SectorError | Fault::BitRot if world.reads_after_damage && !blow.planned.beyond => {
+            let is_rot = blow.planned.fault == Fault::BitRot;
+            for place in places {
+                mark(world.drive(*place), folder, random, is_rot);
+                (0..random.random_range(FURTHER_MARKS)).for_each(|_| mark(world.drive(*place), SHARDS, random, is_rot));
+            }
+        }
         Fault::SectorError => each(|drive, folder, random| mark(drive, folder, random, false), random),
         Fault::BitRot => each(|drive, folder, random| mark(drive, folder, random, true), random),
         Fault::MisdirectedWrite => each(|drive, folder, random| drive.misdirect_next_write(folder, random), random),

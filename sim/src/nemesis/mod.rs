@@ -14,6 +14,7 @@ mod commits;
 pub mod demands;
 mod drive;
 mod filling;
+mod hold;
 mod lost;
 mod network;
 mod numbered_cut;
@@ -36,7 +37,9 @@ use crate::chores::Shelf;
 use crate::cluster::Cluster;
 use crate::companions::Stage as RunStage;
 use crate::judge::{Judge, StatusAudit};
+use crate::plan::budget::{Cost, cost};
 use crate::plan::{DriveAddress, Moment, Plan, PlannedFault, Shape};
+use crate::shaped_reads::ShapedObjects;
 use crate::strike::{SECOND_STRIKE, early_end, passages};
 use crate::violation::Violation;
 use aim::FaultTarget;
@@ -47,6 +50,7 @@ use runtime::side::{self, Machine, ReachedWaypoint, SimDrive, Starvation};
 use runtime::sync::{Notify, Semaphore};
 use runtime::task;
 use runtime::time::{self, Instant};
+use sim_base::steps::ArmedStep;
 use standing::ActiveFaults;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -112,6 +116,10 @@ struct World {
     standing: Mutex<ActiveFaults>,
     /// Some fault is over.
     over: Notify,
+    /// Requests of many shapes follow each damage.
+    reads_after_damage: bool,
+    /// Some fault has damaged a drive.
+    damage: Notify,
     done: Mutex<FaultLog>,
 }
 
@@ -142,6 +150,8 @@ pub(crate) async fn carry_out_with(stage: RunStage<'_>, plan: &Plan, shelf: Arc<
         changing: Semaphore::new(1),
         standing: Mutex::new(ActiveFaults::new(plan)),
         over: Notify::new(),
+        reads_after_damage: scenario.chores.reads_after_damage,
+        damage: Notify::new(),
         done: Mutex::default(),
     });
     (0..cluster.machines.len()).for_each(|node| world.set_clock(node));
@@ -156,6 +166,9 @@ pub(crate) async fn carry_out_with(stage: RunStage<'_>, plan: &Plan, shelf: Arc<
         let filling = task::spawn(filling::fill(world.clone(), scenario.chores.fill_at, plan.seed));
         (watching, filling, caretaker::Caretaker::start(world.clone(), plan, scenario.chores.drive_deaths))
     });
+    let shaped = ShapedObjects::new(plan.knobs.blob_bytes);
+    let _reading =
+        world.reads_after_damage.then(|| task::spawn(demands::read_after_damage(world.clone(), scenario.clone(), shaped, plan.seed)));
     let procedures = procedures::make(world.clone(), plan.knobs.chores(&scenario), shelf, plan.seed, start + scenario.until());
     let others = async {
         let (procedures, failed_change) = futures::join!(procedures, changes::make(world.clone(), scenario, plan.seed));
@@ -236,7 +249,7 @@ async fn carry_out_one(world: &Arc<World>, planned: &PlannedFault) -> Option<Fau
         }
         Moment::Reached { waypoint, nth, until_us, .. } => {
             time::sleep_until(world.start + planned.from()).await;
-            let mut armed = side::arm_waypoint(waypoint, *nth);
+            let mut armed = ArmedStep::new(waypoint, *nth, planned.draw);
             match time::timeout_at(world.start + Duration::from_micros(*until_us), armed.reached()).await {
                 Ok(reached) => Some(reached),
                 Err(_) => return idle(format!("{waypoint} was not reached {nth} times")),
@@ -278,6 +291,9 @@ async fn carry_out_one(world: &Arc<World>, planned: &PlannedFault) -> Option<Fau
                 network::carry_out(&blow, &mut random).await;
             }
         }
+    }
+    if matches!(cost(planned.fault), Cost::Damage | Cost::State) || rot::strikes(planned.fault) {
+        world.damage.notify_one();
     }
     if planned.fault.ends() {
         world.note(planned, Stage::Healed, format!("{} healed", planned.fault.name()));

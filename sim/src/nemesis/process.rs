@@ -1,6 +1,6 @@
 //! Faults of processes: killed visibly or silently, cut from power, paused, restarted in order, and leaders moved.
 
-use super::{FaultStrike, NumberedCut, World};
+use super::{FaultStrike, NumberedCut, World, hold};
 use crate::strike::SECOND_STRIKE;
 use jepsen_like::scenario::Fault;
 use rand::Rng;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// Operations of a drive until a power cut in the middle of its work strikes.
 const OPERATIONS_UNTIL_CUT: u64 = 60;
-/// The same for a second strike, which aims at the writes that follow its waypoint.
+/// The same for a second strike or a strike at a step, which aim at the writes that follow.
 const OPERATIONS_NEAR: u64 = 6;
 /// The longest wait for the operation of a [`NumberedCut`].
 const NUMBERED_WITHIN: Duration = Duration::from_secs(10);
@@ -39,6 +39,12 @@ pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) -> bool
             blow.let_go();
             mid_write(blow, random).await;
             nodes.iter().for_each(|node| world.take_down(*node, Death::Power(random)));
+        }
+        Fault::Pause if hold::is_at_step(blow.planned) => {
+            let acts = hold::let_others_finish(blow.planned.lasts()).await;
+            world.count("holds at a step");
+            world.add("acts of jobs during holds", acts as usize);
+            return true;
         }
         // Of no node: only the task at the waypoint stands still.
         Fault::Pause if nodes.is_empty() => {
@@ -71,8 +77,9 @@ pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) -> bool
 async fn mid_write(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let machines: Vec<_> = blow.struck.nodes.iter().map(|node| blow.world.machine(*node)).collect();
     let (mut lost, numbered) = (Vec::new(), NumberedCut::get());
+    let is_aimed = blow.planned.number == SECOND_STRIKE || hold::is_at_step(blow.planned);
     for drive in machines.iter().filter(|machine| !machine.is_dead()).flat_map(|machine| machine.drives()) {
-        let drawn = random.random_range(0..if blow.planned.number == SECOND_STRIKE { OPERATIONS_NEAR } else { OPERATIONS_UNTIL_CUT });
+        let drawn = random.random_range(0..if is_aimed { OPERATIONS_NEAR } else { OPERATIONS_UNTIL_CUT });
         drive.cut_power_after(numbered.map_or(drawn, |cut| cut.operations), random);
         lost.push(Box::pin(drive.power_lost()));
     }

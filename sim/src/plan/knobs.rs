@@ -5,6 +5,7 @@ use super::budget::{Cost, cost};
 use super::{Phase, Shape};
 use crate::inventory::{self, SCALE_LIMITS, SCARCE_LIMIT, SPLIT_LIMIT};
 use jepsen_like::scenario::{Chores, Fault, Protection, Scenario, When};
+use jepsen_like::swarm::WIDE_DRIVES_MIN;
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, DefaultMemory, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::Rng;
@@ -16,9 +17,6 @@ use std::time::Duration;
 
 /// Capacity of a drive where the scenario does not say.
 pub const DRIVE_BYTES: u64 = 64 << 30;
-
-/// A node with so many drives is *wide*: its default memory exceeds that of a small one.
-pub const WIDE_DRIVES_MIN: usize = 7;
 
 /// Limits whose small values change what clients see. Only drills shrink them.
 pub const DRILL_LIMITS: [&str; 14] = [
@@ -224,7 +222,25 @@ impl Knobs {
             let memory_bytes = *one(&mut machine, &[2 << 30, 16 << 30, 256 << 30]);
             knobs.set_memory(DefaultMemory::of_machine(shape.drives_per_node, cores, memory_bytes));
         }
+        if scenario.chores.scarce {
+            knobs.make_scarce(seed);
+        }
         Knobs::fit(knobs, seed, scenario)
+    }
+
+    /// Each scarce limit and size has a stream of its own. About half of them stay as they are, so that requests still reach the others.
+    fn make_scarce(&mut self, seed: u64) {
+        let is_scarce = |name: &str| stream_for(seed, &format!("plan knob scarce {name}"), 0, 0).random::<bool>();
+        let limits = inventory::LIMITS.iter().map(|(name, _)| *name).filter(|name| name.starts_with(SCARCE_LIMIT) || CACHES.contains(name));
+        self.small_limits.extend(limits.filter(|name| is_scarce(name)).map(str::to_owned));
+        if is_scarce("gateway") {
+            self.blob_bytes = 64 << 10;
+            self.gateway_bytes_max = 512 << 10;
+        }
+        if is_scarce("log") {
+            self.segment_bytes = 256 << 10;
+            self.log_memory_bytes = 16 << 10;
+        }
     }
 
     /// Gives each node these budgets.

@@ -12,9 +12,12 @@ use runtime::side::stream_for;
 use super::passages::Passage;
 use crate::plan::{Aim, Moment, Phase, Plan, PlannedFault};
 use sim_base::passages::SECOND_STRIKE;
+use sim_base::steps;
 
 /// For so long after the strike, clients and other faults go on.
 const AFTERMATH_US: u64 = 15_000_000;
+/// The longest hold of a job. Other jobs need some rounds to overtake it.
+const HOLD_US: std::ops::Range<u64> = 15_000_000..40_000_000;
 /// These phases follow the faults. The waits for repair and space stay: a strike may leave an orphan, or a work that never ends.
 const SKIPPED: [Phase; 2] = [Phase::Tidiness, Phase::Calm];
 /// The fault budget keeps a loss of all power away from these.
@@ -26,7 +29,7 @@ pub enum Blow {
     PowerCut,
     /// Power fails during one of the node's next operations on a drive.
     TornWrite,
-    /// Only the task at the waypoint stands still, so all others overtake it.
+    /// Only the task at the waypoint stands still, so all others overtake it. At the call of a job, it waits for the other jobs.
     Delay,
     /// On all machines, if the budget allows it.
     Blackout,
@@ -58,10 +61,12 @@ impl Branch {
             Blow::TornWrite => (Fault::PowerCutMidWrite, Aim::NodeThere),
             Blow::Delay => (Fault::Pause, Aim::Nodes(Vec::new())),
         };
+        let holds_a_job = self.blow == Blow::Delay && steps::is_job_call(&self.waypoint);
+        let lasts_us = if holds_a_job { HOLD_US } else { 200_000..4_000_000 };
         let strike = PlannedFault {
             number: SECOND_STRIKE,
             when: Moment::Reached { waypoint: self.waypoint.clone(), nth, from_us: 0, until_us: by_us + AFTERMATH_US },
-            lasts_us: random.random_range(200_000..4_000_000),
+            lasts_us: random.random_range(lasts_us),
             fault,
             aim,
             side: None,

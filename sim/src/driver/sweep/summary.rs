@@ -144,7 +144,10 @@ impl Summary {
     /// For people: how many seeds reached each probe that has `text` in its name.
     pub fn print_probes(&self, text: &str) {
         let seeds = || self.runs.iter().filter(|finding| finding.purpose == Purpose::Seed).map(|finding| &finding.outcome);
-        for (name, _) in inventory::PROBES.iter().filter(|(name, _)| name.contains(text)) {
+        // The sources do not declare the names of steps.
+        let named = seeds().flat_map(|outcome| outcome.probes.keys().map(String::as_str));
+        let names: BTreeSet<&str> = named.chain(inventory::PROBES.iter().map(|(name, _)| *name)).collect();
+        for name in names.iter().filter(|name| name.contains(text)) {
             let reached = || seeds().filter(|outcome| outcome.probes.contains_key(*name));
             let times: u64 = reached().map(|outcome| outcome.probes[*name]).sum();
             let seconds = reached().fold(0.0, |sum, outcome| sum + outcome.processor_seconds);
