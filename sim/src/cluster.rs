@@ -28,7 +28,7 @@ use runtime::side::{self, Machine, SimDrive, stream_for};
 use runtime::sync::Notify;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -63,6 +63,9 @@ pub struct Cluster {
     settings: Vec<settings::Settings>,
     /// The number of copies that were started.
     copies: AtomicU16,
+    seed: u64,
+    /// The number of random streams that it has given out.
+    streams: AtomicU64,
 }
 
 /// What the simulator and the lives of one machine share.
@@ -208,7 +211,18 @@ impl Cluster {
             seats,
             settings: first_settings,
             copies: AtomicU16::new(0),
+            seed,
+            streams: AtomicU64::new(0),
         }
+    }
+
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// A new random stream at each call. Drawing from it shifts no other draw of the run.
+    pub fn next_stream(&self, purpose: &str) -> ChaCha12Rng {
+        stream_for(self.seed, purpose, 0, self.streams.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Gives all machines this `hardware` from now on. The default is fast.

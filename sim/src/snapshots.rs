@@ -9,6 +9,7 @@
 
 use crate::cluster::Cluster;
 use crate::first_buckets::create_buckets;
+use crate::nemesis::transient::{FaultWatch, TransientFaults};
 use consensus::{ReplicaPlace, ReplicaStatus};
 use jepsen_like::s3::{Content, Request};
 use placement::DivergedReplica;
@@ -22,6 +23,7 @@ use runtime::side::{self, Machine, SimDrive};
 use runtime::task::{self, Task};
 use runtime::time::{Instant, now, sleep};
 use std::fmt::Display;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The steps of setting a replica aside and of replacing it.
@@ -173,7 +175,8 @@ impl SnapshotTrial<'_> {
         let steps: Vec<&str> = STEPS.into_iter().filter(|_| self.random.random_bool(0.4)).collect();
         let crashes: Vec<_> = steps.into_iter().map(|step| self.crash_at(step)).collect();
         self.cluster.machines[self.late].restart();
-        sleep(WAIT).await;
+        // If another machine failed now, the late one could win an election, and its branch would rightly be the one that stays.
+        TransientFaults::drawn(self.cluster).confined_to(self.late).during(sleep(WAIT)).await;
         let diverged = until(|| self.replaced()).await?;
         drop(crashes);
         self.cluster.cut_power(self.late, &mut self.random);
@@ -229,15 +232,20 @@ impl SnapshotTrial<'_> {
     async fn confirm(&mut self, diverged: &[DivergedReplica]) -> Result<u64, String> {
         let _crash = self.random.random::<bool>().then(|| self.crash_at("consensus-replica-left"));
         let (trial, operator) = (&*self, &self.cluster.following_operator());
-        let orphans = until(|| async move {
+        let counted = &AtomicU64::new(0);
+        let confirm = || async move {
             let inventory = told(operator.inventory(soon()).await)?;
             let review = told(inventory.review_losses().await)?;
+            // After an attempt that has confirmed, the next one may find none left.
+            counted.fetch_max(review.counts.orphans, Ordering::Relaxed);
             told(operator.confirm_losses(&review, soon()).await)?;
             let copies = Vec::from_iter(told(operator.diverged_replicas(soon()).await)?.into_iter().filter(DivergedReplica::is_copy));
             told(operator.confirm_diverged_replicas(&copies, soon()).await)?;
-            told(operator.confirm_diverged_replicas(diverged, soon()).await).map(|()| review.counts.orphans)
-        })
-        .await?;
+            told(operator.confirm_diverged_replicas(diverged, soon()).await)
+        };
+        let faults = TransientFaults::drawn(self.cluster);
+        until(|| faults.command(&confirm)).await?;
+        let orphans = counted.load(Ordering::Relaxed);
         tracing::info!(orphans, replicas = diverged.len(), "the operator has confirmed");
         until(|| async move {
             let rows = DivergedReplica::all(&*told(operator.placement().directory_now(soon()).await)?);
@@ -300,9 +308,11 @@ fn content(round: u64, key: u64) -> Content {
 
 /// Repeats `attempt` until it succeeds.
 async fn until<T, F: Future<Output = Result<T, String>>>(attempt: impl Fn() -> F) -> Result<T, String> {
-    let deadline = now() + PATIENCE;
+    let mut deadline = now() + PATIENCE;
     loop {
+        let watch = FaultWatch::begin();
         match attempt().await {
+            Err(_) if watch.has_met_faults() => deadline = now() + PATIENCE,
             Err(_) if now() < deadline => {}
             outcome => return outcome,
         }

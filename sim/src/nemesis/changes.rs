@@ -1,7 +1,9 @@
-//! Makes a scenario's changes beside its faults, with the code of the operator's commands. Commands are interrupted and repeated.
+//! Makes a scenario's changes beside its faults, with the code of the operator's commands. Commands meet
+//! [transient faults](super::transient), and are repeated.
 
 use super::World;
 use super::replaced::{answer, id_of};
+use super::transient::TransientFaults;
 use crate::cluster::{Outsider, zone_name};
 use crate::plan::{DRIVE_BYTES, DriveAddress, budget};
 use crate::protection::{follows_standard, further_classes};
@@ -27,8 +29,6 @@ const COMMAND_WAIT: Duration = Duration::from_secs(20);
 /// A node that was stopped for a command then runs again for as long. It may be the root group's only voter, as after a restore.
 const STOPPED_MAX: Duration = Duration::from_secs(45);
 const PAUSE: Duration = Duration::from_secs(1);
-/// When a command is interrupted, if it is.
-const INTERRUPTED_MS: std::ops::Range<u64> = 0..100;
 const INVITATION_LASTS: Duration = Duration::from_secs(86_400);
 
 struct Administrator {
@@ -254,13 +254,13 @@ impl Administrator {
         loop {
             let cluster = self.world.cluster.clone();
             let (operator, end) = self.machine.spawn(async move { (cluster.operator(), now() + COMMAND_WAIT) }).await;
-            let is_interrupted = self.random.random_ratio(1, 4);
-            let patience = if is_interrupted { Duration::from_millis(self.random.random_range(INTERRUPTED_MS)) } else { 2 * COMMAND_WAIT };
-            match timeout(patience, self.machine.spawn(run(operator, argument.clone(), end))).await {
-                Ok(Ok(outcome)) => return Ok(outcome),
-                Ok(Err(error)) => self.pause(error.to_string()).await?,
-                Err(_) if is_interrupted => {}
-                Err(_) => return Err("the command ignores its deadline".to_owned()),
+            let faults = TransientFaults::of_the_operator(&self.world.cluster);
+            let command = Box::pin(timeout(2 * COMMAND_WAIT, run(operator, argument.clone(), end)));
+            match self.machine.spawn(async move { faults.attempt(command, None).await }).await {
+                Some(Ok(Ok(outcome))) => return Ok(outcome),
+                Some(Ok(Err(error))) => self.pause(error.to_string()).await?,
+                Some(Err(_)) => return Err("the command ignores its deadline".to_owned()),
+                None => {}
             }
         }
     }

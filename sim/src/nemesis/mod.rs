@@ -14,6 +14,7 @@ mod commits;
 pub mod demands;
 mod drive;
 mod filling;
+pub mod guard;
 mod hold;
 mod lost;
 mod network;
@@ -28,6 +29,7 @@ mod second;
 mod spared;
 mod standing;
 mod stray;
+pub mod transient;
 mod trial;
 
 pub use numbered_cut::NumberedCut;

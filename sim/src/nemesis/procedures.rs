@@ -5,6 +5,7 @@ use super::World;
 use super::commits::{CommitTimes, Entries};
 use super::demands::Call;
 use super::spared::{HARMS_A_REPLICA, SparedFaults};
+use super::transient::TransientFaults;
 use crate::chores::{KeptBackup, Shelf};
 use crate::cluster::{Outsider, Site};
 use crate::judge::Rollback;
@@ -275,20 +276,23 @@ impl Procedures {
         timeout(STEP_WAIT, armed.reached()).await.ok()
     }
 
-    /// Runs a command, each time on a new connection, until it succeeds. One first attempt in three is interrupted.
+    /// Runs a command, each time on a new connection, until it succeeds. Its first attempts meet transient faults.
     async fn command<T, F>(&mut self, what: &str, run: impl Fn(Operator) -> F) -> Result<T, String>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, Failure>> + Send + 'static,
     {
         let deadline = self.deadline();
-        let mut interrupted = self.random.random_ratio(1, 3).then(|| Duration::from_millis(self.random.random_range(0..4_000)));
+        let faults = Arc::new(TransientFaults::of_the_operator(&self.world.cluster));
         loop {
             let cluster = self.world.cluster.clone();
             let operator = self.machine.spawn(async move { cluster.operator() }).await;
-            let why = match timeout(interrupted.take().unwrap_or(ENDS_WITHIN), self.machine.spawn(run(operator))).await {
-                Ok(Ok(outcome)) => return Ok(outcome),
-                Ok(Err(error)) => error.to_string(),
+            let faults = faults.clone();
+            let command = Box::pin(run(operator));
+            let why = match timeout(ENDS_WITHIN, self.machine.spawn(async move { faults.attempt(command, None).await })).await {
+                Ok(Some(Ok(outcome))) => return Ok(outcome),
+                Ok(Some(Err(error))) => error.to_string(),
+                Ok(None) => "it was interrupted".to_owned(),
                 Err(_) => "it has not returned".to_owned(),
             };
             self.pause(deadline, format!("{what} fails: {why}")).await?;

@@ -1,4 +1,4 @@
-//! The drill of backup and restore. A small store is backed up under overwrites, a drain, re-encoding and a restart. Then all of it is
+//! The drill of backup and restore. A small store is backed up under overwrites, a drain, re-encoding and faults. Then all of it is
 //! replaced, and the collector gets its time. Twice, one group or all lose their replicas, and are restored from that backup.
 //!
 //! - The backup survives a power cut of its drive. All that it has reads back, and intact partitions lose nothing.
@@ -25,6 +25,7 @@ use runtime::time::{Instant, now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::drill::Drill;
 use sim::first_buckets::create_buckets;
+use sim::nemesis::transient::{FaultWatch, TransientFault};
 use sim::plan::{Knobs, Shape};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -89,12 +90,12 @@ impl BackupTrial {
             wipe(&self.store.cluster.machines, lost).await?;
             let operator = self.store.cluster.operator();
             let request = || RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
-            repeated("the restore", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
+            self.store.insist("the restore", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
             self.read_all(lost).await?;
-            let early = operator.create_backup(&folder, REQUEST, |_| ()).await.map(|taken| taken.manifest.id);
+            let early = self.store.command(|| operator.create_backup(&folder, REQUEST, |_| ())).await.map(|taken| taken.manifest.id);
             demand(early.is_err(), || format!("a backup before the confirmation: {early:?}"))?;
             if round > 0 || self.store.random.random() {
-                repeated("the confirmation", || self.confirm()).await?;
+                self.store.insist("the confirmation", || self.confirm()).await?;
             }
         }
         self.write_all(false).await?;
@@ -114,22 +115,15 @@ impl BackupTrial {
     /// Two backups, of which the second replaces the first. Each movement of data begins before it, or after it.
     async fn back_up(&mut self, folder: &backup::Store) -> Verdict {
         let operator = self.store.cluster.operator();
-        done("the first backup", operator.create_backup(folder, REQUEST, |_| ()).await)?;
+        done("the first backup", self.store.command(|| operator.create_backup(folder, REQUEST, |_| ())).await)?;
         self.write_all(true).await?;
         let is_early: [bool; 2] = self.store.random.random();
         self.move_data(is_early).await?;
         self.saved = self.latest.iter().map(|(key, content)| (key.clone(), vec![*content])).collect();
-        let disturb = async {
-            self.write_all(false).await?;
-            self.saved.iter_mut().for_each(|(key, contents)| contents.push(self.latest[key]));
-            let machine = self.store.cluster.machines.choose(&mut self.store.random).expect("there are some");
-            machine.cut_power(&mut self.store.random);
-            sleep(Duration::from_secs(1)).await;
-            machine.restart();
-            Verdict::Ok(())
-        };
-        let (taken, disturbed) = futures::join!(operator.create_backup(folder, REQUEST, |_| ()), disturb);
-        disturbed.and(done("pruning", done("the backup", taken)?.pruned))?;
+        let faults = self.store.faults().with(&[TransientFault::Crash]);
+        let (taken, written) = futures::join!(faults.command(|| operator.create_backup(folder, REQUEST, |_| ())), self.write_all(false));
+        written.and(done("pruning", done("the backup", taken)?.pruned))?;
+        self.saved.iter_mut().for_each(|(key, contents)| contents.push(self.latest[key]));
         self.move_data(is_early.map(|is_early| !is_early)).await?;
         sleep(UPKEEP).await;
         Ok(())
@@ -139,11 +133,11 @@ impl BackupTrial {
         let operator = self.store.cluster.operator();
         if drains {
             let drive = Hardware::Drive(self.store.cluster.bootstrap.map.nodes[0].drives[0].id);
-            repeated("a drain", || operator.drain(&drive, false, false, soon())).await?;
+            self.store.insist("a drain", || operator.drain(&drive, false, false, soon())).await?;
         }
         if reencodes {
             let request = ClassRequest { scheme: Some(Scheme::ReedSolomon { k: 3, m: 3 }), ..ClassRequest::default() };
-            repeated("a new scheme", || operator.set_class(&request, false, soon())).await?;
+            self.store.insist("a new scheme", || operator.set_class(&request, false, soon())).await?;
         }
         Ok(())
     }
@@ -227,11 +221,13 @@ pub async fn wipe(machines: &[Machine], lost: Option<GroupId>) -> Verdict {
     Ok(())
 }
 
-/// Repeats a command until it succeeds, as an operator does while nodes start.
+/// Repeats a command until it succeeds, as an operator does while nodes start. Its patience begins anew after transient faults.
 pub async fn repeated<T, E: Display, F: Future<Output = Result<T, E>>>(what: &str, command: impl Fn() -> F) -> Result<T, String> {
-    let deadline = soon();
+    let mut deadline = soon();
     loop {
+        let watch = FaultWatch::begin();
         match done(what, command().await) {
+            Err(_) if watch.has_met_faults() => deadline = soon(),
             Err(error) if now() < deadline => tracing::info!(error, "the operator tries again"),
             outcome => return outcome,
         }

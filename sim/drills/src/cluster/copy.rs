@@ -22,9 +22,10 @@ use protocol::{GroupId, NodeId, Scheme};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Habits, Machine, SimDrive};
-use runtime::time::{now, sleep, timeout};
+use runtime::time::{now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
+use sim::nemesis::transient::TransientFault::{Blackout, Interruption};
 use sim::plan::{Knobs, Shape};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -183,7 +184,7 @@ impl CopyTrial {
             repeated("a split", split).await?;
         }
         let (former, request) = (self.store.blobs(), ClassRequest { scheme: Some(next), best_effort: true, ..ClassRequest::default() });
-        repeated("a new scheme", || operator.set_class(&request, false, soon())).await?;
+        self.store.insist("a new scheme", || operator.set_class(&request, false, soon())).await?;
         let referenced = self.objects.values().filter(|content| content.bytes().len() > protocol::limits::INLINE_BYTES_MAX).count();
         demand(referenced > 0 && former.len() >= referenced, || "no object has a blob".to_owned())?;
         until_done(|| Ok(self.store.blobs().intersection(&former).map(|blob| format!("{blob} was not re-encoded and deleted")).collect()))
@@ -201,20 +202,19 @@ impl CopyTrial {
             cluster.adopt(index, None);
             machine.restart();
         }
+        self.store.faults().during(sleep(PAUSE)).await;
         self.await_adoptions().await?;
         let before = self.files();
         self.run_low().await;
-        let _ = timeout(Duration::from_millis(self.store.random.random_range(2_000..8_000)), self.restore()).await;
-        self.cut_all_power();
-        self.store.cluster.machines.iter().for_each(Machine::restart);
-        repeated("the restore", || self.restore()).await?;
+        let faults = self.store.faults().with(&[Blackout, Interruption]);
+        repeated("the restore", || faults.command(|| self.restore())).await?;
         self.read_all().await?;
 
         let operator = self.store.cluster.following_operator();
-        refused(operator.copy_metadata(|_| ()).await.map_err(|error| error.to_string()), "confirm")?;
+        refused(self.store.command(|| operator.copy_metadata(|_| ())).await.map_err(|error| error.to_string()), "confirm")?;
         self.run_low().await;
         same("the copies before the confirmation", self.files(), before)?;
-        repeated("the confirmation", || super::backup::confirm(&operator)).await?;
+        self.store.insist("the confirmation", || super::backup::confirm(&operator)).await?;
         repeated("the status", || async {
             let status = operator.overview(now() + PAUSE).await;
             demand(status.is_well(), || status.to_string())

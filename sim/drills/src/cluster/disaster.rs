@@ -1,6 +1,7 @@
-//! The drill of disasters. It draws a small store, splits of its partitions, rot, and a fate for each drive and machine. Then an
-//! [`operator`] who knows only `status` and `recover` brings it back, while power cuts interrupt the steps. The [`ledger`] judges without
-//! asking either command:
+//! The drill of disasters. It draws a small store, splits of its partitions, rot, and a fate for each drive and machine. Sometimes only a
+//! [sole guard](SoleGuard) is left of the metadata. Then an [`operator`] who knows only `status` and `recover` brings the store back,
+//! while power cuts and transient faults interrupt the steps. A second disaster may strike between two steps. The [`ledger`] judges
+//! without asking either command:
 //!
 //! - Every key is at least as new as the drives still held it, and reads back if they held enough of its shards.
 //! - Whatever is lost, a plan has named, and the operator has accepted.
@@ -23,6 +24,7 @@ use runtime::side::{Habits, SimDrive};
 use runtime::time::{now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
+use sim::nemesis::guard::{Guard, SoleGuard};
 use sim::plan::{Knobs, Shape};
 use std::time::Duration;
 
@@ -74,6 +76,10 @@ struct Disaster {
     has_rotten_shards: bool,
     /// One file of each metadata copy rots.
     has_rotten_copies: bool,
+    /// Of all replicas and metadata copies, only those of one kind on one drive are left.
+    has_sole_guard: bool,
+    /// After so many steps of the operator, one more drive meets this fate.
+    second: Option<(usize, DriveFate)>,
 }
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -116,8 +122,11 @@ impl Disaster {
             &[Intact, Rots, Rots, Dies],
             &[Intact, Unplugged, LosesItsReplicas, Dies],
         ];
+        let has_sole_guard = random.random_ratio(1, 5);
+        let second = (random.random_range(0..4), *[Dies, LosesItsReplicas].choose(random).expect("there are some"));
+        let second = random.random_ratio(1, 3).then_some(second);
         loop {
-            let kind = *kinds.choose(random).expect("there are some");
+            let kind = *kinds[..if has_sole_guard { 2 } else { kinds.len() }].choose(random).expect("there are some");
             let mut fates = Vec::new();
             for _ in 0..shape.nodes() {
                 let drives: Vec<DriveFate> = (0..shape.drives_per_node).map(|_| *kind.choose(random).expect("there are some")).collect();
@@ -131,7 +140,7 @@ impl Disaster {
                 let lagging = (shape.nodes() == 3 && random.random()).then(|| random.random_range(0..3));
                 let [has_copy, has_rotten_shards, has_rotten_copies, splits @ ..] =
                     [0.8, 0.3, 0.4, 0.3, 0.3, 0.2].map(|odds| random.random_bool(odds));
-                return Disaster { fates, has_copy, lagging, splits, has_rotten_shards, has_rotten_copies };
+                return Disaster { fates, has_copy, lagging, splits, has_rotten_shards, has_rotten_copies, has_sole_guard, second };
             }
         }
     }
@@ -160,6 +169,7 @@ impl Disaster {
             ledger.write(store, (lagging + 1) % 3, Phase::Third).await?;
         }
         self.strike(store)?;
+        let only_source = if self.has_sole_guard { leave_one_guard(store)? } else { None };
         let shards = store.shards();
         let readable = Vec::from_iter(store.blobs().into_iter().filter(|blob| intact_slots(&shards, *blob) >= store.scheme().data()));
         self.rot(store)?;
@@ -170,9 +180,10 @@ impl Disaster {
                 machine.restart();
             }
         }
+        store.faults().aimed_at(only_source.as_ref()).during(sleep(PAUSE * 2)).await;
         // Long enough, at times, for a mirror to fail over by itself.
         sleep(PAUSE * *[4, 4, 30].choose(&mut store.random).expect("there are some")).await;
-        PlanFollower::new(store, &mut ledger).recover().await?;
+        PlanFollower::new(store, &mut ledger).recover(self.second).await?;
 
         create_buckets(store.client(), vec!["after".to_owned()], now() + PATIENCE).await?;
         let (client, content) = (store.client(), jepsen_like::s3::Content::repeating(1, 20_000));
@@ -182,7 +193,7 @@ impl Disaster {
             store.seal_all().await?;
         }
         sleep(UPKEEP).await;
-        PlanFollower::new(store, &mut ledger).recover().await
+        PlanFollower::new(store, &mut ledger).recover(None).await
     }
 
     fn rot(&self, store: &mut Store) -> Verdict {
@@ -216,7 +227,7 @@ impl Disaster {
                 match fate {
                     DriveFate::Intact | DriveFate::Rots => {}
                     DriveFate::Unplugged => drive.set_gone(Some("it is unplugged")),
-                    DriveFate::LosesItsReplicas => done("wiping", wipe_replicas(drive))?,
+                    DriveFate::LosesItsReplicas => done("wiping", Guard::Replicas.remove(drive))?,
                     DriveFate::Dies => drive.fail_for_good("it died"),
                 }
             }
@@ -225,8 +236,16 @@ impl Disaster {
     }
 }
 
-fn wipe_replicas(drive: &SimDrive) -> runtime::disk::Result<()> {
-    let disk = drive.mount();
-    disk.list("raft")?.iter().try_for_each(|entry| disk.remove(&format!("raft/{}", entry.name)))?;
-    disk.sync_dir("raft")
+/// Returns the drive that keeps its guard. All machines are off afterwards.
+fn leave_one_guard(store: &mut Store) -> Result<Option<SimDrive>, String> {
+    let guards = [Guard::Replicas, Guard::MetadataCopy];
+    (0..store.cluster.machines.len()).for_each(|index| store.cluster.cut_power(index, &mut store.random));
+    let drives = store.cluster.machines.iter().flat_map(|machine| machine.drives());
+    let drives = Vec::from_iter(drives.filter(|drive| !drive.has_failed()).cloned());
+    let Some(sole) = SoleGuard::draw(&guards, &drives, &mut store.random) else { return Ok(None) };
+    for drive in &drives {
+        done("removing a guard", guards.iter().try_for_each(|guard| guard.remove(drive)))?;
+    }
+    done("keeping one guard", sole.put_back())?;
+    Ok(Some(sole.disk))
 }

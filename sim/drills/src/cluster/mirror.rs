@@ -19,12 +19,13 @@ use protocol::Scheme;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
-use runtime::disk;
 use runtime::side::SimDrive;
 use runtime::time::{now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
+use sim::nemesis::guard::Guard;
 use sim::nemesis::replaced::{answer, id_of, say};
+use sim::nemesis::transient::{TransientFault, TransientFaults};
 use sim::plan::{DRIVE_BYTES, Knobs, Shape};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -62,6 +63,8 @@ struct MirrorTrial<'a> {
     absent: Option<usize>,
     /// The partitions that splits have added.
     children: usize,
+    /// The state folder lies on the disk of the first drive.
+    shares_a_disk: bool,
 }
 
 /// With `is_automatic`, the node [fails over by itself](automatic).
@@ -78,7 +81,7 @@ pub async fn run(is_automatic: bool, seed: u64, mut random: ChaCha12Rng) -> Verd
         let (keys, client) = (Mutex::default(), cluster.client(0).with_timeout(PAUSE * 2));
         let writing = write(client, &keys, ChaCha12Rng::seed_from_u64(random.random()));
         let mut store = Store { cluster, random };
-        let mut trial = MirrorTrial { store: &mut store, keys: &keys, absent: None, children: 0 };
+        let mut trial = MirrorTrial { store: &mut store, keys: &keys, absent: None, children: 0, shares_a_disk: false };
         let verdict = runtime::select! {
             verdict = trial.go_through(&options) => verdict,
             never = writing => match never {},
@@ -189,7 +192,15 @@ impl MirrorTrial<'_> {
                 self.absent = Some(victim);
                 self.crash().await;
             }
-            self.mend(victim, failure == DriveFailure::Hangs).await?;
+            if self.store.cluster.next_stream("lost state folder").random_ratio(1, 4) {
+                // Only the survivor's own files are left to keep the old drive from serving.
+                self.store.cluster.machines[0].kill();
+                self.store.cluster.give_state_folder(0);
+                self.absent = None;
+                self.crash().await;
+            } else {
+                self.mend(victim, failure == DriveFailure::Hangs).await?;
+            }
         }
         self.until_mirrored().await
     }
@@ -203,13 +214,7 @@ impl MirrorTrial<'_> {
             DriveFailure::Hangs => drive.set_stuck(true),
             DriveFailure::LosesItsLog => {
                 self.store.cluster.machines[0].kill();
-                let disk = drive.mount();
-                let own = disk.clone();
-                let wipe = move || {
-                    own.list("raft")?.iter().try_for_each(|entry| own.remove(&format!("raft/{}", entry.name)))?;
-                    own.sync_dir("raft")
-                };
-                done("wiping", disk::run(&disk, wipe).await)?;
+                done("wiping", Guard::Replicas.remove(&drive))?;
                 self.crash().await;
             }
         }
@@ -232,13 +237,23 @@ impl MirrorTrial<'_> {
     async fn fail_over_alone(&mut self, ordinal: usize) -> Result<(), String> {
         self.absent = Some(1 - ordinal);
         self.crash().await;
-        let outcome = self.store.cluster.operator().fail_over(false, |line| tracing::info!(line, "failover")).await;
+        self.run_failover().await
+    }
+
+    async fn run_failover(&self) -> Result<(), String> {
+        let operator = self.store.cluster.operator();
+        let outcome = self.faults().command(|| operator.fail_over(false, |line| tracing::info!(line, "failover"))).await;
         outcome.map(drop).map_err(|error| error.to_string())
     }
 
+    /// On a shared disk, a restart changes what the node may do: it no longer knows that the store has not gone on from the other disk.
+    fn faults(&self) -> TransientFaults {
+        self.store.faults().without(if self.shares_a_disk { &TransientFault::RESTARTS } else { &[] })
+    }
+
     async fn fail_over(&mut self) -> Verdict {
+        done("the failover", self.run_failover().await)?;
         let operator = self.store.cluster.operator();
-        done("the failover", operator.fail_over(false, |line| tracing::info!(line, "failover")).await)?;
         same("permissions wait", done("asking", operator.unconfirmed_permissions(now() + PATIENCE).await)?.is_some(), false)?;
         self.until_status("the failover is not confirmed", |status| !status.to_string().contains("run `keepstone recover --finish`")).await
     }
@@ -289,6 +304,8 @@ impl MirrorTrial<'_> {
     }
 
     async fn until_mirrored(&mut self) -> Verdict {
+        // The next incident comes while the mirror is not whole yet.
+        self.faults().during(sleep(PAUSE * 2)).await;
         self.until_status("the status is not well", Overview::is_well).await?;
         sim::judge::served_records_are_whole(&self.store.cluster).await?;
         let groups = done("listing groups", self.store.cluster.operator().placement().groups(now() + PATIENCE).await)?;

@@ -34,7 +34,8 @@ use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
 use runtime::time;
 use sim::cluster::Cluster;
-use std::fmt::Debug;
+use sim::nemesis::transient::{FaultWatch, TransientFaults};
+use std::fmt::{Debug, Display};
 use std::time::Duration;
 
 pub const BUCKET: &str = "drill";
@@ -58,6 +59,22 @@ impl Store {
 
     pub fn scheme(&self) -> Scheme {
         self.cluster.bootstrap.scheme
+    }
+
+    /// The transient faults that the seed has drawn, for one command or one disaster.
+    pub fn faults(&self) -> TransientFaults {
+        TransientFaults::drawn(&self.cluster)
+    }
+
+    /// Runs an operator's command under [`Store::faults`]. It may fail only while they last, so a failure that is returned is its own.
+    pub async fn command<T, E, F: Future<Output = Result<T, E>>>(&self, run: impl Fn() -> F) -> Result<T, E> {
+        self.faults().command(run).await
+    }
+
+    /// The same for a command that is [repeated](backup::repeated) until it succeeds, such as one for nodes that are still starting.
+    pub async fn insist<T, E: Display, F: Future<Output = Result<T, E>>>(&self, what: &str, run: impl Fn() -> F) -> Result<T, String> {
+        let faults = self.faults();
+        backup::repeated(what, || faults.command(&run)).await
     }
 
     /// A client of a drawn gateway, with connections of its own.
@@ -89,11 +106,16 @@ impl Store {
     }
 }
 
-/// Repeats a request for as long as it may succeed later, as SDKs do.
+/// Repeats a request for as long as it may succeed later, as SDKs do. Only transient faults excuse another error of the server, or silence.
 async fn answered<T, F: Future<Output = Result<T, Error>>>(request: impl Fn() -> F) -> Result<T, Error> {
-    let deadline = time::now() + PATIENCE;
+    let mut deadline = time::now() + PATIENCE;
     loop {
+        let watch = FaultWatch::begin();
         match request().await {
+            Err(Error::Unsent(_) | Error::Unknown(_) | Error::Refused { status: 500.., .. }) if watch.has_met_faults() => {
+                deadline = time::now() + PATIENCE;
+                time::sleep(LOOK_EVERY).await;
+            }
             Err(Error::Unsent(_) | Error::Refused { status: 503, .. }) if time::now() < deadline => time::sleep(LOOK_EVERY).await,
             outcome => return outcome,
         }

@@ -9,6 +9,9 @@
 //! 3. Until a confirmation, nothing is deleted that could make up for a loss, even if the drives are full.
 //! 4. No version id names two contents.
 //!
+//! In some cases all disks go back except for a [sole guard](SoleGuard), which alone must then show the loss. Transient faults strike during
+//! the boots, and mostly at that guard.
+//!
 //! An operator then follows `recover`, and the store must be well and take writes. After a power cut, or a whole copy of a stopped store,
 //! it must get there without a command and without a loss. On four drives, such a control goes on to try the [`guards`].
 
@@ -32,6 +35,8 @@ use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, SimDrive};
 use runtime::time::{Instant, now, sleep, sleep_until, timeout};
 use sim::cluster::Outsider;
+use sim::nemesis::guard::{Guard, SoleGuard};
+use sim::nemesis::transient::{FaultWatch, TransientFaults};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -69,6 +74,8 @@ struct Case {
     boot_gap: Duration,
     /// The drives are full while the store is left alone after its boot.
     on_full_drives: bool,
+    /// All disks go back, except for the files of one guard on one of them.
+    has_sole_guard: bool,
 }
 
 struct RollbackTrial<'a> {
@@ -78,6 +85,8 @@ struct RollbackTrial<'a> {
     /// The first breach of each rule. The trial goes on, because one breach often hides a worse one.
     breaches: BTreeMap<&'static str, String>,
     has_accepted_loss: bool,
+    /// The disk of the sole guard.
+    only_witness: Option<SimDrive>,
 }
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -85,8 +94,14 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let case = Case::draw(seed, &mut random);
         tracing::info!(?case, "the trial begins");
         let mut store = case.layout.start(seed, random);
-        let mut trial =
-            RollbackTrial { case: &case, store: &mut store, ledger: Ledger::new(), breaches: BTreeMap::new(), has_accepted_loss: false };
+        let mut trial = RollbackTrial {
+            case: &case,
+            store: &mut store,
+            ledger: Ledger::new(),
+            breaches: BTreeMap::new(),
+            has_accepted_loss: false,
+            only_witness: None,
+        };
         let outcome = trial.go_through().await;
         trial.note("the trial stops", outcome);
         let breaches = Vec::from_iter(trial.breaches.iter().map(|(rule, text)| format!("\n- {rule}: {text}")));
@@ -117,12 +132,17 @@ impl Case {
             DiskSnapshots | FileByFile => (0..=layout.drives).map(|_| draw_tick()).collect(),
             StoppedCopy | PowerCut => vec![None; layout.drives + 1],
         };
-        let image_ticks = loop {
+        let mut image_ticks = loop {
             let ticks = Vec::from_iter((0..layout.machines).map(&mut draw_machine));
             if method == control || ticks.iter().flatten().any(Option::is_some) {
                 break ticks;
             }
         };
+        let has_sole_guard =
+            matches!(method, MachineSnapshots | DiskSnapshots) && side::stream_for(seed, "sole guard", 0, 0).random_ratio(1, 3);
+        if has_sole_guard {
+            image_ticks.iter_mut().flatten().for_each(|tick| *tick = Some(shared_tick));
+        }
         let mut boot_order = Vec::from_iter(0..layout.machines);
         boot_order.shuffle(random);
         Case {
@@ -133,6 +153,7 @@ impl Case {
             seal_tick: random.random_range(0..2 * TICKS),
             boot_order,
             boot_gap: PAUSE * *[0, 3, 3].choose(random).expect("there are some"),
+            has_sole_guard,
             on_full_drives: method != control && random.random(),
         }
     }
@@ -151,12 +172,11 @@ impl RollbackTrial<'_> {
         if self.case.on_full_drives {
             sim::snapshots::fill_drives(&self.store.cluster)?;
         }
-        for index in &self.case.boot_order {
-            self.store.cluster.machines[*index].restart();
-            sleep(self.case.boot_gap).await;
-            if !self.case.boot_gap.is_zero() && self.store.random.random() {
-                self.write_versions(*index).await;
-            }
+        let faults = self.store.faults().aimed_at(self.only_witness.as_ref());
+        let was_well = faults.during(self.boot()).await;
+        if was_well {
+            let losses = self.ledger.judge_losses(self.store).await;
+            self.note("well during the boots, after a loss", losses);
         }
         self.leave_unattended().await;
         let kept = self.ledger.judge_what_is_kept(self.store).await;
@@ -181,6 +201,26 @@ impl RollbackTrial<'_> {
         }
         self.store.reads_as("after", content).await?;
         if self.case.is_control() && self.case.layout.drives == 4 { guards::go_through(self.store).await } else { Ok(()) }
+    }
+
+    /// Returns whether the status was well at some time.
+    async fn boot(&mut self) -> bool {
+        let case = self.case;
+        for index in &case.boot_order {
+            self.store.cluster.machines[*index].restart();
+            sleep(case.boot_gap).await;
+            if !case.boot_gap.is_zero() && self.store.random.random() {
+                self.write_versions(*index).await;
+            }
+        }
+        let end = now() + PAUSE * 4;
+        while now() < end && FaultWatch::begin().has_met_faults() {
+            if self.status().await.is_well() {
+                return true;
+            }
+            sleep(PAUSE / 2).await;
+        }
+        false
     }
 
     /// The only voter's state ends before its log begins. It waits for a state that nobody can send, so `recover` must not wait for it.
@@ -223,8 +263,14 @@ impl RollbackTrial<'_> {
             }
         }));
         let (images, ()) = futures::future::try_join(images, self.write_ticks(start)).await?;
+        if case.has_sole_guard {
+            let operator = self.store.cluster.following_operator();
+            done("a metadata copy", operator.copy_metadata(|_| ()).await)?;
+        }
         let end = now();
         self.switch_off().await?;
+        let guards: &[Guard] = if case.has_sole_guard { &[Guard::Replicas, Guard::MetadataCopy, Guard::ProgressNote] } else { &[] };
+        let sole = SoleGuard::draw(guards, &disks, &mut self.store.cluster.next_stream("sole guard"));
         for (disk, image) in disks.iter().zip(&images) {
             if let Some((_, image)) = image {
                 disk.bring_back(image);
@@ -232,7 +278,13 @@ impl RollbackTrial<'_> {
                 disk.bring_back(&image::copy_files(disk, Duration::ZERO, &mut self.store.random).await?);
             }
         }
-        Ok(images.iter().map(|image| image.as_ref().map_or(end, |(begun, _)| *begun)).collect())
+        let mut disk_times = Vec::from_iter(images.iter().map(|image| image.as_ref().map_or(end, |(begun, _)| *begun)));
+        if let Some(sole) = sole {
+            done("keeping one guard", sole.put_back())?;
+            disk_times.push(end);
+            self.only_witness = Some(sole.disk);
+        }
+        Ok(disk_times)
     }
 
     async fn write_ticks(&mut self, start: Instant) -> Verdict {
@@ -293,16 +345,21 @@ impl RollbackTrial<'_> {
 
     /// The operator goes from machine to machine, accepts each plan, and deletes the lost objects.
     async fn recover(&mut self) -> Verdict {
-        let end = now() + RECOVERY_MAX;
+        let mut end = now() + RECOVERY_MAX;
         let mut index = 0;
+        let faults = self.store.faults();
         loop {
+            let watch = FaultWatch::begin();
             index = (index + 1) % self.case.layout.machines;
-            let mut plan = self.follow_plan(index, false).await;
+            let mut plan = self.follow_plan(index, false, &faults).await;
             if plan.well {
                 return Ok(());
             }
             if plan.own_step().is_none() && plan.steps.iter().any(|step| step.kind == StepKind::Finish) {
-                plan = self.follow_plan(index, true).await;
+                plan = self.follow_plan(index, true, &faults).await;
+            }
+            if watch.has_met_faults() {
+                end = now() + RECOVERY_MAX;
             }
             sleep(PAUSE).await;
             let status = self.status().await;
@@ -314,7 +371,7 @@ impl RollbackTrial<'_> {
     }
 
     /// A step that fails is no breach: the next plan must lead on.
-    async fn follow_plan(&mut self, index: usize, finishes: bool) -> RecoveryPlan {
+    async fn follow_plan(&mut self, index: usize, finishes: bool, faults: &TransientFaults) -> RecoveryPlan {
         let cluster = &self.store.cluster;
         let operator = cluster.following_operator();
         let machine = SimMachine(cluster.id(index).expect("it is a founder"), cluster.machines[index].clone());
@@ -324,7 +381,7 @@ impl RollbackTrial<'_> {
         tracing::info!(index, "the plan:\n{plan}");
         if let Some(step) = plan.own_step() {
             self.has_accepted_loss |= !step.losses.is_empty();
-            let outcome = recovery.apply(plan.digest.as_deref(), log).await;
+            let outcome = faults.command(|| recovery.apply(plan.digest.as_deref(), log)).await;
             tracing::info!(outcome = ?outcome.map(|plan| plan.done), "the command has ended");
         }
         plan

@@ -28,9 +28,10 @@ use rand_chacha::ChaCha12Rng;
 use runtime::disk::Open;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate, Habits, Machine, SimDrive};
-use runtime::time::{now, sleep, sleep_until, timeout};
+use runtime::time::{now, sleep, sleep_until};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
+use sim::nemesis::transient::TransientFault::{Crash, Interruption};
 use sim::plan::{Knobs, Shape};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -119,7 +120,7 @@ impl TransitTrial {
         self.move_under_faults(None).await?;
         self.engine.set_fault(Some(EngineFault::KeyDeleted));
         let operator = self.store.cluster.following_operator();
-        repeated("removing the engine", || operator.remove_transit_engine(soon())).await?;
+        self.store.insist("removing the engine", || operator.remove_transit_engine(soon())).await?;
         self.restart_all().await;
         self.read_all().await?;
         self.await_status(None).await?;
@@ -135,33 +136,19 @@ impl TransitTrial {
         let engine = self.engine.clone();
         let random = &mut self.store.random;
         let (fault, _) = *FAULTS.choose(random).expect("there are some");
-        let victim = self.store.cluster.machines.choose(random).expect("there are some").clone();
         // The steps of a move take from milliseconds to many seconds, so all scales are drawn.
-        let [interrupt_after, fault_after, cut_after] = [(); 3].map(|()| {
-            let scale = 1_u64 << random.random_range(3..15_u32);
-            Duration::from_millis(random.random_range(scale..2 * scale))
-        });
-        let mut cut_random = random.clone();
-        tracing::info!(?target, ?fault, ?interrupt_after, ?fault_after, ?cut_after, "a key moves");
-        let moving = async {
-            if matches!(timeout(interrupt_after, operator.move_key(name, target)).await, Ok(Ok(_))) {
-                return Ok(());
-            }
-            repeated("the move", || operator.move_key(name, target)).await.map(drop)
-        };
+        let scale = 1_u64 << random.random_range(3..15_u32);
+        let fault_after = Duration::from_millis(random.random_range(scale..2 * scale));
+        tracing::info!(?target, ?fault, ?fault_after, "a key moves");
+        let faults = self.store.faults().with(&[Crash, Interruption]);
+        let moving = repeated("the move", || faults.command(|| operator.move_key(name, target)));
         let failing = async {
             sleep(fault_after).await;
             engine.set_fault(Some(fault));
             sleep(Duration::from_secs(8)).await;
             engine.set_fault(None);
         };
-        let cutting = async {
-            sleep(cut_after).await;
-            victim.cut_power(&mut cut_random);
-            sleep(Duration::from_secs(2)).await;
-            victim.restart();
-        };
-        let (moved, written, (), ()) = futures::join!(moving, self.write(12), failing, cutting);
+        let (moved, written, ()) = futures::join!(moving, self.write(12), failing);
         moved.and(written)?;
         self.write(3).await
     }
@@ -254,17 +241,18 @@ impl TransitTrial {
         wipe(&self.store.cluster.machines, Some(ROOT)).await?;
         let operator = self.store.cluster.operator();
         let request = || RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
-        repeated("the restore", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
+        self.store.insist("the restore", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
         repeated("the warning of the forgotten move", || async {
             let warning = operator.forgotten_move_warning().await.unwrap_or_default();
             demand(warning.starts_with("objects of key"), || format!("it is {warning:?}"))
         })
         .await?;
-        repeated("the confirmation", || confirm(&operator)).await?;
+        self.store.insist("the confirmation", || confirm(&operator)).await?;
         let settings = Engine::settings();
         repeated("setting the engine again", || operator.set_transit_engine(&settings, soon())).await?;
-        let walk = repeated("a walk after the restore", || operator.retire_generations(self.key_name)).await?;
-        same("the removal of an engine that only objects need", operator.remove_transit_engine(soon()).await.ok(), None)?;
+        let walk = self.store.insist("a walk after the restore", || operator.retire_generations(self.key_name)).await?;
+        let removal = self.store.command(|| operator.remove_transit_engine(soon())).await;
+        same("the removal of an engine that only objects need", removal.ok(), None)?;
         same("what it takes out of the engine, and whether it objects", (walk.rewrapped, walk.obstacle.is_some()), (0, true))
     }
 

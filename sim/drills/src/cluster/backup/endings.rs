@@ -50,12 +50,14 @@ impl BackupTrial {
         let backup = done("opening the scheduled backup", Backup::open(&remote, None, &Site::Drill.secrets().store.0).await)?;
         let operator = self.store.cluster.operator();
         let request = || RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
-        repeated("the restore of a scheduled backup", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
+        self.store
+            .insist("the restore of a scheduled backup", || operator.restore(request(), |line| tracing::info!(line, "restore")))
+            .await?;
         let before = newest(&remote).await?;
         sleep(UPKEEP).await;
         same("the newest backup before the confirmation", newest(&remote).await?, before)?;
         self.read_all(None).await?;
-        repeated("the confirmation", || self.confirm()).await?;
+        self.store.insist("the confirmation", || self.confirm()).await?;
         await_next_backup(&remote).await
     }
 
@@ -82,7 +84,7 @@ impl BackupTrial {
         let (cluster, operator) = (&self.store.cluster, self.store.cluster.operator());
         absent.iter().for_each(|node| cluster.machines[*node].kill());
         let request = || RestoreRequest { absent: AbsentPolicy::Any, apply: true, ..RestoreRequest::default() };
-        repeated("the restore on one node", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
+        self.store.insist("the restore on one node", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
         cluster.machines[present].kill();
         absent.iter().for_each(|node| cluster.machines[*node].restart());
         create_buckets(cluster.client(absent[0]), vec!["of-the-former-majority".to_owned()], soon()).await?;
@@ -91,12 +93,13 @@ impl BackupTrial {
         // Before, while or after they report it.
         self.pause().await;
         self.cut_all_power();
+        self.store.faults().during(sleep(EVERY)).await;
         repeated("the report of the missed restore", || self.status_reports(&absent)).await?;
         self.read_all(Some(ROOT)).await?;
         let operator = self.store.cluster.operator();
         let missed = repeated("listing missed restores", || operator.missed_restores(soon())).await?;
-        repeated("confirming missed restores", || operator.confirm_missed_restores(&missed, soon())).await?;
-        repeated("the confirmation", || self.confirm()).await?;
+        self.store.insist("confirming missed restores", || operator.confirm_missed_restores(&missed, soon())).await?;
+        self.store.insist("the confirmation", || self.confirm()).await?;
         self.cut_all_power();
         sleep(UPKEEP).await;
         same("the missed restores after the confirmation", repeated("listing", || operator.missed_restores(soon())).await?, Vec::new())?;

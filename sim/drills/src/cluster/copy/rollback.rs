@@ -5,16 +5,16 @@ use super::{CopyTrial, PAUSE, files_on, refused};
 use crate::cluster::BUCKET;
 use crate::cluster::backup::{confirm, repeated, soon, wipe};
 use crate::{COPY_AHEAD_PROBE, Verdict, demand, done, same};
-use node::backup::{Backup, COPY_FOLDER, Store};
+use node::backup::{Backup, Store};
 use node::check::CheckResult;
 use node::export::{ExportProgress, ExportReport, ExportRequest, MemoryDestination, export};
 use node::restore::RestoreRequest;
 use rand::Rng;
-use runtime::disk::{self, Open};
 use runtime::side::{self, Machine, SimDrive};
 use runtime::time::{now, since, sleep, timeout};
 use sim::cluster::Site;
 use sim::first_buckets::create_buckets;
+use sim::nemesis::guard::Guard;
 
 /// The objects that are written after the snapshot.
 const LATER: usize = 6;
@@ -31,14 +31,14 @@ impl CopyTrial {
         let copy = done("opening the copy", Backup::open(&folder, None, &Site::Peer.secrets().store.0).await)?;
         let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
         let operator = self.store.cluster.following_operator();
-        repeated("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
+        self.store.insist("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
         self.read_all().await?;
         let operator = self.store.cluster.following_operator();
         // The copy of another drive may be a little newer than the restored one. It then stays ahead until it is given up.
         sleep(6 * PAUSE).await;
         let rows = done("listing the copies", operator.diverged_replicas(soon()).await)?;
-        repeated("the confirmation of the restore", || confirm(&operator)).await?;
-        done("giving up the other copies", operator.confirm_diverged_replicas(&rows, soon()).await)?;
+        self.store.insist("the confirmation of the restore", || confirm(&operator)).await?;
+        done("giving up the other copies", self.store.command(|| operator.confirm_diverged_replicas(&rows, soon())).await)?;
         self.ends_well().await?;
 
         let before = self.objects.clone();
@@ -46,8 +46,8 @@ impl CopyTrial {
         self.objects = before;
         let operator = self.store.cluster.following_operator();
         let rows = done("listing the copies", operator.diverged_replicas(soon()).await)?;
-        repeated("the confirmation of the orphans", || confirm(&operator)).await?;
-        done("the confirmation of the loss", operator.confirm_diverged_replicas(&rows, soon()).await)?;
+        self.store.insist("the confirmation of the orphans", || confirm(&operator)).await?;
+        done("the confirmation of the loss", self.store.command(|| operator.confirm_diverged_replicas(&rows, soon())).await)?;
         self.ends_well().await?;
         self.restore_past_a_newer_copy().await
     }
@@ -62,15 +62,15 @@ impl CopyTrial {
         let copy = done("opening the copy", Backup::open(&older, None, &Site::Peer.secrets().store.0).await)?;
         let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
         let operator = self.store.cluster.following_operator();
-        repeated("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
+        self.store.insist("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
         repeated("the alarm after a restore", || self.raises_alarm()).await?;
         let operator = self.store.cluster.following_operator();
-        repeated("the confirmation of the restore", || confirm(&operator)).await?;
+        self.store.insist("the confirmation of the restore", || confirm(&operator)).await?;
         sleep(6 * PAUSE).await;
-        refused(operator.copy_metadata(|_| ()).await.map_err(|error| error.to_string()), "keepstone recover")?;
+        refused(self.store.command(|| operator.copy_metadata(|_| ())).await.map_err(|error| error.to_string()), "keepstone recover")?;
         same("the files of the newer copy", files_on(&witness), kept)?;
         let rows = done("listing the copies", operator.diverged_replicas(soon()).await)?;
-        done("giving up the newer copy", operator.confirm_diverged_replicas(&rows, soon()).await)?;
+        done("giving up the newer copy", self.store.command(|| operator.confirm_diverged_replicas(&rows, soon())).await)?;
         self.ends_well().await
     }
 
@@ -101,10 +101,11 @@ impl CopyTrial {
         let is_witness = |drive: &SimDrive| drive.label() == witness.label();
         states.iter().for_each(|(old, state)| state.bring_back(old));
         for (old, drive) in &drives {
-            set_back(drive, old, "raft").await?;
-            forget_progress(drive).await?;
+            done("setting the replicas back", Guard::Replicas.take_from(old, drive))?;
+            // Only the copies are to show the loss.
+            done("removing a note", Guard::ProgressNote.remove(drive))?;
             if is_late && !is_witness(drive) && !files_on(drive).is_empty() {
-                set_back(drive, old, COPY_FOLDER).await?;
+                done("setting a copy back", Guard::MetadataCopy.take_from(old, drive))?;
             }
         }
         let (late, early): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| is_late && machine.drives().iter().any(is_witness));
@@ -118,6 +119,7 @@ impl CopyTrial {
         // Longer than the audit's delay, so that the later blobs are due for deletion when the copy's machine returns.
         sleep((16 * PAUSE).saturating_sub(since(restarted))).await;
         late.into_iter().for_each(Machine::restart);
+        self.store.faults().aimed_at(Some(&witness)).during(sleep(PAUSE)).await;
         repeated("the alarm", || self.raises_alarm()).await?;
         self.keep_through_all(&witness, kept).await?;
         if is_late {
@@ -130,7 +132,7 @@ impl CopyTrial {
     /// With its notes, a machine that has all voters does not even serve the old metadata. It is left stopped.
     async fn wait_for_the_copy(&self, machine: &Machine, drives: &[(SimDrive, SimDrive)]) -> Verdict {
         for (old, drive) in drives {
-            set_back(drive, old, "raft").await?;
+            done("setting the replicas back", Guard::Replicas.take_from(old, drive))?;
         }
         machine.restart();
         repeated("the wait for the copy", || async {
@@ -153,7 +155,7 @@ impl CopyTrial {
         self.store.cluster.machines.iter().for_each(Machine::restart);
         sleep(2 * PAUSE).await;
         let operator = self.store.cluster.following_operator();
-        refused(operator.copy_metadata(|_| ()).await.map_err(|error| error.to_string()), "keepstone recover")?;
+        refused(self.store.command(|| operator.copy_metadata(|_| ())).await.map_err(|error| error.to_string()), "keepstone recover")?;
         self.store.seal_all().await?;
         sleep(8 * PAUSE).await;
         self.run_low().await;
@@ -208,33 +210,4 @@ async fn chosen_since_ms(drives: &[SimDrive]) -> Result<u64, String> {
 
 fn names_the_copy(report: &ExportReport) -> bool {
     report.doubts.iter().any(|doubt| doubt.contains("--copy"))
-}
-
-/// Removes the note `reached`, so that only the copies show the loss.
-async fn forget_progress(drive: &SimDrive) -> Verdict {
-    let disk = drive.mount();
-    let own = disk.clone();
-    done("removing a note", disk::run(&disk, move || runtime::note::Note::mark("reached").remove_blocking(&own)).await)
-}
-
-/// Gives `folder` the files that it has on `old`.
-async fn set_back(drive: &SimDrive, old: &SimDrive, folder: &'static str) -> Verdict {
-    let disk = drive.mount();
-    let own = disk.clone();
-    let old = old.inspect();
-    let replace = move || {
-        for entry in own.list(folder)? {
-            own.remove(&format!("{folder}/{}", entry.name))?;
-        }
-        for entry in old.list(folder)? {
-            let name = format!("{folder}/{}", entry.name);
-            let file = own.open(&name, Open::OrNew)?;
-            if entry.bytes > 0 {
-                file.write_at(0, &old.open(&name, Open::Existing)?.read_new(0, entry.bytes as usize)?)?;
-            }
-            file.sync()?;
-        }
-        own.sync_dir(folder)
-    };
-    done("setting a folder back", disk::run(&disk, replace).await)
 }

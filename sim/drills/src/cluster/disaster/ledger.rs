@@ -16,7 +16,7 @@ use rand::Rng;
 use rand::seq::IteratorRandom;
 use runtime::side::SimDrive;
 use runtime::time::{now, sleep, wall_ms};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const KEYS: u64 = 16;
@@ -51,8 +51,15 @@ struct KeyHistory {
     /// The partitions that had it earlier, the oldest first.
     former: Vec<GroupId>,
     writes: Vec<Write>,
-    /// The drives held the partition as it was after this phase.
-    held_to: Phase,
+    /// By the label of a drive: it held the partition as it was after this phase.
+    held_on: BTreeMap<String, Phase>,
+}
+
+impl KeyHistory {
+    /// The last phase whose writes some drive held.
+    fn held_to(&self) -> Phase {
+        self.held_on.values().copied().max().unwrap_or(Phase::Before)
+    }
 }
 
 pub struct Ledger {
@@ -70,7 +77,7 @@ impl Ledger {
             let partition = bucket.partitions[(Home::of(bucket.id, &key).key_hash % bucket.partitions.len() as u64) as usize];
             let absent =
                 Write { phase: Phase::Before, acknowledged_ms: 0, content: None, blobs: Vec::new(), is_held: true, seems_held: true };
-            (key, KeyHistory { partition, former: Vec::new(), writes: vec![absent], held_to: Phase::Before })
+            (key, KeyHistory { partition, former: Vec::new(), writes: vec![absent], held_on: BTreeMap::new() })
         };
         let access_key = done("a new access key", store.cluster.operator().create_identity("removed", soon()).await)?;
         Ok(Ledger { keys: (0..KEYS).map(|key| history(key.to_string())).collect(), accepted: Vec::new(), access_key })
@@ -142,13 +149,13 @@ impl Ledger {
                 let replicas = done("listing replicas", consensus::inspect::stored_replicas(drive.inspect().as_ref()))?;
                 let is_sound = !drive.fault_marks().iter().any(|mark| mark.file.starts_with("raft/"));
                 for history in self.keys.values_mut() {
-                    history.held_to =
-                        history.held_to.max(match is_sound && replicas.iter().any(|(group, _)| *group == history.partition) {
-                            true if disaster.lagging == Some(index) => Phase::Second,
-                            true => Phase::Third,
-                            false if disaster.has_copy && has_copy_of(drive, history) => Phase::First,
-                            false => Phase::Before,
-                        });
+                    let held_to = match is_sound && replicas.iter().any(|(group, _)| *group == history.partition) {
+                        true if disaster.lagging == Some(index) => Phase::Second,
+                        true => Phase::Third,
+                        false if disaster.has_copy && has_copy_of(drive, history) => Phase::First,
+                        false => Phase::Before,
+                    };
+                    history.held_on.insert(drive.label().to_owned(), held_to);
                 }
             }
         }
@@ -158,6 +165,19 @@ impl Ledger {
             write.seems_held = write.blobs.iter().all(|blob| blobs_before_rot.contains(blob));
         }
         Ok(())
+    }
+
+    /// A second disaster has struck `drive`. What the other drives held after the first one is still owed, since nothing was confirmed.
+    pub fn note_second_loss(&mut self, store: &Store, drive: &SimDrive) {
+        let shards = store.shards();
+        let slots_of = |blob: &BlobId| BTreeSet::from_iter(shards.iter().filter(|shard| shard.blob == *blob).map(|shard| shard.slot)).len();
+        for history in self.keys.values_mut() {
+            history.held_on.remove(drive.label());
+            for write in &mut history.writes {
+                write.is_held &= write.blobs.iter().all(|blob| intact_slots(&shards, *blob) >= store.scheme().data());
+                write.seems_held &= write.blobs.iter().all(|blob| slots_of(blob) >= store.scheme().data());
+            }
+        }
     }
 
     /// Judges each key. Those that are rightly unreadable are then deleted, as `status` advises. `is_well` is what the store has
@@ -174,7 +194,7 @@ impl Ledger {
             let at = history.writes.iter().rposition(|write| write.content.map(|(bytes, _)| bytes) == size);
             let (found, undone) = history.writes[at.ok_or_else(|| wrong("was never written so"))?..].split_first().expect("it was found");
             if let Some(first) = undone.first() {
-                demand(first.phase > history.held_to, || wrong(&format!("lacks the write of {:?}, which the drives held", first.phase)))?;
+                demand(first.phase > history.held_to(), || wrong(&format!("lacks the write of {:?}, which the drives held", first.phase)))?;
                 demand(self.accepted.iter().any(|loss| names(loss, history.partition, first)), || wrong("has lost a write unannounced"))?;
                 outdated += 1;
             }

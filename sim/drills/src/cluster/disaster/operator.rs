@@ -1,8 +1,8 @@
 //! An operator who goes from machine to machine, and takes the first possible step of each plan. Of the disaster, it knows only which
 //! disks still work.
 
-use super::PAUSE;
 use super::ledger::Ledger;
+use super::{DriveFate, PAUSE};
 use crate::cluster::Store;
 use crate::cluster::backup::{repeated, soon};
 use crate::{Verdict, demand, done};
@@ -16,7 +16,9 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
 use runtime::time::{now, sleep};
+use sim::nemesis::guard::Guard;
 use sim::nemesis::replaced::{answer, id_of, say};
+use sim::nemesis::transient::FaultWatch;
 use sim::plan::DRIVE_BYTES;
 use std::time::Duration;
 
@@ -40,11 +42,19 @@ impl<'a> PlanFollower<'a> {
         PlanFollower { store, ledger, taken: Vec::new(), cut: Vec::new() }
     }
 
-    pub async fn recover(mut self) -> Verdict {
+    /// After so many steps, the `second` disaster strikes one more drive, unless the operator has begun to give data up by then.
+    pub async fn recover(mut self, mut second: Option<(usize, DriveFate)>) -> Verdict {
         let (mut end, mut index) = (now() + PATIENCE, self.store.random.random_range(0..3));
+        let faults = self.store.faults();
         loop {
             index = (index + 1) % self.store.cluster.machines.len();
-            let plan = self.plan(index, false).await?;
+            let watch = FaultWatch::begin();
+            let mut plan = faults.command(|| self.plan(index, false)).await?;
+            if watch.has_met_faults() && !plan.well {
+                // It may offer to give up a machine that is only slow. An operator knows better, and asks again.
+                plan = self.plan(index, false).await?;
+                end = now() + PATIENCE;
+            }
             self.ledger.judge_access_key(self.store).await?;
             if plan.well {
                 tracing::info!(taken = ?self.taken, cut = ?self.cut, "the store is well");
@@ -53,6 +63,12 @@ impl<'a> PlanFollower<'a> {
             if let Some(kind) = self.follow(index, &plan).await? {
                 self.taken.push(kind);
                 end = now() + PATIENCE;
+                second = second.filter(|_| !self.has_given_up_orphans());
+                if let Some((_, fate)) = second.take_if(|(steps, _)| self.taken.len() > *steps) {
+                    self.strike_again(fate).await?;
+                }
+            } else if watch.has_met_faults() {
+                end = now() + PATIENCE;
             }
             sleep(PAUSE).await;
             let is_over = now() > end || self.taken.len() > STEPS_MAX;
@@ -60,10 +76,36 @@ impl<'a> PlanFollower<'a> {
                 let status = self.store.cluster.following_operator().overview(now() + PAUSE).await;
                 demand(!is_over, || format!("after {:?}, the plans lead no further:\n{plan}\n{status}", self.taken))?;
                 if names_lost_objects(&status) {
+                    second = None;
                     self.ledger.judge(self.store, false).await?;
                 }
             }
         }
+    }
+
+    fn has_given_up_orphans(&self) -> bool {
+        self.ledger.accepted.iter().any(|loss| matches!(loss, Loss::Orphans { .. }))
+    }
+
+    /// Strikes a working drive within seconds of the last step, unless it is the only one.
+    async fn strike_again(&mut self, fate: DriveFate) -> Verdict {
+        sleep(Duration::from_millis(1 << self.store.random.random_range(0..14))).await;
+        let machines = self.store.cluster.machines.iter().enumerate();
+        let drives = machines.flat_map(|(index, machine)| machine.drives().iter().map(move |drive| (index, drive.clone())));
+        let working = Vec::from_iter(drives.filter(|(_, drive)| works(drive) && drive.gone().is_none()));
+        let Some((index, drive)) = working.choose(&mut self.store.random).filter(|_| working.len() > 1) else { return Ok(()) };
+        tracing::info!(?fate, drive = drive.label(), taken = ?self.taken, "a second disaster strikes");
+        runtime::side::probe("second-disaster");
+        if fate == DriveFate::Dies {
+            drive.fail_for_good("it died");
+        } else {
+            self.store.cluster.cut_power(*index, &mut self.store.random);
+            done("wiping", Guard::Replicas.remove(drive))?;
+        }
+        self.ledger.note_second_loss(self.store, drive);
+        // The operator's next look comes after the store could notice.
+        sleep(PAUSE * 4).await;
+        Ok(())
     }
 
     /// The step that was taken, if any was possible.
@@ -145,14 +187,15 @@ impl<'a> PlanFollower<'a> {
 
     /// A command that fails is no violation: the next plan must lead on.
     async fn apply(&mut self, index: usize, finishes: bool, digest: Option<&str>, cut: Option<(SimDrive, u64)>) {
-        let (cluster, mut random) = (&self.store.cluster, ChaCha12Rng::seed_from_u64(self.store.random.random()));
+        let random = ChaCha12Rng::seed_from_u64(self.store.random.random());
+        let cluster = &self.store.cluster;
         let machine = SimMachine(cluster.id(index).expect("it has made a plan"), cluster.machines[index].clone());
         let operator = cluster.following_operator();
         let recovery = Recovery::new(&operator, &machine).finishing(finishes);
         let report = |line: &str| {
             log(line);
             if let Some((drive, operations)) = cut.as_ref().filter(|_| line.starts_with("running: ")) {
-                drive.cut_power_after(*operations, &mut random);
+                drive.cut_power_after(*operations, &mut random.clone());
             }
         };
         let power_lost = async {
@@ -163,7 +206,7 @@ impl<'a> PlanFollower<'a> {
         };
         runtime::select! {
             () = power_lost => log("the step is interrupted"),
-            outcome = recovery.apply(digest, report) => tracing::info!(outcome = ?outcome.map(|plan| plan.done), "the command has ended"),
+            outcome = self.store.command(|| recovery.apply(digest, report)) => tracing::info!(outcome = ?outcome.map(|plan| plan.done), "the command has ended"),
         }
         if cut.is_some() {
             self.cut_power();

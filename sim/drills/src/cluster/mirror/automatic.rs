@@ -207,6 +207,9 @@ impl MirrorTrial<'_> {
 
     /// Waits until the node has gone on from one drive, and checks what it serves.
     pub(super) async fn serves(&mut self, single_copy: bool) -> Verdict {
+        if self.only_voters() < self.groups() {
+            self.faults().during(sleep(PAUSE * 2)).await;
+        }
         self.until_failed_over().await?;
         self.read_all().await?;
         let client = self.store.client();
@@ -229,9 +232,10 @@ impl MirrorTrial<'_> {
 
     /// The node serves nothing, and the command refuses for this `reason`.
     pub(super) async fn stays_stopped(&mut self, reason: &str) -> Verdict {
+        self.faults().during(sleep(PAUSE * 2)).await;
         sleep(FAILOVER_WAIT).await;
         demand(self.store.client().head_bucket(BUCKET).await.is_err(), || "an outdated drive serves alone".to_owned())?;
-        let refusal = self.store.cluster.operator().fail_over(false, |_| {}).await.map_err(|error| error.to_string());
+        let refusal = self.run_failover().await;
         demand(refusal.as_ref().is_err_and(|why| why.contains(reason)), || format!("the outdated drive alone: {refusal:?}"))
     }
 

@@ -18,6 +18,7 @@ impl MirrorTrial<'_> {
     pub(super) async fn share_a_disk(&mut self, single_copy: bool) -> Verdict {
         self.store.await_level().await?;
         self.store.cluster.put_state_beside_first_drive(0);
+        self.shares_a_disk = true;
         self.crash().await;
         for _ in 0..ROUNDS {
             let (victim, hangs) = (self.store.random.random_range(0..2), self.store.random.random_bool(0.3));
@@ -67,7 +68,7 @@ impl MirrorTrial<'_> {
             self.serves(single_copy).await?;
             if !single_copy {
                 let operator = self.store.cluster.operator();
-                let refusal = operator.fail_over(false, |_| {}).await.map_err(|error| error.to_string());
+                let refusal = self.run_failover().await;
                 demand(refusal.as_ref().is_err_and(|why| why.contains("--unchecked")), || format!("writes in doubt: {refusal:?}"))?;
                 if self.store.random.random() {
                     done("allowing writes", operator.fail_over(true, |_| {}).await)?;

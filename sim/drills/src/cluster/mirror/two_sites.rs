@@ -21,6 +21,7 @@ use runtime::side;
 use runtime::time::{now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
+use sim::nemesis::transient::TransientFaults;
 use sim::plan::{DriveAddress, Plan};
 use std::sync::Mutex;
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let (keys, client) = (Mutex::default(), cluster.client(random.random_range(0..WITNESS)).with_timeout(PAUSE * 2));
         let writing = write(client, &keys, ChaCha12Rng::seed_from_u64(random.random()));
         let mut store = Store { cluster, random };
-        let mut trial = MirrorTrial { store: &mut store, keys: &keys, absent: None, children: 0 };
+        let mut trial = MirrorTrial { store: &mut store, keys: &keys, absent: None, children: 0, shares_a_disk: false };
         let verdict = runtime::select! {
             verdict = trial.grow_and_lose_machines(drives, single_copy) => verdict,
             never = writing => match never {},
@@ -101,6 +102,7 @@ impl MirrorTrial<'_> {
             cluster.list_folder(DriveAddress { node, drive });
         }
         cluster.hand_invitation(node, token, None);
+        TransientFaults::drawn(cluster).during(sleep(PAUSE)).await;
         let added = || cluster.node(node).map_or(0, |node| node.storage().status().len());
         until(|| Ok((added() < drives).then(|| format!("machine {node} has not joined: {:?}", cluster.join_failure(node))))).await
     }
@@ -121,7 +123,7 @@ impl MirrorTrial<'_> {
             best_effort: advice.contains("--best-effort"),
             ..ClassRequest::default()
         };
-        done("the advised command", operator.set_class(&request, false, now() + PATIENCE).await)?;
+        done("the advised command", self.store.command(|| operator.set_class(&request, false, now() + PATIENCE)).await)?;
         self.until_status("the status is not well", Overview::is_well).await
     }
 
@@ -147,6 +149,8 @@ impl MirrorTrial<'_> {
             self.store.cluster.machines[victim].restart();
         }
         side::heal_all();
+        // The next incident comes before the machine has caught up.
+        self.store.faults().during(sleep(PAUSE)).await;
         self.until_status("the status is not well", Overview::is_well).await
     }
 

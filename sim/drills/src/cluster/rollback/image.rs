@@ -7,15 +7,14 @@ use node::export::{ExportProgress, ExportRequest, MemoryDestination, export};
 use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
-use runtime::disk::{self, Disk, Open};
+use runtime::disk::{self, Open};
 use runtime::side::{Machine, SimDrive};
 use runtime::time::sleep;
 use sim::cluster::Site;
+use sim::nemesis::guard::copy_file;
 use sim::plan::DRIVE_BYTES;
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-const BLOCK_BYTES: usize = 4096;
 
 /// Each write has a size of its own, which therefore names its content.
 pub fn content_of(size: u64) -> Content {
@@ -34,26 +33,6 @@ pub async fn copy_files(source: &SimDrive, pause_max: Duration, random: &mut Cha
         done("copying a file", copy_file(&*source.inspect(), &*target, &file.name))?;
     }
     Ok(image)
-}
-
-fn copy_file(source: &dyn Disk, target: &dyn Disk, name: &str) -> disk::Result<()> {
-    let Ok(original) = source.open(name, Open::Existing) else { return Ok(()) };
-    let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
-    if !folder.is_empty() {
-        target.create_folder(folder)?;
-    }
-    let copy = target.open(name, Open::OrNew)?;
-    let length = original.len()?;
-    copy.set_len(length)?;
-    for offset in (0..length).step_by(BLOCK_BYTES) {
-        let block = original.read_new(offset, BLOCK_BYTES.min((length - offset) as usize))?;
-        // Holes stay holes.
-        if block[..] != [0; BLOCK_BYTES][..block.len()] {
-            copy.write_at(offset, &block)?;
-        }
-    }
-    copy.sync()?;
-    target.sync_dir(folder)
 }
 
 /// Gives the root group's state files on `drive` the contents that they have on `old`. The log stays.

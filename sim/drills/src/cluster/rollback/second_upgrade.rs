@@ -20,6 +20,7 @@ use runtime::side::{Machine, SimDrive};
 use runtime::time::{now, sleep};
 use sim::cluster::Outsider;
 use sim::first_buckets::create_buckets;
+use sim::nemesis::transient::FaultWatch;
 use std::time::Duration;
 
 const OLD_LEVEL: u32 = 9;
@@ -60,6 +61,7 @@ async fn go_through(store: &mut Store) -> Verdict {
     let stopped_ms = store.cluster.machines[0].wall_ms().0;
     go_back(store, &drives, &snapshots).await;
     store.cluster.machines.iter().for_each(Machine::restart);
+    store.faults().during(sleep(PAUSE)).await;
     sleep(NOTED * 2).await;
 
     accept_the_plan(store, stopped_ms, changes_rights).await?;
@@ -101,7 +103,14 @@ async fn accept_the_plan(store: &Store, stopped_ms: u64, has_lost_rights: bool) 
     same("whether the plan names lost rights", step.losses.contains(&Loss::Withdrawals), has_lost_rights)?;
     // A note is written meanwhile, which must not change the digest.
     sleep(NOTED).await;
-    done("accepting the plan", recovery.apply(plan.digest.as_deref(), |_| ()).await).map(drop)
+    let watch = FaultWatch::begin();
+    let outcome = store.command(|| recovery.apply(plan.digest.as_deref(), |_| ())).await;
+    if outcome.is_ok() || !watch.has_met_faults() {
+        return done("accepting the plan", outcome).map(drop);
+    }
+    // An attempt has removed some notes or all, so the plan is another one.
+    let rest = recovery.plan(|_| ()).await;
+    done("accepting the rest", recovery.apply(rest.digest.as_deref(), |_| ()).await).map(drop)
 }
 
 async fn trust_deletions(store: &Store) -> Verdict {
@@ -112,6 +121,7 @@ async fn trust_deletions(store: &Store) -> Verdict {
 async fn release_level(store: &Store) -> Verdict {
     store.cluster.members().for_each(|index| store.cluster.install_this_release(index));
     store.cluster.machines.iter().for_each(Machine::restart);
+    store.faults().during(sleep(PAUSE)).await;
     store.await_level().await?;
     sleep(NOTED).await;
     until_well(store).await

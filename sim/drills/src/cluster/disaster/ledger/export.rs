@@ -28,7 +28,7 @@ impl Ledger {
             let size = exported.map(|(version, _)| version.bytes);
             let at = history.writes.iter().rposition(|write| write.content.map(|(bytes, _)| bytes) == size);
             let (found, undone) = history.writes[at.ok_or_else(|| wrong("was never written so"))?..].split_first().expect("it was found");
-            demand(undone.iter().all(|write| write.phase > history.held_to), || wrong("lacks a write that the drives held"))?;
+            demand(undone.iter().all(|write| write.phase > history.held_to()), || wrong("lacks a write that the drives held"))?;
             demand(undone.is_empty() || !report.doubts.is_empty(), || wrong("is out of date without a warning"))?;
             match (exported, found.content) {
                 (Some((_, Ok(bytes))), Some((_, content))) => demand(content.bytes() == *bytes, || wrong("has other bytes"))?,
