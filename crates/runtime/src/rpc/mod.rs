@@ -425,7 +425,8 @@ impl Rpc {
             Arrival::FromPeer(reply)
         };
         crate::side::pass(to, method, Leg::Reply).await?;
-        crate::side::call_step(to, method, Leg::Reply, &reply.meta, deadline).await;
+        let (Arrival::Own(Reply { meta, .. }) | Arrival::FromPeer(ReceivedReply { meta, .. })) = &reply;
+        crate::side::call_step(to, method, Leg::Reply, meta, deadline).await;
         Ok(reply)
     }
 
