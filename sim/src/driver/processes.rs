@@ -17,7 +17,7 @@ const ERRORS_KEPT: usize = 4000;
 /// The check that a run comes to its end.
 const ENDED: &str = "run-ends";
 /// It took more wall time than it was given, perhaps because others had the processors.
-const TOO_LONG: &str = "killed-for-time";
+pub const TOO_LONG: &str = "killed-for-time";
 /// Its command line, or its scenario, is wrong.
 const NOT_RUN: &str = "not-run";
 /// What says nothing of the code that ran.

@@ -1,7 +1,7 @@
 //! Saves the results of a hunt for planted bugs, one JSON line per finished run, so that an interrupted hunt can resume. The results hold
 //! for one binary and one set of scenarios. If either changes, the hunt starts over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -9,13 +9,14 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::driver::bug_table::Detection;
+use super::bisection::Bisection;
+use super::budget::TimeSpent;
 use crate::driver::processes::Source;
 use crate::driver::scenarios;
 use crate::driver::sweep::ReachedProbes;
 
 /// What must be the same for a run to end the same: the first line.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Origin {
     /// Checksums of the files of this program and of the drills.
     program: String,
@@ -57,17 +58,11 @@ fn hex(digest: Sha256) -> String {
 /// What the runs of one seed or plan have shown so far. A later line replaces an earlier one.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Lesson {
-    /// The bugs that it finds.
-    pub found: BTreeMap<String, Detection>,
-    /// The bugs with which it came to no end in time.
-    pub hung: BTreeSet<String>,
-    /// The cost in events and the wall seconds of the run without bugs, once that has passed.
-    pub baseline: Option<(u64, u64)>,
-    /// The bugs that it does not find, each with whether it reaches their code.
-    pub missed: BTreeMap<String, bool>,
-    /// A line for each failure that no single bug causes.
-    pub unexplained: BTreeSet<String>,
-    /// What it means for the order, once a run has passed or had no bug.
+    pub bisection: Bisection,
+    pub spent: TimeSpent,
+    /// The wall time that a further run is expected to take: that of the longest so far, or more if one was cut short.
+    pub run_ms: u64,
+    /// What it means for the order, once a run has passed or had no bug, or the order could not wait for that.
     pub reached: Option<ReachedProbes>,
 }
 
@@ -123,6 +118,13 @@ impl LessonFile {
         self.lessons.len()
     }
 
+    /// What the known runs took. Ask before any is [taken](Self::take).
+    pub fn spent(&self) -> TimeSpent {
+        let mut all = TimeSpent::default();
+        self.lessons.values().for_each(|lesson| all.add(lesson.spent));
+        all
+    }
+
     /// What is known of `source`. Asked once: it is not held any longer.
     pub fn take(&mut self, source: &Source) -> Option<Lesson> {
         self.lessons.remove(&source.arguments().join(" "))
@@ -155,8 +157,8 @@ mod tests {
         Source::Seed { scenario: "smoke".to_owned(), seed }
     }
 
-    fn lesson(check: &str) -> Lesson {
-        Lesson { unexplained: [check.to_owned()].into(), ..Lesson::default() }
+    fn lesson(run_ms: u64) -> Lesson {
+        Lesson { run_ms, ..Lesson::default() }
     }
 
     fn scratch(name: &str) -> PathBuf {
@@ -170,20 +172,20 @@ mod tests {
         let path = scratch("torn");
         let (mut learned, lost) = LessonFile::open(&path, &origin("a"), false).unwrap();
         assert!(!lost);
-        learned.keep(&run(1), &lesson("lost")).unwrap();
-        learned.keep(&run(2), &lesson("late")).unwrap();
+        learned.keep(&run(1), &lesson(10)).unwrap();
+        learned.keep(&run(2), &lesson(20)).unwrap();
         drop(learned);
         let bytes = std::fs::read(&path).unwrap();
         std::fs::write(&path, &bytes[..bytes.len() - 9]).unwrap();
 
         let (mut learned, lost) = LessonFile::open(&path, &origin("a"), false).unwrap();
         assert_eq!((learned.runs(), lost), (1, false));
-        assert_eq!(learned.take(&run(1)), Some(lesson("lost")));
+        assert_eq!(learned.take(&run(1)), Some(lesson(10)));
         assert_eq!(learned.take(&run(2)), None);
-        learned.keep(&run(2), &lesson("late")).unwrap();
+        learned.keep(&run(2), &lesson(20)).unwrap();
         drop(learned);
         let (mut learned, _) = LessonFile::open(&path, &origin("a"), false).unwrap();
-        assert_eq!((learned.runs(), learned.take(&run(2))), (2, Some(lesson("late"))));
+        assert_eq!((learned.runs(), learned.take(&run(2))), (2, Some(lesson(20))));
         std::fs::remove_file(path).unwrap();
     }
 
@@ -193,7 +195,7 @@ mod tests {
         for (program, forget, lost) in [("a", false, false), ("b", false, true), ("b", true, true)] {
             let (mut learned, told) = LessonFile::open(&path, &origin(program), forget).unwrap();
             assert_eq!((learned.runs(), told), (0, lost), "{program}");
-            learned.keep(&run(1), &lesson("lost")).unwrap();
+            learned.keep(&run(1), &lesson(10)).unwrap();
         }
         std::fs::remove_file(path).unwrap();
     }

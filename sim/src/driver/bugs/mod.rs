@@ -2,6 +2,8 @@
 //!
 //! A run finds a bug if it fails with that bug alone, and passes without it.
 
+mod bisection;
+mod budget;
 mod hunt;
 mod learned;
 
@@ -98,15 +100,16 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let mut hunt = Hunt::new(&wanted, order, chosen, folder.join("varied"), learned, wall);
     hunt.listed = (0_u64..).zip(listed).collect();
     if !arguments.blind {
-        hunt.checks = bug_table::checks()?;
+        hunt.hunted.checks = bug_table::checks()?;
     }
     processes::drive(&mut hunt, arguments.jobs.unwrap_or_else(processes::jobs_here), Duration::from_secs(arguments.limit));
     hunt.progress.end();
-    hunt.unexplained.iter().for_each(|line| println!("{line}"));
+    hunt.reports().iter().for_each(|report| println!("{report}"));
     hunt.verdicts().iter().for_each(|verdict| println!("{verdict}"));
     if arguments.record {
         hunt.record()?;
     }
+    println!("{}", hunt.spent());
     let (found, bugs) = hunt.found();
     println!("{found} of {bugs} planted bugs found");
     Ok(if found == bugs { ExitCode::SUCCESS } else { ExitCode::FAILURE })
