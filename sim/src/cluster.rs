@@ -148,6 +148,7 @@ impl Cluster {
     }
 
     fn found(site: Site, seed: u64, shape: &Shape, knobs: &Knobs, scenario: Option<&Scenario>) -> Cluster {
+        sim_base::steps::watch();
         let (file, has_changes) = (file(site, shape, knobs, scenario), scenario.is_some_and(|scenario| !scenario.changes.is_empty()));
         let bootstrap = settings::bootstrap(&file).expect("a scenario's cluster is sound");
         let chores = scenario.map(|scenario| knobs.chores(scenario)).unwrap_or_default();

@@ -224,6 +224,21 @@ fn a_branch_has_the_events_of_its_trunk_up_to_its_waypoint() {
 }
 
 #[test]
+fn faults_strike_at_drawn_steps_and_branches_at_named_ones() {
+    let fault = |number: u32, step: &str, fault: &str| {
+        let when = format!(r#"{{"reached":{{"waypoint":"{step}","nth":1,"from_us":0,"until_us":3000000}}}}"#);
+        format!(r#"{{"number":{number},"when":{when},"lasts_us":1000000,"fault":"{fault}","aim":"node-there","draw":1}}"#)
+    };
+    let faults = format!(r#""faults": [{},{}]"#, fault(1, "any-disk-change", "power-cut"), fault(2, "any-job-call", "pause"));
+    let plan = scratch("steps.json");
+    std::fs::write(&plan, std::fs::read_to_string(CANARY_PLAN).unwrap().replace(r#""faults": []"#, &faults)).unwrap();
+    let text = succeeds(&["replay", "--plan", plan.to_str().unwrap(), "--json"]);
+    for seen in ["a fault struck at disk-", "a fault struck at job-", r#""holds at a step":1"#, r#""disk-sync-slots-slot":[{"nth":"#] {
+        assert!(text.contains(seen), "{seen}: {text}");
+    }
+}
+
+#[test]
 fn what_is_not_known_is_refused() {
     for arguments in [
         &["run", "no-such-scenario", "--seed", "1"][..],

@@ -48,7 +48,6 @@ fn watched() -> MutexGuard<'static, Option<Watched>> {
 
 /// Faults begin now, and may strike for the time of `window`.
 pub fn begin(window: Duration) {
-    steps::watch();
     let counts_before = side::probes();
     *watched() =
         Some(Watched { began_ns: side::elapsed_ns(), window, counts_before, steps_seen: BTreeMap::new(), passages: Passages::new() });

@@ -3,13 +3,15 @@
 //! Always holds: a machine that is off stays off, and no fault touches what a drill sets by itself: drives that are gone, stuck or full.
 
 use crate::cluster::Cluster;
+use crate::nemesis::hold::let_others_finish;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
-use runtime::side::{self, Link, Machine, SimDrive};
-use runtime::time::sleep;
+use runtime::side::{self, Link, Machine, ReachedWaypoint, SimDrive};
+use runtime::time::{sleep, timeout};
+use sim_base::steps::{ANY_DISK_CHANGE, ANY_JOB_CALL, ArmedStep};
 use std::time::Duration;
 
 /// A fault that ends by itself, and destroys nothing that was durable.
@@ -37,10 +39,14 @@ pub enum TransientFault {
     Interruption,
     /// The command stands still, and the operator runs it a second time. Then the first one goes on too.
     Rival,
+    /// A node loses power at a drawn [step](sim_base::steps): a disk operation, or a call of a background job.
+    CutAtStep,
+    /// A background job stands still at a drawn call, until the others have finished.
+    JobHold,
 }
 
 impl TransientFault {
-    pub const ALL: [TransientFault; 11] = [
+    pub const ALL: [TransientFault; 13] = [
         Self::Pause,
         Self::Partition,
         Self::SlowLink,
@@ -52,9 +58,11 @@ impl TransientFault {
         Self::CommandPause,
         Self::Interruption,
         Self::Rival,
+        Self::CutAtStep,
+        Self::JobHold,
     ];
     /// Those that restart a node.
-    pub const RESTARTS: [TransientFault; 2] = [Self::Crash, Self::Blackout];
+    pub const RESTARTS: [TransientFault; 3] = [Self::Crash, Self::Blackout, Self::CutAtStep];
 
     pub(super) fn strikes_the_command(self) -> bool {
         matches!(self, Self::CommandPause | Self::Interruption | Self::Rival)
@@ -74,6 +82,8 @@ impl TransientFault {
             Self::CommandPause => "transient-command-pause",
             Self::Interruption => "transient-interruption",
             Self::Rival => "transient-rival",
+            Self::CutAtStep => "transient-cut-at-step",
+            Self::JobHold => "transient-job-hold",
         }
     }
 }
@@ -116,7 +126,7 @@ impl Targets {
         let (node, disk) = self.draw_victim(&mut random);
         let operator = Machine::of_caller();
         let mut others = Vec::from_iter(self.nodes.iter().map(|one| one.machine.clone()).filter(|one| one.name() != node.machine.name()));
-        if !kind.strikes_the_command() {
+        if !kind.strikes_the_command() && !matches!(kind, TransientFault::CutAtStep | TransientFault::JobHold) {
             tracing::info!(machine = node.machine.name(), disk = disk.label(), "the victim of a transient fault");
         }
         match kind {
@@ -152,15 +162,20 @@ impl Targets {
                 let crashes = Vec::from_iter(self.nodes.iter().map(crash_one));
                 futures::future::join_all(crashes).map(drop).boxed()
             }
+            TransientFault::CutAtStep => cut_at_step(self.victims().to_vec(), lasts, random).boxed(),
+            TransientFault::JobHold => hold_job(self.victims().to_vec(), lasts, random).boxed(),
             // The caller does these to the command's future.
             TransientFault::CommandPause | TransientFault::Interruption | TransientFault::Rival => std::future::ready(()).boxed(),
         }
     }
 
+    fn victims(&self) -> &[Target] {
+        self.only.map_or(&self.nodes[..], |index| &self.nodes[index..=index])
+    }
+
     /// A machine and one of its disks. If there is a choice, the machine runs and the disk is there.
     fn draw_victim(&self, random: &mut ChaCha12Rng) -> (Target, SimDrive) {
-        let nodes = self.only.map_or(&self.nodes[..], |index| &self.nodes[index..=index]);
-        let all = Vec::from_iter(nodes.iter().flat_map(|node| node.disks().map(move |disk| (node, disk))));
+        let all = Vec::from_iter(self.victims().iter().flat_map(|node| node.disks().map(move |disk| (node, disk))));
         let aimed = all.iter().find(|(_, disk)| Some(disk.label()) == self.aim.as_deref()).filter(|_| random.random_ratio(3, 4));
         let working = all.iter().filter(|(node, disk)| !node.machine.is_dead() && disk.gone().is_none()).choose(random);
         let (node, disk) = *aimed.or(working).or(all.choose(random)).expect("a cluster has a drive");
@@ -226,6 +241,28 @@ async fn slow_down_disk(disk: SimDrive, factor: u32, lasts: Duration) {
 async fn delay(disk: SimDrive, lasts: Duration) {
     disk.delay(lasts);
     sleep(lasts).await;
+}
+
+/// Waits for a drawn step in the first half of `lasts`. `None` if none comes, or on a machine that is not among `nodes`.
+async fn await_step(any: &str, nodes: Vec<Target>, lasts: Duration, random: &mut ChaCha12Rng) -> Option<(Target, ReachedWaypoint)> {
+    let mut armed = ArmedStep::new(any, random.random_range(1..=4), random.random());
+    let reached = timeout(lasts / 2, armed.reached()).await.ok()?;
+    let node = nodes.into_iter().find(|node| reached.is_on(&node.machine))?;
+    tracing::info!(machine = node.machine.name(), "the victim of a transient fault");
+    Some((node, reached))
+}
+
+async fn cut_at_step(nodes: Vec<Target>, lasts: Duration, mut random: ChaCha12Rng) {
+    let any = if random.random_ratio(2, 3) { ANY_DISK_CHANGE } else { ANY_JOB_CALL };
+    if let Some((node, _held)) = await_step(any, nodes, lasts, &mut random).await {
+        crash(node, true, lasts / 2, None, random).await;
+    }
+}
+
+async fn hold_job(nodes: Vec<Target>, lasts: Duration, mut random: ChaCha12Rng) {
+    if let Some(_held) = await_step(ANY_JOB_CALL, nodes, lasts, &mut random).await {
+        let_others_finish(lasts / 2).await;
+    }
 }
 
 /// With a `late` disk, the machine starts again at once, and it is that disk which stays away.
