@@ -1,6 +1,6 @@
 //! The calm phase, after all faults are healed. It kills single gateways during changes, sends each S3 operation and drawn requests,
-//! and checks status reports. Then all nodes lose power, or a zone goes down, and durable state must read as before. Damage injected after
-//! that must be found and repaired too.
+//! and checks status reports. Then all nodes lose power, or a zone or rack goes down, and durable state must read as before. Damage
+//! injected after that must be found and repaired too.
 
 use crate::cluster::{Cluster, DOMAIN};
 use crate::judge::Judge;
@@ -13,7 +13,9 @@ use crate::{identities, late};
 use jepsen_like::calm::{Borders, Calm, Nodes, Site};
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::Fault;
+use placement::durability::Domain;
 use rand::Rng;
+use rand::seq::IteratorRandom;
 use runtime::side::{self, Link, Machine, stream_for};
 use runtime::time;
 use std::sync::Arc;
@@ -107,9 +109,17 @@ pub async fn work(
     let mut random = stream_for(plan.seed, "calm strike", 0, 0);
     let zone = random.random_range(0..plan.shape.zones);
     // Slots that came to other drives meanwhile may leave too few elsewhere without a zone.
-    let is_spread = may_lose_a_zone(plan, deeds) && !judge.needs_a_zone_after_changes();
-    let away = if is_spread && random.random() && !is_without { plan.shape.zone(zone) } else { Vec::new() };
-    let when = if away.is_empty() { "After all power was lost".to_owned() } else { format!("With zone {zone} away") };
+    let away = if !is_unharmed(plan, deeds) {
+        None
+    } else if plan.shape.zones >= 3 {
+        (!judge.needs_a_zone_after_changes()).then(|| plan.shape.zone(zone))
+    } else {
+        let racks = judge.failure_domains().remove(&Domain::Rack).unwrap_or_default();
+        racks.into_iter().filter(|rack| rack.len() > 1 && judge.serves_without_any_rack()).choose(&mut random)
+    };
+    let away = away.filter(|_| random.random() && !is_without).unwrap_or_default();
+    let when =
+        if away.is_empty() { "After all power was lost".to_owned() } else { format!("Without the machines {away:?}, counted from 0") };
     if away.is_empty() {
         (0..cluster.machines.len()).for_each(|node| cluster.cut_power(node, &mut random));
         cluster.machines.iter().for_each(Machine::restart);
@@ -169,9 +179,9 @@ fn nodes(cluster: &Arc<Cluster>) -> Nodes {
     }
 }
 
-/// Whether everything is in reach without one zone: there are three at least, and no drive or replica was lost or moved.
-fn may_lose_a_zone(plan: &Plan, deeds: &FaultLog) -> bool {
+/// Whether no drive or replica was lost or moved.
+fn is_unharmed(plan: &Plan, deeds: &FaultLog) -> bool {
     let unharmed = deeds.damaged.is_empty() && deeds.rotten_states.is_empty() && deeds.exchanged.is_empty();
     let moves_replicas = crate::plan::restarts_groups(plan) || plan.faults.iter().any(|planned| planned.fault == Fault::DriveDeclaredLost);
-    plan.shape.zones >= 3 && unharmed && !moves_replicas
+    unharmed && !moves_replicas
 }

@@ -291,6 +291,11 @@ impl Cluster {
         self.machines[index].is_dead() && lock(&self.seats[index]).found_no_drive
     }
 
+    /// The settings of a machine's first start.
+    pub fn first_settings(&self, index: usize) -> &settings::Settings {
+        &self.settings[index]
+    }
+
     /// How long the root leader waits for a drive that is away, by the settings of the first start.
     pub fn rebuild_after(&self) -> settings::RebuildDelays {
         self.settings[0].rebuild_after
@@ -321,6 +326,13 @@ impl Cluster {
     /// A node runs the next program from its next life on.
     pub fn upgrade(&self, index: usize) {
         lock(&self.seats[index]).upgraded = true;
+    }
+
+    /// Whether a node's next life runs an earlier program than other nodes do, or will.
+    pub fn runs_older_program(&self, index: usize) -> bool {
+        let is_any_upgraded = self.seats.iter().any(|seat| lock(seat).upgraded);
+        let seat = lock(&self.seats[index]);
+        seat.older_level.is_some() || (is_any_upgraded && !seat.upgraded)
     }
 
     /// A node holds this level from its next life on.

@@ -8,6 +8,7 @@ use crate::clocks;
 use crate::cluster::{Cluster, Outsider};
 use crate::companions::{Companions, Stage};
 use crate::confirmation::Confirmation;
+use crate::epilogue::Epilogue;
 use crate::exposure::Exposure;
 use crate::fail_fast;
 use crate::first_buckets::create_buckets;
@@ -15,20 +16,21 @@ use crate::guarded::Guard;
 use crate::judge::{Judge, judge_latency, take_panics};
 use crate::loads;
 use crate::margin::SimulatedWorld;
-use crate::nemesis::{self, FaultLog, Trial};
+use crate::nemesis::{self, FaultLog};
 use crate::plan::{DriveAddress, LOAD_LIMIT, Phase, Plan, SPLIT_LIMIT};
 use crate::ranking::rank_buckets;
+use crate::read_back::ReadBack;
 use crate::shaped_reads::ShapedObjects;
 use crate::snapshots;
 use crate::timeline::Watch;
 use crate::violation::Violation;
 use jepsen_like::history::{History, Recorder};
 use jepsen_like::margin::MarginCheck;
-use jepsen_like::s3::{Client, Content};
+use jepsen_like::s3::Client;
 use jepsen_like::scenario::{Fault, Protection, SlowHardware, SplitSchedule};
 use jepsen_like::workload::{self, Work};
 use rand::Rng;
-use runtime::side::{self, Clock, Machine, stream_for};
+use runtime::side::{self, Machine, stream_for};
 use runtime::task;
 use runtime::time;
 use sim_base::passages::BEGAN_NS;
@@ -52,8 +54,6 @@ const CALM_AFTER: Duration = Duration::from_secs(11);
 const LOADS_AFTER: Duration = Duration::from_secs(30);
 /// Time for a split that follows an abandoned one.
 const ANOTHER_TRY_WITHIN: Duration = Duration::from_secs(60);
-/// Of the attended runs that restore no snapshots, so many end with a trial. All of them would cost too much.
-const TRIAL_SHARE: f64 = 0.4;
 /// How often the judge looks at the drives when nothing is acknowledged.
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -96,6 +96,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let founders: Vec<Client> = cluster.members().map(|index| clients[index].clone()).collect();
 
     let judge = Arc::new(Judge::new(&scenario, cluster.clone()));
+    judge.errors().begin(&plan);
     let is_judged = Arc::new(AtomicBool::new(false));
     let (hearing, is_over) = (judge.clone(), is_judged.clone());
     side::listen(Box::new(move |kind, numbers| {
@@ -173,6 +174,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     });
     let loading =
         has_loads.then(|| task::spawn(loads::run(cluster.clone(), judge.clone(), clients_machine.clone(), timing.loads, plan.seed)));
+    judge.errors().expect_faults_of(&plan);
     let deeds = nemesis::carry_out_with(stage, &plan, chores.shelf.clone(), time::now()).await;
     if let Some(loading) = loading {
         let (violations, tally) = loading.await;
@@ -235,7 +237,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let has_losses = has_ending && scenario.beyond_budget();
     if has_losses {
         cluster.set_hardware(SlowHardware::default());
-        report.violations.extend(judge.bears_losses(&clients_machine).await);
+        report.violations.extend(judge.bears_losses(&clients_machine, &mut stream_for(plan.seed, "losses", 0, 0)).await);
     }
     let living = judge.living_sizes();
     let reader = work.clone();
@@ -260,9 +262,12 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     report.violations.extend(findings.violations);
     report.tally.extend(findings.tally);
     fail_fast::offer(&report.violations);
+    let restores_snapshots = plan.knobs.runs(Phase::Repair) && jepsen_like::swarm::restores_snapshots(&scenario, plan.seed);
+    let mut epilogue = None;
     if plan.knobs.runs(Phase::Space) && !has_losses {
         judge.space_returns(&clients_machine, &plan).await;
-        if has_ending {
+        epilogue = (has_ending && !restores_snapshots && early_end.is_none()).then(|| Epilogue::draw(&plan, &judge)).flatten();
+        if has_ending && !epilogue.as_ref().is_some_and(Epilogue::replaces_ending) {
             report.violations.extend(judge.ends_well(&clients_machine).await);
         }
     }
@@ -295,33 +300,22 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     }
     drop(confirming);
     let goes_on = report.violations.is_empty() && early_end.is_none();
-    let mut random = stream_for(plan.seed, "trial", 0, 0);
-    if goes_on && plan.knobs.runs(Phase::Repair) && jepsen_like::swarm::restores_snapshots(&scenario, plan.seed) {
+    if goes_on && restores_snapshots {
         is_judged.store(true, Ordering::Relaxed);
+        judge.errors().expect_rollback();
         let (cluster, random) = (cluster.clone(), stream_for(plan.seed, "snapshots", 0, 0));
         match clients_machine.spawn(async move { snapshots::restore_together(&cluster, Default::default(), random).await }).await {
             Ok(given_up) => report.tally.extend(given_up.map(|(replicas, _)| ("diverged replicas".to_owned(), replicas))),
             Err(text) => report.violations.push(Violation::new("diverged-set-aside", text)),
         }
-    } else if goes_on && has_ending && !has_losses && random.random_bool(TRIAL_SHARE) {
-        if random.random_ratio(1, 4) {
-            let _judging = task::spawn(keep_watch(judge.clone()));
-            report.violations.extend(judge.stays_well(&clients_machine, &mut random).await);
-            report.tally.insert("trials of one more fault".to_owned(), 1);
-        } else {
-            is_judged.store(true, Ordering::Relaxed);
-            // The operator runs this release, which cannot restore the rows of the next one.
-            let restores = random.random_ratio(1, 3) && plan.faults.iter().all(|planned| planned.fault != Fault::RollingUpgrade);
-            // A restore refuses a copy from the operator's future.
-            let offset_ms = cluster.slowest_wall_ms().saturating_sub(time::wall_ms()) as i64;
-            clients_machine.set_clock(Clock { offset_ms, ..Clock::default() });
-            let content = Content::repeating(plan.seed, plan.knobs.blob_bytes as u64 + 20_000);
-            match clients_machine.spawn(Trial { cluster: cluster.clone(), work, recorder, content, random }.run(restores)).await {
-                Ok(tried) => report.tally.extend(tried.map(|claim| (claim.to_owned(), 1))),
-                Err(text) => report.violations.push(Violation::new("survives-as-said", text)),
-            }
-        }
+    } else if let Some(epilogue) = epilogue.filter(|_| goes_on) {
+        is_judged.store(!epilogue.is_judged(), Ordering::Relaxed);
+        let _judging = epilogue.is_judged().then(|| task::spawn(keep_watch(judge.clone())));
+        let (tried, found) = epilogue.run(stage, &plan, ReadBack::new(work, recorder, &read_back, living, &judge)).await;
+        report.tally.extend(tried.map(|name| (name.to_owned(), 1)));
+        report.violations.extend(found);
     }
+    report.violations.extend(judge.errors().end());
     report.violations.extend(take_panics());
     report.took = time::now().duration_since(began);
     report

@@ -40,6 +40,10 @@ impl Layout {
                 break Cluster { zones, nodes_per_zone, drives_per_node, nodes_per_rack, scheme: Scheme::Replicas { n: 2 } };
             }
         };
+        // Only in a single zone is a rack the widest domain, and only with three racks can the store promise to survive one.
+        if (cluster.zones, cluster.nodes_per_zone) == (3, 2) && random.random() {
+            cluster = Cluster { zones: 1, nodes_per_zone: 6, nodes_per_rack: 2, ..cluster };
+        }
         // The store of two drives has code of its own.
         if random.random_ratio(1, 10) {
             cluster = Cluster { zones: 1, nodes_per_zone: 1, drives_per_node: 2, nodes_per_rack: 1, ..cluster };
@@ -129,7 +133,9 @@ impl Lineup {
             };
             fits(scheme.total(), scheme.parity()) && fits(3, 1) && (self.drives() < 5 || fits(5, 2))
         };
+        let racks = |nodes: &[usize]| -> Vec<usize> { nodes.chunks(self.nodes_per_rack).map(|rack| rack.iter().sum()).collect() };
         match &self.zones[..] {
+            [nodes] if self.nodes_per_rack > 1 && survives(racks(nodes), 1) => "rack",
             [nodes] if survives(nodes.clone(), self.nodes_per_rack) => "node",
             zones if survives(zones.iter().map(|nodes| nodes.iter().sum()).collect(), 1) => "zone",
             _ => "drive",
@@ -150,6 +156,6 @@ mod tests {
     fn a_node_that_is_alone_in_its_rack_may_get_most_voters() {
         let promise =
             |nodes: usize, nodes_per_rack| Lineup { zones: vec![vec![3; nodes]], nodes_per_rack }.promise(Scheme::Replicas { n: 3 });
-        assert_eq!([promise(3, 1), promise(3, 2), promise(4, 2)], ["node", "drive", "node"]);
+        assert_eq!([promise(3, 1), promise(3, 2), promise(4, 2), promise(6, 2)], ["node", "drive", "node", "rack"]);
     }
 }

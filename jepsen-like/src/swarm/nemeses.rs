@@ -145,7 +145,7 @@ pub(super) fn opening(mix: &Mix, random: &mut ChaCha12Rng) -> Option<String> {
         // Two voters need each other.
         _ if mix.changes.fewest.drives() == 2 => (Fault::DriveSlow, Target::PartitionLeader),
         "zone" if random.random() => (one(random, &of_nodes), Target::Some(1, Unit::Zone)),
-        "zone" | "node" if random.random_ratio(2, 3) => {
+        "zone" | "rack" | "node" if random.random_ratio(2, 3) => {
             (one(random, &of_nodes), one(random, &[Target::RootLeader, Target::PartitionLeader]))
         }
         _ => (one(random, &[Fault::DriveStuck, Fault::DriveSlow]), one(random, &[Target::Some(1, Unit::Drive), Target::PartitionLeader])),

@@ -39,6 +39,8 @@ pub struct Work {
     /// Workloads that copy objects.
     copying: Mutex<BTreeSet<u32>>,
     loses_listed_keys: AtomicBool,
+    /// The positions of the clients whose gateways are not asked.
+    avoided: Mutex<BTreeSet<usize>>,
 }
 
 impl Work {
@@ -47,7 +49,14 @@ impl Work {
         assert!(!clients.is_empty(), "a workload needs an endpoint");
         let clients = clients.iter().map(|client| client.with_timeout(TIMEOUT)).collect();
         let (values, uploads, loses_listed_keys) = (Values::default(), Uploads::default(), AtomicBool::new(false));
-        Arc::new(Work { clients, recorder, values, uploads, placed: Mutex::default(), copying: Mutex::default(), loses_listed_keys })
+        let (placed, copying, avoided) = Default::default();
+        Arc::new(Work { clients, recorder, values, uploads, placed, copying, loses_listed_keys, avoided })
+    }
+
+    /// From now on, requests for these endpoints go to the next one, as behind a load balancer. Panics if none is left.
+    pub fn avoid_gateways(&self, avoided: BTreeSet<usize>) {
+        assert!((0..self.clients.len()).any(|index| !avoided.contains(&index)), "a workload needs an endpoint");
+        *self.avoided.lock().expect("nothing panics under this lock") = avoided;
     }
 
     /// Test the checks: from now on each page of a listing loses its last key before the history records it.
@@ -103,7 +112,9 @@ impl Work {
 
     /// The gateway that attempt number `number` asks.
     pub(super) fn client(&self, number: usize) -> &Client {
-        &self.clients[number % self.clients.len()]
+        let avoided = self.avoided.lock().expect("nothing panics under this lock");
+        let mut in_turn = (0..self.clients.len()).map(|offset| (number % self.clients.len() + offset) % self.clients.len());
+        &self.clients[in_turn.find(|index| !avoided.contains(index)).expect("one is always left")]
     }
 }
 

@@ -1,6 +1,7 @@
 //! I2, at the moment of an acknowledgement: all n shards of each blob and a Raft quorum of the record are durable, on
 //! drives that keep the failure domains apart.
 
+use super::domains::unmarked_risk_within_zones;
 use super::drives::Drives;
 use super::logs::Logs;
 use super::mover::class_of;
@@ -11,7 +12,6 @@ use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use jepsen_like::history::{Action, Operation, Outcome, Value};
 use node::inspect;
-use placement::durability::Domain;
 use protocol::layout::SlotAddress;
 use protocol::{BlobRef, DriveId, Home, Scheme, SlotIndex, Volume};
 use std::collections::{BTreeMap, BTreeSet};
@@ -202,65 +202,31 @@ pub(super) fn are_zones_too_unequal(volume: &Volume, root: &MemoryRows, drives: 
 
 /// What is wrong with where a volume's slots lie.
 fn layout(volume: &Volume, drives: &Drives, logs: &Logs) -> Vec<String> {
-    let places: Vec<(DriveId, usize, &str)> = volume
-        .slots
-        .iter()
-        .filter_map(|slot| drives.get(slot.drive).map(|place| (slot.drive, place.machine, place.zone.as_str())))
-        .collect();
-    let all: Vec<Domains> = drives.promising().map(|(_, place)| (place.machine, place.zone.as_str(), place.rack.as_str())).collect();
+    let places: Vec<(DriveId, &str)> =
+        volume.slots.iter().filter_map(|slot| drives.get(slot.drive).map(|place| (slot.drive, place.zone.as_str()))).collect();
+    let all: Vec<&str> = drives.promising().map(|(_, place)| place.zone.as_str()).collect();
     let root = logs.root().rows();
-    spread(volume, &places, &all, |domain, count| {
-        class_survives(volume, root, drives, count) && !(domain == Domain::Zone && are_zones_too_unequal(volume, root, drives))
-    })
-}
-
-/// The machine, zone and rack of a drive.
-type Domains<'a> = (usize, &'a str, &'a str);
-
-/// Pure: `places` are the slots' drives with machine and zone, `all` has each drive of the cluster.
-fn spread(
-    volume: &Volume,
-    places: &[(DriveId, usize, &str)],
-    all: &[Domains],
-    class_survives: impl Fn(Domain, usize) -> bool,
-) -> Vec<String> {
-    let mut found = Vec::new();
-    let distinct: BTreeSet<DriveId> = places.iter().map(|(drive, ..)| *drive).collect();
-    if distinct.len() != volume.scheme.total() {
-        found.push(format!("volume {} of {} lies on {} drives", volume.id, volume.scheme, distinct.len()));
-    }
-    if volume.at_risk {
-        return found;
-    }
-    let zones: BTreeSet<&str> = all.iter().map(|(_, zone, _)| *zone).collect();
-    let machines: BTreeSet<usize> = all.iter().map(|(machine, ..)| *machine).collect();
-    let parity = volume.scheme.parity();
-    // What the class cannot survive on any layout it does not promise.
-    if can_spread(volume.scheme, all.iter().map(|(_, zone, _)| *zone)) {
-        let most = most(places.iter().map(|(_, _, zone)| *zone));
-        if most > parity && class_survives(Domain::Zone, zones.len()) {
-            found.push(format!("volume {} of {} has {most} slots in one zone and is not marked at risk", volume.id, volume.scheme));
-        }
-    }
-    if can_spread(volume.scheme, all.iter().map(|(machine, ..)| *machine)) {
-        let most = most(places.iter().map(|(_, machine, _)| *machine));
-        if most > parity && class_survives(Domain::Node, machines.len()) && share_of_a_machine(volume.scheme, all) <= parity {
-            found.push(format!("volume {} of {} has {most} slots on one node and is not marked at risk", volume.id, volume.scheme));
-        }
-    }
+    let mut found =
+        spread(volume, &places, &all, |zones| class_survives(volume, root, drives, zones) && !are_zones_too_unequal(volume, root, drives));
+    found.extend(unmarked_risk_within_zones(volume, drives, root));
     found
 }
 
-/// The most slots that one machine gets when zones, and the racks of each, are filled evenly whatever their size.
-fn share_of_a_machine(scheme: Scheme, all: &[Domains]) -> usize {
-    let zones = counts(all.iter().map(|(_, zone, _)| zone)).count();
-    let share = |(machine, zone, rack): &Domains| {
-        let in_zone = || all.iter().filter(|other| other.1 == *zone);
-        let racks = counts(in_zone().map(|other| other.2)).count();
-        let machines = counts(in_zone().filter(|other| other.2 == *rack).map(|other| other.0)).count();
-        scheme.total().div_ceil(zones * racks * machines).min(all.iter().filter(|other| other.0 == *machine).count())
-    };
-    all.iter().map(share).max().unwrap_or(0)
+/// Pure: `places` are the slots' drives with their zones, and `all` has the zone of each drive of the cluster.
+fn spread(volume: &Volume, places: &[(DriveId, &str)], all: &[&str], class_survives: impl Fn(usize) -> bool) -> Vec<String> {
+    let mut found = Vec::new();
+    let distinct: BTreeSet<DriveId> = places.iter().map(|(drive, _)| *drive).collect();
+    if distinct.len() != volume.scheme.total() {
+        found.push(format!("volume {} of {} lies on {} drives", volume.id, volume.scheme, distinct.len()));
+    }
+    // What the class cannot survive on any layout it does not promise.
+    if !volume.at_risk && can_spread(volume.scheme, all.iter()) {
+        let most = most(places.iter().map(|(_, zone)| *zone));
+        if most > volume.scheme.parity() && class_survives(counts(all.iter()).count()) {
+            found.push(format!("volume {} of {} has {most} slots in one zone and is not marked at risk", volume.id, volume.scheme));
+        }
+    }
+    found
 }
 
 /// Whether some layout of `scheme` survives the loss of any domain. `domains` has that of each drive.
@@ -304,9 +270,9 @@ mod tests {
         let scheme = "rs(4,2)".parse().unwrap();
         let volume =
             Volume { id: VolumeId(1), scheme, epoch: Epoch(1), generation: Generation(0), state: VolumeState::Open, slots, at_risk };
-        let places = drives.map(|drive| (DriveId(drive), machine(drive), zone(drive)));
-        let all: Vec<Domains> = (0..12).map(|drive| (machine(drive), zone(drive), "")).collect();
-        spread(&volume, &places, &all, |_, _| true).len()
+        let places = drives.map(|drive| (DriveId(drive), zone(drive)));
+        let all: Vec<&str> = (0..12).map(zone).collect();
+        spread(&volume, &places, &all, |_| true).len()
     }
 
     #[test]
@@ -317,14 +283,5 @@ mod tests {
         assert_eq!(judge_layout([0, 1, 2, 6, 8, 10], true), 0);
         let can = |zones: &str| can_spread("rs(4,2)".parse().unwrap(), zones.chars());
         assert!(can("aabbcc") && !can("aabccc") && !can("aaaabbbb"));
-    }
-
-    #[test]
-    fn a_machine_that_is_alone_in_its_rack_gets_the_share_of_a_rack() {
-        let share = |racks: [&str; 3]| {
-            let all: Vec<Domains> = (0..6).map(|drive| (drive / 2, "a", racks[drive / 2])).collect();
-            share_of_a_machine("rs(2,1)".parse().unwrap(), &all)
-        };
-        assert_eq!([["1", "2", "3"], ["1", "1", "1"], ["1", "1", "2"]].map(share), [1, 1, 2]);
     }
 }

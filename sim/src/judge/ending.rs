@@ -2,7 +2,11 @@
 //! space must return, and `status` must be well, whatever the faults and knobs were.
 //!
 //! Beyond the fault budget, the store must first name exactly the lost objects, and rebuild the others.
+//!
+//! A right answer must stay right. A timer may undo it: an audit deletes what was just repaired, or a report expires. So the store then
+//! *rests*: nothing strikes it and nothing is written, while each configured delay passes twice, and the judge keeps asking.
 
+use super::drives::Harm;
 use super::safety::OF_CLOCKS;
 use super::{Judge, StatusAudit, redundancy};
 use crate::cluster::Cluster;
@@ -23,30 +27,38 @@ use std::time::Duration;
 const WITHIN: Duration = Duration::from_secs(300);
 const ANSWER: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_secs(5);
+/// A long rest also outlasts the delays of one and two minutes that no setting shortens.
+const LONG_REST: Duration = Duration::from_secs(130);
 
 impl Judge {
     /// Goes through the ending, with commands from `machine`. It stops at the first step that fails.
     pub async fn ends_well(&self, machine: &Machine) -> Vec<Violation> {
         self.shorten_delays().await;
-        let (mut audit, mut found) = (StatusAudit::new(self, machine), self.is_whole_by(now() + WITHIN).await);
-        if found.is_empty() {
-            found = self.all_space_returns(machine).await;
-        }
-        if found.is_empty() { Vec::from_iter(self.becomes_well(&mut audit, machine).await) } else { with_status(found, audit).await }
+        self.ends_well_and_rests(machine, self.short_rest()).await
     }
 
-    /// The first part of the ending beyond the budget, while the lost objects exist.
-    pub async fn bears_losses(&self, machine: &Machine) -> Vec<Violation> {
+    /// The same after one more fault, which has just ended.
+    pub async fn ends_well_again(&self, machine: &Machine, rests_long: bool) -> Vec<Violation> {
+        sleep(LOOK).await;
+        self.ends_well_and_rests(machine, if rests_long { LONG_REST } else { self.short_rest() }).await
+    }
+
+    /// The first part of the ending beyond the budget, while the lost objects exist. The answers must be the same after a power cut.
+    pub async fn bears_losses(&self, machine: &Machine, random: &mut ChaCha12Rng) -> Vec<Violation> {
         self.shorten_delays().await;
-        let others = || {
-            let mut ledger = self.ledger();
-            ledger.0.retain(|line| !line.is_lost());
-            ledger
-        };
-        let found = match self.names_the_lost(machine).await.or_else(|| self.lost_for_no_reason()) {
-            Some(violation) => vec![violation],
-            None => redundancy::judge(others, ProgressDeadline::new(now() + WITHIN)).await,
-        };
+        let mut found = self.tells_losses_and_rebuilds(machine, WITHIN).await;
+        if found.is_empty() {
+            self.cluster.members().for_each(|node| self.cluster.cut_power(node, random));
+            self.start_with_short_delays();
+            sleep(LOOK).await;
+            found = self.tells_losses_and_rebuilds(machine, WITHIN).await;
+            let rested = now() + self.short_rest();
+            while found.is_empty() && now() < rested {
+                sleep(LOOK).await;
+                found = self.tells_losses_and_rebuilds(machine, Duration::ZERO).await;
+            }
+            found.iter_mut().for_each(|violation| violation.text.insert_str(0, "it was right before one more power cut: "));
+        }
         with_status(found, StatusAudit::new(self, machine)).await
     }
 
@@ -64,17 +76,68 @@ impl Judge {
         found
     }
 
-    /// What the ending has reached must last through a power cut of all nodes. Call it once the history is judged.
-    pub async fn stays_well(&self, machine: &Machine, random: &mut ChaCha12Rng) -> Vec<Violation> {
-        self.cluster.members().for_each(|node| self.cluster.cut_power(node, random));
-        self.start_with_short_delays();
-        // No time passes before this look, or repair would hide a shard that the cut has taken.
-        let mut found = self.is_whole_by(now()).await;
-        sleep(LOOK).await;
-        found.extend(self.ends_well(machine).await);
-        found.append(&mut self.advanced().found);
-        found.iter_mut().for_each(|violation| violation.text.insert_str(0, "after one more power cut: "));
-        found
+    /// Whether every version has all its shards, and no drive shows wrong bytes.
+    pub fn is_undamaged(&self) -> bool {
+        Harm::now(&self.drives(), &self.cluster).marked().next().is_none() && redundancy::first_lack(&self.ledger()).is_none()
+    }
+
+    async fn ends_well_and_rests(&self, machine: &Machine, rest: Duration) -> Vec<Violation> {
+        let (mut audit, mut found) = (StatusAudit::new(self, machine), self.is_whole_by(now() + WITHIN).await);
+        if found.is_empty() {
+            found = self.all_space_returns(machine).await;
+        }
+        if found.is_empty() {
+            found = self.spreads_and_evens_out(now()).await;
+        }
+        if !found.is_empty() {
+            return with_status(found, audit).await;
+        }
+        if let Some(unwell) = self.becomes_well(&mut audit, machine).await {
+            return vec![unwell];
+        }
+        self.errors.forget_past_faults();
+        let undone = self.stays_right(&mut audit, rest).await;
+        self.errors.expect_fault();
+        match undone {
+            Some(text) => vec![Violation::new("stays-right", text)],
+            // Moves and re-encoding may go on in a store that is well, and make new garbage. So space need only return again.
+            None => self.all_space_returns(machine).await,
+        }
+    }
+
+    /// Says what was right and has become wrong during a `rest`.
+    async fn stays_right(&self, audit: &mut StatusAudit<'_>, rest: Duration) -> Option<String> {
+        crate::armed::note("stays-right");
+        let begun = now();
+        while now() < begun + rest {
+            let mut problems = audit.ask().await;
+            // The drift of clocks is the one fault that never ends.
+            problems.retain(|code, _| !OF_CLOCKS.contains(&code.as_str()));
+            let wrong = redundancy::first_lack(&self.ledger())
+                .or_else(|| self.scenario.expect.spread_within.and_then(|_| self.broken_promise()))
+                .or_else(|| (!problems.is_empty()).then(|| format!("`status` finds {problems:?}")));
+            if let Some(wrong) = wrong {
+                return Some(format!("all was well, and {:.0?} later, without a fault, {wrong}", now().duration_since(begun)));
+            }
+        }
+        None
+    }
+
+    fn short_rest(&self) -> Duration {
+        2 * self.longest_short_delay()
+    }
+
+    /// Each of the two may take the time `within`.
+    async fn tells_losses_and_rebuilds(&self, machine: &Machine, within: Duration) -> Vec<Violation> {
+        let others = || {
+            let mut ledger = self.ledger();
+            ledger.0.retain(|line| !line.is_lost());
+            ledger
+        };
+        match self.names_the_lost(machine, now() + within).await.or_else(|| self.lost_for_no_reason()) {
+            Some(violation) => vec![violation],
+            None => redundancy::judge(others, ProgressDeadline::new(now() + within)).await,
+        }
     }
 
     async fn shorten_delays(&self) {
@@ -121,8 +184,7 @@ impl Judge {
         Some(Violation::new("lost-on-drives", format!("{dead} drives died and {} shards rotted, but {stripe}", struck(stripe.blob.blob))))
     }
 
-    async fn names_the_lost(&self, machine: &Machine) -> Option<Violation> {
-        let deadline = now() + WITHIN;
+    async fn names_the_lost(&self, machine: &Machine, deadline: Instant) -> Option<Violation> {
         loop {
             let told = machine.spawn(told_losses(self.cluster.clone())).await;
             let ledger = self.ledger();

@@ -1,12 +1,14 @@
 //! The cluster's true state, from logs, raw drives and machines, for comparison with `keepstone status` and the metrics.
 
 use super::Judge;
+use super::domains::{is_promised, most_in_one};
 use super::drives::{Drives, Harm, OutageCause};
 use super::logs::Logs;
 use super::slots;
 use crate::cluster::Cluster;
 use node::Node;
 use node::inspect;
+use placement::durability::Domain;
 use protocol::{DriveId, GroupId, ReplicaId, VolumeState};
 use runtime::side::Machine;
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,6 +132,10 @@ fn truth(cluster: &Cluster, drives: &Drives, harm: &Harm, logs: &Logs) -> Truth 
         groups.add(there, voters.len() / 2 + 1, voters.len());
         let outside = |zone: &str| voters.iter().filter(|voter| drives.get(voter.drive).is_some_and(|place| place.zone != zone)).count();
         is_uneven |= zones.len() > 2 && lost.is_empty() && zones.iter().any(|zone| outside(zone) <= voters.len() / 2);
+        // In a single zone the widest domain is the rack, which by default is one node.
+        let spare = voters.len().saturating_sub(1) / 2;
+        let needs_a_rack = most_in_one(voters.iter().map(|voter| voter.drive), drives, Domain::Rack) > spare;
+        is_uneven |= zones.len() == 1 && lost.is_empty() && needs_a_rack && is_promised(voters.len(), spare, drives, Domain::Rack);
         is_short |= voters.len() < wanted.unwrap_or(spec.voters.len());
     }
     let at_risk = all.iter().filter(|volume| volume.at_risk).count();

@@ -9,9 +9,11 @@ mod caches;
 mod claims;
 mod clients;
 mod details;
+mod domains;
 mod doubts;
 mod drives;
 mod ending;
+mod errors;
 mod expiry;
 mod facts;
 mod fences;
@@ -70,9 +72,12 @@ mod witness;
 mod works;
 
 pub use details::space;
+pub use domains::FailureDomains;
+pub use errors::ErrorWatch;
 pub use facts::{Facts, words};
 pub use held::HeldBlobs;
 pub use life::Life;
+pub use living::LivingSizes;
 pub use promise::OwedRequests;
 pub use rollback::Rollback;
 pub use root_log::{PROPOSER, ProposalName};
@@ -125,6 +130,7 @@ pub struct Judge {
     wiped: Mutex<BTreeMap<GroupId, ReplicaId>>,
     /// A machine of another cluster.
     ignored: OnceLock<Machine>,
+    errors: Arc<ErrorWatch>,
     state: Mutex<State>,
 }
 
@@ -217,7 +223,13 @@ impl Judge {
             failed_reads_us: Vec::new(),
         });
         let drives = Mutex::new(Arc::new(drives));
-        Judge { scenario: scenario.clone(), cluster, drives, wiped: Mutex::default(), ignored: OnceLock::new(), state }
+        let errors = Arc::new(ErrorWatch::new(cluster.clone()));
+        Judge { scenario: scenario.clone(), cluster, drives, wiped: Mutex::default(), ignored: OnceLock::new(), errors, state }
+    }
+
+    /// The judge of the nodes' logs.
+    pub fn errors(&self) -> &Arc<ErrorWatch> {
+        &self.errors
     }
 
     /// Do not listen to the code on `machine`. It is known by its clock, which must differ from the others.

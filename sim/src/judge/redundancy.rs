@@ -68,6 +68,11 @@ pub async fn judge(ledger: impl Fn() -> Ledger, mut deadline: ProgressDeadline) 
     }
 }
 
+/// What is missing of the first version that is not whole.
+pub fn first_lack(ledger: &Ledger) -> Option<String> {
+    ledger.0.iter().find_map(lack)
+}
+
 /// What is missing of a version.
 fn lack(line: &Line) -> Option<String> {
     let stripe = line.stripes.iter().find(|stripe| stripe.shards.iter().any(|shard| *shard != ShardState::Intact))?;

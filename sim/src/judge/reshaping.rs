@@ -62,7 +62,12 @@ impl Judge {
         !self.scenario.changes.is_empty() && self.lost_with(|_| Some(Domain::Zone)).is_some()
     }
 
-    fn broken_promise(&self) -> Option<String> {
+    /// Whether all volumes can be read, and all groups have a majority, without any one rack.
+    pub fn serves_without_any_rack(&self) -> bool {
+        self.voters_min() >= 3 && self.lost_with(|_| Some(Domain::Rack)).is_none()
+    }
+
+    pub(super) fn broken_promise(&self) -> Option<String> {
         let Some(map) = inspect::live_map(self.advanced().logs.root().rows()) else { return Some("there is no map".to_owned()) };
         let voters = map.due_rise().map_or(map.head.voters, |rise| rise.voters);
         let short = self.placed_groups().into_iter().find(|group| group.drives.len() != usize::from(voters));

@@ -2,6 +2,7 @@
 //! is ever at a later epoch than its volume: it would refuse every fence.
 
 use super::acknowledged::{MissingItem, are_zones_too_unequal, can_spread, class_survives};
+use super::domains::unmarked_risk_within_zones;
 use super::drives::Drives;
 use super::logs::Logs;
 use super::removals;
@@ -153,8 +154,13 @@ pub fn ahead(epochs: &[(DriveId, SlotAddress, Epoch)], root: &MemoryRows, drives
     found
 }
 
-/// A volume that would not survive a zone, where an even spread would, must be marked as at risk: only then do its slots move.
+/// A volume that would not survive a zone, rack or node, where an even spread would, must be marked as at risk: only then do its slots move.
 fn unmarked_risk(volume: &Volume, drives: &Drives, root: &MemoryRows) -> Option<Violation> {
+    let text = unmarked_risk_of_zone(volume, drives, root).or_else(|| unmarked_risk_within_zones(volume, drives, root))?;
+    Some(Violation::new("risk-is-marked", text))
+}
+
+fn unmarked_risk_of_zone(volume: &Volume, drives: &Drives, root: &MemoryRows) -> Option<String> {
     let mut zones: BTreeMap<&str, usize> = drives.promising().map(|(_, place)| (place.zone.as_str(), 0)).collect();
     let usable_zones = zones.len().max(1);
     for slot in &volume.slots {
@@ -164,8 +170,7 @@ fn unmarked_risk(volume: &Volume, drives: &Drives, root: &MemoryRows) -> Option<
     let is_promised = !volume.at_risk && can_spread(volume.scheme, drives.promising().map(|(_, place)| &place.zone));
     let is_owed = || class_survives(volume, root, drives, usable_zones) && !are_zones_too_unequal(volume, root, drives);
     let (zone, slots) = zones.into_iter().find(|(_, slots)| is_promised && *slots > parity && is_owed())?;
-    let text = format!("volume {} of {} has {slots} slots in zone {zone}, and is not marked as at risk", volume.id, volume.scheme);
-    Some(Violation::new("risk-is-marked", text))
+    Some(format!("volume {} of {} has {slots} slots in zone {zone}, and is not marked as at risk", volume.id, volume.scheme))
 }
 
 fn missing_slots(volume: &Volume, drives: &Drives) -> Vec<MissingItem> {

@@ -24,7 +24,7 @@ use std::time::Duration;
 pub const SECONDS_IMPAIRED: &str = "seconds impaired";
 pub const SECONDS_OWED: &str = "seconds impaired with service owed";
 const SHAPES_SERVED: &str = "shaped requests served after damage";
-const BUCKET: &str = "demanded";
+pub(super) const BUCKET: &str = "demanded";
 /// Each always has the same content, so no lost or late write changes an answer. The first is written only once.
 const OBJECTS: u64 = 5;
 /// The pauses before the three attempts of a request, and the time for each, as in the study of availability.
@@ -120,7 +120,7 @@ impl Impairments {
 }
 
 impl Call {
-    async fn send(self, client: &Client) -> Result<(), RequestFailure> {
+    pub(super) async fn send(self, client: &Client) -> Result<(), RequestFailure> {
         // Those that fill drives are larger.
         let content = |number| Content::new(number, if number >= OBJECTS { 200 << 10 } else { [20_000, 300][number as usize % 2] });
         let key = |number| format!("demanded-{number}");

@@ -33,7 +33,7 @@ pub mod transient;
 mod trial;
 
 pub use numbered_cut::NumberedCut;
-pub(crate) use trial::Trial;
+pub(crate) use trial::{Claim, Trial};
 
 use crate::chores::Shelf;
 use crate::cluster::Cluster;
@@ -383,6 +383,7 @@ impl World {
     fn damaged(&self, places: &[DriveAddress]) {
         let drives: Vec<DriveId> = places.iter().filter(|_| self.is_attended).map(|place| self.id(*place)).collect();
         self.impaired().damaged.extend(places);
+        places.iter().for_each(|place| self.drive(*place).note_damage(""));
         let mut done = self.done.lock().expect("nothing panics under this lock");
         done.damaged.extend(places);
         done.damaged_drives.extend(drives);

@@ -54,6 +54,7 @@ fn strike(drive: &SimDrive, at: SlotAddress, living: &BTreeSet<BlobId>, random: 
     let scan = slots::scan(&*file, &SlotView::open(&*file).ok()?.ok()?).ok()?;
     let shards: Vec<_> = scan.living().filter(|shard| living.contains(&shard.address.blob)).collect();
     let shard = if random.random_bool(0.3) { shards.last()? } else { shards.choose(random)? };
+    drive.note_damage(&name);
     // A strike that fails half way may have done damage too.
     let _ = match random.random_range(0..8) {
         // Without the first sync, the removal could count as a hazard of the product.

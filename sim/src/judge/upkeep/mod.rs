@@ -104,6 +104,13 @@ impl Judge {
         self.cluster.machines.iter().for_each(Machine::restart);
     }
 
+    /// The longest of the short delays.
+    pub(super) fn longest_short_delay(&self) -> Duration {
+        let mut settings = self.cluster.first_settings(0).clone();
+        hasten(&mut settings);
+        settings.scrub_within.max(settings.audit_after).max(settings.collect_after).max(settings.rebuild_after.zone)
+    }
+
     /// Waits until the garbage queues are empty, and the drives have no orphan, stray slot or unfinished file.
     pub(super) async fn all_space_returns(&self, machine: &Machine) -> Vec<Violation> {
         let found = queues::judge(self, machine, now() + DONE_WITHIN).await;
@@ -160,9 +167,10 @@ impl Judge {
             left.extend(unfinished.map(|file| format!("{} has {}", drives.label(id), file.name)));
         }
         let mut found: Vec<Violation> = left.into_iter().map(|text| Violation::new("upkeep-ends", text)).collect();
-        let uneven =
-            volumes.iter().filter(|volume| volume.state != VolumeState::Building && moves::is_uneven(volume, &drives) == Some(true));
-        found.extend(uneven.map(|volume| Violation::new("spread-returns", format!("volume {} does not survive a zone", volume.id))));
+        for volume in volumes.iter().filter(|volume| volume.state != VolumeState::Building) {
+            let text = |kind| format!("volume {} does not survive a {kind}", volume.id);
+            found.extend(moves::needed_domain(volume, &drives).map(|kind| Violation::new("spread-returns", text(kind))));
+        }
         found.extend(strays::find_removable(&drives, &harm, logs).into_iter().map(|text| Violation::new("strays-go", text)));
         if found.is_empty() {
             found.extend(orphans::find(&drives, logs).iter().map(|orphan| Violation::new("no-orphans", orphan.to_string())));

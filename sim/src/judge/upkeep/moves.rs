@@ -1,18 +1,19 @@
-//! Moves slots of a volume out of one zone, as the root leader does during a long outage. The leader must then spread them again.
+//! Moves slots of a volume out of one zone, rack or node, as the root leader does during a long outage. It must then spread them again.
 
 use super::STEP;
 use crate::judge::Judge;
+use crate::judge::domains::{is_same_domain, most_in_one, promise};
 use crate::judge::drives::{Drives, Harm};
 use bytes::Bytes;
 use node::inspect;
 use placement::Plan;
 use placement::commands::Command;
+use placement::durability::Domain;
 use protocol::{DriveId, ROOT, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState, wire};
 use rand::Rng;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{now, sleep};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Two leave a volume at risk after the first move back.
@@ -21,21 +22,17 @@ const MOVES: usize = 2;
 const LOOK: Duration = Duration::from_millis(200);
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// Whether a zone has more slots than there is parity. `None` if no spread survives a zone.
-pub fn is_uneven(volume: &Volume, drives: &Drives) -> Option<bool> {
-    let mut zones: BTreeMap<&str, usize> = drives.iter().map(|(_, place)| (place.zone.as_str(), 0)).collect();
-    for slot in &volume.slots {
-        *zones.entry(&drives.get(slot.drive)?.zone).or_default() += 1;
-    }
-    let parity = volume.scheme.parity();
-    (volume.slots.len().div_ceil(zones.len()) <= parity).then(|| zones.values().any(|slots| *slots > parity))
+/// The widest kind of domain that an even spread of `volume` survives, if its present spread does not.
+pub fn needed_domain(volume: &Volume, drives: &Drives) -> Option<Domain> {
+    let most = |kind| most_in_one(volume.slots.iter().map(|slot| slot.drive), drives, kind);
+    promise(volume.scheme, drives).filter(|kind| most(*kind) > volume.scheme.parity())
 }
 
 impl Judge {
     /// Ends when the last move has begun, or none can.
     pub(super) async fn make_uneven(&self, id: Option<VolumeId>, random: &mut ChaCha12Rng) {
         let Some(id) = id else { return };
-        let (zone, deadline) = (&self.cluster.zone_of(random.random_range(0..self.cluster.machines.len())), now() + STEP);
+        let (machine, deadline) = (random.random_range(0..self.cluster.machines.len()), now() + STEP);
         let mut begun = 0;
         while begun < MOVES && now() < deadline {
             sleep(LOOK).await;
@@ -46,7 +43,7 @@ impl Judge {
                 Some(volume).filter(|volume| volume.state == VolumeState::Sealed && inspect::work_attempt(root, id).is_none())
             };
             let (Some(volume), Some(node)) = (idle, self.cluster.node(0)) else { continue };
-            let Some(plan) = self.move_out(&volume, zone, random) else { return };
+            let Some(plan) = self.move_out(&volume, machine, random) else { return };
             let (groups, command) = (node.host().client(), wire::encode(&Command::BeginWork { volume: id, epoch: volume.epoch, plan }));
             drop(node);
             let proposing = async move { groups.propose(ROOT, None, Bytes::from(command), now() + ANSWER).await.is_ok() };
@@ -54,17 +51,19 @@ impl Judge {
         }
     }
 
-    /// The move of a slot in `zone` to a free drive of another zone.
-    fn move_out(&self, volume: &Volume, zone: &str, random: &mut ChaCha12Rng) -> Option<Plan> {
+    /// The move of a slot out of the widest promised domain that contains `machine`, to a free drive.
+    fn move_out(&self, volume: &Volume, machine: usize, random: &mut ChaCha12Rng) -> Option<Plan> {
         let drives = self.drives();
         let harm = Harm::now(&drives, &self.cluster);
-        let is_inside = |drive: DriveId| drives.get(drive).is_some_and(|place| place.zone == zone);
+        let kind = promise(volume.scheme, &drives)?;
+        let (_, inside) = drives.iter().find(|(_, place)| place.machine == machine)?;
+        let is_inside = |drive: DriveId| drives.get(drive).is_some_and(|place| is_same_domain(place, inside, kind));
         let (slot, _) = (0..).zip(&volume.slots).filter(|(_, place)| is_inside(place.drive)).choose(random)?;
         let is_free = |drive: DriveId| harm.out(drive).is_none() && volume.slots.iter().all(|place| place.drive != drive);
         let (drive, location) = drives.iter().filter(|(drive, _)| is_free(*drive) && !is_inside(*drive)).choose(random)?;
         let to = SlotPlace { node: location.node, drive };
         let mut moved = volume.clone();
         moved.slots[usize::from(slot)] = to;
-        Some(Plan::Move { slot: SlotIndex(slot), to, at_risk: is_uneven(&moved, &drives)? })
+        Some(Plan::Move { slot: SlotIndex(slot), to, at_risk: needed_domain(&moved, &drives).is_some() })
     }
 }
