@@ -34,7 +34,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(180);
 /// The time for one answer, and for a node to miss a pulled drive.
 const WAIT: Duration = Duration::from_secs(10);
-/// The time for the store to notice any outage. A hanging drive takes longest, with 20 s.
+/// The time for the store to notice any outage. An idle drive that hangs takes longest, with 25 s.
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 /// A store that has allowed no loss after so many questions is left alone.
 const QUESTIONS: u32 = 12;

@@ -43,6 +43,7 @@ impl Overview {
             self.root.as_ref().map_err(|why| vec![format!("the metadata has no majority online: see `keepstone status` ({why})")])?;
         let mut reasons = self.lagging(root, nodes);
         reasons.extend(self.objections(nodes));
+        reasons.extend(self.disconnected(root, nodes));
         let (mut stopped, mut absent) = (BTreeSet::new(), Vec::new());
         for node in nodes.iter().chain(&self.away()) {
             absent.push(*node);
@@ -119,6 +120,16 @@ impl Overview {
             .filter(|(_, report)| report.applied.iter().filter(is_voter).any(|(group, _, index)| newest[group] - index > LAG_MAX))
             .map(|(node, _)| format!("a metadata replica on {} is still catching up: ask again", self.node_name(node)));
         some(lagging.collect(), "such node")
+    }
+
+    /// The counts of spare drives and voters assume that all nodes which stay reach each other. Two of three that do not are no majority.
+    /// A broken link forbids no stop of its own ends, so that the operator can still mend it.
+    fn disconnected(&self, root: &Root, nodes: &[NodeId]) -> Vec<String> {
+        let staying = root.reach.broken_links.iter().filter(|(from, to, _)| !nodes.contains(from) && !nodes.contains(to));
+        let line = |(from, to, _): &(NodeId, NodeId, String)| {
+            format!("{} cannot connect to {}, and both would stay: see `keepstone status`", self.node_name(*from), self.node_name(*to))
+        };
+        some(staying.map(line).collect(), "such link")
     }
 
     /// What the checks that forbid stopping have found. A node or drive without a report has no findings, and is not relied on.

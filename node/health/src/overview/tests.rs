@@ -468,6 +468,14 @@ fn a_voter_that_does_not_follow_is_not_relied_on() {
 }
 
 #[test]
+fn a_broken_link_forbids_every_stop_but_that_of_its_ends() {
+    let mut seen = well(6);
+    root(&mut seen).reach.broken_links = vec![(NodeId(5), NodeId(6), "no answer".into())];
+    assert!(without(&seen, &[1]).contains("cannot connect to node 6"), "{}", without(&seen, &[1]));
+    assert_eq!([5, 6].map(|node| seen.ok_to_stop(&[NodeId(node)]).is_ok()), [true; 2]);
+}
+
+#[test]
 fn what_is_unknown_counts_against_stopping() {
     let refused = |change: fn(&mut Overview), reason: &str| {
         let mut overview = well(6);
