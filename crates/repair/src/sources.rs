@@ -4,6 +4,9 @@
 //! Always holds: a list counts only from a slot that is fenced at the volume's epoch, before its first page and after each.
 
 mod file_order;
+mod unasked;
+
+pub(crate) use unasked::complete_holders;
 
 use file_order::FileOrder;
 use futures::future::join_all;
@@ -44,6 +47,8 @@ struct Source {
     at_end: bool,
     /// Nothing is known to be missing from its list.
     intact: bool,
+    /// It was not asked for the headers of the present batch.
+    is_unasked: bool,
     /// Why it gives no list, or no more of it.
     failed: Option<storage::Error>,
 }
@@ -53,6 +58,8 @@ struct Source {
 pub(crate) struct ListedBlob {
     pub blob: BlobId,
     pub holders: Vec<Holder>,
+    /// Slots of the layout that may hold it too, but were [not asked](unasked) yet.
+    pub unasked: Vec<(SlotIndex, SlotPlace)>,
 }
 
 /// A slot that lists a shard, with the shard's header.
@@ -83,6 +90,7 @@ impl Sources {
             after: None,
             at_end: false,
             intact: true,
+            is_unasked: false,
             failed: None,
         };
         let layout = volume.slots.iter().zip(0..).map(|(place, index)| source(SlotIndex(index), *place, false));
@@ -181,7 +189,8 @@ impl Sources {
             }
         }
         assert!(!holders.is_empty(), "the smallest blob id came from the front of some page");
-        Some(ListedBlob { blob, holders })
+        let unasked = self.all.iter().filter(|source| source.is_unasked).map(|source| (source.slot, source.place)).collect();
+        Some(ListedBlob { blob, holders, unasked })
     }
 
     /// Fetch the next page of each list that has none at hand.

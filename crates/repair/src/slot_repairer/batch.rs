@@ -1,11 +1,11 @@
 //! Rebuilds the shards of neighbouring blobs from one call to each source. A call for each small shard costs more than its bytes do.
 //!
 //! Always holds: a batch only saves calls. A shard that it lacks or that fails its checksum is read alone, and only that read can find
-//! it damaged or deleted.
+//! it damaged or deleted. No blob counts as a gap or as deleted while a slot is unasked about it.
 
 use super::SlotRepairer;
 use super::shard::{FetchedShards, RebuildOutcome, SHARD_WAIT, agreed, listed_shard_bytes};
-use crate::sources::{Holder, ListedBlob};
+use crate::sources::{Holder, ListedBlob, complete_holders};
 use futures::future::join_all;
 use futures::stream::{StreamExt, iter};
 use placement::feature;
@@ -28,22 +28,63 @@ const BLOBS_AT_ONCE: usize = 8;
 
 impl SlotRepairer {
     /// The outcome for each of `blobs`, in their order. They must be at most [`storage::SOUGHT_MAX`].
-    pub(super) async fn shards(&self, volume: &Volume, slot: SlotIndex, blobs: &[ListedBlob]) -> Vec<RebuildOutcome> {
+    pub(super) async fn shards(&self, volume: &Volume, slot: SlotIndex, blobs: &mut [ListedBlob]) -> Vec<RebuildOutcome> {
         let mut outcomes = Vec::with_capacity(blobs.len());
         while outcomes.len() < blobs.len() {
             let batch_bytes = self.batch_bytes.load(Ordering::Relaxed);
-            let batch = first_batch(volume, &blobs[outcomes.len()..], batch_bytes.min(FETCHED_BYTES_MAX / volume.scheme.data()));
+            let rest = &mut blobs[outcomes.len()..];
+            let count = first_batch(volume, rest, batch_bytes.min(FETCHED_BYTES_MAX / volume.scheme.data())).len();
+            let batch = &mut rest[..count];
             let begun = now();
             let fetched = self.fetch_batch(volume, slot, batch).await;
             self.batch_bytes.store(next_batch_bytes(batch_bytes, since(begun)), Ordering::Relaxed);
-            let mut each = Vec::new();
-            for found in batch {
-                each.push(self.shard(volume, slot, found, &fetched));
-            }
-            let rebuilt: Vec<RebuildOutcome> = iter(each).buffered(BLOBS_AT_ONCE).collect().await;
-            outcomes.extend(rebuilt);
+            outcomes.extend(self.rebuild_batch(volume, slot, batch, &fetched).await);
         }
         outcomes
+    }
+
+    /// The outcome for each blob of `batch`. Those that their known holders cannot rebuild are tried again with all holders.
+    async fn rebuild_batch(
+        &self,
+        volume: &Volume,
+        slot: SlotIndex,
+        batch: &mut [ListedBlob],
+        fetched: &FetchedShards,
+    ) -> Vec<RebuildOutcome> {
+        let mut outcomes = self.rebuild_each(volume, slot, batch.iter().collect(), fetched).await;
+        let mut undecided = Vec::new();
+        let mut positions = Vec::new();
+        for (nth, found) in batch.iter_mut().enumerate() {
+            if is_undecided(found, &outcomes[nth]) {
+                undecided.push(found);
+                positions.push(nth);
+            }
+        }
+        if undecided.is_empty() {
+            return outcomes;
+        }
+        runtime::probe!("repair: a slot that was left out was asked after all");
+        complete_holders(&self.storage, volume, &mut undecided).await;
+        let retried = self.rebuild_each(volume, slot, positions.iter().map(|nth| &batch[*nth]).collect(), fetched).await;
+        for (nth, outcome) in positions.into_iter().zip(retried) {
+            // The slot that did not answer may have the shard that is missing.
+            outcomes[nth] = if is_undecided(&batch[nth], &outcome) { RebuildOutcome::Later } else { outcome };
+        }
+        outcomes
+    }
+
+    async fn rebuild_each(
+        &self,
+        volume: &Volume,
+        slot: SlotIndex,
+        blobs: Vec<&ListedBlob>,
+        fetched: &FetchedShards,
+    ) -> Vec<RebuildOutcome> {
+        let mut each = Vec::new();
+        for found in blobs {
+            each.push(self.shard(volume, slot, found, fetched));
+        }
+        iter(each).buffered(BLOBS_AT_ONCE).collect().await
     }
 
     async fn fetch_batch(&self, volume: &Volume, slot: SlotIndex, batch: &[ListedBlob]) -> FetchedShards {
@@ -68,6 +109,11 @@ impl SlotRepairer {
         }
         fetched
     }
+}
+
+/// Whether an unasked slot could change `outcome`. A computed shard has matched its writer's checksum, so nothing can change that one.
+fn is_undecided(found: &ListedBlob, outcome: &RebuildOutcome) -> bool {
+    !found.unasked.is_empty() && !matches!(outcome, RebuildOutcome::Computed(_))
 }
 
 /// The first of `blobs`, and further ones while their shards fit into `bytes_max`.

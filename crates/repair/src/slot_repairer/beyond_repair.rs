@@ -71,6 +71,6 @@ impl SlotRepairer {
                 read.ok().map(|read| Holder { slot: at.slot, place, header: read.header, is_former: false })
             });
         }
-        ListedBlob { blob, holders: join_all(calls).await.into_iter().flatten().collect() }
+        ListedBlob { blob, holders: join_all(calls).await.into_iter().flatten().collect(), unasked: Vec::new() }
     }
 }

@@ -94,9 +94,9 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Also returns the blobs to retry later.
-    async fn rebuild(&self, chunk: Vec<ListedBlob>, missing: &mut MissingBlobs) -> (RebuiltChunk, Vec<ListedBlob>) {
+    async fn rebuild(&self, mut chunk: Vec<ListedBlob>, missing: &mut MissingBlobs) -> (RebuiltChunk, Vec<ListedBlob>) {
         let permit = self.repairer.chunks.acquire(self.target).await;
-        let outcomes = self.repairer.shards(self.volume, self.slot, &chunk).await;
+        let outcomes = self.repairer.shards(self.volume, self.slot, &mut chunk).await;
         assert_eq!(outcomes.len(), chunk.len(), "a blob without an outcome would be left out of the slot unnoticed");
         let mut shards = Vec::with_capacity(chunk.len());
         let mut later = Vec::new();

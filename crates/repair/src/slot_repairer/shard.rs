@@ -109,7 +109,8 @@ impl SlotRepairer {
             // reaches this slot before it completes.
             let listed = holders.iter().filter(|holder| !holder.is_former).count();
             return match without_enough_shards(listed, dead, code.parity, is_later) {
-                RebuildOutcome::Gap if holders.len() >= code.data => {
+                // That is slow, and needless if an unasked slot has an intact shard.
+                RebuildOutcome::Gap if holders.len() >= code.data && found.unasked.is_empty() => {
                     // Free what was read: a chunk's memory is bounded by its blobs.
                     shards.fill(None);
                     self.salvage(volume, slot, found.blob, header, &holders).await

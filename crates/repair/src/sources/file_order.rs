@@ -2,9 +2,10 @@
 //! each source once from front to back. The order of ids would pass over it once for each writer.
 //!
 //! The slots first list their catalogs. The merged ids are sorted by position, and their headers are fetched in batches. A slot that will
-//! be asked for the shards of a batch reads them along with the headers, while the batch before is rebuilt.
+//! be asked for the shards of a batch reads them along with the headers, while the batch before is rebuilt. Slots that are not needed
+//! stay [unasked](super::unasked) if the others agree on the whole batch.
 //!
-//! Always holds: a slot's list counts as ended only if the slot gave all of its catalog, and answered for every batch.
+//! Always holds: a slot's list counts as ended only if the slot gave all of its catalog, and answered for every batch that it was asked for.
 
 use super::{PAGE_WAIT, Source, Sources};
 use crate::drive_loads::{DriveLoads, FillLoad};
@@ -34,7 +35,7 @@ pub(super) struct FileOrder {
     ahead: Option<Task<BatchPages>>,
 }
 
-/// A batch's page from each source; `None` from one that has failed.
+/// A batch's page from each source; `None` from one that had failed before, or was not needed.
 type BatchPages = Vec<Option<Result<Page, Error>>>;
 
 /// Where a blob lies in the first source that has it.
@@ -88,6 +89,7 @@ impl Sources {
             }
             let Some(pages) = self.order().ahead.take() else { return };
             for (page, source) in pages.await.into_iter().zip(&mut self.all) {
+                source.is_unasked = page.is_none() && source.failed.is_none();
                 match page {
                     None => {}
                     Some(Ok(page)) => (source.page, source.intact) = (page.shards.into(), source.intact && page.intact),
@@ -118,16 +120,39 @@ impl Sources {
         let (slot, data, is_reused) = (order.slot, order.data, order.reused_bytes >= bytes);
         order.reused_bytes = order.reused_bytes.saturating_sub(bytes);
         let read = if is_reused { Vec::new() } else { self.likely_read(slot, data) };
-        let mut calls = Vec::new();
-        for (nth, source) in self.all.iter().enumerate() {
+        let needed = self.needed(slot, data);
+        let mut first_calls = Vec::new();
+        let mut further_calls = Vec::new();
+        for (nth, source) in self.all.iter().enumerate().filter(|(_, source)| source.failed.is_none()) {
             let (storage, blobs, prefetch) = (self.storage.clone(), blobs.clone(), read.contains(&nth));
-            let (place, at, epoch) = (source.failed.is_none().then_some(source.place), self.address(source), self.epoch);
+            let (place, at, epoch) = (source.place, self.address(source), self.epoch);
+            let calls = if first_calls.len() < needed { &mut first_calls } else { &mut further_calls };
             calls.push(async move {
-                let place = place?;
-                Some(retried(TRIES, || storage.headers(place, at, epoch, blobs.clone(), prefetch, now() + PAGE_WAIT)).await)
+                (nth, retried(TRIES, || storage.headers(place, at, epoch, blobs.clone(), prefetch, now() + PAGE_WAIT)).await)
             });
         }
-        self.order().ahead = Some(spawn(join_all(calls)));
+        let mut pages: BatchPages = self.all.iter().map(|_| None).collect();
+        self.order().ahead = Some(spawn(async move {
+            let mut answers = join_all(first_calls).await;
+            if !further_calls.is_empty() && !agree_on_all(&answers, blobs.len()) {
+                answers.extend(join_all(further_calls).await);
+            }
+            for (nth, page) in answers {
+                pages[nth] = Some(page);
+            }
+            pages
+        }));
+    }
+
+    /// How many of the sources that answer are always asked for headers.
+    fn needed(&self, slot: SlotIndex, data: usize) -> usize {
+        let answering = || self.all.iter().filter(|source| source.failed.is_none());
+        // What a fill may leave out depends on which files of its own slot, and which stray slots, list a blob.
+        if answering().any(|source| source.slot == slot || source.is_former) {
+            return answering().count();
+        }
+        // A majority, so that the unasked slots cannot outvote the header on which these agree.
+        data.max(answering().count() / 2 + 1)
     }
 
     /// The sources from which most shards will be read: a file of `slot` itself, or else the first `data` others.
@@ -187,6 +212,13 @@ impl Source {
     fn lacks_positions(&self) -> bool {
         self.positions.is_empty() && !self.at_end && self.failed.is_none()
     }
+}
+
+/// Whether all `answers` are intact pages with the same `blobs` headers.
+fn agree_on_all(answers: &[(usize, Result<Page, Error>)], blobs: usize) -> bool {
+    let Some((_, Ok(first))) = answers.first() else { return false };
+    let agrees = |page: &Page| page.intact && page.shards == first.shards;
+    first.shards.len() == blobs && answers.iter().all(|(_, page)| page.as_ref().is_ok_and(agrees))
 }
 
 async fn retried<T, F: Future<Output = Result<T, Error>>>(tries: usize, call: impl Fn() -> F) -> Result<T, Error> {

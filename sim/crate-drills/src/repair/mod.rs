@@ -1,8 +1,8 @@
 //! The drill of repair. One node's keeper, collector, auditor and lifecycle walker work on real slots, while the root group and the
 //! partitions answer from a script. So a case builds the exact state of one row of `docs/internals/repair.md`, and can hold a call to stage a race.
 //!
-//! - Fills: quorum, gaps, deletions meanwhile, stray sources, scattered rot, retries and refusing targets. Every byte of the slot is
-//!   compared.
+//! - Fills: quorum, gaps, deletions meanwhile, stray and needless sources, scattered rot, retries and refusing targets. Every byte of
+//!   the slot is compared.
 //! - Comparisons, absent files, each condition for removing a stray slot, and the reports of last copies.
 //! - Lost objects: count, names and drives, each part of the proof, and races with deletions and moves.
 //! - Collection and audit: no tombstone comes early or for a referenced blob. No entry leaves the queue before all slots have its
@@ -30,6 +30,7 @@ mod script;
 mod slots;
 mod strays;
 mod trust;
+mod unasked;
 
 use crate::Verdict;
 use crate::on_own_machine;
@@ -45,6 +46,7 @@ use runtime::side::{Machine, SimDrive};
 use sim_base::outsider::Outsider;
 use std::net::IpAddr;
 use trust::Cause;
+use unasked::LastSource;
 
 /// With the first five, a blob can have some shards and too few, and a rebuild can do without a further slot.
 const SCHEMES: [Scheme; 7] = [
@@ -103,6 +105,7 @@ enum Case {
     SkippedRevision,
     ReusedBlobId,
     IdleSources,
+    LeftOut(LastSource),
     CutUploads(Hurdle),
 }
 
@@ -171,7 +174,15 @@ const CASES: [(Case, usize); 58] = [
 /// These come once more, each alone: only then does a warning in the log tell something about them.
 const ALONE: [Case; 2] = [Case::Stray, Case::Rot];
 /// These draw little, and come once at the end.
-const LAST: [Case; 4] = [Case::Mount, Case::SkippedRevision, Case::ReusedBlobId, Case::IdleSources];
+const LAST: [Case; 7] = [
+    Case::Mount,
+    Case::SkippedRevision,
+    Case::ReusedBlobId,
+    Case::IdleSources,
+    Case::LeftOut(LastSource::Needless),
+    Case::LeftOut(LastSource::Needed),
+    Case::LeftOut(LastSource::NeededAndSilent),
+];
 
 pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("repair-drill", Outsider::RepairDrill, async move {
@@ -243,6 +254,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::SkippedRevision => bench.sees_through_a_jump().await,
         Case::ReusedBlobId => bench.reports_a_reused_id().await,
         Case::IdleSources => bench.spreads_its_reads().await,
+        Case::LeftOut(last_source) => bench.leaves_out_a_source(last_source).await,
         Case::Trust(cause) => bench.deletes_only_with_trust(cause).await,
         Case::Removal => bench.removes_a_volume().await,
         Case::CutUploads(hurdle) => bench.deletes_cut_uploads(hurdle).await,
