@@ -16,7 +16,6 @@ const SHAPES: [(u64, u64, u64, u16); 4] = [(3, 1, 2, 3), (3, 2, 1, 3), (1, 3, 2,
 const VOLUMES: u64 = 33;
 const AFTER_S: u64 = 20;
 const TO_DRIVE_MAX: usize = 2;
-const TO_NODE_MAX: usize = 8;
 /// Two walks over all volumes have ended by then, in seconds: the first may find a volume still open.
 const WALKED_S: f64 = 17.0;
 const ROUND_S: f64 = 2.5;
@@ -122,12 +121,15 @@ async fn leave(stage: &mut Stage, drives: &Drives, cause: Cause, victim: SlotPla
     Ok(())
 }
 
-/// No work has ended yet. A volume may wait only if all its best targets are busy.
+/// No work has ended yet. A volume may wait only if all its best targets are busy, or work for a more urgent volume.
 async fn all_have_begun(stage: &Stage, drives: &Drives) -> Verdict {
     let (works, volumes) = (done(stage.client.all_works(soon()).await)?, stage.volumes().await?);
+    let missing = |volume: &Volume| volume.slots.iter().filter(|place| drives.gone.contains(&place.drive)).count();
     for volume in volumes.iter().filter(|volume| works.iter().all(|work| work.volume != volume.id)) {
         let Some(slot) = volume.slots.iter().position(|place| drives.gone.contains(&place.drive)) else { continue };
-        let is_idle = |to: &SlotPlace| matches!(coming(&works, *to), (0, _) | (..TO_DRIVE_MAX, ..TO_NODE_MAX));
+        let is_more_urgent = |work: &Work| volumes.iter().any(|other| other.id == work.volume && missing(other) > missing(volume));
+        let is_reserved = |to: SlotPlace| works.iter().any(|work| target(work) == to && is_more_urgent(work));
+        let is_idle = |to: &SlotPlace| coming(&works, *to) < TO_DRIVE_MAX && !is_reserved(*to);
         let idle = drives.best(volume, slot).into_iter().find(is_idle);
         demand(idle.is_none(), || format!("{volume:?} waits, and {idle:?} could take its slot"))?;
     }
@@ -160,10 +162,7 @@ async fn carry_out(stage: &mut Stage, drives: &Drives, at_once: bool, is_due: im
         idle_s = if works.is_empty() { idle_s + ROUND_S } else { 0.0 };
         demand(idle_s < WALKED_S, || format!("nothing is done for {due:?}"))?;
         for work in &works {
-            let (to_drive, _) = coming(&works, target(work));
-            // The node's limit does not bind a work that has its drive to itself.
-            let sharing = works.iter().map(target).filter(|to| to.node == target(work).node && coming(&works, *to).0 > 1).count();
-            demand(to_drive <= TO_DRIVE_MAX && sharing <= TO_NODE_MAX, || format!("too many works share a target: {works:?}"))?;
+            demand(coming(&works, target(work)) <= TO_DRIVE_MAX, || format!("too many works share a target: {works:?}"))?;
             if judged.insert(work.attempt) {
                 let volume = &volumes[&work.volume];
                 drives.judge(volume, work, at_once || round > 0).map_err(|text| format!("{work:?} on {volume:?}: {text}"))?;
@@ -185,9 +184,9 @@ fn target(work: &Work) -> SlotPlace {
     to
 }
 
-/// The works for the drive of `to`, and those for its node.
-fn coming(works: &[Work], to: SlotPlace) -> (usize, usize) {
-    (works.iter().filter(|work| target(work) == to).count(), works.iter().filter(|work| target(work).node == to.node).count())
+/// The number of works for the drive of `to`.
+fn coming(works: &[Work], to: SlotPlace) -> usize {
+    works.iter().filter(|work| target(work) == to).count()
 }
 
 impl Drives {
