@@ -172,12 +172,18 @@ impl Bench {
             self.move_slot(HOME);
             sleep(secs(1)).await;
             self.ask_for_digest().await;
-        } else if absence == BeingBuilt {
-            // Building at a later epoch means that the volume is being reopened. It holds blobs, so the file must be there.
-            self.change_volume(|volume| volume.epoch = EPOCH);
-            self.ask_for_digest().await;
         }
-        if absence == NeverBuilt { Ok(()) } else { self.is_reported(6).await }
+        if matches!(absence, BeingBuilt | NeverBuilt) { Ok(()) } else { self.is_reported(6).await }
+    }
+
+    /// A volume that is Building at a later epoch is being reopened. It holds blobs, so the first pass of a drive must miss its file.
+    pub async fn misses_a_file_while_reopening(&mut self) -> Verdict {
+        let others = self.others.clone();
+        self.stock_with(1, &others).await;
+        self.place_slot(HOME);
+        self.change_volume(|volume| (volume.state, volume.epoch) = (VolumeState::Building, EPOCH));
+        self.keep(NEVER, STAY).await;
+        self.is_reported(6).await
     }
 
     /// As another node does when it compares its slot.

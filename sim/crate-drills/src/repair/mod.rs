@@ -81,6 +81,7 @@ enum Case {
     ComparisonInDoubt,
     ComparisonOnDemand,
     AbsentFile,
+    AbsentFileOfAReopenedVolume,
     Stray,
     LastCopies,
     Losses,
@@ -174,7 +175,7 @@ const CASES: [(Case, usize); 58] = [
 /// These come once more, each alone: only then does a warning in the log tell something about them.
 const ALONE: [Case; 2] = [Case::Stray, Case::Rot];
 /// These draw little, and come once at the end.
-const LAST: [Case; 7] = [
+const LAST: [Case; 8] = [
     Case::Mount,
     Case::SkippedRevision,
     Case::ReusedBlobId,
@@ -182,6 +183,7 @@ const LAST: [Case; 7] = [
     Case::LeftOut(LastSource::Needless),
     Case::LeftOut(LastSource::Needed),
     Case::LeftOut(LastSource::NeededAndSilent),
+    Case::AbsentFileOfAReopenedVolume,
 ];
 
 pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -236,6 +238,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::ComparisonInDoubt => bench.compares_again().await,
         Case::ComparisonOnDemand => bench.compares_when_asked().await,
         Case::AbsentFile => bench.misses_a_file().await,
+        Case::AbsentFileOfAReopenedVolume => bench.misses_a_file_while_reopening().await,
         Case::Stray => bench.removes_a_stray().await,
         Case::LastCopies => bench.reports_last_copies().await,
         Case::Losses => bench.reports_losses().await,
