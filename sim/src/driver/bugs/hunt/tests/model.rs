@@ -20,14 +20,20 @@ struct MadeRun {
     spent: TimeSpent,
 }
 
-fn hunt_with(learned: LessonFile, places: u64) -> Hunt {
+fn hunt_with(learned: LessonFile, drill: Drill, places: u64) -> Hunt {
     let mut hunt = Hunt::new(&BUGS, Order::new(Vec::new(), Vec::new(), 0, true), Vec::new(), PathBuf::new(), learned, None);
-    hunt.listed = (0..places).map(|place| (place, Source::Drill { drill: Drill::Slot, seed: place * SEEDS_PER_PLACE })).collect();
+    hunt.listed = (0..places).map(|place| (place, Source::Drill { drill, seed: place * SEEDS_PER_PLACE })).collect();
     hunt
 }
 
+/// In a drill that is known to be cheap, so the hunt takes a long search for one that hangs, and kills it.
 fn hunt_at(places: u64) -> Hunt {
-    hunt_with(LessonFile::nothing(), places)
+    hunt_with(LessonFile::nothing(), Drill::Slot, places)
+}
+
+/// In a drill whose runs may take long.
+fn patient_hunt_at(places: u64) -> Hunt {
+    hunt_with(LessonFile::nothing(), Drill::Disaster, places)
 }
 
 /// As [`processes::drive`] does: runs end in the order of their times, and are killed at their limits. None starts after `wall_seconds`.
@@ -157,7 +163,7 @@ fn bisection_of_costly_failures_never_has_a_fifth_of_the_time() {
         // Even a run that fails early is too long for an advance.
         let world = World { seed, seconds: &[30.0, 30.0, 60.0, 600.0] };
         let jobs = 1 + usize::from(jobs % 4);
-        let mut hunt = hunt_at(10_000);
+        let mut hunt = patient_hunt_at(10_000);
         // The last bug needs no budget, so two stay hidden.
         for hidden in ["never", "nowhere"] {
             hunt.bugs.insert(hidden.to_owned(), Bug::default());
@@ -186,11 +192,11 @@ fn a_costly_failure_is_set_aside_and_its_bug_is_found_where_that_is_cheap() {
         0 => taking(300.0, has(run, "f").then_some("lost")),
         place => taking(5.0, (place == 20 && has(run, "f")).then_some("lost")),
     };
-    let mut hunt = hunt_at(1000);
+    let mut hunt = patient_hunt_at(1000);
     let made = drive_for(&mut hunt, 1, 1800.0, world);
     assert_eq!(made.iter().filter(|made| place_of(&made.run) == 0).count(), 1);
     assert_eq!(hunt.bugs["f"].found.as_ref().unwrap().0, 20);
-    assert!(hunt.reports().first().unwrap().starts_with("SET ASIDE: lost\n    again: cargo sim drill slot --seed 0 --bug a "));
+    assert!(hunt.reports().first().unwrap().starts_with("SET ASIDE: lost\n    again: cargo sim drill disaster --seed 0 --bug a "));
     // The run without bugs, and seven halves.
     assert_eq!(hunt.spent().to_string(), "bisection took 2.2 % of the time of all runs: 40 s of 1800 s");
 }
@@ -248,7 +254,7 @@ fn a_hunt_that_is_stopped_again_and_again_makes_the_same_runs() {
     let mut runs = Vec::new();
     loop {
         let (learned, _) = LessonFile::open(&path, &Origin::default(), runs.is_empty()).unwrap();
-        let mut hunt = hunt_with(learned, 30);
+        let mut hunt = hunt_with(learned, Drill::Slot, 30);
         let made = drive_for(&mut hunt, 1, 10.0, |run| world.run(run));
         if made.is_empty() {
             assert_eq!((hunt.reports(), hunt.spent(), hunt.found()), (whole.reports(), whole.spent(), whole.found()));
