@@ -76,14 +76,7 @@ pub async fn restore_together(cluster: &Cluster, boot: LateBoot, mut random: Cha
     let ids_jump = cluster.members().filter_map(|index| cluster.node(index)).any(|node| node.placement().level() >= feature::ID_JUMPS);
     trial.fork().await?;
     sleep(boot.absence).await;
-    if boot.on_full_drives {
-        fill_drives(cluster)?;
-    }
-    let diverged = trial.boot_late().await?;
-    if boot.on_full_drives {
-        sleep(FULL_FOR).await;
-        free_drives(cluster)?;
-    }
+    let diverged = trial.boot_late(boot.on_full_drives).await?;
     trial.do_without_another().await?;
     let repeated = side::repeated();
     demand(!ids_jump || repeated.is_empty(), format!("both branches have given out {repeated:?}"))?;
@@ -171,7 +164,7 @@ impl SnapshotTrial<'_> {
     }
 
     /// Returns the replicas that are set aside, once all are replaced.
-    async fn boot_late(&mut self) -> Result<Vec<DivergedReplica>, String> {
+    async fn boot_late(&mut self, on_full_drives: bool) -> Result<Vec<DivergedReplica>, String> {
         let steps: Vec<&str> = STEPS.into_iter().filter(|_| self.random.random_bool(0.4)).collect();
         let crashes: Vec<_> = steps.into_iter().map(|step| self.crash_at(step)).collect();
         self.cluster.machines[self.late].restart();
