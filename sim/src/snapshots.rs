@@ -50,7 +50,7 @@ type Verdict = Result<(), String>;
 pub struct LateBoot {
     /// It boots this long after the others.
     pub absence: Duration,
-    /// All drives are full from its boot until shortly before the confirmation.
+    /// All drives are full in its first two minutes.
     pub on_full_drives: bool,
 }
 
@@ -167,9 +167,17 @@ impl SnapshotTrial<'_> {
     async fn boot_late(&mut self, on_full_drives: bool) -> Result<Vec<DivergedReplica>, String> {
         let steps: Vec<&str> = STEPS.into_iter().filter(|_| self.random.random_bool(0.4)).collect();
         let crashes: Vec<_> = steps.into_iter().map(|step| self.crash_at(step)).collect();
+        if on_full_drives {
+            fill_drives(self.cluster)?;
+        }
         self.cluster.machines[self.late].restart();
         // If another machine failed now, the late one could win an election, and its branch would rightly be the one that stays.
         TransientFaults::drawn(self.cluster).confined_to(self.late).during(sleep(WAIT)).await;
+        if on_full_drives {
+            sleep(FULL_FOR).await;
+            // No new replica is made on a full drive.
+            free_drives(self.cluster)?;
+        }
         let diverged = until(|| self.replaced()).await?;
         drop(crashes);
         self.cluster.cut_power(self.late, &mut self.random);
