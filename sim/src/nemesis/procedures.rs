@@ -5,7 +5,7 @@ use super::World;
 use super::commits::{CommitTimes, Entries};
 use super::demands::Call;
 use super::spared::{HARMS_A_REPLICA, SparedFaults};
-use super::transient::TransientFaults;
+use super::transient::{TransientFaults, progress};
 use crate::chores::{KeptBackup, Shelf};
 use crate::cluster::{Outsider, Site};
 use crate::judge::Rollback;
@@ -243,7 +243,7 @@ impl Procedures {
         tracing::info!(%place, "a drive of the mirror fails");
         self.idle(5).await;
         let deadline = self.deadline();
-        let fail_over = |operator: Operator| async move { Ok(operator.fail_over(false, |line| tracing::info!(line, "failover")).await?) };
+        let fail_over = |operator: Operator| async move { Ok(operator.fail_over(false, progress).await?) };
         if is_automatic && world.judge.is_one_node() {
             while world.judge.depends_on(world.id(place)) {
                 let why = format!("the node does not go on without {place}; status: {:?}", world.standing().problems);
@@ -372,7 +372,7 @@ pub(super) async fn restore(
 ) -> Result<(), Failure> {
     let backup = opening.await?;
     let request = RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
-    operator.restore(request, |line| tracing::info!(line, "restore")).await?;
+    operator.restore(request, progress).await?;
     Ok(())
 }
 

@@ -1,8 +1,9 @@
 //! [`TransientFaults`]: faults that begin inside an operator's command, or while a store comes back from a disaster.
 //!
 //! Most commands take milliseconds, so a fault at a drawn time almost never begins inside one. Here a fault begins at a drawn *step* of the
-//! command, which is a wake-up of its future: an answer has arrived, and the command has not acted on it yet. Further faults may begin while
-//! the first one lasts. None of them destroys anything that was durable, so a drill need not know of them to judge what is kept.
+//! command, which is a wake-up of its future: an answer has arrived, and the command has not acted on it yet. A long command first spends
+//! many steps on waiting and looking, so half of the draws count from one of its [progress] lines. Further faults may begin while the first
+//! one lasts. None of them destroys anything that was durable, so a drill need not know of them to judge what is kept.
 //!
 //! Always holds:
 //! - When a method returns, its faults are healed and the store has had time to notice. Dropping the future heals them at once, except
@@ -31,7 +32,7 @@ use std::time::Duration;
 
 /// A fault lasts between half and all of one of these. They lie on both sides of an election, a call's deadline, the lease of a restore
 /// and the minute after which a mirror fails over.
-const SPANS_S: [u64; 8] = [1, 3, 3, 8, 8, 20, 30, 80];
+const SPANS_S: [u64; 12] = [1, 1, 3, 3, 3, 8, 8, 8, 20, 20, 30, 80];
 /// The spans that leave a scenario's commands the time that its checks allow them.
 const SHORT_SPANS_S: [u64; 3] = [1, 3, 6];
 /// Enough for a node to start, for an election, and for nodes to dial each other again.
@@ -40,13 +41,25 @@ const SETTLE: Duration = Duration::from_secs(12);
 const DISTURBED_ATTEMPTS_MAX: u32 = 3;
 const FAULTS_IN_AN_ATTEMPT_MAX: u32 = 3;
 /// Commands take from two steps to several hundred, so each power of two up to this one is as likely to be the scale.
-const STEP_BITS_MAX: u32 = 9;
+const STEP_BITS_MAX: u32 = 8;
+/// The same for the steps after a line of progress.
+const LINE_STEP_BITS_MAX: u32 = 3;
+/// A failover reports about 4 lines, a restore 13, and `recover` some more.
+const LINES_MAX: [u64; 3] = [4, 12, 20];
 /// The longest time from one fault after a disaster to the next.
 const GAP_MAX: Duration = Duration::from_secs(16);
 
 /// The numbers of faults that have begun in this simulation, and of those from which the store has had time to recover.
 static BEGUN: AtomicU64 = AtomicU64::new(0);
 static SETTLED: AtomicU64 = AtomicU64::new(0);
+/// The number of lines that commands have reported.
+static LINES: AtomicU64 = AtomicU64::new(0);
+
+/// Give this to a command that reports its progress. It logs the line, and lets faults strike in the phase that follows.
+pub fn progress(line: &str) {
+    tracing::info!(line, "a command reports");
+    LINES.fetch_add(1, Ordering::Relaxed);
+}
 
 /// The faults of one command or one disaster. Use it on the operator's machine.
 pub struct TransientFaults {
@@ -61,7 +74,10 @@ pub struct TransientFaults {
 impl TransientFaults {
     /// The kinds that the cluster's seed has drawn. One seed in three has none, so that a drill's own timing is tried too.
     pub fn drawn(cluster: &Cluster) -> TransientFaults {
-        let mut of_seed = side::stream_for(cluster.seed(), "kinds of transient faults", 0, 0);
+        // The fixed sweep gives all drills the same seed, so their shapes must make the difference.
+        let nodes = cluster.machines.len();
+        let drives = cluster.machines[0].drives().len();
+        let mut of_seed = side::stream_for(cluster.seed(), "kinds of transient faults", nodes as u64, drives as u64);
         let is_calm = of_seed.random_ratio(1, 3);
         let kinds = TransientFault::ALL.into_iter().filter(|_| !is_calm && of_seed.random()).collect();
         TransientFaults::new(cluster, kinds, &SPANS_S, SETTLE)
@@ -123,10 +139,16 @@ impl TransientFaults {
     {
         let mut random = self.branch();
         let may_strike = !self.kinds.is_empty() && self.disturbed_attempts.load(Ordering::Relaxed) < DISTURBED_ATTEMPTS_MAX;
-        if !may_strike || random.random_ratio(1, 3) {
+        if !may_strike || random.random_ratio(1, 5) {
             return Some(command.await);
         }
-        let scale = 1_u32 << random.random_range(0..=STEP_BITS_MAX);
+        let lines_max = *LINES_MAX.choose(&mut random).expect("there are some");
+        let lines = if random.random() { random.random_range(1..=lines_max) } else { 0 };
+        let due = LINES.load(Ordering::Relaxed) + lines;
+        if let Some(outcome) = advance_until(&mut command, || LINES.load(Ordering::Relaxed) >= due).await {
+            return Some(outcome);
+        }
+        let scale = 1_u32 << random.random_range(0..=if lines > 0 { LINE_STEP_BITS_MAX } else { STEP_BITS_MAX });
         let mut storm = Storm::default();
         let mut left = random.random_range(1..=FAULTS_IN_AN_ATTEMPT_MAX);
         let outcome = loop {
@@ -134,14 +156,18 @@ impl TransientFaults {
                 break Some(storm.beside(&mut command).await);
             }
             left -= 1;
-            let steps = random.random_range(1..=scale);
+            // Before its first step, a command has not begun.
+            let steps = random.random_range(u32::from(lines == 0)..=scale);
             if let Some(outcome) = storm.beside(advance(&mut command, steps)).await {
                 break Some(outcome);
             }
             let kind = *self.kinds.choose(&mut random).expect("checked above");
             let lasts = self.draw_span(&mut random);
-            tracing::info!(?kind, steps, ?lasts, "a transient fault strikes inside a command");
+            tracing::info!(?kind, lines, steps, ?lasts, "a transient fault strikes inside a command");
             side::probe("transient-fault-in-a-command");
+            if lines > 0 {
+                side::probe("transient-fault-after-progress");
+            }
             storm.begin(kind, self.targets.strike(kind, lasts, &mut random));
             if kind == TransientFault::Interruption {
                 break None;
@@ -269,14 +295,14 @@ impl Drop for Storm {
 }
 
 /// Lets `command` take so many steps, and returns `None` when it is woken for the next one.
-async fn advance<F: Future + Unpin>(command: &mut F, mut steps: u32) -> Option<F::Output> {
-    let counted = poll_fn(|context| {
-        if steps == 0 {
-            return Poll::Ready(None);
-        }
-        steps -= 1;
-        command.poll_unpin(context).map(Some)
-    });
+async fn advance<F: Future + Unpin>(command: &mut F, steps: u32) -> Option<F::Output> {
+    let mut left = 0..steps;
+    advance_until(command, move || left.next().is_none()).await
+}
+
+/// Asks `is_due` before each step of `command`, and returns `None` in place of that step.
+async fn advance_until<F: Future + Unpin>(command: &mut F, mut is_due: impl FnMut() -> bool) -> Option<F::Output> {
+    let counted = poll_fn(|context| if is_due() { Poll::Ready(None) } else { command.poll_unpin(context).map(Some) });
     // A set polls a member only if that member was woken. So other futures of the same task add no steps.
     let mut alone = FuturesUnordered::new();
     alone.push(counted);

@@ -25,7 +25,7 @@ use runtime::time::{Instant, now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::drill::Drill;
 use sim::first_buckets::create_buckets;
-use sim::nemesis::transient::{FaultWatch, TransientFault};
+use sim::nemesis::transient::{FaultWatch, TransientFault, progress};
 use sim::plan::{Knobs, Shape};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -73,6 +73,8 @@ impl BackupTrial {
         let client = self.store.client();
         create_buckets(client.clone(), vec![BUCKET.to_owned(), VERSIONED.to_owned()], soon()).await?;
         self.store.await_level().await?;
+        // A metadata copy that is newer than the backup would rightly keep its objects after the restore.
+        done("turning copies off", self.store.cluster.operator().set_metadata_copy(false).await)?;
         let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>".to_owned();
         let enable = Request::bucket("PUT", VERSIONED).query("versioning", "").source(enabled);
         served("versioning", || client.call_whole(&enable)).await?;
@@ -90,9 +92,13 @@ impl BackupTrial {
             wipe(&self.store.cluster.machines, lost).await?;
             let operator = self.store.cluster.operator();
             let request = || RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
-            self.store.insist("the restore", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
+            self.store.insist("the restore", || operator.restore(request(), progress)).await?;
             self.read_all(lost).await?;
-            let early = self.store.command(|| operator.create_backup(&folder, REQUEST, |_| ())).await.map(|taken| taken.manifest.id);
+            let early = self
+                .store
+                .command(|| operator.create_backup(&folder, REQUEST, |_| progress("a group is saved")))
+                .await
+                .map(|taken| taken.manifest.id);
             demand(early.is_err(), || format!("a backup before the confirmation: {early:?}"))?;
             if round > 0 || self.store.random.random() {
                 self.store.insist("the confirmation", || self.confirm()).await?;
@@ -115,13 +121,16 @@ impl BackupTrial {
     /// Two backups, of which the second replaces the first. Each movement of data begins before it, or after it.
     async fn back_up(&mut self, folder: &backup::Store) -> Verdict {
         let operator = self.store.cluster.operator();
-        done("the first backup", self.store.command(|| operator.create_backup(folder, REQUEST, |_| ())).await)?;
+        done("the first backup", self.store.command(|| operator.create_backup(folder, REQUEST, |_| progress("a group is saved"))).await)?;
         self.write_all(true).await?;
         let is_early: [bool; 2] = self.store.random.random();
         self.move_data(is_early).await?;
         self.saved = self.latest.iter().map(|(key, content)| (key.clone(), vec![*content])).collect();
         let faults = self.store.faults().with(&[TransientFault::Crash]);
-        let (taken, written) = futures::join!(faults.command(|| operator.create_backup(folder, REQUEST, |_| ())), self.write_all(false));
+        let (taken, written) = futures::join!(
+            faults.command(|| operator.create_backup(folder, REQUEST, |_| progress("a group is saved"))),
+            self.write_all(false)
+        );
         written.and(done("pruning", done("the backup", taken)?.pruned))?;
         self.saved.iter_mut().for_each(|(key, contents)| contents.push(self.latest[key]));
         self.move_data(is_early.map(|is_early| !is_early)).await?;

@@ -26,6 +26,7 @@ use runtime::time::{now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
 use sim::nemesis::transient::TransientFault::{Blackout, Interruption};
+use sim::nemesis::transient::progress;
 use sim::plan::{Knobs, Shape};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -235,10 +236,13 @@ impl CopyTrial {
     }
 
     async fn restore(&self) -> Verdict {
-        let (operator, log) = (self.store.cluster.following_operator(), |line: &str| tracing::info!(line, "restore"));
-        let copy = operator.metadata_copy(log).await.ok_or("no copy is found")?;
-        done("restoring", operator.restore(RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() }, log).await)
-            .map(drop)
+        let operator = self.store.cluster.following_operator();
+        let copy = operator.metadata_copy(progress).await.ok_or("no copy is found")?;
+        done(
+            "restoring",
+            operator.restore(RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() }, progress).await,
+        )
+        .map(drop)
     }
 
     /// For a while, all drives have at most 9% and 1 GiB free.

@@ -78,7 +78,7 @@ struct Disaster {
     has_rotten_copies: bool,
     /// Of all replicas and metadata copies, only those of one kind on one drive are left.
     has_sole_guard: bool,
-    /// After so many steps of the operator, one more drive meets this fate.
+    /// After so many steps of the operator and one more, one more drive meets this fate.
     second: Option<(usize, DriveFate)>,
 }
 
@@ -123,8 +123,8 @@ impl Disaster {
             &[Intact, Unplugged, LosesItsReplicas, Dies],
         ];
         let has_sole_guard = random.random_ratio(1, 5);
-        let second = (random.random_range(0..4), *[Dies, LosesItsReplicas].choose(random).expect("there are some"));
-        let second = random.random_ratio(1, 3).then_some(second);
+        let second = (random.random_range(0..3), *[Dies, LosesItsReplicas].choose(random).expect("there are some"));
+        let second = random.random::<bool>().then_some(second);
         loop {
             let kind = *kinds[..if has_sole_guard { 2 } else { kinds.len() }].choose(random).expect("there are some");
             let mut fates = Vec::new();

@@ -25,7 +25,7 @@ use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
 use sim::nemesis::guard::Guard;
 use sim::nemesis::replaced::{answer, id_of, say};
-use sim::nemesis::transient::{TransientFault, TransientFaults};
+use sim::nemesis::transient::{TransientFault, TransientFaults, progress};
 use sim::plan::{DRIVE_BYTES, Knobs, Shape};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -162,7 +162,7 @@ impl MirrorTrial<'_> {
         self.strike(victim, failure).await?;
         let mut has_failed_over = false;
         if failure == DriveFailure::Hangs {
-            let at_once = self.store.cluster.operator().fail_over(false, |line| tracing::info!(line, "failover")).await;
+            let at_once = self.store.cluster.operator().fail_over(false, progress).await;
             demand(!at_once.as_ref().is_ok_and(Vec::is_empty), || "the command finds nothing to do while a drive hangs".to_owned())?;
             has_failed_over = at_once.is_ok();
         }
@@ -228,7 +228,7 @@ impl MirrorTrial<'_> {
         drive.cut_power_after(operations, &mut self.store.random);
         runtime::select! {
             () = drive.power_lost() => tracing::info!(operations, "the failover is interrupted"),
-            _ = operator.fail_over(false, |line| tracing::info!(line, "failover")) => {}
+            _ = operator.fail_over(false, progress) => {}
         }
         self.store.cluster.cut_power(0, &mut self.store.random);
     }
@@ -242,7 +242,7 @@ impl MirrorTrial<'_> {
 
     async fn run_failover(&self) -> Result<(), String> {
         let operator = self.store.cluster.operator();
-        let outcome = self.faults().command(|| operator.fail_over(false, |line| tracing::info!(line, "failover"))).await;
+        let outcome = self.faults().command(|| operator.fail_over(false, progress)).await;
         outcome.map(drop).map_err(|error| error.to_string())
     }
 

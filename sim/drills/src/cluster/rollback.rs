@@ -36,7 +36,7 @@ use runtime::side::{self, SimDrive};
 use runtime::time::{Instant, now, sleep, sleep_until, timeout};
 use sim::cluster::Outsider;
 use sim::nemesis::guard::{Guard, SoleGuard};
-use sim::nemesis::transient::{FaultWatch, TransientFaults};
+use sim::nemesis::transient::{FaultWatch, TransientFaults, progress};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -376,12 +376,11 @@ impl RollbackTrial<'_> {
         let operator = cluster.following_operator();
         let machine = SimMachine(cluster.id(index).expect("it is a founder"), cluster.machines[index].clone());
         let recovery = Recovery::new(&operator, &machine).finishing(finishes);
-        let log = |line: &str| tracing::info!(line, "recover");
-        let plan = recovery.plan(log).await;
+        let plan = recovery.plan(progress).await;
         tracing::info!(index, "the plan:\n{plan}");
         if let Some(step) = plan.own_step() {
             self.has_accepted_loss |= !step.losses.is_empty();
-            let outcome = faults.command(|| recovery.apply(plan.digest.as_deref(), log)).await;
+            let outcome = faults.command(|| recovery.apply(plan.digest.as_deref(), progress)).await;
             tracing::info!(outcome = ?outcome.map(|plan| plan.done), "the command has ended");
         }
         plan

@@ -32,6 +32,7 @@ use runtime::time::{now, sleep, sleep_until};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
 use sim::nemesis::transient::TransientFault::{Crash, Interruption};
+use sim::nemesis::transient::progress;
 use sim::plan::{Knobs, Shape};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -83,6 +84,10 @@ impl TransitTrial {
         let operator = self.store.cluster.operator();
         create_buckets(client.clone(), vec![BUCKET.to_owned()], soon()).await?;
         self.store.await_level().await?;
+        if seed % 3 == 2 {
+            // A metadata copy that is newer than the backup would rightly raise an alarm after the restore.
+            done("turning copies off", operator.set_metadata_copy(false).await)?;
+        }
         done("a new key", operator.create_key(self.key_name, soon()).await)?;
         self.write(6).await?;
         let blobs = BTreeSet::from_iter(self.store.blobs_since(&BTreeSet::new()));
@@ -241,7 +246,7 @@ impl TransitTrial {
         wipe(&self.store.cluster.machines, Some(ROOT)).await?;
         let operator = self.store.cluster.operator();
         let request = || RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
-        self.store.insist("the restore", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
+        self.store.insist("the restore", || operator.restore(request(), progress)).await?;
         repeated("the warning of the forgotten move", || async {
             let warning = operator.forgotten_move_warning().await.unwrap_or_default();
             demand(warning.starts_with("objects of key"), || format!("it is {warning:?}"))

@@ -16,6 +16,7 @@ use runtime::side::Machine;
 use runtime::time::{now, sleep};
 use sim::cluster::{Cluster, Site};
 use sim::first_buckets::create_buckets;
+use sim::nemesis::transient::progress;
 use sim::plan::{Knobs, Shape};
 use std::time::Duration;
 
@@ -50,9 +51,7 @@ impl BackupTrial {
         let backup = done("opening the scheduled backup", Backup::open(&remote, None, &Site::Drill.secrets().store.0).await)?;
         let operator = self.store.cluster.operator();
         let request = || RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
-        self.store
-            .insist("the restore of a scheduled backup", || operator.restore(request(), |line| tracing::info!(line, "restore")))
-            .await?;
+        self.store.insist("the restore of a scheduled backup", || operator.restore(request(), progress)).await?;
         let before = newest(&remote).await?;
         sleep(UPKEEP).await;
         same("the newest backup before the confirmation", newest(&remote).await?, before)?;
@@ -84,7 +83,7 @@ impl BackupTrial {
         let (cluster, operator) = (&self.store.cluster, self.store.cluster.operator());
         absent.iter().for_each(|node| cluster.machines[*node].kill());
         let request = || RestoreRequest { absent: AbsentPolicy::Any, apply: true, ..RestoreRequest::default() };
-        self.store.insist("the restore on one node", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
+        self.store.insist("the restore on one node", || operator.restore(request(), progress)).await?;
         cluster.machines[present].kill();
         absent.iter().for_each(|node| cluster.machines[*node].restart());
         create_buckets(cluster.client(absent[0]), vec!["of-the-former-majority".to_owned()], soon()).await?;

@@ -15,6 +15,7 @@ use runtime::time::{now, since, sleep, timeout};
 use sim::cluster::Site;
 use sim::first_buckets::create_buckets;
 use sim::nemesis::guard::Guard;
+use sim::nemesis::transient::progress;
 
 /// The objects that are written after the snapshot.
 const LATER: usize = 6;
@@ -31,7 +32,7 @@ impl CopyTrial {
         let copy = done("opening the copy", Backup::open(&folder, None, &Site::Peer.secrets().store.0).await)?;
         let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
         let operator = self.store.cluster.following_operator();
-        self.store.insist("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
+        self.store.insist("the restore", || operator.restore(request.clone(), progress)).await?;
         self.read_all().await?;
         let operator = self.store.cluster.following_operator();
         // The copy of another drive may be a little newer than the restored one. It then stays ahead until it is given up.
@@ -62,7 +63,7 @@ impl CopyTrial {
         let copy = done("opening the copy", Backup::open(&older, None, &Site::Peer.secrets().store.0).await)?;
         let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
         let operator = self.store.cluster.following_operator();
-        self.store.insist("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
+        self.store.insist("the restore", || operator.restore(request.clone(), progress)).await?;
         repeated("the alarm after a restore", || self.raises_alarm()).await?;
         let operator = self.store.cluster.following_operator();
         self.store.insist("the confirmation of the restore", || confirm(&operator)).await?;

@@ -18,7 +18,7 @@ use runtime::side::{Machine, SimDrive};
 use runtime::time::{now, sleep};
 use sim::nemesis::guard::Guard;
 use sim::nemesis::replaced::{answer, id_of, say};
-use sim::nemesis::transient::FaultWatch;
+use sim::nemesis::transient::{FaultWatch, progress};
 use sim::plan::DRIVE_BYTES;
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ impl<'a> PlanFollower<'a> {
         PlanFollower { store, ledger, taken: Vec::new(), cut: Vec::new() }
     }
 
-    /// After so many steps, the `second` disaster strikes one more drive, unless the operator has begun to give data up by then.
+    /// The `second` disaster strikes one more drive when it is due, unless the operator has begun to give data up by then.
     pub async fn recover(mut self, mut second: Option<(usize, DriveFate)>) -> Verdict {
         let (mut end, mut index) = (now() + PATIENCE, self.store.random.random_range(0..3));
         let faults = self.store.faults();
@@ -141,7 +141,7 @@ impl<'a> PlanFollower<'a> {
     async fn plan(&self, index: usize, finishes: bool) -> Result<RecoveryPlan, String> {
         let (operator, machine) = (self.store.cluster.following_operator(), &self.store.cluster.machines[index]);
         let plan = match self.store.cluster.id(index) {
-            Some(node) => Recovery::new(&operator, &SimMachine(node, machine.clone())).finishing(finishes).plan(log).await,
+            Some(node) => Recovery::new(&operator, &SimMachine(node, machine.clone())).finishing(finishes).plan(progress).await,
             None => {
                 let drives = machine.drives().iter().filter(|drive| works(drive));
                 let images = Vec::from_iter(drives.filter_map(|drive| Some((id_of(drive)?, drive.copy("an image").mount()))));
@@ -193,7 +193,7 @@ impl<'a> PlanFollower<'a> {
         let operator = cluster.following_operator();
         let recovery = Recovery::new(&operator, &machine).finishing(finishes);
         let report = |line: &str| {
-            log(line);
+            progress(line);
             if let Some((drive, operations)) = cut.as_ref().filter(|_| line.starts_with("running: ")) {
                 drive.cut_power_after(*operations, &mut random.clone());
             }
@@ -205,7 +205,7 @@ impl<'a> PlanFollower<'a> {
             }
         };
         runtime::select! {
-            () = power_lost => log("the step is interrupted"),
+            () = power_lost => tracing::info!("the step is interrupted"),
             outcome = self.store.command(|| recovery.apply(digest, report)) => tracing::info!(outcome = ?outcome.map(|plan| plan.done), "the command has ended"),
         }
         if cut.is_some() {
@@ -222,11 +222,11 @@ impl<'a> PlanFollower<'a> {
         let plan = drives.plan();
         tracing::info!("the plan for stopped drives:\n{plan}");
         if let Some((step, digest)) = plan.own_step().zip(plan.digest.as_ref()) {
-            demand(drives.apply("000000000000", log).is_err(), || "stopped drives take any digest".to_owned())?;
+            demand(drives.apply("000000000000", progress).is_err(), || "stopped drives take any digest".to_owned())?;
             self.ledger.accepted.extend(step.losses.clone());
             self.taken.push(step.kind);
             let cut = self.draw_cut(step.kind).inspect(|(drive, operations)| drive.cut_power_after(*operations, &mut self.store.random));
-            let outcome = drives.apply(digest, log);
+            let outcome = drives.apply(digest, progress);
             demand(cut.is_some() || outcome.is_ok(), || format!("the recovery of stopped drives fails: {outcome:?}"))?;
         }
         self.cut_power();
@@ -303,10 +303,6 @@ pub fn names_lost_objects(status: &Overview) -> bool {
 /// Whether the disk holds a drive that can be read.
 fn works(drive: &SimDrive) -> bool {
     !drive.has_failed() && id_of(drive).is_some()
-}
-
-fn log(line: &str) {
-    tracing::info!(line, "recover");
 }
 
 impl SimMachine {
