@@ -86,6 +86,7 @@ struct LifeTrial {
     /// One of them has rot that the status has not reported yet.
     hidden_rot: Option<Due>,
     next_look: Instant,
+    run_begun: Instant,
     unwell_since: Option<Instant>,
     /// A disk was seen full since the last look at the status. A refused upload fills it only for moments, and the status lags a little.
     was_full: bool,
@@ -136,6 +137,7 @@ impl LifeTrial {
             archive: Vec::new(),
             hidden_rot: None,
             next_look: now(),
+            run_begun: now(),
             unwell_since: None,
             was_full: false,
         }
@@ -167,6 +169,7 @@ impl LifeTrial {
         let began_ms = self.true_ms();
         self.unwell_since = None;
         self.next_look = begun;
+        self.run_begun = begun;
 
         self.create_bucket(chores::BACKUPS).await?;
         self.review().await?;

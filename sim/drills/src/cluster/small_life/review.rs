@@ -7,6 +7,7 @@ use super::{DUE, Judged, KEPT, LifeTrial, WELL, require, unserved};
 use jepsen_like::s3::{Content, Request};
 use node::check::{CheckResult, CheckRow};
 use node::overview::Overview;
+use protocol::limits::HEARTBEAT;
 use rand::seq::IndexedRandom;
 use runtime::time::{now, since};
 use serde_json::Value;
@@ -96,7 +97,8 @@ impl LifeTrial {
         if self.is_drive_failing || self.clock_offset_ms != 0 {
             return Ok(());
         }
-        if self.is_time_upset {
+        // Until the first heartbeat after a resume, the status shows the clocks from before the suspension.
+        if self.is_time_upset && since(self.run_begun) >= HEARTBEAT * 3 {
             self.tend_cluster_time(&status).await;
         }
 
