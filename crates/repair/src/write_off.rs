@@ -1,8 +1,8 @@
 //! Writes off volumes that are beyond repair, once no object needs them. Their slots are then rebuilt empty, which ends the trouble.
 //!
 //! Always holds: a volume is written off only if more of its slots than it has parity are gone, and no record or upload references it. A
-//! slot is gone if its drive is declared lost and does not answer, or answers that it has no such file. Until then the layout stays, so a
-//! drive that returns after all is read at once.
+//! slot is gone if its drive is declared lost and does not answer, or answers that it has no such file or cannot open it. Until then the
+//! layout stays, so a drive that returns after all is read at once.
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::losses::Losses;
@@ -91,7 +91,8 @@ impl Inventory {
         let mut gone = 0;
         for (at, place) in Vec::from_iter(slots(volume)) {
             let answer = self.storage.digest(place, at, now() + REPLY_TIMEOUT).await;
-            gone += usize::from(answer.is_err_and(|error| error.is_missing_file() || lost.contains(&place.drive)));
+            let has_no_usable_file = matches!(answer, Err(storage::Error::NotFound | storage::Error::Corrupt { .. }));
+            gone += usize::from(has_no_usable_file || (answer.is_err() && lost.contains(&place.drive)));
         }
         gone
     }
@@ -103,9 +104,10 @@ impl Inventory {
                 lost.insert(drive);
             }
         }
-        // Drives that were set back lack the files of later volumes, whose rebuilds then wait.
+        // Drives that were set back lack the files of later volumes, whose rebuilds then wait. So does the rebuild of a damaged file whose
+        // volume was given up before its other files were made.
         for (id, why) in self.placement.waits(now() + REPLY_TIMEOUT).await.unwrap_or_default() {
-            if (storage::Error::Corrupt { detail: why }).is_missing_file() {
+            if names_an_unusable_file(&why) {
                 // It may have been removed since.
                 let Ok(volume) = self.placement.refresh_volume(id, now() + REPLY_TIMEOUT).await else { continue };
                 if volume.state == VolumeState::Sealed && self.count_gone(&volume, &lost).await > volume.scheme.parity() {
@@ -137,4 +139,10 @@ impl Inventory {
         }
         Ok(found)
     }
+}
+
+/// Whether a rebuild's reason to wait quotes a slot that is damaged or missed. The leader keeps only that text. Asking the slots of every
+/// waiting volume would take a timeout for each drive that is away.
+fn names_an_unusable_file(why: &str) -> bool {
+    why.contains(&storage::Error::Corrupt { detail: String::new() }.to_string())
 }

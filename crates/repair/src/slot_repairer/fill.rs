@@ -90,7 +90,8 @@ impl SlotRepairer {
         later.extend(pipeline.write_all(living, &mut filling, &mut missing).await?);
         let may_lack = saves && self.are_gone(&volume, slot, to, &sources, &missing).await?;
         let lacks_lists = !sources.are_complete() && !may_lack && !is_written_off;
-        if lacks_lists {
+        // A file that was never made has answered, but has no list either. So a volume with enough answers may be written off too.
+        if lacks_lists && !self.placement.is_written_off(&volume, now() + ANSWER_WAIT).await {
             self.check_lists(&volume, slot, to, &sources).await?;
         }
         for _ in 0..LATER_TRIES {

@@ -1,6 +1,6 @@
 //! The drill of drives that cannot create slots, on one machine with six drives. Every volume of `rs(4,2)` needs all of them.
 //! It also follows `requests-succeed` through its whole course, tries to raise that check by load, and has the status count a volume that
-//! was emptied during an outage.
+//! was emptied during an outage. On three drives, it damages the only file of a volume that could not be built.
 
 use super::backup::{repeated, soon};
 use super::{BUCKET, DATA, PARITY, Store, on_own_machine, served};
@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// The end of the names of slot files that are being created.
 const NEW_SLOTS: &str = ".slot.new";
+/// The offsets of the two copies of a slot file's header.
+const SLOT_HEADERS_AT: [u64; 2] = [0, 4096];
 const BLOB_BYTES: usize = 40_000;
 /// An overload: the drives take about one upload in two seconds.
 const UPLOADERS: usize = 40;
@@ -41,13 +43,17 @@ enum Trial {
     EmptiedVolume,
     Overload,
     UnopenableSlots,
+    HalfBuiltVolume,
 }
 
 pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     let trial = [Trial::OneDrive, Trial::MostDrives, Trial::EmptiedVolume, Trial::Overload, Trial::UnopenableSlots][(seed % 5) as usize];
+    let trial = if seed.is_multiple_of(10) { Trial::HalfBuiltVolume } else { trial };
     // With one parity shard, two drives make a volume unreadable and leave the metadata its majority.
     let (k, m) = if matches!(trial, Trial::EmptiedVolume) { (2, 1) } else { (DATA, PARITY) };
     let shape = Shape { zones: 1, nodes_per_zone: 1, drives_per_node: 6, scheme: Scheme::ReedSolomon { k, m } };
+    let two_copies = Shape { drives_per_node: 3, scheme: Scheme::Replicas { n: 2 }, ..shape };
+    let shape = if matches!(trial, Trial::HalfBuiltVolume) { two_copies } else { shape };
     let knobs = Knobs { partitions: 1, collect_after_ms: 2_000, ..Knobs::usual(&shape) };
     on_own_machine("unwritable-drill", Outsider::StoreDrill, async move {
         let mut store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
@@ -61,6 +67,7 @@ pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
                 Trial::UnopenableSlots => store.slow_downs_of_unopenable_slots_count().await,
                 Trial::Overload => store.overload_raises_no_check().await,
                 Trial::EmptiedVolume => store.emptied_volume_is_not_unreadable().await,
+                Trial::HalfBuiltVolume => store.half_built_volume_is_written_off().await,
             }
         }
         .await;
@@ -177,6 +184,33 @@ impl Store {
         let client = self.client();
         served("the deletion", || client.delete(BUCKET, "key")).await?;
         self.await_unreadable_volumes(0).await
+    }
+
+    /// No slot of the volume can list its blobs, so only the records show that it has none.
+    async fn half_built_volume_is_written_off(&mut self) -> Verdict {
+        let drives = self.drawn_drives(3);
+        let (sound, refusing) = drives.split_first().expect("there are three");
+        let slot_files = || Vec::from_iter(sound.files().into_iter().filter(|file| file.name.ends_with(".slot")));
+        refusing.iter().for_each(|drive| drive.set_refuses_opens(Some("slots")));
+        let client = self.client();
+        repeated("a PUT that leaves one file", || async {
+            let outcome = client.put(BUCKET, "key", blob()).await;
+            demand(outcome.is_err() && !slot_files().is_empty(), || format!("no volume is half built: {outcome:?}"))
+        })
+        .await?;
+
+        let machine = self.cluster.machines[0].clone();
+        machine.kill();
+        refusing.iter().for_each(|drive| drive.set_refuses_opens(None));
+        for file in slot_files() {
+            for header in SLOT_HEADERS_AT {
+                done("the rot of a header", sound.rot(&file.name, header, 8, &mut self.random))?;
+            }
+        }
+        machine.restart();
+        let is_written_off = || runtime::side::probes().contains_key("repair-volume-unreferenced");
+        repeated("the write-off", || async { demand(is_written_off(), || "no volume is written off".to_owned()) }).await?;
+        self.await_well().await
     }
 
     /// Both ways to count volumes must come to `count`, while two drives are closed.
