@@ -182,7 +182,7 @@ pub(super) fn at_steps(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> 
     // A recovery needs the nodes that it has left.
     let first = first + if kinds.contains(&Fault::GroupsRecovered) { BURST_EVERY } else { 0 };
     let strike = |step: &str, fault, lasts, end: u64, random: &mut ChaCha12Rng| {
-        let when = format!("on = \"{step}\"\nnth = \"1..6\"\nduring = \"{}s..{end}s\"", random.random_range(first..=first.midpoint(end)));
+        let when = format!("on = \"{step}\"\nnth = \"1..4\"\nduring = \"{}s..{end}s\"", random.random_range(first..=first.midpoint(end)));
         table(&when, fault, Target::NodeThere, lasts)
     };
     let mut tables = Vec::new();

@@ -19,7 +19,7 @@ pub const SCALE_LIMITS: [&str; 12] = [
 ];
 /// The limit under which partitions split at 64 KiB. Limits whose names begin with it change that size. A scenario asks for them all.
 pub const SPLIT_LIMIT: &str = "split-size";
-/// Limits whose names begin with this leave a cache or a queue too small even for a light load. Only a scenario that asks gets them.
+/// Limits whose names begin with this leave a cache or a queue too small even for a light load. Only some runs ask for them.
 pub const SCARCE_LIMIT: &str = "scarce-";
 
 /// The names of the planted bugs. Fails if there are none, as in a build of the unedited source.

@@ -21,8 +21,8 @@ use runtime::side::{self, ArmedWaypoint, ReachedWaypoint, Step};
 
 const OF_JOBS: &str = "job-";
 const OF_DISKS: &str = "disk-";
-/// The methods whose every call changes something. Their numbers are part of the wire format.
-const ACTS: [(u16, &str); 15] = [
+/// The methods that change something. Their numbers are part of the wire format.
+const ACTS: [(u16, &str); 16] = [
     (0x0101, "create-slot"),
     (0x0102, "append"),
     (0x0104, "fence"),
@@ -38,13 +38,16 @@ const ACTS: [(u16, &str); 15] = [
     (0x020c, "convert"),
     (0x020d, "campaign"),
     (0x0312, "hand-over"),
+    (0x0c01, "recover"),
 ];
 /// The methods that carry many kinds of request. The byte after the format version tells which.
-const MIXED: [(u16, &str); 3] = [(0x0302, "ask-leader"), (0x0c01, "ask-recovery"), (0x0e01, "ask-copy")];
+const MIXED: [(u16, &str); 2] = [(0x0302, "ask-leader"), (0x0e01, "ask-copy")];
 /// The query of a Raft group. A job mostly decides by its answer.
 const QUERY: u16 = 0x0203;
 /// The first so many steps of a kind always count for a draw. All later ones together count about as often.
 const CERTAIN_STEPS: f64 = 3.0;
+/// The weight in a draw of a step that often changes nothing. At full weight, the polls of all jobs took five draws in six.
+const UNCERTAIN_WEIGHT: f64 = 0.1;
 
 #[derive(Default)]
 struct Steps {
@@ -131,10 +134,12 @@ impl Steps {
     /// The waypoint that `step` passes.
     fn pass(&mut self, step: Step<'_>) -> Option<&'static str> {
         let name = self.intern(&kind_of(step)?);
-        self.acts += u64::from(matches!(step, Step::Call { method, .. } if word_of(&ACTS, method.0).is_some()));
+        let is_act = matches!(step, Step::Call { method, .. } if word_of(&ACTS, method.0).is_some());
+        let is_change = is_act || matches!(step, Step::Disk { what, .. } if what != "disk open");
+        self.acts += u64::from(is_act);
         let seen = self.kinds.entry(name).or_default();
         *seen += 1;
-        let chance = (CERTAIN_STEPS / *seen as f64).powi(2).min(1.0);
+        let chance = (CERTAIN_STEPS / *seen as f64).powi(2).min(1.0) * if is_change { 1.0 } else { UNCERTAIN_WEIGHT };
         let drawn = self.draws.iter_mut().find_map(|draw| draw.takes(name, chance).then_some(draw.waypoint));
         if drawn.is_some() {
             tracing::info!(step = name, "a fault strikes at a drawn step");
@@ -185,7 +190,8 @@ fn word_of(table: &[(u16, &'static str)], method: u16) -> Option<&'static str> {
 
 /// Whether a part of a file's name differs between files of one kind. Hexadecimal numbers may lack digits.
 fn is_number(word: &str) -> bool {
-    word.bytes().any(|byte| byte.is_ascii_digit()) || (word.len() != 1 && word.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    word.bytes().any(|byte| byte.is_ascii_digit())
+        || (matches!(word.len(), 0 | 2 | 8..) && word.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 #[cfg(test)]

@@ -66,12 +66,15 @@ pub fn begin(drill: Drill, seed: u64) -> ChaCha12Rng {
 
 /// The limits that have their small value when `drill` begins.
 pub fn small_limits(drill: Drill, seed: u64) -> BTreeSet<String> {
+    use Drill::{Backup, Disaster, Failover, MetadataCopy, Mirror, Moves, Rollback, Snapshots, TwoSites};
     if drill == Drill::SmallLife {
         return BTreeSet::new();
     }
-    let bears_scale = matches!(drill, Drill::Backup | Drill::Mirror);
+    let bears_scale = matches!(drill, Backup | Mirror);
     let limits = LIMITS.iter().map(|(name, _)| *name).filter(|name| bears_scale || !SCALE_LIMITS.contains(name));
-    let limits = limits.filter(|name| !name.starts_with(SCARCE_LIMIT));
+    // These drills judge what is kept, and predict no count of calls or refusals.
+    let bears_scarcity = matches!(drill, Backup | Disaster | Failover | MetadataCopy | Mirror | Moves | Rollback | Snapshots | TwoSites);
+    let limits = limits.filter(|name| (bears_scarcity && seed % 10 == 9) || !name.starts_with(SCARCE_LIMIT));
     let limits = limits.filter(|name| !name.starts_with(SPLIT_LIMIT));
     // A stream for each, so that a new limit changes no other draw.
     limits.filter(|name| stream_for(seed, name, 0, 0).random()).map(str::to_owned).collect()
