@@ -58,7 +58,7 @@ struct Source {
 pub(crate) struct ListedBlob {
     pub blob: BlobId,
     pub holders: Vec<Holder>,
-    /// Slots of the layout that may hold it too, but were [not asked](unasked) yet.
+    /// Slots of the layout whose catalogs have it too, but that were [not asked](unasked) for its header yet.
     pub unasked: Vec<(SlotIndex, SlotPlace)>,
 }
 

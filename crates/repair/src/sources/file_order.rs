@@ -41,10 +41,12 @@ type BatchPages = Vec<Option<Result<Page, Error>>>;
 /// Where a blob lies in the first source that has it.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Position {
-    source: u32,
+    source: u16,
     offset: u64,
     bytes: u32,
     blob: BlobId,
+    /// The catalogs of all sources that answer have it.
+    is_everywhere: bool,
 }
 
 impl Sources {
@@ -107,11 +109,13 @@ impl Sources {
             self.order().window = window;
         }
         let (order, mut blobs, mut bytes) = (self.order(), Vec::new(), 0);
+        let mut are_everywhere = true;
         while blobs.len() < runtime::shrinkable("header-batch", SOUGHT_MAX, 5)
             && bytes < BATCH_BYTES
             && let Some(position) = order.window.pop_front()
         {
             blobs.push(position.blob);
+            are_everywhere &= position.is_everywhere;
             bytes += u64::from(position.bytes);
         }
         if blobs.is_empty() {
@@ -120,7 +124,8 @@ impl Sources {
         let (slot, data, is_reused) = (order.slot, order.data, order.reused_bytes >= bytes);
         order.reused_bytes = order.reused_bytes.saturating_sub(bytes);
         let read = if is_reused { Vec::new() } else { self.likely_read(slot, data) };
-        let needed = self.needed(slot, data);
+        // An unasked source must be known to have had each blob. Only then does a later answer without it show a deletion.
+        let needed = if are_everywhere { self.needed(slot, data) } else { self.all.len() };
         let mut first_calls = Vec::new();
         let mut further_calls = Vec::new();
         for (nth, source) in self.all.iter().enumerate().filter(|(_, source)| source.failed.is_none()) {
@@ -144,7 +149,7 @@ impl Sources {
         }));
     }
 
-    /// How many of the sources that answer are always asked for headers.
+    /// How many of the sources that answer are asked for the headers of blobs that all of them have.
     fn needed(&self, slot: SlotIndex, data: usize) -> usize {
         let answering = || self.all.iter().filter(|source| source.failed.is_none());
         // What a fill may leave out depends on which files of its own slot, and which stray slots, list a blob.
@@ -170,10 +175,12 @@ impl Sources {
                 self.read_positions().await;
             }
             let Some(blob) = self.all.iter().filter_map(|source| source.positions.front()).map(|(blob, _)| *blob).min() else { break };
+            let has_it = |source: &Source| source.positions.front().is_some_and(|(listed, _)| *listed == blob);
+            let is_everywhere = self.all.iter().filter(|source| source.failed.is_none()).all(has_it);
             let positions = self.all.iter_mut().zip(0..).filter_map(|(holder, source)| {
                 let (_, record) = holder.positions.pop_front_if(|(listed, _)| *listed == blob)?;
                 let bytes = u32::try_from(record.end.saturating_sub(record.start)).unwrap_or(u32::MAX);
-                Some(Position { source, offset: record.start, bytes, blob })
+                Some(Position { source, offset: record.start, bytes, blob, is_everywhere })
             });
             window.extend(positions.min());
         }

@@ -1,8 +1,8 @@
 //! Fetches the headers that a fill has left out, once it needs them.
 //!
 //! A shard is computed from k slots, but more than k usually answer. A hard disk needs about as long for the headers of small shards as for
-//! all their bytes, and the slots that are not read are those on the busiest drives. So where the other slots agree on every blob of a
-//! [batch](super::file_order), these stay *unasked*.
+//! all their bytes, and the slots that are not read are those on the busiest drives. So these stay *unasked* where all catalogs have every
+//! blob of a [batch](super::file_order), and the other slots agree on its headers.
 //!
 //! Always holds: a slot leaves a blob's [`unasked`](ListedBlob::unasked) only by answering for it. Until all have, nothing follows from
 //! the blob's holders being too few.
@@ -14,7 +14,7 @@ use protocol::{BlobId, DriveId, SlotIndex, SlotPlace, Volume};
 use runtime::time::now;
 use std::collections::BTreeMap;
 
-/// Ask the unasked slots about `blobs`, which must be at most [`storage::SOUGHT_MAX`], and add those that have a shard to the holders.
+/// Ask the unasked slots about `blobs`, which must be at most [`storage::SOUGHT_MAX`], and add them to the holders.
 /// A slot that does not answer stays unasked.
 pub(crate) async fn complete_holders(storage: &storage::Client, volume: &Volume, blobs: &mut [&mut ListedBlob]) {
     let mut wanted: BTreeMap<(SlotIndex, DriveId), (SlotPlace, Vec<BlobId>)> = BTreeMap::new();
@@ -33,8 +33,13 @@ pub(crate) async fn complete_holders(storage: &storage::Client, volume: &Volume,
         let Ok(page) = page else { continue };
         let mut headers: BTreeMap<BlobId, _> = page.shards.into_iter().map(|listed| (listed.blob, listed.header)).collect();
         for found in blobs.iter_mut() {
-            found.unasked.retain(|unasked| *unasked != (slot, place));
-            found.holders.extend(headers.remove(&found.blob).map(|header| Holder { slot, place, header, is_former: false }));
+            let Some(nth) = found.unasked.iter().position(|unasked| *unasked == (slot, place)) else { continue };
+            found.unasked.remove(nth);
+            // Its catalog had the blob. If an intact slot lacks it now, it still counts as a holder, so that a read finds the shard
+            // deleted. Otherwise a deletion would seem to have reached fewer slots than it has.
+            let agreed = || found.holders.first().filter(|_| page.intact).map(|holder| holder.header.clone());
+            let header = headers.remove(&found.blob).or_else(agreed);
+            found.holders.extend(header.map(|header| Holder { slot, place, header, is_former: false }));
         }
     }
 }
