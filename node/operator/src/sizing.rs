@@ -240,10 +240,11 @@ impl Assumptions {
         let (slots, sources) = (scheme.total() as u64, scheme.data() as u64);
         let nodes = hardware.rebuilding_nodes(slots);
         let node_rate = (self.rebuild_bytes_per_s as f64).min(speeds.link_bytes_per_s(hardware.nodes()) / sources as f64);
-        // Each fill keeps its sources and its target busy. A replacement drive is the only target.
-        let fills = if hardware.drives() == slots { 1 } else { (hardware.drives() - 1) / (sources + 1) };
+        // A target that is filled at its full rate takes about half the time of k + 1 drives, itself included. A replacement drive is
+        // the only target.
+        let busy_targets = if hardware.drives() == slots { 1 } else { 2 * (hardware.drives() - 1) / (sources + 1) };
         let targets = nodes * (hardware.drives_per_node - 1).max(1);
-        by(nodes, node_rate).max(by(fills.clamp(1, targets), speeds.drive_bytes_per_s(shard_bytes(scheme, object_bytes))))
+        by(nodes, node_rate).max(by(busy_targets.clamp(1, targets), speeds.drive_bytes_per_s(shard_bytes(scheme, object_bytes))))
     }
 
     /// How often one of `parts` drives fails, and `spare` others before it is rebuilt. This is the leading term of the simulator's Markov

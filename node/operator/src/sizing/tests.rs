@@ -65,8 +65,8 @@ fn a_wide_node_rebuilds_onto_many_disks_if_its_link_allows() {
         let speeds = Speeds { drive_kind: Some(DriveKind::Hdd), link_bits_per_s: Some(gigabits * 1_000_000_000) };
         ClusterPlan::new(hardware, speeds, assumed, "rs(4,2)".parse().ok()).unwrap().sizing.selected.rebuild_s / 3600
     });
-    // 10.8 TB in eleven fills of 29.5 MiB/s take 9 h. The slower link brings the sources of 280 MiB/s.
-    assert_eq!(hours, [9, 10]);
+    // 10.8 TB onto 19 disks at 29.5 MiB/s each take 5.5 h. The slower link brings the sources of 280 MiB/s.
+    assert_eq!(hours, [5, 10]);
 }
 
 #[test]
