@@ -92,11 +92,12 @@ impl Walker {
         let (now_ms, settled) = self.read_time().await?;
         // After the time, so that an accepted time never comes without its acceptance.
         let status = self.placement.stored_clock_status(now() + REPLY_TIMEOUT).await?;
-        let date_ms = if settled { Some(now_ms) } else { self.date_by_clocks().await };
+        let date_ms = if settled { Some(now_ms) } else { self.date_by_clocks().await.map(|date_ms| waiting.not_before_any(date_ms)) };
         waiting.add(&seen, date_ms);
         // All of them before the first walk, which may take long.
         for (at_ms, partition, revision) in waiting.take_reached(now_ms.min(status.reached_ms).min(wall_ms())) {
-            if let Err(error) = self.walks.mark_age(partition, revision, at_ms, now() + REPLY_TIMEOUT).await
+            let has_waited = !seen.contains(&(partition, revision));
+            if let Err(error) = self.send_mark(partition, revision, at_ms, has_waited).await
                 && !error.awaits_split()
             {
                 outcome = Err(format!("partition {partition} took no age mark: {error}"));
@@ -171,6 +172,14 @@ impl Walker {
         }
         probe!("lifecycle-walk-without-marks");
         Ok((before, false))
+    }
+
+    /// A mark that `has_waited` may be of writes that the partition has lost since. It would then date newer rows with lower revisions.
+    async fn send_mark(&self, partition: GroupId, revision: Revision, at_ms: u64, has_waited: bool) -> Result<(), Error> {
+        if has_waited && self.walks.has_skipped(partition, revision, now() + REPLY_TIMEOUT).await? {
+            return Ok(());
+        }
+        self.walks.mark_age(partition, revision, at_ms, now() + REPLY_TIMEOUT).await
     }
 
     /// The date for age marks while cluster time lags. The walk does not need it, so a failure does not end the round.

@@ -218,7 +218,13 @@ impl Walks {
         if revision.0.saturating_sub(before.0) < REVISIONS_PER_MS || !may_have_jumped {
             return Ok(revision < before);
         }
-        match self.partition_query(partition, PartitionQuery::HasSkipped(before), deadline).await {
+        self.has_skipped(partition, before, deadline).await
+    }
+
+    /// Whether the last election of `partition` has jumped over `revision`. Then only a branch that was lost can have shown it.
+    #[runtime::boxed]
+    pub async fn has_skipped(&self, partition: GroupId, revision: Revision, deadline: Instant) -> Result<bool, Error> {
+        match self.partition_query(partition, PartitionQuery::HasSkipped(revision), deadline).await {
             Err(Error::Malformed(_)) => Ok(false),
             reply => Ok(reply? == PartitionReply::HasSkipped(true)),
         }

@@ -4,10 +4,12 @@
 //! and lies ahead of cluster time. The mark cannot be sent yet, because a partition refuses to expire anything at a time before its last
 //! mark. A store with short runs reaches the date only in its next run, so the node keeps the mark on its drives.
 //!
-//! Always holds: a mark stays true however late or often it is sent. Revisions jump at each election, so a partition that has lost writes
-//! does not use theirs again, and after an acceptance of the clocks it ignores all earlier marks. A lost mark only makes objects younger.
+//! Always holds: a mark stays true however late or often it is sent, unless its partition has lost the marked revision. Such a mark is
+//! dropped if the partition is below that revision, or its last election has jumped over it. After an acceptance of the clocks, a partition
+//! ignores all earlier marks. A lost mark only makes objects younger.
 
 use futures::future::join_all;
+use protocol::lifecycle::DAY_MS;
 use protocol::{GroupId, Revision};
 use runtime::disk::{self, Disk};
 use runtime::note::Note;
@@ -21,6 +23,8 @@ const NOTE: Note<Marks> = Note::framed("ages", union);
 const DRIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most marks that wait for one partition. Its newer rows get a mark once there is room again.
 const MARKS_MAX: usize = 64;
+/// Clocks that were slow by more need an acceptance when they are corrected, and that voids all marks.
+const SLOW_CLOCK_MS_MAX: u64 = 30 * DAY_MS;
 
 /// The date in milliseconds since 1970, the partition and its revision. It is a disk format.
 type Marks = BTreeSet<(u64, GroupId, Revision)>;
@@ -43,6 +47,13 @@ impl WaitingMarks {
 
     pub fn is_empty(&self) -> bool {
         self.marks.is_empty()
+    }
+
+    /// Raises a date that comes from the clocks to that of the latest waiting mark. The clocks may be slow now, and have been right then.
+    /// The root leader notes its highest reading for the same reason, but cannot while its group takes no edits.
+    pub fn not_before_any(&self, date_ms: u64) -> u64 {
+        let dates = self.marks.iter().map(|(at_ms, ..)| *at_ms);
+        dates.filter(|at_ms| at_ms.saturating_sub(date_ms) <= SLOW_CLOCK_MS_MAX).fold(date_ms, u64::max)
     }
 
     /// Takes in the present revisions of some partitions, and the date by which they were made, if that is known.
@@ -127,6 +138,12 @@ mod tests {
     fn marks_of_fast_clocks_and_of_lost_writes_are_dropped() {
         assert_eq!(take(&mut after([(1, Some(100)), (2, Some(9000)), (3, Some(300))]), u64::MAX), [(1, 100), (3, 300)]);
         assert_eq!(take(&mut after([(1, Some(100)), (8, Some(200)), (5, None)]), u64::MAX), [(1, 100)]);
+    }
+
+    #[test]
+    fn a_slow_clock_dates_nothing_before_a_mark_that_waits() {
+        let waiting = after([(1, Some(40 * DAY_MS))]);
+        assert_eq!([41, 33, 10, 9].map(|day| waiting.not_before_any(day * DAY_MS) / DAY_MS), [41, 40, 40, 9]);
     }
 
     #[test]
