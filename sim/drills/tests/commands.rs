@@ -19,6 +19,15 @@ fn a_drill_repeats_event_for_event() {
     assert!(last_line("sim", "diff --drill slot --seed 7").starts_with("the same, all "));
 }
 
+/// A drill also passes if nothing strikes it, so only its counts show that the faults are there.
+#[test]
+fn transient_faults_strike_inside_commands_and_after_a_disaster() {
+    let outcome = last_line("sim", "drill disaster --seed 1 --json");
+    for probe in ["transient-fault-in-a-command", "transient-fault-after-a-disaster", "transient-fault-during-another", "sole-guard-"] {
+        assert!(outcome.contains(&format!("\"{probe}")), "{probe}: {outcome}");
+    }
+}
+
 /// A sweep runs one program, and the command that it prints for a failure runs the other.
 #[test]
 fn a_drill_of_a_single_crate_has_the_same_events_in_both_programs() {

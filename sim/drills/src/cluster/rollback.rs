@@ -138,8 +138,8 @@ impl Case {
                 break ticks;
             }
         };
-        let has_sole_guard =
-            matches!(method, MachineSnapshots | DiskSnapshots) && side::stream_for(seed, "sole guard", 0, 0).random_ratio(1, 3);
+        // Seven shares no factor with the numbers of layouts and methods, so each pair of those gets its turn.
+        let has_sole_guard = matches!(method, MachineSnapshots | DiskSnapshots) && matches!(seed % 7, 0 | 4);
         if has_sole_guard {
             image_ticks.iter_mut().flatten().for_each(|tick| *tick = Some(shared_tick));
         }
