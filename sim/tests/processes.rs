@@ -233,7 +233,7 @@ fn faults_strike_at_drawn_steps_and_branches_at_named_ones() {
     let plan = scratch("steps.json");
     std::fs::write(&plan, std::fs::read_to_string(CANARY_PLAN).unwrap().replace(r#""faults": []"#, &faults)).unwrap();
     let text = succeeds(&["replay", "--plan", plan.to_str().unwrap(), "--json"]);
-    for seen in ["a fault struck at disk-", "a fault struck at job-", r#""holds at a step":1"#, r#""disk-sync-slots-slot":[{"nth":"#] {
+    for seen in ["a fault struck at disk-", "a fault struck at job-", r#""holds at a step":1"#, r#""disk-sync-raft-log-seg":[{"nth":"#] {
         assert!(text.contains(seen), "{seen}: {text}");
     }
 }
