@@ -7,7 +7,6 @@
 
 use crate::cluster::Cluster;
 use crate::judge::FailureDomains;
-use crate::nemesis::replaced::id_of;
 use crate::plan::DriveAddress;
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
@@ -167,7 +166,7 @@ impl Outage {
 /// The places of the formatted drives that are there.
 pub fn drives_in_use(cluster: &Cluster) -> Vec<DriveAddress> {
     let of_node = |node: usize| (0..cluster.machines[node].drives().len()).map(move |drive| DriveAddress { node, drive });
-    let is_in_use = |drive: &SimDrive| drive.gone().is_none() && id_of(drive).is_some();
+    let is_in_use = |one: &SimDrive| one.gone().is_none() && matches!(drive::inspect(&one.inspect()), Ok(drive::Inspection::Formatted(_)));
     cluster.members().flat_map(of_node).filter(|place| is_in_use(drive_at(cluster, *place))).collect()
 }
 
