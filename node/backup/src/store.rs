@@ -92,6 +92,11 @@ impl Store {
         super::envelope::fingerprint(&self.read(FileName { id, cluster, segment: None }).await.ok()?)
     }
 
+    /// Whether it is a drive that a search has reached through its node.
+    pub(crate) fn is_on_node(&self) -> bool {
+        matches!(self.medium, Medium::Node(..))
+    }
+
     /// Whether it is a drive whose metadata copy is marked as ahead of the store.
     pub(crate) async fn is_marked_ahead(&self) -> bool {
         match &self.medium {

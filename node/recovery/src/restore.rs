@@ -7,6 +7,7 @@
 //! Always holds:
 //! - A group that answers, or of which most voters still have their votes and may repair each other, is left alone.
 //! - A node obeys one command at a time. The next command's survey shows all that the previous one has started there.
+//! - A metadata copy that a search has found is refused if a surveyed node shows a newer one.
 //! - No group starts before all leased nodes have [fenced](node_local::notes::fence_note) its former replicas.
 //! - Partitions get the ranges of the present partition table, also from rows that are older than a split.
 //! - Nothing is deleted, and the command can be repeated from any interruption.
@@ -121,6 +122,11 @@ impl<'a> RestoreRun<'a> {
         self.plans = self.survey.plan(&lost, request, wall_ms(), runtime::entropy::u64())?;
         if accepted.is_some_and(|accepted| *accepted != self.outline()) {
             return Err("nothing was changed: other groups or drives answer than when the plan was made. Read the plan again".into());
+        }
+        if let Some(backup) = request.backup.filter(|_| !self.plans.is_empty()) {
+            // The search for a copy came before the survey. A drive that has returned in between is not absent, and yet was not searched.
+            let nodes = Vec::from_iter(self.survey.nodes.keys().copied());
+            backup.check_newest(&self.view.rpc, nodes).await.map_err(|why| format!("nothing was changed: {why}. Repeat the command"))?;
         }
         self.describe_splits();
         self.survey.describe(&self.plans, request, wall_ms()).iter().for_each(|line| (self.report)(line));

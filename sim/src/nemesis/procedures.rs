@@ -176,10 +176,17 @@ impl Procedures {
             // The restored groups know no hold of a later backup.
             shelf.kept().retain(|kept| kept.id <= id);
         } else {
-            let times = self.commit_times.clone();
-            let (copy, taken) = self.command("the search for a metadata copy", |operator| find_copy(operator, times.clone())).await?;
-            world.loses(lost, lost_at, entries_of(&copy), &(taken.start.min(lost_at)..taken.end.min(lost_at)));
-            self.command("`metadata-group restore --copy`", |operator| restore(operator, std::future::ready(Ok(copy.clone())))).await?;
+            // The judge must know the copy before any group starts from it. So attempts keep their copy, unless the restore refuses it.
+            let mut is_restored = false;
+            while !is_restored {
+                let times = self.commit_times.clone();
+                let (copy, taken) = self.command("the search for a metadata copy", |operator| find_copy(operator, times.clone())).await?;
+                world.loses(lost, lost_at, entries_of(&copy), &(taken.start.min(lost_at)..taken.end.min(lost_at)));
+                is_restored = self.command("`metadata-group restore --copy`", |operator| restore_copy(operator, copy.clone())).await?;
+                if !is_restored {
+                    self.pause(deadline, "the restore refuses each copy that the search finds".to_owned()).await?;
+                }
+            }
             world.count("restores from the copy");
         }
         drop((no_change, no_backup));
@@ -374,6 +381,14 @@ pub(super) async fn restore(
     let request = RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
     operator.restore(request, progress).await?;
     Ok(())
+}
+
+/// Returns false if the restore refuses `copy`, because the search has missed a newer one.
+async fn restore_copy(operator: Operator, copy: Backup) -> Result<bool, Failure> {
+    match restore(operator, std::future::ready(Ok(copy))).await {
+        Err(refusal) if Backup::says_newer_copy(&refusal.to_string()) => Ok(false),
+        outcome => outcome.map(|()| true),
+    }
 }
 
 async fn confirm(operator: Operator) -> Result<(), Failure> {
