@@ -152,6 +152,13 @@ pub fn work_attempt(root: &MemoryRows, volume: VolumeId) -> Option<u64> {
     }
 }
 
+/// The drive that the work on `volume` fills, in these rows of the root group, if there is one.
+pub fn work_target(root: &MemoryRows, volume: VolumeId) -> Option<DriveId> {
+    let Reply::VolumeAndWork(_, work) = ask(root, &Query::VolumeAndWork { volume })? else { return None };
+    let placement::Plan::Move { to, .. } = work?.plan;
+    Some(to.drive)
+}
+
 fn ask(root: &MemoryRows, query: &Query) -> Option<Reply> {
     let answer = machine(ROOT).query(&root.rows(), &wire::encode(query));
     wire::decode::<Answer>(&answer).ok()?.result.ok()

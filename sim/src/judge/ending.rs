@@ -110,7 +110,13 @@ impl Judge {
         crate::armed::note("stays-right");
         let begun = now();
         while now() < begun + rest {
+            let volumes = node::inspect::volumes(self.advanced().logs.root().rows());
             let mut problems = audit.ask().await;
+            // The balance follows a deletion only at its next count, a minute later. `status` must tell of that move, and nothing is undone
+            // by it: the slot stays on its drive until the other has it.
+            if self.has_moved_a_slot(&volumes) {
+                problems.remove("slots-settled");
+            }
             // The drift of clocks is the one fault that never ends.
             problems.retain(|code, _| !OF_CLOCKS.contains(&code.as_str()));
             let wrong = redundancy::first_lack(&self.ledger())

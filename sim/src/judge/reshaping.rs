@@ -8,7 +8,7 @@ use crate::violation::Violation;
 use node::inspect;
 use placement::durability::Domain;
 use protocol::layout::SlotAddress;
-use protocol::{DriveId, SlotIndex, VolumeState};
+use protocol::{DriveId, SlotIndex, Volume, VolumeState};
 use runtime::side::SimDrive;
 use runtime::time::{Instant, now, sleep};
 use std::collections::BTreeMap;
@@ -65,6 +65,17 @@ impl Judge {
     /// Whether all volumes can be read, and all groups have a majority, without any one rack.
     pub fn serves_without_any_rack(&self) -> bool {
         self.voters_min() >= 3 && self.lost_with(|_| Some(Domain::Rack)).is_none()
+    }
+
+    /// Whether a slot is on its way to another drive, or has reached one since the volumes were as in `earlier`.
+    pub(super) fn has_moved_a_slot(&self, earlier: &[Volume]) -> bool {
+        let state = self.advanced();
+        let root = state.logs.root().rows();
+        let has_arrived = |volume: &Volume| earlier.iter().any(|known| known.id == volume.id && known.slots != volume.slots);
+        let is_on_its_way =
+            |volume: &Volume| inspect::work_target(root, volume.id).is_some_and(|to| volume.slots.iter().all(|place| place.drive != to));
+        let volumes = inspect::volumes(root);
+        volumes.iter().any(|volume| has_arrived(volume) || is_on_its_way(volume))
     }
 
     pub(super) fn broken_promise(&self) -> Option<String> {
