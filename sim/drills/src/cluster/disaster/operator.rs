@@ -94,6 +94,11 @@ impl<'a> PlanFollower<'a> {
         let drives = machines.flat_map(|(index, machine)| machine.drives().iter().map(move |drive| (index, drive.clone())));
         let working = Vec::from_iter(drives.filter(|(_, drive)| works(drive) && drive.gone().is_none()));
         let Some((index, drive)) = working.choose(&mut self.store.random).filter(|_| working.len() > 1) else { return Ok(()) };
+        // As in the first disaster, a machine without its system disk keeps a drive. Nothing else could make it its node again.
+        let awaits_adoption = self.store.cluster.id(*index).is_none();
+        if fate == DriveFate::Dies && awaits_adoption && working.iter().filter(|(other, _)| other == index).count() == 1 {
+            return Ok(());
+        }
         tracing::info!(?fate, drive = drive.label(), taken = ?self.taken, "a second disaster strikes");
         runtime::side::probe("second-disaster");
         if fate == DriveFate::Dies {
