@@ -10,6 +10,7 @@ mod clients;
 #[cfg(test)]
 mod commit;
 mod console;
+mod copied_texts;
 mod coverage;
 mod deletions;
 mod edges;

@@ -20,6 +20,7 @@ use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
 use crate::opening::{damaged_log_of, stands};
 use crate::place::ReplicaPlace;
+use crate::reason::state_behind_log;
 use crate::restore::restarted_counter;
 use crate::settings::Settings;
 use crate::state::{self, Meta, State, catching};
@@ -161,7 +162,7 @@ fn rebuild(
     let meta = old.meta();
     let old_start = survivor.start;
     if meta.applied < old_start.index {
-        return no(format!("its state ends at {}, its log begins after {}", meta.applied, old_start.index));
+        return no(state_behind_log(meta.applied, old_start.index));
     }
     let mut log = damaged_log_of(survivor);
     log.cover(Start { index: meta.applied, term: meta.term });

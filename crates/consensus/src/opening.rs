@@ -12,6 +12,7 @@ use crate::log::{FOLDER, Hard, Key, Log, Record, ReplayedReplica, Start, kind_of
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
 use crate::place::{Bootstrap, GroupSpec};
+use crate::reason::{log_damaged, state_behind_log};
 use crate::refetch::DamagedLog;
 use crate::replica::{Replica, ReplicaParts};
 use crate::reserved::{Reserve, ReservedDisk};
@@ -216,7 +217,7 @@ impl DriveOpener {
         let file = manifest.map_or(1, |manifest| manifest.file);
         let state = match opened {
             Ok(state) if state.meta().applied < log.start.index => {
-                let reason = format!("its state ends at {}, its log begins after {}", state.meta().applied, log.start.index);
+                let reason = state_behind_log(state.meta().applied, log.start.index);
                 let left = LeftOutReplica { file, members: Some(state.meta().members), ..LeftOutReplica::new(log, true, reason) };
                 return ReplicaOutcome::LeftOut(Box::new(left));
             }
@@ -239,7 +240,7 @@ impl DriveOpener {
             let reason = format!("entries up to {} were committed, its log ends at {last}", log.hard.commit);
             return out(log, true, Some(meta.members), reason);
         }
-        match log.damage().map(|lost| format!("its log lost {lost}")) {
+        match log.damage().map(|lost| log_damaged(&lost)) {
             Some(reason) => {
                 ReplicaOutcome::LeftOut(Box::new(LeftOutReplica { file, state: Some(state), ..LeftOutReplica::new(log, true, reason) }))
             }

@@ -10,6 +10,7 @@
 //! Every write goes into the rolling state hash, in order: replicas that applied the same commands have the same
 //! hash (I9), and a machine that is not deterministic shows.
 
+use crate::reason::FAILS_CHECKSUM;
 use bytes::Bytes;
 use redb::{ReadableTable, TableDefinition};
 use std::collections::BTreeMap;
@@ -93,7 +94,7 @@ pub(crate) fn encode_value(key: &[u8], value: &[u8]) -> Vec<u8> {
 pub(crate) fn decode_value<'v>(key: &[u8], stored: &'v [u8]) -> Result<&'v [u8], redb::StorageError> {
     match stored.split_first_chunk::<4>() {
         Some((sum, value)) if u32::from_le_bytes(*sum) == value_crc(key, value) => Ok(value),
-        _ => Err(redb::StorageError::Corrupted(format!("row {} fails its checksum", key.escape_ascii()))),
+        _ => Err(redb::StorageError::Corrupted(format!("row {} {FAILS_CHECKSUM}", key.escape_ascii()))),
     }
 }
 

@@ -10,6 +10,7 @@
 //!
 //! Calls block on the drive.
 
+use crate::reason::FAILS_CHECKSUM;
 use crc_fast::{CrcAlgorithm, Digest, checksum};
 use redb::{BackendError, StorageBackend};
 use std::collections::BTreeMap;
@@ -141,7 +142,7 @@ impl<B: StorageBackend> SummedStorage<B> {
         self.inner.read(0, &mut header)?;
         if header[HEADER_PAYLOAD_BYTES..] != header_sum(&header) {
             runtime::probe!("consensus-rotten-page-found");
-            return Err(invalid("the header fails its checksum"));
+            return Err(invalid(format!("the header {FAILS_CHECKSUM}")));
         }
         out.copy_from_slice(&header[within]);
         Ok(())
@@ -188,7 +189,7 @@ impl<B: StorageBackend> StorageBackend for SummedStorage<B> {
             let known = &groups[&run.group].sums[run.within..];
             if let Some(wrong) = found.iter().zip(known).position(|(found, known)| found != known) {
                 runtime::probe!("consensus-rotten-page-found");
-                return Err(invalid(format!("block {} fails its checksum", run.block + wrong as u64)));
+                return Err(invalid(format!("block {} {FAILS_CHECKSUM}", run.block + wrong as u64)));
             }
         }
         Ok(())

@@ -35,6 +35,7 @@ pub use slot::{IDS_PAGE_MAX, LIST_PAGE_MAX, Slot};
 pub use slot_file::{
     Blocks, Digest, Operation, Page, Positions, STEP_BYTES_MAX, ScrubStep, SlotFile, Sweep, Verifier, WriteResult, file_name,
 };
+pub use slot_header::is_newer_format;
 pub use superblock::{Identity, Inspection, NOTES, REQUEST, format, inspect, mount};
 pub use waste::SlotSpace;
 

@@ -20,8 +20,13 @@ pub(crate) const TOMBSTONES_VERSION: u32 = 2;
 /// Format version of files that may have shards beyond 4 GiB, and tombstones. An older build would panic at a run of that length.
 pub(crate) const LARGE_VERSION: u32 = 3;
 
-/// What to do about a file of a version that this program does not know.
+/// What to do about a file of a version that this program does not know. Nodes report it as text, so its words stay.
 pub(crate) const NEWER: &str = "start a newer build";
+
+/// Whether `message` quotes the refusal of a superblock or slot file that a newer build wrote. Such a drive is intact.
+pub fn is_newer_format(message: &str) -> bool {
+    message.contains(NEWER)
+}
 
 const MAGIC: &[u8; 8] = b"KSTNSLOT";
 

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a torn write always leaves one copy intact. No mount number is used twice.
 
+use crate::slot_header::NEWER;
 use crate::{Error, SECTOR_BYTES, START_AGAIN, crc_holds, seal_with_crc};
 use bytes::{Buf, BufMut};
 use protocol::{ClusterId, DriveId};
@@ -192,7 +193,7 @@ pub fn mount(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Result
 }
 
 fn newer_format(version: u32) -> String {
-    format!("its superblock has format version {version}, this build reads {FORMAT_VERSION}. The drive is not damaged: start a newer build")
+    format!("its superblock has format version {version}, this build reads {FORMAT_VERSION}. The drive is not damaged: {NEWER}")
 }
 
 fn newest(copies: &[SuperblockCopy; 2]) -> Option<(usize, Superblock)> {

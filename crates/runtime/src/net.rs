@@ -57,6 +57,13 @@ pub fn all_interfaces() -> IpAddr {
     IpAddr::from([0_u8; 4])
 }
 
+/// Whether `message` quotes the error of [`TcpListener::bind`] for an address that this machine does not have. The error is known by its
+/// number, because C libraries differ in their words.
+pub fn is_foreign_address(message: &str) -> bool {
+    let number = || message.rsplit_once("(os error ")?.1.split_once(')')?.0.parse::<i32>().ok();
+    number().is_some_and(|number| io::Error::from_raw_os_error(number).kind() == io::ErrorKind::AddrNotAvailable)
+}
+
 /// A listening socket.
 pub struct TcpListener(side::TcpListener);
 
@@ -150,5 +157,20 @@ impl AsyncWrite for TcpStream {
 
     fn is_write_vectored(&self) -> bool {
         self.0.is_write_vectored()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_foreign_address_is_decoded_from_the_error_and_from_the_released_text() {
+        let text = |number| format!("cannot listen: {}", io::Error::from_raw_os_error(number));
+        assert!(is_foreign_address(&text(libc::EADDRNOTAVAIL)));
+        assert!(!is_foreign_address(&text(libc::EADDRINUSE)));
+        if cfg!(target_os = "linux") {
+            assert!(is_foreign_address("Cannot assign requested address (os error 99)"));
+        }
     }
 }

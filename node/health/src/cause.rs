@@ -1,13 +1,17 @@
 //! Why a node, a drive or a metadata group does not serve. `status`, `recover` and a failing start all take kind and remedy from here.
 //!
 //! A check says what does not hold, and many fail for one reason. A *cause* names that reason, and the thing to mend. Released nodes
-//! report their reasons only as texts, so this file decodes them.
+//! report their reasons only as texts, which the crate that writes them decodes. This file turns the decoded reasons into causes.
+//!
+//! Always holds: it matches no text itself, and `cargo ci edges` checks that. A copy of another crate's words would go stale unnoticed, and
+//! `recover` would then take an intact drive for a failed one.
 
 use node_local::drives::ClosedReason;
+use placement::liveness;
 use protocol::{DriveId, GroupId, NodeId};
-use runtime::disk;
+use runtime::{disk, net, rpc};
 use serde::Serialize;
-use std::{fmt, io};
+use std::fmt;
 
 /// What is wrong. `docs/reference/recovery.md` describes each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -118,19 +122,19 @@ impl CauseKind {
 
     /// Decodes why a node has refused or closed a drive.
     pub fn of_drive(why: &str) -> CauseKind {
-        let is_absent = why.starts_with("no folder ") || why.starts_with("its node does not have it");
-        match disk::Reason::decode(why) {
-            Some(disk::Reason::ReadOnly) => Self::DriveReadOnly,
-            Some(disk::Reason::PermissionDenied) => Self::DriveDenied,
-            _ if why.ends_with("start a newer build") => Self::OlderRelease,
-            _ if is_absent || ClosedReason::decode(why) == Some(ClosedReason::NeedsRestart) => Self::DriveMissing,
+        match (disk::Reason::decode(why), ClosedReason::decode(why)) {
+            (Some(disk::Reason::ReadOnly), _) => Self::DriveReadOnly,
+            (Some(disk::Reason::PermissionDenied), _) => Self::DriveDenied,
+            (_, Some(ClosedReason::NewerFormat)) => Self::OlderRelease,
+            (_, Some(ClosedReason::NoFolder | ClosedReason::NeedsRestart)) => Self::DriveMissing,
+            _ if liveness::is_unreported(why) => Self::DriveMissing,
             _ => Self::DriveFailed,
         }
     }
 
     /// Decodes why a port could not be opened.
     pub fn of_listener(why: &str) -> Option<CauseKind> {
-        (os_error(why)? == io::ErrorKind::AddrNotAvailable).then_some(Self::AddressGone)
+        net::is_foreign_address(why).then_some(Self::AddressGone)
     }
 
     /// Decodes why a node has not taken a new drive yet. `None` unless the other nodes refuse its release.
@@ -141,23 +145,12 @@ impl CauseKind {
 
     /// Decodes why a node has sent no report.
     pub(crate) fn of_silence(why: &str) -> CauseKind {
-        if why.contains(OLDER_PEER) {
-            Self::OlderRelease
-        } else if why.contains("refused: another version of the protocol") {
-            Self::OlderCommand
-        } else {
-            Self::NodeSilent
+        match rpc::HandshakeReason::decode(why) {
+            Some(rpc::HandshakeReason::OlderPeer) => Self::OlderRelease,
+            Some(rpc::HandshakeReason::VersionRefused) => Self::OlderCommand,
+            _ => Self::NodeSilent,
         }
     }
-}
-
-/// The words with which a handshake refuses a peer below the cluster's level.
-pub(crate) const OLDER_PEER: &str = "the peer runs an older release";
-
-/// By its number, because C libraries differ in their words.
-fn os_error(text: &str) -> Option<io::ErrorKind> {
-    let (_, rest) = text.rsplit_once("(os error ")?;
-    Some(io::Error::from_raw_os_error(rest.split_once(')')?.0.parse().ok()?).kind())
 }
 
 /// What a stopped replica needs before it can run.
@@ -174,11 +167,12 @@ pub enum ReplicaNeed {
 impl ReplicaNeed {
     /// Decodes the reason in a node's report.
     pub fn decode(reason: &str) -> Option<ReplicaNeed> {
-        let known =
-            [("but this program supports only", Self::NewerRelease), ("its state ends at", Self::State), ("its log lost", Self::Entries)];
-        // Other errors of a state, such as a full disk, may pass.
-        let is_corrupt = reason.starts_with("state: ") && reason.contains("fails its checksum");
-        known.into_iter().find_map(|(words, need)| reason.contains(words).then_some(need)).or(is_corrupt.then_some(Self::State))
+        match consensus::Reason::decode(reason)? {
+            consensus::Reason::NewerVersion => Some(Self::NewerRelease),
+            consensus::Reason::StateBehindLog | consensus::Reason::StateCorrupt => Some(Self::State),
+            consensus::Reason::LogDamaged => Some(Self::Entries),
+            _ => None,
+        }
     }
 
     /// Whether replicas of one group with these `needs` would wait for each other forever. `None` is one that runs, or may.
@@ -199,7 +193,9 @@ mod tests {
             ("lock: Input/output error (os error 5)", CauseKind::DriveFailed),
             ("the folder is missing; bring it back, or mount its disk, and start again", CauseKind::DriveMissing),
             ("no folder holds it: mount its disk", CauseKind::DriveMissing),
+            ("its node does not have it open", CauseKind::DriveMissing),
             ("The drive is not damaged: start a newer build", CauseKind::OlderRelease),
+            ("The drive is not damaged: start a newer build.", CauseKind::OlderRelease),
         ] {
             assert_eq!(CauseKind::of_drive(why), kind, "{why}");
         }

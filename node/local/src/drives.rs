@@ -40,6 +40,11 @@ pub const REPLICAS_CREATED_FILE: &str = "replicas-created";
 pub const HANGS: &str = "it hangs";
 /// Why a drive that has left the cluster is closed.
 pub(crate) const REMOVED: &str = "it was removed from the cluster";
+/// Why a drive of the bootstrap record, and one of the map, is refused if the node has no folder for it.
+const FOUNDER_WITHOUT_FOLDER: &str = "no folder of the node's file holds it: put its folder back into the file";
+pub const WITHOUT_FOLDER: &str = "no folder holds it: mount its disk, or list its folder in the node's file";
+/// Begins both texts, in every release.
+const NO_FOLDER: &str = "no folder ";
 
 /// What the text means with which a drive is closed. Reports carry only the text, so its words stay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,6 +53,10 @@ pub enum ClosedReason {
     Removed,
     /// The text itself tells the operator to restart the node.
     NeedsRestart,
+    /// None of the node's folders holds the drive.
+    NoFolder,
+    /// A newer build wrote the drive, which is intact.
+    NewerFormat,
 }
 
 impl ClosedReason {
@@ -55,6 +64,8 @@ impl ClosedReason {
         match why {
             HANGS => Some(ClosedReason::Hangs),
             _ if why.contains(REMOVED) => Some(ClosedReason::Removed),
+            _ if drive::is_newer_format(why) => Some(ClosedReason::NewerFormat),
+            _ if why.starts_with(NO_FOLDER) => Some(ClosedReason::NoFolder),
             _ => why.contains(drive::START_AGAIN).then_some(ClosedReason::NeedsRestart),
         }
     }
@@ -517,7 +528,7 @@ pub fn judge_founding_drives(
         let found =
             mounted.iter().any(|mounted| mounted.identity.drive == drive.id) || refused.iter().any(|refused| refused.drive == drive.id);
         if !found {
-            let reason = "no folder of the node's file holds it: put its folder back into the file".to_owned();
+            let reason = FOUNDER_WITHOUT_FOLDER.to_owned();
             refused.push(RefusedDrive { drive: drive.id, label: drive.label.clone(), reason });
         }
     }
@@ -579,6 +590,17 @@ mod tests {
     fn the_released_texts_keep_their_reasons() {
         let reasons = ["it hangs", "it was removed from the cluster", "Bring it back and start again"].map(ClosedReason::decode);
         assert_eq!(reasons, [ClosedReason::Hangs, ClosedReason::Removed, ClosedReason::NeedsRestart].map(Some));
+    }
+
+    #[test]
+    fn a_drive_without_a_folder_is_decoded_from_the_refusals_and_from_the_released_texts() {
+        let released = [
+            "no folder of the node's file holds it: put its folder back into the file",
+            "no folder holds it: mount its disk, or list its folder in the node's file",
+        ];
+        for why in [FOUNDER_WITHOUT_FOLDER, WITHOUT_FOLDER].into_iter().chain(released) {
+            assert_eq!(ClosedReason::decode(why), Some(ClosedReason::NoFolder), "{why}");
+        }
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! Errors of a state, and the barrier that confines a panic to one replica.
 
+use crate::reason::{OF_STATE, newer_version};
 use crate::rows::StorageFailure;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The state of a replica cannot be read or written; the replica stops.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("state: {reason}")]
+#[error("{}{reason}", OF_STATE)]
 pub(crate) struct Error {
     reason: String,
     kind: Kind,
@@ -29,8 +30,7 @@ impl Error {
 
     /// The group applies its commands at `version`, and this program knows them up to `known`.
     pub(crate) fn newer(version: u32, known: u32) -> Error {
-        let reason = format!("its group uses command version {version}, but this program supports only up to {known}: run a newer one");
-        Error { reason, kind: Kind::Newer }
+        Error { reason: newer_version(version, known), kind: Kind::Newer }
     }
 
     /// What is there is good, and of a newer program.

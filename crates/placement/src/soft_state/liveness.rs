@@ -17,6 +17,14 @@ use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// Why a drive counts as closed if the heartbeat of its node leaves it out. The leader sends it as text, so its words stay.
+const UNREPORTED: &str = "its node does not have it open";
+
+/// Whether the reason `why` a drive is closed is only that its node does not report it.
+pub fn is_unreported(why: &str) -> bool {
+    why.starts_with(UNREPORTED)
+}
+
 /// The most silence that one tick may add, whatever the clock says.
 pub const TICK_MAX: Duration = Duration::from_secs(1);
 /// Voters on a drive are replaced once its node has reported it closed for this long. Until then a restart may bring it back. Metadata is
@@ -180,7 +188,7 @@ impl Liveness {
         for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In) {
             drives.entry(drive.id).or_insert_with(|| DriveHealth {
                 drive: drive.id,
-                closed: Some("its node does not have it open".to_owned()),
+                closed: Some(UNREPORTED.to_owned()),
                 without_replicas: false,
                 free_bytes: 0,
                 total_bytes: 0,
@@ -404,7 +412,7 @@ impl NodeHealth {
 
     /// Why a drive of the node takes no slots, by what the node said of it.
     fn trouble(&self, drive: DriveId) -> Option<Exclusion> {
-        let Some(health) = self.drives.get(&drive) else { return Some(Exclusion::Drive("its node does not have it open".into())) };
+        let Some(health) = self.drives.get(&drive) else { return Some(Exclusion::Drive(UNREPORTED.into())) };
         let DriveHealth { free_bytes, total_bytes, .. } = *health;
         let takes_slots = total_bytes == 0 || takes_slots(free_bytes, total_bytes);
         match &health.closed {
@@ -694,6 +702,7 @@ mod tests {
         liveness.heard(&map, short);
         let closed = [(65_537, "path shows another drive"), (131_073, "its node does not have it open")];
         assert_eq!(liveness.closed(), closed.map(|(drive, why)| (DriveId(drive), why.to_string())));
+        assert_eq!(Vec::from_iter(liveness.closed().iter().map(|(_, why)| is_unreported(why))), [false, true]);
         let unusable: Vec<_> = liveness.unusable(&map).into_iter().map(|(drive, why)| format!("{drive} {why:?}")).collect();
         assert_eq!(
             unusable,

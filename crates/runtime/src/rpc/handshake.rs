@@ -61,9 +61,9 @@ pub(crate) enum Error {
     Key(io::Error),
     #[error("the peer hung up on TLS: it is stopping, or runs an older release ({0})")]
     NoTls(io::Error),
-    #[error("the peer runs an older release, without TLS, which this cluster no longer accepts: upgrade it")]
+    #[error("{}, without TLS, which this cluster no longer accepts: upgrade it", OLDER_PEER)]
     Plain,
-    #[error("the peer runs an older release, which does not know this cluster's level: upgrade it")]
+    #[error("{}, which does not know this cluster's level: upgrade it", OLDER_PEER)]
     Level,
     #[error("no {awaited} within {wait:?}")]
     Silent { awaited: &'static str, wait: Duration },
@@ -73,6 +73,29 @@ impl Error {
     /// What the failure of a TLS handshake means.
     pub fn of_tls(error: io::Error) -> Error {
         if error.kind() == io::ErrorKind::InvalidData { Error::Key(error) } else { Error::NoTls(error) }
+    }
+}
+
+/// The words with which a handshake refuses a peer whose release is too old for the cluster.
+pub const OLDER_PEER: &str = "the peer runs an older release";
+
+/// What the text of a failed handshake means, where a caller acts on it. Nodes pass such texts on, so their words stay.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum HandshakeReason {
+    /// This end has refused the release of its peer.
+    OlderPeer,
+    /// The peer has refused the release of this end.
+    VersionRefused,
+}
+
+impl HandshakeReason {
+    /// That of a message which quotes the error of a call.
+    pub fn decode(message: &str) -> Option<HandshakeReason> {
+        if message.contains(OLDER_PEER) {
+            return Some(HandshakeReason::OlderPeer);
+        }
+        message.contains(&Error::Refused(Verdict::Version).to_string()).then_some(HandshakeReason::VersionRefused)
     }
 }
 
@@ -330,6 +353,23 @@ mod tests {
 
     fn end(node: u64) -> Identity {
         Identity::new(NodeId(node), ClusterId(7), Secret(b"secret".as_slice().into()))
+    }
+
+    #[test]
+    fn refusals_of_a_release_are_decoded_from_the_errors_and_from_the_released_texts() {
+        let decode = |error: Error| HandshakeReason::decode(&error.to_string());
+        assert_eq!(decode(Error::Plain), Some(HandshakeReason::OlderPeer));
+        assert_eq!(decode(Error::Level), Some(HandshakeReason::OlderPeer));
+        assert_eq!(decode(Error::Refused(Verdict::Version)), Some(HandshakeReason::VersionRefused));
+        assert_eq!(decode(Error::Refused(Verdict::Secret)), None);
+        assert_eq!(decode(Error::NoTls(io::ErrorKind::UnexpectedEof.into())), None, "the peer may only be stopping");
+        for (released, reason) in [
+            ("the peer runs an older release, without TLS, which this cluster no longer accepts: upgrade it", HandshakeReason::OlderPeer),
+            ("the peer runs an older release, which does not know this cluster's level: upgrade it", HandshakeReason::OlderPeer),
+            ("refused: another version of the protocol", HandshakeReason::VersionRefused),
+        ] {
+            assert_eq!(HandshakeReason::decode(released), Some(reason), "{released}");
+        }
     }
 
     /// The listener's outcome, where each end sees the given binding.

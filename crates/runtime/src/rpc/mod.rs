@@ -22,7 +22,7 @@ mod trust;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-pub use handshake::ANNOUNCED_LEVEL;
+pub use handshake::{ANNOUNCED_LEVEL, HandshakeReason, OLDER_PEER};
 pub use incoming::CONNECTIONS_MAX;
 pub use invited::{JOIN, call_invited};
 use protocol::{ClusterId, NodeId};

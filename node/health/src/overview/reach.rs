@@ -2,12 +2,13 @@
 
 use super::judging::Finding;
 use super::{ClusterView, Overview, Root};
-use crate::cause::{CauseKind, OLDER_PEER};
+use crate::cause::CauseKind;
 use node_local::facts::NodeFacts;
 use node_local::report::{NodeSurvey, ReportAnswer};
 use placement::level::LEVEL_9;
 use placement::{LiveMap, MapNode, Reachability};
 use protocol::{ClusterMap, Node, NodeId};
+use runtime::rpc::OLDER_PEER;
 use std::collections::BTreeMap;
 
 /// Counts the nodes whose release does not know `level` as silent. They answer a command that has not learnt the level yet, but the

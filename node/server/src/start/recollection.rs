@@ -263,8 +263,7 @@ pub(super) async fn judge(
     let mut folders = std::mem::take(refused);
     for drive in map.drives_of(node).filter(|drive| mounted.iter().all(|mounted| mounted.identity.drive != drive.id)) {
         let folder = folders.extract_if(.., |folder| folder.drive == drive.id || folder.label == drive.label).next();
-        let reason = "no folder holds it: mount its disk, or list its folder in the node's file";
-        let unlisted = || RefusedDrive { drive: drive.id, label: drive.label.clone(), reason: reason.to_owned() };
+        let unlisted = || RefusedDrive { drive: drive.id, label: drive.label.clone(), reason: drives::WITHOUT_FOLDER.to_owned() };
         refused.push(folder.map_or_else(unlisted, |folder| renamed(folder, drive.id)));
     }
     for RefusedDrive { label, .. } in folders {

@@ -1,7 +1,7 @@
 //! Superblocks on a drive in memory: what is refused, and power cuts.
 
 use super::memory_disk::{Draw, MemoryDisk};
-use drive::{Inspection, format, inspect, mount};
+use drive::{Inspection, format, inspect, is_newer_format, mount};
 use protocol::{ClusterId, DriveId};
 
 const CLUSTER: ClusterId = ClusterId(42);
@@ -109,11 +109,16 @@ fn a_superblock_of_a_newer_build_is_left_alone_and_rot_does_not_pass_for_one() {
         }
         let before = copies.map(|copy| disk.content(copy));
         let said = refusal(&disk, CLUSTER, DRIVE);
-        assert!(said.contains("start a newer build") && !said.contains("replace"), "{said}");
+        assert!(is_newer_format(&said) && !said.contains("replace"), "{said}");
         assert!(format(&disk.disk(), CLUSTER, DRIVE).is_err());
         assert_eq!(copies.map(|copy| disk.content(copy)), before);
         copies.iter().for_each(|copy| disk.rot(copy, 8));
         let said = refusal(&disk, CLUSTER, DRIVE);
-        assert!(said.contains("corrupted superblock") && !said.contains("newer"), "{said}");
+        assert!(said.contains("corrupted superblock") && !said.contains("newer") && !is_newer_format(&said), "{said}");
     }
+}
+
+#[test]
+fn the_released_refusal_of_a_newer_superblock_is_decoded() {
+    assert!(is_newer_format("its superblock has format version 2, this build reads 1. The drive is not damaged: start a newer build"));
 }
