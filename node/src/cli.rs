@@ -2,7 +2,7 @@
 //!
 //! A command reads its flags and files, calls the library, and prints: results to stdout, remarks to stderr.
 
-// Must come first: its `println!` shadows the standard one in the modules below.
+// Must come first: only the modules below it see its macros `out!`, `outln!` and `errln!`.
 #[macro_use]
 pub mod output;
 
@@ -68,6 +68,7 @@ mod allocator;
 mod author;
 mod certificate;
 pub mod class;
+mod command_table;
 mod data_folder;
 pub mod default_config;
 mod drain;

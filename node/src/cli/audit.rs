@@ -1,7 +1,9 @@
 //! Has a node log each command that may change the cluster: once as it begins, and once with its outcome.
 //!
-//! Always holds: a new command is logged unless it is exempted here. The log never stops a command: one may be needed to repair the nodes.
+//! Always holds: a new command is logged unless its [row](CommandRow) exempts it. The log never stops a command: one may be needed to
+//! repair the nodes.
 
+use crate::cli::command_table::{Audit, CommandRow};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{FIND_WAIT, Failure, author, data_folder};
 use clap::parser::ValueSource;
@@ -10,11 +12,6 @@ use node::operator::Operator;
 use runtime::time::now;
 use std::path::PathBuf;
 
-/// The last words of commands that only read, or that run before or as a node.
-const EXEMPT: &str = "bootstrap completions failed get health init inspect join list manual node ok-to-stop plan secret settings show \
-    server status test trace up usage verify wait";
-/// Commands that only read unless they get an argument.
-const READING_WHEN_BARE: [&str; 1] = ["uploads"];
 /// Arguments that say nothing about the change, and those that may hold a secret.
 const IRRELEVANT: [&str; 4] = ["config", "data", "json", "log"];
 const SECRET: [&str; 3] = ["url", "secret", "token"];
@@ -31,15 +28,18 @@ impl AuditedCommand {
     /// `None` if the command changes nothing.
     pub fn of(keepstone: &Command, matches: &ArgMatches) -> Option<AuditedCommand> {
         let (text, (commands, matches)) = (text(keepstone, matches), path(keepstone, matches));
-        let command = commands[commands.len() - 1];
-        let (name, arguments) = (command.get_name(), arguments(command, matches));
         let flag = |id| matches.try_get_one::<bool>(id).ok().flatten().copied();
-        let only_reads = EXEMPT.split(' ').any(|exempt| exempt == name) || (READING_WHEN_BARE.contains(&name) && arguments.is_empty());
-        // The preview of `bucket restore` issues a key for itself.
-        let is_preview = flag("apply") == Some(false) && !text.starts_with("keepstone bucket restore ");
-        // No node runs yet, and the last word is that of another command too.
-        let is_adoption = text.starts_with("keepstone node adopt ");
-        if only_reads || is_adoption || flag("dry_run") == Some(true) || is_preview {
+        let is_preview = flag("apply") == Some(false) || flag("dry_run") == Some(true);
+        let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let may_change = match CommandRow::of(&name(&commands)).audit {
+            Audit::Never => false,
+            Audit::With(id) => is_given(id),
+            Audit::WithArguments => !arguments(commands[commands.len() - 1], matches).is_empty(),
+            Audit::UnlessPreview => !is_preview,
+            Audit::UnlessPreviewWithout(id) => !is_preview || is_given(id),
+            Audit::Always => true,
+        };
+        if !may_change {
             return None;
         }
         let path = |id| matches.try_get_one::<PathBuf>(id).ok().flatten().cloned();
@@ -59,6 +59,11 @@ pub fn path<'a>(keepstone: &'a Command, mut matches: &'a ArgMatches) -> (Vec<&'a
         matches = inner;
     }
     (commands, matches)
+}
+
+/// The words after `keepstone` that call the last command of a [`path`].
+pub fn name(path: &[&Command]) -> String {
+    path[1..].iter().map(|command| command.get_name()).collect::<Vec<_>>().join(" ")
 }
 
 /// The command line as the log shows it, without secrets.
@@ -120,7 +125,39 @@ pub async fn run(audited: Option<AuditedCommand>, work: impl Future<Output = Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Arg;
+    use clap::{Arg, CommandFactory};
+
+    fn is_audited(line: &str) -> bool {
+        let matches = crate::Cli::command().try_get_matches_from(format!("keepstone {line} --config node.toml").split(' ')).unwrap();
+        AuditedCommand::of(&crate::Cli::command(), &matches).is_some()
+    }
+
+    #[test]
+    fn a_verification_is_audited_if_it_accepts_differences() {
+        assert!(is_audited("replication verify photos --accept missing"));
+        assert!(!is_audited("replication verify photos --bytes"));
+    }
+
+    #[test]
+    fn a_preview_is_audited_only_if_it_may_change_something() {
+        let restore = "bucket restore photos --time 2027-01-31T14:30:00Z";
+        for line in ["metadata-group confirm", "metadata-group confirm --dry-run", "recover --finish", "recover --apply", restore] {
+            assert!(is_audited(line), "{line}");
+        }
+        for line in ["recover", "clock accept", "node invite --dry-run"] {
+            assert!(!is_audited(line), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_help_of_a_preview_that_enters_volumes_says_so() {
+        let keepstone = crate::Cli::command();
+        let confirm = keepstone.find_subcommand("metadata-group").and_then(|group| group.find_subcommand("confirm"));
+        for (command, long) in [(confirm, "dry-run"), (keepstone.find_subcommand("recover"), "finish")] {
+            let flag = command.unwrap().get_arguments().find(|flag| flag.get_long() == Some(long)).unwrap();
+            assert!(flag.get_help().unwrap().to_string().contains("forgotten volumes"), "--{long}");
+        }
+    }
 
     #[test]
     fn a_url_with_a_password_is_withheld_in_whichever_argument_it_stands() {

@@ -4,7 +4,8 @@
 //! refused never falls back to a store on this machine. An answer that ends early is a failure.
 
 use crate::cli::apply::Declaration;
-use crate::cli::endpoint_rules::{Judgement, Reach, SentFile};
+use crate::cli::command_table::{Reach, SentFile};
+use crate::cli::endpoint_rules::Judgement;
 use crate::cli::{Failure, files, output};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, Uri, header};

@@ -47,7 +47,7 @@ pub fn run(mut keepstone: Command) -> Result<(), Failure> {
             let mut explained = shared.clone();
             for (path, one) in runnable("keepstone", command) {
                 let reach = endpoint_rules::describe(path.trim_start_matches("keepstone "), one);
-                let reach = reach.as_deref().unwrap_or("UNDECIDED in node/src/cli/endpoint_rules.rs.");
+                let reach = reach.as_deref().unwrap_or("UNDECIDED in node/src/cli/command_table.rs.");
                 page += &format!("\n**`{}`** {reach}", synopsis(&path, one, &explained));
                 page += &if std::ptr::eq(one, command) { "\n".to_owned() } else { format!("  \n{}{}\n", about(one), former_names(one)) };
                 let lines: Vec<String> = arguments(one).map(explain).filter(|line| !explained.contains(line)).collect();

@@ -74,7 +74,8 @@ pub enum GroupCommand {
     Restore(restore::Flags),
     /// Accept what a group recovery or restore has lost, so that space is reclaimed and lifecycles resume. Deletes nothing without --apply
     ///
-    /// It first prints what would be deleted. Also run it if `status` reports blobs that no object references
+    /// It first prints what would be deleted. To count that, even the preview enters forgotten volumes into the metadata again.
+    /// Also run it if `status` reports blobs that no object references
     Confirm(confirm::Flags),
 }
 

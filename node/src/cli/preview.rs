@@ -7,7 +7,7 @@
 
 use clap::{Arg, Args};
 
-// The audit log goes by these ids. It skips every command with `dry_run`, but must log the preview of `bucket restore`, which issues a key.
+// The audit log tells a preview by the id `apply`. Whether it logs one stands in the row of the command.
 #[derive(Args)]
 pub struct PreviewFlags {
     /// Make the changes
@@ -21,4 +21,9 @@ pub struct PreviewFlags {
 /// Gives `--apply` the `help` of one command. It is for `mut_args`, which unlike `mut_arg` keeps the order of the arguments.
 pub fn apply_help(help: &'static str) -> impl Fn(Arg) -> Arg {
     move |argument| if argument.get_id() == "apply" { argument.help(help) } else { argument }
+}
+
+/// The same for `--dry-run`, in a command whose preview may change something.
+pub fn preview_help(help: &'static str) -> impl Fn(Arg) -> Arg {
+    move |argument| if argument.get_id() == "preview" { argument.help(help) } else { argument }
 }

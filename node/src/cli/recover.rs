@@ -31,7 +31,8 @@ pub struct Flags {
     /// Also carry out the step that formats, gives up or loses something. It is refused unless the plan still has this digest
     #[arg(long, value_name = "DIGEST", requires = "apply", conflicts_with = "preview")]
     accept: Option<String>,
-    /// End a recovery: first confirm the permissions, and then the deletion of what has lost its metadata
+    /// End a recovery: first confirm the permissions, and then the deletion of what has lost its metadata.
+    /// Even its preview may enter forgotten volumes into the metadata again
     #[arg(long, conflicts_with = "backup")]
     finish: bool,
     /// Restore from this folder of backups, or the URL of their bucket. Default: the metadata copy on the drives

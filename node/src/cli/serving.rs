@@ -3,7 +3,8 @@
 //! Always holds: the node parses and judges each command itself, whatever its client has checked. Commands run on the main thread, which
 //! serves no request. A panic ends only its command.
 
-use crate::cli::endpoint_rules::{Judgement, Reach, SentFile};
+use crate::cli::command_table::{Reach, SentFile};
+use crate::cli::endpoint_rules::Judgement;
 use crate::cli::served::{self, ServedCommand};
 use crate::cli::{Failure, audit, waiting};
 use clap::{ArgMatches, Command};

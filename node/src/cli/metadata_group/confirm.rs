@@ -1,7 +1,7 @@
 //! `keepstone metadata-group confirm`: says what a confirmation of losses would delete, and gives it.
 
 use crate::cli::lost_objects::BucketNames;
-use crate::cli::preview::{PreviewFlags, apply_help};
+use crate::cli::preview::{PreviewFlags, apply_help, preview_help};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use node::plural::count;
@@ -9,8 +9,12 @@ use placement::feature;
 use repair::{Inventory, LossReview};
 use runtime::time::now;
 
+const PREVIEW_HELP: &str =
+    "Say what would be deleted, and delete nothing. It may enter forgotten volumes into the metadata again. This is the default";
+
 #[derive(clap::Args)]
 #[command(mut_args = apply_help("Permanently delete what is listed"))]
+#[command(mut_args = preview_help(PREVIEW_HELP))]
 pub struct Flags {
     #[command(flatten)]
     store: StoreFlags,
