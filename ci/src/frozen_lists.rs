@@ -41,9 +41,9 @@ const READERS: &[(&str, &str)] = &[
     ("node/recovery/src/agent.rs", GROUPS),
     ("node/local/src/settings.rs", FOUNDING),
     ("node/server/src/start/", FOUNDING),
-    ("node/src/cli/init.rs", FOUNDING),
-    ("node/src/cli/metadata_group/restore.rs", GROUPS),
-    ("node/src/cli/setup.rs", FOUNDING),
+    ("node/src/cli/commands/init.rs", FOUNDING),
+    ("node/src/cli/commands/metadata_group/restore.rs", GROUPS),
+    ("node/src/cli/startup/setup.rs", FOUNDING),
 ];
 
 /// What is wrong in the product's sources, and the readers that read no list.

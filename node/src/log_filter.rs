@@ -1,7 +1,7 @@
 //! Log filters keep working with the module names of earlier releases.
 //!
 //! The *target* of a log line is the path of the module that writes it, and a directive such as `node::drives=debug` applies to all
-//! targets that begin with its name. That code is now in other crates, so each directive is repeated for today's targets.
+//! targets that begin with its name. That code has moved since, so each directive is repeated for today's targets.
 
 /// The modules that hold what this library shows directly below `node::`, before [`MOVES`].
 const HOMES: [&str; 6] =
@@ -9,6 +9,17 @@ const HOMES: [&str; 6] =
 
 /// A module's released target, and today's.
 const MOVES: &[(&str, &str)] = &[
+    ("keepstone::cli::apply", "keepstone::cli::commands::apply"),
+    ("keepstone::cli::certificate", "keepstone::cli::startup::certificate"),
+    ("keepstone::cli::first_login", "keepstone::cli::startup::first_login"),
+    ("keepstone::cli::node", "keepstone::cli::commands::node"),
+    ("keepstone::cli::node_folders", "keepstone::cli::startup::node_folders"),
+    ("keepstone::cli::run_as", "keepstone::cli::startup::run_as"),
+    ("keepstone::cli::running", "keepstone::cli::startup::running"),
+    ("keepstone::cli::secret_watch", "keepstone::cli::startup::secret_watch"),
+    ("keepstone::cli::server", "keepstone::cli::commands::server"),
+    ("keepstone::cli::serving", "keepstone::cli::endpoint::serving"),
+    ("keepstone::cli::up", "keepstone::cli::commands::up"),
     ("node_operator::export", "node_recovery::export"),
     ("node_operator::recover", "node_recovery::offline"),
     ("node_operator::recovery_number", "node_recovery::recovery_number"),
@@ -108,6 +119,15 @@ mod tests {
             for (_, target) in targets {
                 assert_eq!(narrow.would_enable(target, &Level::DEBUG), target == own, "{module} and {target}");
             }
+        }
+    }
+
+    #[test]
+    fn a_directive_for_a_file_of_the_command_line_follows_it_into_its_folder() {
+        let targets = ["keepstone::cli::commands::apply::start", "keepstone::cli::startup::certificate"];
+        for (module, shown) in [("cli::apply", [true, false]), ("cli::certificate", [false, true]), ("cli", [true, true])] {
+            let filter: Targets = super::expand(&format!("warn,keepstone::{module}=debug")).parse().unwrap();
+            assert_eq!(targets.map(|target| filter.would_enable(target, &Level::DEBUG)), shown, "{module}");
         }
     }
 

@@ -6,6 +6,7 @@
 mod cli;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use cli::commands;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::LazyLock;
@@ -32,22 +33,22 @@ struct Cli {
 // In the order of `--help`, which `cli::help` divides by task. An alias is a command's former name: the audit log goes on using it.
 #[derive(Subcommand)]
 enum Command {
-    Up(Box<cli::up::Up>),
+    Up(Box<commands::up::Up>),
     /// Show the store's health, and what to do about each problem. Exits with 0 only if all is well
-    Status(cli::status::Flags),
+    Status(commands::status::Flags),
     /// Print a link that logs in to the web console for an hour. It works even if most nodes are down
-    Console(cli::console::Flags),
+    Console(commands::console::Flags),
     /// Create, list, show, restore and remove buckets
     #[command(subcommand)]
-    Bucket(cli::bucket::BucketCommand),
+    Bucket(commands::bucket::BucketCommand),
     /// Create, list, rotate and remove the keys that S3 clients sign in with
     #[command(subcommand, alias = "identity")]
-    AccessKey(cli::access_key::AccessKeyCommand),
-    Apply(cli::apply::Flags),
-    Server(Box<cli::server::Server>),
+    AccessKey(commands::access_key::AccessKeyCommand),
+    Apply(commands::apply::Flags),
+    Server(Box<commands::server::Server>),
 
-    Plan(cli::plan::Flags),
-    Init(Box<cli::init::Init>),
+    Plan(commands::plan::Flags),
+    Init(Box<commands::init::Init>),
     /// Run this machine's node; add, list and remove nodes
     #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
     Node {
@@ -60,21 +61,21 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         status_file: Option<PathBuf>,
         /// Only for tests: how often lifecycle rules are applied
-        #[arg(long, value_name = "DURATION", hide = true, value_parser = cli::duration::between(cli::duration::or_seconds, "1s", "1d"))]
+        #[arg(long, value_name = "DURATION", hide = true, value_parser = cli::flags::duration::between(cli::flags::duration::or_seconds, "1s", "1d"))]
         lifecycle_every: Option<std::time::Duration>,
         #[command(flatten)]
-        stop: cli::running::StopFlags,
+        stop: cli::startup::running::StopFlags,
     },
     /// List, add, replace and remove drives
     #[command(subcommand)]
     Drive(DriveCommand),
     #[command(flatten)]
-    Change(cli::reshape::ClusterChange),
+    Change(commands::reshape::ClusterChange),
     /// List and split the partitions of the metadata
     #[command(subcommand)]
-    Partition(cli::partition::PartitionCommand),
+    Partition(commands::partition::PartitionCommand),
     /// Print the cluster-wide settings, and say where this node's files differ
-    Settings(cli::settings::Flags),
+    Settings(commands::settings::Flags),
     /// Format the drives of a NEW cluster with hand-written files. Run it once on each node, before its first start; `init` is simpler
     Bootstrap {
         /// The node's configuration file
@@ -86,76 +87,76 @@ enum Command {
 
     /// Create, list and remove accounts, which own buckets and users
     #[command(subcommand)]
-    Account(cli::account::AccountCommand),
+    Account(commands::account::AccountCommand),
     /// Create, list and remove users, which have access keys and policies
     #[command(subcommand)]
-    User(cli::user::UserCommand),
+    User(commands::user::UserCommand),
     /// Store, attach and test the policies that say what users may do
     #[command(subcommand)]
-    Policy(cli::policy::PolicyCommand),
+    Policy(commands::policy::PolicyCommand),
     /// Create, list and remove roles, for temporary credentials
     #[command(subcommand)]
-    Role(cli::role::RoleCommand),
+    Role(commands::role::RoleCommand),
     /// Trust OpenID Connect providers, such as a Kubernetes cluster. Their tokens can then assume roles
     #[command(subcommand)]
-    Oidc(cli::oidc::ProviderCommand),
+    Oidc(commands::oidc::ProviderCommand),
     /// Limit how much an account or a bucket may store
     #[command(subcommand)]
-    Quota(cli::quota::QuotaCommand),
+    Quota(commands::quota::QuotaCommand),
     /// Limit the requests and the bandwidth of an account
     #[command(subcommand, alias = "limit")]
-    RateLimit(cli::rate_limit::RateLimitCommand),
+    RateLimit(commands::rate_limit::RateLimitCommand),
     /// Create, list and remove the tokens of the admin API
     #[command(subcommand)]
-    Token(cli::token::TokenCommand),
+    Token(commands::token::TokenCommand),
     /// Create, list, reset and remove the logins of operators, for the console
     #[command(subcommand)]
-    Operator(cli::operator::OperatorCommand),
+    Operator(commands::operator::OperatorCommand),
     /// Let people sign in to the console through an OpenID Connect provider
     #[command(subcommand)]
-    SignOn(cli::sign_on::SignOnCommand),
+    SignOn(commands::sign_on::SignOnCommand),
 
     /// Show how much each account, bucket and storage class holds
-    Usage(cli::usage::Flags),
+    Usage(commands::usage::Flags),
     /// Show S3 requests live, from all nodes. It runs until it is interrupted
-    Trace(cli::trace::Flags),
+    Trace(commands::trace::Flags),
     /// Ask one node whether it can serve objects. Exits with 0 only if it can; `status` judges the whole cluster
-    Health(cli::health::Flags),
+    Health(commands::health::Flags),
     /// Verify all stored data now, and repair damage. Exits with 0 only if all was read and nothing is damaged
     ///
     /// Clients have priority. The scrub goes on if this command is interrupted; run it again to follow it
-    Scrub(cli::scrub::Flags),
+    Scrub(commands::scrub::Flags),
 
-    Import(Box<cli::import::Flags>),
-    Export(Box<cli::export::Flags>),
+    Import(Box<commands::import::Flags>),
+    Export(Box<commands::export::Flags>),
     /// Create, list and rotate the keys of server-side encryption. `export` prints the store secret, which backups need
     #[command(subcommand, alias = "key")]
-    EncryptionKey(cli::encryption_key::EncryptionKeyCommand),
+    EncryptionKey(commands::encryption_key::EncryptionKeyCommand),
     /// Add, list and remove the webhooks that buckets send events to
     #[command(subcommand, alias = "target")]
-    Webhook(cli::webhook::WebhookCommand),
+    Webhook(commands::webhook::WebhookCommand),
     /// Show or set when unfinished multipart uploads are aborted
-    Uploads(cli::uploads::Flags),
+    Uploads(commands::uploads::Flags),
 
     /// Create, schedule, list and verify backups of the metadata
     #[command(subcommand)]
-    Backup(cli::backup::BackupCommand),
+    Backup(commands::backup::BackupCommand),
     /// Name buckets in other stores, as destinations of replication and backups
     #[command(subcommand)]
-    Remote(cli::remotes::RemoteCommand),
+    Remote(commands::remotes::RemoteCommand),
     /// Watch, pause and verify the replication of buckets; accept replicas
     #[command(subcommand)]
-    Replication(cli::replication::ReplicationCommand),
-    Recover(Box<cli::recover::Flags>),
+    Replication(commands::replication::ReplicationCommand),
+    Recover(Box<commands::recover::Flags>),
     /// List the objects that cannot be read; salvage data that has no metadata
     #[command(subcommand, alias = "objects")]
-    LostObjects(cli::lost_objects::LostObjectsCommand),
+    LostObjects(commands::lost_objects::LostObjectsCommand),
     /// Show, restore and recover the Raft groups that hold the metadata
     #[command(subcommand, alias = "group")]
-    MetadataGroup(cli::metadata_group::GroupCommand),
+    MetadataGroup(commands::metadata_group::GroupCommand),
     /// Accept the nodes' clocks after a wrong date or a long stop
     #[command(subcommand)]
-    Clock(cli::clock::ClockCommand),
+    Clock(commands::clock::ClockCommand),
 
     /// Print the completion script for a shell
     Completions {
@@ -179,40 +180,40 @@ enum Command {
 #[derive(Subcommand)]
 enum DriveCommand {
     /// List each drive's state, used space, latency, errors and last scrub
-    List(cli::drive_list::Flags),
-    Add(cli::drive_add::Add),
-    Failover(cli::drive_failover::Failover),
+    List(commands::drive_list::Flags),
+    Add(commands::drive_add::Add),
+    Failover(commands::drive_failover::Failover),
     #[command(flatten)]
-    Replace(cli::drive::Drive),
+    Replace(commands::drive::Drive),
     #[command(flatten)]
-    Change(cli::reshape::DriveChange),
+    Change(commands::reshape::DriveChange),
 }
 
 #[derive(Subcommand)]
 enum NodeCommand {
-    Invite(cli::join::Invite),
-    Join(Box<cli::join::Join>),
-    Adopt(Box<cli::adopt::Adopt>),
+    Invite(commands::join::Invite),
+    Join(Box<commands::join::Join>),
+    Adopt(Box<commands::adopt::Adopt>),
     #[command(flatten)]
-    Change(cli::reshape::NodeChange),
+    Change(commands::reshape::NodeChange),
     /// Ask whether reads and writes go on without these nodes. Exits with 0 only if they do
-    OkToStop(cli::ok_to_stop::Flags),
+    OkToStop(commands::ok_to_stop::Flags),
 }
 
 fn main() -> ExitCode {
-    if cli::mc::is_called() {
-        return cli::mc::run();
+    if commands::mc::is_called() {
+        return commands::mc::run();
     }
     node_local::report::COMMIT.get_or_init(|| COMMIT);
-    let (Cli { command, log, remote }, matches) = cli::default_config::parse(cli::help::by_task(Cli::command()));
+    let (Cli { command, log, remote }, matches) = cli::flags::default_config::parse(cli::help::by_task(Cli::command()));
     let definition = Cli::command();
     cli::process::run(&log, async {
-        if let Some(call) = remote.call(&cli::endpoint_rules::Judgement::of(&definition, &matches))? {
+        if let Some(call) = remote.call(&cli::endpoint::rules::Judgement::of(&definition, &matches))? {
             return call.run().await;
         }
         let audited = cli::audit::AuditedCommand::of(&definition, &matches);
         // It is idle unless the command starts a node.
-        let serving = cli::serving::CommandLine { definition: Cli::command, dispatch: dispatch_parsed }.serve();
+        let serving = cli::endpoint::serving::CommandLine { definition: Cli::command, dispatch: dispatch_parsed }.serve();
         runtime::select! {
             result = cli::audit::run(audited, Box::pin(dispatch(command))) => result,
             never = serving => match never {},
@@ -220,68 +221,68 @@ fn main() -> ExitCode {
     })
 }
 
-fn dispatch_parsed(matches: &ArgMatches) -> Result<cli::serving::CommandWork, clap::Error> {
+fn dispatch_parsed(matches: &ArgMatches) -> Result<cli::endpoint::serving::CommandWork, clap::Error> {
     Ok(Box::pin(dispatch(Cli::from_arg_matches(matches)?.command)))
 }
 
 async fn dispatch(command: Command) -> Result<(), cli::Failure> {
     match command {
-        Command::Up(up) => cli::up::run(*up).await,
-        Command::Server(server) => cli::server::run(*server).await,
-        Command::Apply(flags) => cli::apply::run(flags).await,
-        Command::Plan(flags) => cli::plan::run(&flags),
-        Command::Init(init) => cli::init::run(&init),
-        Command::Bootstrap { config } => cli::bootstrap::run(&config).await,
-        Command::Drive(DriveCommand::List(flags)) => cli::drive_list::run(flags).await,
+        Command::Up(up) => commands::up::run(*up).await,
+        Command::Server(server) => commands::server::run(*server).await,
+        Command::Apply(flags) => commands::apply::run(flags).await,
+        Command::Plan(flags) => commands::plan::run(&flags),
+        Command::Init(init) => commands::init::run(&init),
+        Command::Bootstrap { config } => commands::bootstrap::run(&config).await,
+        Command::Drive(DriveCommand::List(flags)) => commands::drive_list::run(flags).await,
         Command::Drive(DriveCommand::Add(add)) => add.run().await,
         Command::Drive(DriveCommand::Failover(failover)) => failover.run().await,
-        Command::Drive(DriveCommand::Replace(command)) => Ok(cli::drive::run(command).await?),
+        Command::Drive(DriveCommand::Replace(command)) => Ok(commands::drive::run(command).await?),
         Command::Drive(DriveCommand::Change(change)) => change.run().await,
-        Command::Bucket(command) => cli::bucket::run(command).await,
+        Command::Bucket(command) => commands::bucket::run(command).await,
         Command::Change(change) => change.run().await,
-        Command::Partition(command) => cli::partition::run(command).await,
-        Command::MetadataGroup(command) => cli::metadata_group::run(command).await,
-        Command::Backup(command) => cli::backup::run(command).await,
+        Command::Partition(command) => commands::partition::run(command).await,
+        Command::MetadataGroup(command) => commands::metadata_group::run(command).await,
+        Command::Backup(command) => commands::backup::run(command).await,
         Command::Recover(flags) => flags.run().await,
-        Command::LostObjects(command) => cli::lost_objects::run(command).await,
-        Command::Import(flags) => cli::import::run(*flags).await,
-        Command::Export(flags) => cli::export::run(*flags).await,
-        Command::Clock(command) => cli::clock::run(command).await,
-        Command::Uploads(flags) => cli::uploads::run(flags).await,
-        Command::Account(command) => cli::account::run(command).await,
-        Command::Usage(flags) => cli::usage::run(flags).await,
-        Command::Quota(command) => cli::quota::run(command).await,
-        Command::RateLimit(command) => cli::rate_limit::run(command).await,
-        Command::User(command) => cli::user::run(command).await,
-        Command::Webhook(command) => cli::webhook::run(command).await,
-        Command::Remote(command) => cli::remotes::run(command).await,
-        Command::Replication(command) => cli::replication::run(command).await,
-        Command::Policy(command) => cli::policy::run(command).await,
-        Command::Role(command) => cli::role::run(command).await,
-        Command::Oidc(command) => cli::oidc::run(command).await,
-        Command::AccessKey(command) => cli::access_key::run(command).await,
-        Command::EncryptionKey(command) => cli::encryption_key::run(command).await,
-        Command::Scrub(flags) => cli::scrub::run(flags).await,
-        Command::Health(flags) => cli::health::run(flags).await,
-        Command::Console(flags) => cli::console::run(flags).await,
-        Command::Token(command) => cli::token::run(command).await,
-        Command::Operator(command) => cli::operator::run(command).await,
-        Command::SignOn(command) => cli::sign_on::run(command).await,
-        Command::Trace(flags) => cli::trace::run(flags).await,
-        Command::Completions { shell } => cli::reference::completions(Cli::command(), shell),
-        Command::Manual { folder: Some(folder), .. } => cli::reference::manual(Cli::command(), &folder),
-        Command::Manual { checks: true, .. } => cli::reference::checks(),
-        Command::Manual { folder: None, .. } => cli::markdown::run(Cli::command()),
-        Command::Secret => cli::secret::run(),
-        Command::Status(flags) => cli::status::run(flags).await,
-        Command::Settings(flags) => cli::settings::run(flags).await,
-        Command::Node { command: Some(NodeCommand::OkToStop(flags)), .. } => cli::ok_to_stop::run(flags).await,
+        Command::LostObjects(command) => commands::lost_objects::run(command).await,
+        Command::Import(flags) => commands::import::run(*flags).await,
+        Command::Export(flags) => commands::export::run(*flags).await,
+        Command::Clock(command) => commands::clock::run(command).await,
+        Command::Uploads(flags) => commands::uploads::run(flags).await,
+        Command::Account(command) => commands::account::run(command).await,
+        Command::Usage(flags) => commands::usage::run(flags).await,
+        Command::Quota(command) => commands::quota::run(command).await,
+        Command::RateLimit(command) => commands::rate_limit::run(command).await,
+        Command::User(command) => commands::user::run(command).await,
+        Command::Webhook(command) => commands::webhook::run(command).await,
+        Command::Remote(command) => commands::remotes::run(command).await,
+        Command::Replication(command) => commands::replication::run(command).await,
+        Command::Policy(command) => commands::policy::run(command).await,
+        Command::Role(command) => commands::role::run(command).await,
+        Command::Oidc(command) => commands::oidc::run(command).await,
+        Command::AccessKey(command) => commands::access_key::run(command).await,
+        Command::EncryptionKey(command) => commands::encryption_key::run(command).await,
+        Command::Scrub(flags) => commands::scrub::run(flags).await,
+        Command::Health(flags) => commands::health::run(flags).await,
+        Command::Console(flags) => commands::console::run(flags).await,
+        Command::Token(command) => commands::token::run(command).await,
+        Command::Operator(command) => commands::operator::run(command).await,
+        Command::SignOn(command) => commands::sign_on::run(command).await,
+        Command::Trace(flags) => commands::trace::run(flags).await,
+        Command::Completions { shell } => commands::reference::completions(Cli::command(), shell),
+        Command::Manual { folder: Some(folder), .. } => commands::reference::manual(Cli::command(), &folder),
+        Command::Manual { checks: true, .. } => commands::reference::checks(),
+        Command::Manual { folder: None, .. } => commands::markdown::run(Cli::command()),
+        Command::Secret => commands::secret::run(),
+        Command::Status(flags) => commands::status::run(flags).await,
+        Command::Settings(flags) => commands::settings::run(flags).await,
+        Command::Node { command: Some(NodeCommand::OkToStop(flags)), .. } => commands::ok_to_stop::run(flags).await,
         Command::Node { command: Some(NodeCommand::Invite(invite)), .. } => invite.run().await,
         Command::Node { command: Some(NodeCommand::Join(join)), .. } => join.run().await,
         Command::Node { command: Some(NodeCommand::Adopt(adopt)), .. } => adopt.run().await,
         Command::Node { command: Some(NodeCommand::Change(change)), .. } => change.run().await,
         Command::Node { command: None, config, status_file, lifecycle_every, stop } => {
-            cli::node::run(&config.expect("clap requires it"), status_file, lifecycle_every, stop).await
+            commands::node::run(&config.expect("clap requires it"), status_file, lifecycle_every, stop).await
         }
     }
 }

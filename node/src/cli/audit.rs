@@ -4,8 +4,9 @@
 //! repair the nodes.
 
 use crate::cli::command_table::{Audit, CommandRow};
-use crate::cli::store_flags::StoreFlags;
-use crate::cli::{FIND_WAIT, Failure, author, data_folder};
+use crate::cli::flags::store_flags::StoreFlags;
+use crate::cli::startup::data_folder;
+use crate::cli::{FIND_WAIT, Failure, author};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use node::operator::Operator;

@@ -1,15 +1,19 @@
-//! `--endpoint`: has a node run the command for a token, and prints what it prints.
+//! `--endpoint`: has a node run the command for a token, and prints what it prints. This file is the client, and [`serving`] the node.
 //!
 //! Always holds: the token goes only to the named address, and unencrypted only to loopback or with `--allow-http`. A command that is
 //! refused never falls back to a store on this machine. An answer that ends early is a failure.
 
-use crate::cli::apply::Declaration;
+pub mod rules;
+pub mod served;
+pub mod serving;
+
 use crate::cli::command_table::{Reach, SentFile};
-use crate::cli::endpoint_rules::Judgement;
+use crate::cli::commands::apply::Declaration;
 use crate::cli::{Failure, files, output};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, Uri, header};
 use node::admin::{CommandEvent, CommandRequest};
+use rules::Judgement;
 use runtime::fetch::{Pool, ResponseBody, TrustAnchors, Url};
 use runtime::time::sleep;
 use serde::Deserialize;

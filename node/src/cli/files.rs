@@ -5,10 +5,11 @@
 
 pub mod syntax;
 
-use crate::cli::bucket_metrics::BucketMetrics;
-use crate::cli::leniency::Leniency;
-use crate::cli::mirror_flags::MirrorFlags;
-use crate::cli::{served, variables};
+use crate::cli::endpoint::served;
+use crate::cli::flags::bucket_metrics::BucketMetrics;
+use crate::cli::flags::leniency::Leniency;
+use crate::cli::flags::mirror_flags::MirrorFlags;
+use crate::cli::flags::variables;
 use node::config::{self, ClusterFile, Credentials, Encryption, NodeFile};
 use node::secrets::Secrets;
 use runtime::rpc::Secret;

@@ -1,7 +1,7 @@
 //! Printing for the whole binary. The standard `println!` panics on a closed pipe, as after `head`. These macros ignore a closed pipe, so a
 //! server keeps running. Any other failure is reported at exit, because the lost output may be a secret key that is shown only once.
 
-use crate::cli::served;
+use crate::cli::endpoint::served;
 use node::admin::CommandEvent;
 use serde::Serialize;
 use std::ffi::OsStr;

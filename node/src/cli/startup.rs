@@ -1,4 +1,19 @@
-//! What `keepstone up`, `node` and `bootstrap` hand to the library: gateway settings and open drive folders.
+//! What the commands share that set up or run a node: its folders, its first files, and what is watched while it runs.
+//!
+//! This file has what `keepstone up`, `node` and `bootstrap` hand to the library: gateway settings and open drive folders.
+
+pub mod certificate;
+pub mod data_folder;
+pub mod first_login;
+pub mod level_hold;
+pub mod minio_drives;
+pub mod node_folders;
+pub mod run_as;
+pub mod running;
+pub mod secret_watch;
+pub mod setup;
+pub mod start_obstacles;
+pub mod wide_scheme;
 
 use crate::cli::files;
 use node::config::Credentials;

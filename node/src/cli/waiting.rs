@@ -2,8 +2,8 @@
 //!
 //! Always holds: a command that the cluster or a node keeps waiting says so within 5 s, with the cause if that is known.
 
-use crate::cli::node_folders::{NodeFolders, resolved};
-use crate::cli::served;
+use crate::cli::endpoint::served;
+use crate::cli::startup::node_folders::{NodeFolders, resolved};
 use node::discovery::Contacts;
 use node::operator::Operator;
 use node::waiting_note;

@@ -1,0 +1,108 @@
+//! The first S3 identity of `keepstone up`: from its flags, else from the environment, else from the data folder.
+//!
+//! Always holds: keys that were given are written to no file.
+
+use crate::cli::files;
+use crate::cli::startup::setup::CREDENTIALS;
+use clap::Args;
+use node::config::Credentials;
+use std::path::{Path, PathBuf};
+
+/// Not AWS's variables: those often hold the keys of a real AWS account.
+const ACCESS_KEY: &str = "KEEPSTONE_ACCESS_KEY";
+const SECRET_KEY: &str = "KEEPSTONE_SECRET_KEY";
+
+// No doc comment: clap would show it as the description of `up`.
+#[derive(Args, Clone)]
+pub struct KeyFlags {
+    /// Access key: 3 to 128 letters, digits and characters of `.@_-`. Needs --secret-key. Default: generated at the first start and kept in
+    /// DIR/credentials.toml [env: KEEPSTONE_ACCESS_KEY]
+    #[arg(long, requires = "secret_key", value_name = "KEY")]
+    access_key: Option<String>,
+    /// Secret key: 8 to 128 characters. Other users can see this flag in the process list [env: KEEPSTONE_SECRET_KEY]
+    #[arg(long, requires = "access_key", value_name = "SECRET")]
+    secret_key: Option<String>,
+    /// Read both keys from this private TOML file, which sets `access_key` and `secret_key`
+    #[arg(long, conflicts_with_all = ["access_key", "secret_key"], value_name = "FILE")]
+    credentials_file: Option<PathBuf>,
+    /// Keys that were read already, and what to print in place of the secret key.
+    #[arg(skip)]
+    pub known: Option<(Credentials, Option<HiddenSecret>)>,
+}
+
+/// What is printed in place of a secret key that must stay out of the output.
+#[derive(Clone)]
+pub struct HiddenSecret {
+    /// Where the key is, for people.
+    pub place: String,
+    /// The environment variable from which pasted lines read it.
+    pub variable: &'static str,
+}
+
+impl HiddenSecret {
+    pub fn in_variable(variable: &'static str) -> HiddenSecret {
+        HiddenSecret { place: variable.to_owned(), variable }
+    }
+
+    /// The file may be in a container, so pasted lines do not read it. They ask for a variable.
+    pub fn in_file(place: impl std::fmt::Display) -> HiddenSecret {
+        HiddenSecret { place: place.to_string(), variable: SECRET_KEY }
+    }
+}
+
+/// The keys cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Files(#[from] files::Error),
+    #[error("{0}")]
+    Flag(&'static str),
+    #[error("{ACCESS_KEY} and {SECRET_KEY}: {0}")]
+    Environment(&'static str),
+}
+
+impl KeyFlags {
+    /// The keys, and what to print in place of a secret key that was given privately. Makes keys in `data` if there are no others.
+    pub fn credentials(&self, data: &Path) -> Result<(Credentials, Option<HiddenSecret>), Error> {
+        self.given()?.map_or_else(|| Ok((read_or_make(&data.join(CREDENTIALS))?, None)), Ok)
+    }
+
+    /// The same, without a look at the data folder. `None`: no keys were given.
+    pub fn given(&self) -> Result<Option<(Credentials, Option<HiddenSecret>)>, Error> {
+        if self.known.is_some() {
+            return Ok(self.known.clone());
+        }
+        if let (Some(access_key), Some(secret_key)) = (self.access_key.clone(), self.secret_key.clone()) {
+            return Ok(Some((checked(Credentials { access_key, secret_key }).map_err(Error::Flag)?, None)));
+        }
+        if let Some(file) = &self.credentials_file {
+            return Ok(Some((read(file)?, Some(HiddenSecret::in_file(file.display())))));
+        }
+        // A value that comes from a file often ends in a line feed.
+        let variable = |name| std::env::var_os(name).map(|value| value.to_string_lossy().trim_matches(runtime::text::is_blank).to_owned());
+        match (variable(ACCESS_KEY), variable(SECRET_KEY)) {
+            (Some(access_key), Some(secret_key)) => {
+                let credentials = checked(Credentials { access_key, secret_key }).map_err(Error::Environment)?;
+                Ok(Some((credentials, Some(HiddenSecret::in_variable(SECRET_KEY)))))
+            }
+            (None, None) => Ok(None),
+            _ => Err(Error::Environment("set both, or neither")),
+        }
+    }
+}
+
+fn checked(credentials: Credentials) -> Result<Credentials, &'static str> {
+    credentials.fault().map_or(Ok(credentials), |(_, rule)| Err(rule))
+}
+
+fn read(path: &Path) -> Result<Credentials, files::Error> {
+    let (credentials, fault) = files::read_credentials(path)?;
+    fault.map_or(Ok(credentials), Err)
+}
+
+fn read_or_make(path: &Path) -> Result<Credentials, files::Error> {
+    if !files::exists(path) {
+        files::write_secret(path, &files::new_credentials())?;
+    }
+    read(path)
+}

@@ -1,0 +1,83 @@
+//! `keepstone webhook`: the webhooks that buckets may send their events to.
+
+use crate::cli::flags::list::{ListFlags, Listed};
+use crate::cli::flags::store_flags::StoreFlags;
+use crate::cli::{ANSWER_WAIT, Failure, files};
+use clap::{Args, Subcommand};
+use gateway::events::Webhook;
+use node::answers::WebhookRow;
+use runtime::time::now;
+use std::path::PathBuf;
+
+const FILE_BYTES_MAX: usize = 32 << 10;
+
+#[derive(Subcommand)]
+pub enum WebhookCommand {
+    /// Add a webhook, and print the ARN by which buckets name it
+    Add {
+        #[command(flatten)]
+        target: WebhookFlags,
+        /// An http or https URL that every node can reach. `USER:PASSWORD@` in it is sent as Basic authentication
+        url: String,
+        /// Send this file's content as a bearer token. Two words, such as `Splunk 1234`, are the whole Authorization header
+        #[arg(long, value_name = "FILE")]
+        token_file: Option<PathBuf>,
+        /// Trust these PEM certificates in place of the system's
+        #[arg(long, value_name = "FILE")]
+        ca_file: Option<PathBuf>,
+        /// Replace the webhook of this name. Waiting events go to the new URL
+        #[arg(long)]
+        replace: bool,
+    },
+    /// List the ARN and host of each webhook
+    List(ListFlags),
+    /// Remove a webhook, and discard the events that wait for it
+    Remove {
+        #[command(flatten)]
+        target: WebhookFlags,
+    },
+}
+
+#[derive(Args)]
+pub struct WebhookFlags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// Up to 64 letters, digits and characters of +=,.@_-
+    name: String,
+    /// The account whose buckets may use it, by name or number [default: the first]
+    #[arg(long)]
+    account: Option<String>,
+}
+
+pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
+    match command {
+        WebhookCommand::Add { target, url, token_file, ca_file, replace } => {
+            let read = |file: Option<PathBuf>| file.map(|file| files::read_lines(&file, FILE_BYTES_MAX)).transpose();
+            let token = read(token_file)?.map(|token| token.trim().to_owned());
+            let webhook = Webhook { url, token, trusted: read(ca_file)? };
+            let (operator, account) = target.store.connect_to_account(target.account.as_deref()).await?;
+            let arn = operator.add_target(account, &target.name, &webhook, replace, now() + ANSWER_WAIT).await?;
+            outln!("{arn}");
+        }
+        WebhookCommand::List(flags) => {
+            let webhooks = flags.store.connect()?.targets(now() + ANSWER_WAIT).await?;
+            flags.print(&Vec::from_iter(webhooks.into_iter().map(WebhookRow::from)));
+        }
+        WebhookCommand::Remove { target: WebhookFlags { store, name, account } } => {
+            let (operator, account) = store.connect_to_account(account.as_deref()).await?;
+            operator.remove_target(account, &name, now() + ANSWER_WAIT).await?;
+            outln!("webhook {name} is removed");
+        }
+    }
+    Ok(())
+}
+
+impl Listed for WebhookRow {
+    const KEY: &'static str = "webhooks";
+    const HEADER: &'static [&'static str] = &["ARN", "HOST"];
+    const NONE: &'static str = "There are no webhooks.";
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.arn.clone(), self.host.clone()]
+    }
+}

@@ -1,0 +1,149 @@
+//! The data folder of `up` and `server`: the store's identity, and how commands reach the process that runs on it.
+
+pub use node_local::store_folders::layout::{self, STATE};
+
+use crate::cli::files;
+use crate::cli::startup::default_scheme;
+use crate::cli::startup::node_folders::NodeFolders;
+use node::discovery::{AddressBook, Contacts};
+use node::secrets::Secrets;
+use node::settings;
+use node_local::store_folders::{self, StoreIdentity, address};
+use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId};
+use runtime::rpc::Secret;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The data folder, unless another one is named.
+pub const DATA: &str = "./keepstone-data";
+const PARTITIONS: u64 = 4;
+/// The id of the node.
+pub const THIS: NodeId = NodeId(1);
+
+/// The folder leads to no store.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Files(#[from] files::Error),
+    #[error(transparent)]
+    Settings(#[from] settings::Error),
+    #[error(transparent)]
+    Folders(#[from] store_folders::Error),
+    #[error("{0}")]
+    Credentials(String),
+    #[error(
+        "no `keepstone up` runs on {data}: {why}. Use --data for another folder, such as any other one of `keepstone server`, or --config for a cluster"
+    )]
+    NotRunning { data: PathBuf, why: &'static str },
+}
+
+/// The identity of a one-machine cluster, kept in `DIR/cluster.toml` with mode 0600.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Identity {
+    id: String,
+    secret: String,
+    pub region: String,
+}
+
+impl Identity {
+    /// Writes the file at `path`, durably. `region` must have been checked.
+    pub fn write(path: &Path, id: &str, secret: &[u8], region: &str) -> Result<(), files::Error> {
+        let identity = Identity { id: id.to_owned(), secret: hex::encode(secret), region: region.to_owned() };
+        files::write_secret(path, &identity.text())
+    }
+
+    pub fn text(&self) -> String {
+        toml::to_string(self).expect("three strings")
+    }
+
+    pub fn proved(&self) -> Result<(ClusterId, Secrets), Error> {
+        let mut secret = [0; 32];
+        hex::decode_to_slice(self.secret.trim_matches(runtime::text::is_blank), &mut secret)
+            .map_err(|_| Error::Credentials("the store's secret must be 64 hex digits".to_string()))?;
+        // Only loopback is used, and a command may meet the process of an older release.
+        Ok((settings::cluster_id(&self.id)?, Secrets::undivided(Secret(Arc::from(&secret[..])), node::config::Encryption::Accept)))
+    }
+}
+
+/// The id and secret in the identity file at `path`.
+pub fn read_identity(path: &Path) -> Result<StoreIdentity, String> {
+    let identity: Identity = files::read_secret_toml(path).map_err(|error| error.to_string())?;
+    identity.proved().map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// The identity in any folder of a store; `None` if it has no such file.
+pub fn identity_of(folder: &Path) -> Result<Option<Identity>, files::Error> {
+    layout::identity_file(folder).map(|path| files::read_secret_toml(&path)).transpose()
+}
+
+/// The folder that commands use when they are given `data`: see [`address::entrance`].
+pub fn find(data: &Path) -> PathBuf {
+    address::entrance(data, read_identity)
+}
+
+/// The address and secret needed to reach the `keepstone up` that runs on `data`.
+pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secrets), Error> {
+    let not_running = |why| Error::NotRunning { data: data.to_path_buf(), why };
+    let folder = find(data);
+    let identity = identity_of(&folder)?.ok_or(not_running("the folder has no cluster.toml"))?;
+    let (cluster, secrets) = identity.proved()?;
+    let address = address::read(&folder).map_err(not_running)?;
+    Ok((bootstrap(cluster, address, &layout::read(&folder)?, &identity.region), secrets))
+}
+
+/// As [`running_on`], with the nodes that have joined.
+pub fn contacts(data: &Path) -> Result<Contacts, Error> {
+    let data = &find(data);
+    let (mut configured, secrets) = running_on(data)?;
+    let addresses = AddressBook { overrides: [(THIS, configured.map.nodes[0].address.to_string())].into(), ..AddressBook::default() };
+    let folders = node_folders(data)?;
+    let note = folders.read_note(configured.map.cluster);
+    // The first start may have chosen another scheme than the default.
+    configured.scheme = folders.founding_scheme(configured.map.cluster, note.as_ref()).unwrap_or(configured.scheme);
+    Ok(Contacts { note, configured, secrets, addresses })
+}
+
+/// The folders of the `keepstone up` on `data`.
+pub fn node_folders(data: &Path) -> Result<NodeFolders, store_folders::Error> {
+    Ok(NodeFolders::new(THIS, data.join(STATE), layout::read(data)?))
+}
+
+/// The region of the store in `data`, if there is one.
+pub fn region_of(data: &Path) -> Option<String> {
+    Some(identity_of(data).ok()??.region)
+}
+
+/// Records the founding `drives` in `data`, whose identity file has this name.
+pub fn write_list(data: &Path, identity_name: &str, drives: &[PathBuf]) -> Result<(), files::Error> {
+    let path = data.join(layout::LIST);
+    let text = layout::encode(data, identity_name, drives).map_err(|reason| files::Error::Write { path: path.clone(), reason })?;
+    files::write_durably(&path, &text, 0o644)
+}
+
+/// The bootstrap record of a store on the drives at `paths`.
+pub fn bootstrap(cluster: ClusterId, address: SocketAddr, paths: &[PathBuf], region: &str) -> placement::Bootstrap {
+    placement::Bootstrap {
+        map: map(cluster, address, paths),
+        partitions: (1..=PARTITIONS).map(GroupId).collect(),
+        scheme: default_scheme(paths.len()),
+        best_effort: true,
+        region: region.to_string(),
+    }
+}
+
+fn map(cluster: ClusterId, address: SocketAddr, paths: &[PathBuf]) -> ClusterMap {
+    let drives = paths
+        .iter()
+        .zip(0..)
+        .map(|(path, ordinal)| Drive { id: DriveId::at_bootstrap(THIS, ordinal), state: DriveState::In, weight: 100, label: label(path) })
+        .collect();
+    let node = protocol::Node { id: THIS, zone: "here".to_string(), rack: "here".to_string(), address, drives };
+    ClusterMap { cluster, version: 1, nodes: vec![node] }
+}
+
+fn label(path: &Path) -> String {
+    path.file_name().map_or_else(|| path.display().to_string(), |name| name.to_string_lossy().into_owned())
+}

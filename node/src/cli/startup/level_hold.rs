@@ -1,0 +1,30 @@
+//! The variable by which an operator holds the cluster's level, to try an upgrade. It is no flag or key, because the earlier release
+//! would refuse those when the operator goes back.
+
+use crate::cli::flags::variables;
+use placement::level::{HOLD_LEVELS, HOLD_VARIABLE};
+
+/// The level that this node holds, if any. A bad value is an error: to ignore it would end the trial for good.
+pub fn read() -> Result<Option<u32>, String> {
+    variables::get(HOLD_VARIABLE).as_deref().map(parse).transpose()
+}
+
+fn parse(text: &str) -> Result<u32, String> {
+    text.parse().ok().filter(|level| HOLD_LEVELS.contains(level)).ok_or_else(|| {
+        let (lowest, highest) = HOLD_LEVELS.into_inner();
+        format!("{HOLD_VARIABLE} is {text:?}, so the node does not start: set it to a level from {lowest} to {highest}, or remove it")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_level_that_can_be_held_is_taken() {
+        assert_eq!(parse("9"), Ok(9));
+        for text in ["1", "8", "90", "true", "0.3.0"] {
+            assert!(parse(text).unwrap_err().contains("set it to a level from 9"), "{text}");
+        }
+    }
+}
