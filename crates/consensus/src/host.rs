@@ -26,7 +26,7 @@ use runtime::disk::{self, Disk};
 use runtime::rpc::Rpc;
 use runtime::sync::{Receiver, Sender, oneshot};
 use runtime::task::{self, Task};
-use set_back::{AwaitedSource, NewerSources};
+use set_back::{AwaitedSource, NewerSources, Progress, ReachedEntry, WaitingGroup};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::{Arc, Mutex};
@@ -45,10 +45,10 @@ pub struct Host {
     renewing: futures::lock::Mutex<()>,
     /// Holds the election floors, for the first seconds.
     floors: Mutex<Option<Task<()>>>,
-    /// The groups whose logs fell short of [`HostMemory::progress`] at the start, with the recovery number of those logs.
-    set_back: BTreeMap<GroupId, (u64, AwaitedSource)>,
+    /// The groups whose logs fell short of [`HostMemory::progress`] at the start.
+    set_back: BTreeMap<GroupId, WaitingGroup>,
     /// That progress, and the logs as they were opened: a drive that [rejoins](Host::rejoin_drive) may complete a quorum.
-    progress: BTreeMap<GroupId, (u64, u64)>,
+    progress: Progress,
     found_logs: Mutex<Vec<FoundLog>>,
 }
 
@@ -98,6 +98,7 @@ impl Host {
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
     ) -> (Host, Vec<(DriveId, Error)>) {
         let HostMemory { children, fences, version_limit, progress, mut sources } = memory;
+        let progress: Progress = progress.into_iter().map(|(group, noted)| (group, ReachedEntry::from(noted))).collect();
         let (node, peers) = (rpc.node(), rpc.known_peers());
         let founding: BTreeMap<GroupId, GroupSpec> = groups.into_iter().map(|spec| (spec.group, spec)).collect();
         let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
@@ -181,12 +182,12 @@ impl Host {
     /// Whether this node's replicas of `group` are stopped because all of them lack [committed entries](HostMemory::progress). That is
     /// not stored: it ends with a start on newer logs, or once a restore has fenced these.
     pub fn is_set_back(&self, group: GroupId) -> bool {
-        self.set_back.get(&group).is_some_and(|(number, _)| self.fences().get(&group).is_none_or(|fence| fence <= number))
+        self.set_back.get(&group).is_some_and(|waiting| self.fences().get(&group).is_none_or(|fence| *fence <= waiting.recovery_number))
     }
 
     /// The groups that [are set back](Self::is_set_back), each with what it waits for.
     pub fn waiting_groups(&self) -> Vec<(GroupId, AwaitedSource)> {
-        self.set_back.iter().filter(|(group, _)| self.is_set_back(**group)).map(|(group, (_, source))| (*group, *source)).collect()
+        self.set_back.iter().filter(|(group, _)| self.is_set_back(**group)).map(|(group, waiting)| (*group, waiting.source)).collect()
     }
 
     /// Call it before any of the replicas with these `logs` runs.

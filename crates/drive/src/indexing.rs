@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval between passes over the slots.
-const LOOK: Duration = Duration::from_secs(30);
+const PASS_INTERVAL: Duration = Duration::from_secs(30);
 /// Passes per hour. One of them also reclaims the space of just a few deleted shards. After a start, such passes come more often.
 const HOURLY: u32 = 120;
 
@@ -28,7 +28,7 @@ impl Drive {
     /// Write the indexes that are due, one after another, until the drive is closed.
     pub async fn keep_indexes(self: Arc<Drive>) {
         let mut ends: BTreeMap<SlotAddress, u64> = BTreeMap::new();
-        let hour = LOOK * runtime::shrinkable("hourly-passes", HOURLY, 6);
+        let hour = PASS_INTERVAL * runtime::shrinkable("hourly-passes", HOURLY, 6);
         let mut hourly_pause = JobPause::begin(hour);
         while self.disk().closed().is_none() {
             let is_hourly = hourly_pause.is_over();
@@ -50,7 +50,7 @@ impl Drive {
                 last = Some(at);
             }
             ends = seen;
-            sleep(LOOK).await;
+            sleep(PASS_INTERVAL).await;
         }
     }
 }

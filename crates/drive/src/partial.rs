@@ -22,7 +22,7 @@ const KEPT_MAX: usize = 8;
 const KEPT_MIN: Duration = Duration::from_secs(30);
 const BYTES_A_SECOND: u64 = 8 << 20;
 /// Interval between checks of age and space.
-const LOOK: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The kept files of one drive.
 pub(crate) struct PartialFiles {
@@ -87,7 +87,7 @@ impl PartialFiles {
     /// Remove files that are too old or in the way, until the drive is closed.
     pub(crate) async fn expire(&self) {
         while self.disk.closed().is_none() {
-            sleep(LOOK).await;
+            sleep(CHECK_INTERVAL).await;
             if self.kept().is_empty() {
                 continue;
             }
@@ -95,7 +95,7 @@ impl PartialFiles {
             let is_short =
                 disk::run(&self.disk, move || disk.space()).await.is_ok_and(|space| space.free < left_by_rebuilding(space.total));
             let is_due = |file: &mut KeptFile| {
-                file.age += LOOK;
+                file.age += CHECK_INTERVAL;
                 is_short || file.age > KEPT_MIN + Duration::from_secs(file.bytes / BYTES_A_SECOND)
             };
             let due: Vec<KeptFile> = self.kept().extract_if(.., is_due).collect();

@@ -33,7 +33,7 @@ use walk::{Bounds, walk};
 /// One command looks at so much.
 const STEP: Bounds = Bounds { rows: 256, bytes: 1 << 20, first_only: false };
 /// One query looks at so much.
-const LOOK: Bounds = Bounds { rows: 4096, bytes: 8 << 20, first_only: true };
+const QUERY_BOUNDS: Bounds = Bounds { rows: 4096, bytes: 8 << 20, first_only: true };
 /// Most lifecycles in one answer.
 const PAGE_MAX: usize = 64;
 
@@ -182,8 +182,13 @@ fn place(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId, revision:
 /// What is due at `now_ms` from the row `at` on: the first of it, or how far nothing is.
 pub(crate) fn ahead(rows: &impl Read, bucket: BucketId, at: &[u8], now_ms: u64, weaker: Option<&[ClassName]>) -> Result<Lookahead, Error> {
     let Some(row) = rows.row::<LifecycleRow>(&keys::lifecycle(bucket))? else { return stale() };
-    let found =
-        walk(rows, bucket, &Judge::new(&row.lifecycle, &ages::of(rows)?, now_ms, weaker, ranks::accepts(rows, bucket)?), at, &LOOK)?;
+    let found = walk(
+        rows,
+        bucket,
+        &Judge::new(&row.lifecycle, &ages::of(rows)?, now_ms, weaker, ranks::accepts(rows, bucket)?),
+        at,
+        &QUERY_BOUNDS,
+    )?;
     Ok(Lookahead { at: found.at, due: !found.doomed.is_empty(), end: found.end, read: found.read })
 }
 

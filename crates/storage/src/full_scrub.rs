@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Between two looks for work, and before unreadable slots are tried again.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The end of a periodic round is saved only if the saved one is this much older. A nearly empty drive ends many rounds.
 const SAVE_END_MS: u64 = 3_600_000;
 
@@ -103,7 +103,7 @@ impl FullScrubs {
                 self.read_slots(id, drive, pace, &mut saved).await;
                 self.save(id, drive, from_volume, &mut saved).await;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

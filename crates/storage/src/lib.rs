@@ -4,6 +4,7 @@ pub mod client;
 mod compat;
 mod drive_pace;
 mod full_scrub;
+mod latency_histogram;
 pub mod messages;
 mod pace;
 mod rounds;
@@ -11,7 +12,6 @@ mod scrub;
 mod scrub_note;
 mod scrub_schedule;
 pub mod server;
-mod times;
 
 pub use client::{Blocks, Client, List};
 pub use drive_pace::DriveTurn;

@@ -10,7 +10,7 @@
 //!
 //! Always holds: the load is never below [`LOAD_MIN`], and no piece waits for longer than [`WAIT_MAX`].
 
-use crate::times::Times;
+use crate::latency_histogram::LatencyHistogram;
 use protocol::DriveId;
 use runtime::sync::{Mutex as Door, Notify};
 use runtime::time::{Instant, now, sleep, timeout};
@@ -53,7 +53,7 @@ const PIECE_MAX: Duration = Duration::from_secs(2);
 /// The longest wait for a turn: a node that reads for another has a deadline.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a wait lasts before it is reckoned again.
-const LOOK: Duration = Duration::from_millis(100);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Requests of a kind without which nothing is said of it, and how many must have taken longer than what is compared.
 const ENOUGH: f32 = 20.0;
 const ABOVE: f32 = 4.0;
@@ -160,7 +160,7 @@ impl Pace {
             }
             let rest = self.state().rest(now());
             // Cut short when a piece ends, after which there may be room for another.
-            _ = timeout(rest.clamp(Duration::from_millis(1), LOOK), self.ended.notified()).await;
+            _ = timeout(rest.clamp(Duration::from_millis(1), RECHECK_INTERVAL), self.ended.notified()).await;
         }
     }
 
@@ -216,9 +216,9 @@ struct State {
 /// What requests of a kind took.
 #[derive(Default)]
 struct RequestLatencies {
-    alone: Times,
+    alone: LatencyHistogram,
     /// All since there is background work.
-    beside: Times,
+    beside: LatencyHistogram,
 }
 
 impl State {

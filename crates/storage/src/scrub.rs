@@ -31,10 +31,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Interval between checks for new drives.
-const LOOK: Duration = Duration::from_secs(10);
-/// Between two steps at least, and where there was nothing to read.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// The shortest pause between two steps.
 const REST_MIN: Duration = Duration::from_millis(20);
-const REST_OF_NOTHING: Duration = Duration::from_secs(1);
+/// The pause when there was nothing to read.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// Even a nearly empty drive is read in about so many steps.
 const STEPS_MIN: u64 = 20;
 /// A pause is recomputed after this long.
@@ -71,7 +72,7 @@ pub fn scrub(server: Arc<Server>, round: Duration, rounds: Arc<Rounds>) -> Task<
                     under_way.insert(id, (known, spawn(job.clone().keep(start))));
                 }
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     })
 }
@@ -88,7 +89,7 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
         // After a start the drive opens its slots one by one. The scrub would pass over those that are still to come, and over the rest of
         // the one in which it stopped. A machine that starts often would then never read them.
         if is_opening_slots(&drive) {
-            sleep(REST_OF_NOTHING).await;
+            sleep(IDLE_PAUSE).await;
             continue;
         }
         let begun = now();
@@ -96,7 +97,7 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
         let Some(slot) = within.or_else(|| drive.slot_behind(place.map(|place| place.slot))) else {
             schedule.report_lateness();
             job.note_success();
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             continue;
         };
         if place.is_none_or(|place| place.slot != slot.address()) {
@@ -126,7 +127,7 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
         place = Some(ScrubCursor { slot: slot.address(), after: next });
         rounds.note(id, slot.address());
         drop(slot);
-        sleep(if bytes == 0 { REST_OF_NOTHING } else { REST_MIN }).await;
+        sleep(if bytes == 0 { IDLE_PAUSE } else { REST_MIN }).await;
         let mut is_saved = false;
         // The pause is computed again and again: what the drive holds may grow or is not all known yet, and the round may fall due.
         while drive.disk().closed().is_none() {

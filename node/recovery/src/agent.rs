@@ -19,7 +19,7 @@ use node_local::notes::failover_notes::{
 use node_local::notes::fence_note::LAST_RESTORE;
 use node_local::notes::map_note::MapNote;
 use node_local::notes::mirror_note::{MirrorRecord, WritePause};
-use node_local::witness::Testimony;
+use node_local::progress_watch::NotedProgress;
 use protocol::{GroupId, ROOT, ReplicaId, wire};
 use runtime::disk::Disk;
 use runtime::rpc::{Reply, Request};
@@ -200,7 +200,7 @@ impl RestoreAgent {
                 let record = self.follower.mirror.lock().await.record().clone();
                 let claims = self.follower.note().map(|note| record.claims(note.map.head.version)).unwrap_or_default();
                 let is_paused_in_doubt = record.pause.is_some() && !can_vouch(&self.follower).await;
-                let progress = Testimony::progress(&self.follower).unwrap_or(record.progress);
+                let progress = NotedProgress::progress(&self.follower).unwrap_or(record.progress);
                 wire::encode(&MirrorMemory { claims, progress, is_paused_in_doubt })
             }
             MirrorStep::FailOverForReads { members, from, failover } => wire::encode(&self.fail_over(members, from, failover, true).await?),

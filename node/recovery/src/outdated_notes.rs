@@ -1,10 +1,10 @@
-//! The request by which `keepstone recover --finish` has a node remove [outdated notes](node_local::witness::accept_losses).
+//! The request by which `keepstone recover --finish` has a node remove [outdated notes](node_local::progress_watch::accept_losses).
 //! Its body is the [`NotedLosses`] that the operator has accepted, and that of the reply a `Result<(), String>`.
 
 use crate::messages::ACCEPT_LOSSES;
 use node_local::facts::NotedLosses;
 use node_local::map_follower::MapFollower;
-use node_local::witness::accept_losses;
+use node_local::progress_watch::accept_losses;
 use protocol::{NodeId, wire};
 use runtime::rpc::{Class, Reply, Request, Rpc};
 use runtime::time::Instant;

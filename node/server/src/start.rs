@@ -34,11 +34,11 @@ use node_local::drives::{self, DriveFolder, RefusedDrive};
 use node_local::map_follower::MapFollower;
 use node_local::notes::map_note::MapNote;
 use node_local::plural::count;
+use node_local::progress_watch::{FoundNotes, ProgressWatch};
 use node_local::report::Reporter;
 use node_local::secrets::Secrets;
 use node_local::settings::{Bootstrap, LocalSettings, NodeOptions, Settings};
 use node_local::state_folder::StateFolder;
-use node_local::witness::{FoundNotes, Witness};
 use protocol::NodeId;
 use runtime::disk::timed;
 use runtime::rpc::Rpc;
@@ -79,7 +79,7 @@ pub struct Roles {
     admissions: Arc<Admissions>,
     identity: Arc<IdentityCheck>,
     alarm: FailoverAlarm,
-    witness: Arc<Witness>,
+    progress_watch: Arc<ProgressWatch>,
     _service: placement::Service,
     listener: Option<Task<()>>,
     tasks: Vec<Task<()>>,
@@ -179,7 +179,7 @@ impl Roles {
             launch.follower.drive_table.set_secret_keeper(keeper);
         }
         // Before the slot repairer, whose first request tells the other nodes whether deletions must wait.
-        let witness = launch.bear_witness(reached);
+        let progress_watch = launch.watch_progress(reached);
         let copies_deferral = launch.follower.placement.defer_deletions();
         let expiries = launch.walk_partitions(member.is_new_cluster);
         let (repairer, shards) = launch.keep_slots(&member, &ready);
@@ -194,7 +194,7 @@ impl Roles {
         let keys = SecretKeys::new(&settings.secrets.store, member.map.cluster);
         launch.renew_keys(&reporter, &keys);
         launch.guard_copies(view, &keys);
-        launch.copy_metadata(&reporter, &keys, &witness, copies_deferral);
+        launch.copy_metadata(&reporter, &keys, &progress_watch, copies_deferral);
         launch.confirm_founding(std::mem::take(&mut member.mounted));
         let mut gateway_options = options.gateway;
         gateway_options.stand_ins = stand_ins;
@@ -218,7 +218,7 @@ impl Roles {
             admissions,
             identity,
             alarm,
-            witness,
+            progress_watch,
             _service: service,
             listener,
             tasks,
@@ -347,9 +347,9 @@ impl Roles {
         if let Err(error) = self.follower.placement.write_key_uses(time::now() + departure::KEY_USES_WAIT).await {
             tracing::info!(%error, "the uses of access keys on this node in its last hour may not be recorded");
         }
-        let Roles { host, listener, tasks, storage, _service, follower, witness, .. } = self;
+        let Roles { host, listener, tasks, storage, _service, follower, progress_watch, .. } = self;
         drop(tasks);
-        witness.note_stop().await;
+        progress_watch.note_stop().await;
         drop(_service);
         let drives = departure::StoppingDrives::of(&follower);
         // Leaders must hear their followers to hand over.

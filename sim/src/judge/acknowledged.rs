@@ -5,9 +5,9 @@ use super::domains::unmarked_risk_within_zones;
 use super::drives::Drives;
 use super::logs::Logs;
 use super::mover::class_of;
+use super::shadow::{ShadowWrite, Version};
 use super::slots::Slots;
 use super::spoiled::SpoiledShards;
-use super::witness::{Version, WitnessedWrite};
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use jepsen_like::history::{Action, Operation, Outcome, Value};
@@ -46,7 +46,7 @@ pub fn is_promise(operation: &Operation) -> bool {
     promise(operation).is_some()
 }
 
-fn keeps(written: &WitnessedWrite, promise: &Promise<'_>, revision: Option<u64>) -> bool {
+fn keeps(written: &ShadowWrite, promise: &Promise<'_>, revision: Option<u64>) -> bool {
     let kept = match (promise, &written.version) {
         (Promise::Value(value), Some(version)) => version.value.as_deref() == Some(&format!("{}:{}", value.id, value.bytes)),
         (Promise::Version, Some(_)) | (Promise::Deleted, None) => true,
@@ -126,7 +126,7 @@ pub fn judge_copies(drives: &Drives, logs: &mut Logs, slots: &mut Slots, spoiled
 }
 
 fn missing_shards(
-    written: &WitnessedWrite,
+    written: &ShadowWrite,
     version: &Version,
     key: &str,
     drives: &Drives,

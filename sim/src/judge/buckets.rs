@@ -33,9 +33,9 @@ pub fn lifecycles_differ(logs: &Logs) -> Vec<Violation> {
     let mut found = Vec::new();
     for bucket in inspect::buckets(logs.root().rows()) {
         let Some(shown) = inspect::settled_lifecycle(logs.root().rows(), &bucket.name) else { continue };
-        let of_lineages = logs.partitions().filter(|witness| bucket.partitions.contains(&witness.lineage()));
-        let holders = of_lineages.filter(|witness| witness.split().ownership.range.overlaps(&Range::of_bucket(bucket.id)));
-        for group in holders.filter(|witness| witness.lifecycle_rules(bucket.id) != shown.rules).map(|witness| witness.group) {
+        let of_lineages = logs.partitions().filter(|shadow| bucket.partitions.contains(&shadow.lineage()));
+        let holders = of_lineages.filter(|shadow| shadow.split().ownership.range.overlaps(&Range::of_bucket(bucket.id)));
+        for group in holders.filter(|shadow| shadow.lifecycle_rules(bucket.id) != shown.rules).map(|shadow| shadow.group) {
             let text = format!("group {group} obeys another lifecycle of {} than clients are shown", bucket.name);
             found.push(Violation::new("lifecycle-as-shown", text));
         }

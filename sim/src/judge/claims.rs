@@ -76,7 +76,7 @@ impl Claims {
 
     /// Compare what `status` says with what the drives hold durably in the same moment.
     pub fn judge(&mut self, status: &[ReplicaStatus], logs: &Logs) {
-        for replica in status.iter().filter(|replica| replica.trouble.is_none() && logs.witnesses().contains_key(&replica.group)) {
+        for replica in status.iter().filter(|replica| replica.trouble.is_none() && logs.shadows().contains_key(&replica.group)) {
             let found = persisted(replica, logs);
             let leads = replica.leader == Some(replica.replica) && !self.elected.contains(&(replica.group, replica.term));
             let start = self.starts.get(&(replica.group, replica.replica)).copied().unwrap_or(0);
@@ -131,7 +131,7 @@ fn votes(leader: &ReplicaStatus, start: u64, logs: &Logs) -> Option<BrokenClaim>
     let lacking: BTreeSet<DriveId> = voters.iter().filter(|place| lacks(place)).map(|place| place.drive).collect();
     let most =
         |voters: &[consensus::ReplicaPlace]| voters.iter().filter(|place| lacks(place)).count() <= voters.len().saturating_sub(1) / 2;
-    // Elected by the voters by what it had applied then: it may have followed later changes as leader, and the witness may be
+    // Elected by the voters by what it had applied then: it may have followed later changes as leader, and the shadow may be
     // behind it.
     let mut then = logs.configurations(leader.group, start, leader.applied).chain(&leader.members);
     if then.any(|members| most(&members.voters) && most(&members.outgoing)) {

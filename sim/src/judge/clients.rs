@@ -2,7 +2,7 @@
 
 use super::drives::Harm;
 use super::ledger::{self, Ledger};
-use super::{Judge, outages, refusals, witness};
+use super::{Judge, outages, refusals, shadow};
 use crate::violation::Violation;
 use jepsen_like::check;
 use jepsen_like::history::{History, Operation};
@@ -48,7 +48,7 @@ impl Judge {
         // Revisions of two partitions may be the same: values are not.
         let Some(name) = operation.writes().map(|value| format!("{}:{}", value.id, value.bytes)) else { return false };
         let state = self.state.lock().expect("nothing panics under this lock");
-        let is_named = |version: &witness::Version| version.value.as_ref() == Some(&name);
+        let is_named = |version: &shadow::Version| version.value.as_ref() == Some(&name);
         let written = state.logs.find(&operation.key, |written| written.version.as_ref().is_some_and(is_named));
         written.is_some_and(|(_, written)| written.applied_at >= TIMES_KEPT_FROM)
     }

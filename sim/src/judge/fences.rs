@@ -67,7 +67,7 @@ pub fn judge(sealed: &[SealedVolume], ledger: &Ledger, touched: &BTreeSet<DriveI
 #[cfg(test)]
 mod tests {
     use super::super::ledger::{Line, Stripe};
-    use super::super::witness::Version;
+    use super::super::shadow::Version;
     use super::*;
     use protocol::layout::ShardHeader;
     use protocol::{BlobId, BlobRef, BucketId, Epoch, Generation, Home, NodeId, SlotPlace, Volume, VolumeId, VolumeState, WriterId};

@@ -50,7 +50,7 @@ impl Judge {
             let is_led = status.iter().any(|other| other.group == one.group && other.leader == Some(other.replica));
             let ReplicaStatus { replica, group, applied, .. } = one;
             let text = || format!("replica {replica} of group {group} has applied {applied}, and another had {due} {WITHIN:?} ago");
-            let is_led = is_led && state.logs.witnesses().contains_key(group);
+            let is_led = is_led && state.logs.shadows().contains_key(group);
             (is_led && *applied < due && state.logs.members(*group).is_voter(*replica)).then(|| Violation::new("follower-keeps-up", text()))
         };
         // A new voter may have been promoted a little behind, just now.

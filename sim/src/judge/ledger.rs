@@ -3,8 +3,8 @@
 use super::acknowledged;
 use super::drives::{Drives, Harm, OutageCause};
 use super::logs::Logs;
+use super::shadow::Version;
 use super::slots::Slots;
-use super::witness::Version;
 use crate::violation::Violation;
 use bytes::Bytes;
 use drive::file_name;
@@ -168,7 +168,7 @@ pub fn without_quorum(harm: &Harm, logs: &Logs) -> BTreeSet<GroupId> {
         let voters: Vec<bool> = logs.voters(*group).map(|drive| harm.out(drive).is_none()).collect();
         voters.iter().filter(|reachable| **reachable).count() <= voters.len() / 2
     };
-    logs.partitions().map(|witness| witness.group).filter(lacks).collect()
+    logs.partitions().map(|shadow| shadow.group).filter(lacks).collect()
 }
 
 /// Keys that were read although the ledger calls them lost: the ledger is wrong, or what was read is.

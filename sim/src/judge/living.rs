@@ -18,7 +18,7 @@ impl Judge {
         let names: BTreeMap<_, _> =
             node::inspect::buckets(state.logs.root().rows()).into_iter().map(|bucket| (bucket.id, bucket.name)).collect();
         for (group, key, written, _) in state.logs.living() {
-            let rows = state.logs.witness(group).rows().rows();
+            let rows = state.logs.shadow(group).rows().rows();
             let record = rows.get(&written.row).and_then(|value| decode_with::<protocol::Version>(&written.row, &value).ok()?.1.record());
             let Some(name) = names.get(&written.bucket) else { continue };
             living.entry((name.to_string(), key.to_owned())).or_default().extend(record.map(|record| record.bytes));

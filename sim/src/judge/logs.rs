@@ -1,12 +1,12 @@
 //! The Raft logs on the raw drives: which replica holds which command durably.
 //!
-//! Only the bytes on the drives decide what is held. Nodes are trusted only for the commit index. That decides what the [`Witness`]
+//! Only the bytes on the drives decide what is held. Nodes are trusted only for the commit index. That decides what the [`ShadowReplica`]
 //! applies, never whether an acknowledgement was sound. Membership is read from the log too.
 
 use super::drives::Drives;
 use super::ranges;
 use super::refoundings::{PlannedRecovery, RecoveredGroup, Refoundings, Restart};
-use super::witness::{Version, Witness, WitnessedWrite};
+use super::shadow::{ShadowReplica, ShadowWrite, Version};
 use crate::violation::Violation;
 use crate::{next, tap};
 use consensus::group_recovery::RecoveryDecision;
@@ -24,7 +24,7 @@ pub struct Logs {
     homes_of_replicas: BTreeSet<DriveId>,
     views: BTreeMap<DriveId, LogView>,
     /// Also of children that own no key, and perhaps never will.
-    witnesses: BTreeMap<GroupId, Witness>,
+    shadows: BTreeMap<GroupId, ShadowReplica>,
     /// The root group, the founding partitions, and the children that were handed a range.
     owners: BTreeSet<GroupId>,
     /// Two partitions served the same key. It is told once.
@@ -50,7 +50,7 @@ pub struct Logs {
 
 impl Logs {
     pub fn new(groups: Vec<GroupSpec>) -> Logs {
-        let witnesses = groups.iter().map(|spec| (spec.group, Witness::new(spec.group, next::machine(spec.group)))).collect();
+        let shadows = groups.iter().map(|spec| (spec.group, ShadowReplica::new(spec.group, next::machine(spec.group)))).collect();
         let drives = groups.iter().flat_map(|spec| spec.voters.iter().map(|voter| voter.drive)).collect();
         Logs {
             owners: groups.iter().map(|spec| spec.group).collect(),
@@ -58,7 +58,7 @@ impl Logs {
             groups: groups.into_iter().map(|spec| (spec.group, vec![(0, Members::founding(&spec))])).collect(),
             homes_of_replicas: drives,
             views: BTreeMap::new(),
-            witnesses,
+            shadows,
             out_of_sight: BTreeSet::new(),
             homes: BTreeMap::new(),
             keys_by_id: BTreeMap::new(),
@@ -88,27 +88,27 @@ impl Logs {
             if !self.has_rows(group) {
                 continue;
             }
-            self.witness_more(group, committed.get(&group).copied().unwrap_or(0), known_ms);
-            for (spec, child) in self.witnesses.get_mut(&group).expect("one for each group").take_born() {
+            self.advance_shadow(group, committed.get(&group).copied().unwrap_or(0), known_ms);
+            for (spec, child) in self.shadows.get_mut(&group).expect("one for each group").take_born() {
                 groups.push_back(spec.group);
                 found.extend(self.adopt(group, &spec, child));
             }
-            let witness = self.witnesses.get_mut(&group).expect("one for each group");
-            found.extend(witness.take_broken());
-            for ((bucket, id), key) in witness.take_given() {
+            let shadow = self.shadows.get_mut(&group).expect("one for each group");
+            found.extend(shadow.take_broken());
+            for ((bucket, id), key) in shadow.take_given() {
                 if let Some(other) = self.keys_by_id.insert((bucket, id), key.clone()) {
                     let text = format!("{key} in group {group} got the version id {id}, which {other} of bucket {bucket} had");
                     found.push(Violation::new("version-ids-unique", text));
                 }
             }
-            for (blob, home) in witness.take_named() {
+            for (blob, home) in shadow.take_named() {
                 if let Some(other) = self.homes.insert(blob, home).filter(|other| *other != home) {
                     let (home, other) = (self.home_name(home), self.home_name(other));
                     let text = format!("blob {blob} is named by {home} in group {group}, and was by {other}: it has two homes");
                     found.push(Violation::new("blob-home", text));
                 }
             }
-            let next = self.witnesses[&group].applied() + 1;
+            let next = self.shadows[&group].applied() + 1;
             let cut = |log: &ReplicaLog| log.start >= next && !log.entries.contains_key(&next);
             let members = self.members(group);
             if self.is_quorum(members, group, |log| log.is_some_and(cut)) && self.out_of_sight.insert(group) {
@@ -119,10 +119,10 @@ impl Logs {
                 view.forget(group, next - 1);
             }
         }
-        self.owners = ranges::owners(self.witnesses.values().map(|witness| (witness.group, witness.ancestors.is_empty(), witness.split())));
+        self.owners = ranges::owners(self.shadows.values().map(|shadow| (shadow.group, shadow.ancestors.is_empty(), shadow.split())));
         if !self.has_overlapped && self.sees_all() {
-            let present = self.witnesses.values().filter(|witness| witness.group != ROOT && !self.is_lost(witness.group));
-            let overlap = ranges::overlap(&present.map(|witness| (witness.group, witness.lineage(), witness.split())).collect::<Vec<_>>());
+            let present = self.shadows.values().filter(|shadow| shadow.group != ROOT && !self.is_lost(shadow.group));
+            let overlap = ranges::overlap(&present.map(|shadow| (shadow.group, shadow.lineage(), shadow.split())).collect::<Vec<_>>());
             self.has_overlapped = overlap.is_some();
             found.extend(overlap);
         }
@@ -130,7 +130,7 @@ impl Logs {
     }
 
     /// Follow the log of a new child of `parent` too.
-    fn adopt(&mut self, parent: GroupId, spec: &GroupSpec, mut child: Witness) -> Option<Violation> {
+    fn adopt(&mut self, parent: GroupId, spec: &GroupSpec, mut child: ShadowReplica) -> Option<Violation> {
         if self.restarts.get(&parent) == Some(&Restart::Failover) {
             self.restarts.insert(spec.group, Restart::Failover);
         }
@@ -138,12 +138,12 @@ impl Logs {
         members.machine = child.command_version();
         self.groups.insert(spec.group, vec![(0, members)]);
         let text = || format!("group {parent} was frozen for the child {}, and there has been a group with that id", spec.group);
-        self.witnesses.insert(spec.group, child).map(|_| Violation::new("id-never-twice", text()))
+        self.shadows.insert(spec.group, child).map(|_| Violation::new("id-never-twice", text()))
     }
 
     /// A home by the name of its key, for people.
     fn home_name(&self, home: Home) -> String {
-        let key = self.partitions().find_map(|witness| witness.key_of(home));
+        let key = self.partitions().find_map(|shadow| shadow.key_of(home));
         key.map_or_else(|| home.to_string(), |key| format!("{key} of bucket {}", home.bucket))
     }
 
@@ -160,7 +160,7 @@ impl Logs {
 
     /// Call it before the first look, if groups may be restored.
     pub fn keep_entries(&mut self) {
-        self.witnesses.values_mut().for_each(Witness::keep_entries);
+        self.shadows.values_mut().for_each(ShadowReplica::keep_entries);
     }
 
     /// Whether the root group has gone back to a backup since the last call.
@@ -185,7 +185,7 @@ impl Logs {
             && let Some(rows) = tap::take(group)
         {
             let version = self.members(group).machine;
-            self.witnesses.get_mut(&group).expect("one for each group").restored(rows, version);
+            self.shadows.get_mut(&group).expect("one for each group").restored(rows, version);
             self.without_rows.remove(&group);
             self.is_root_restored |= group == ROOT;
         }
@@ -200,9 +200,9 @@ impl Logs {
     /// A group is what it was decided to be: it goes on with all that the survivor's log had, committed or not.
     fn found_anew(&mut self, planned: PlannedRecovery, known_ms: u64) -> Option<Violation> {
         let group = planned.members.group;
-        let mut next = self.witnesses[&group].applied() + 1;
+        let mut next = self.shadows[&group].applied() + 1;
         while let Some(entry) = planned.entries.get(&next).filter(|_| next < planned.index) {
-            self.witnesses.get_mut(&group).expect("one for each group").apply(next, entry, known_ms);
+            self.shadows.get_mut(&group).expect("one for each group").apply(next, entry, known_ms);
             if let Some(change) = decode_change(&entry.data).filter(|_| entry.change) {
                 self.follow(group, next, change);
             }
@@ -211,13 +211,13 @@ impl Logs {
         let before = self.members(group).clone();
         self.refoundings.done(&planned, &before);
         let PlannedRecovery { restart, from, members, index, .. } = planned;
-        let witness = self.witnesses.get_mut(&group).expect("one for each group");
+        let shadow = self.shadows.get_mut(&group).expect("one for each group");
         let configurations = self.groups.get_mut(&group).expect("one for each group");
         match restart {
-            Restart::Recovery => witness.refounded(index, members.recovery_number()),
-            Restart::Failover => witness.failed_over(index, &members, self.changes_of_sides.contains(&members.recovery_number())),
+            Restart::Recovery => shadow.refounded(index, members.recovery_number()),
+            Restart::Failover => shadow.failed_over(index, &members, self.changes_of_sides.contains(&members.recovery_number())),
             Restart::Restore { source, backed_up } => {
-                witness.go_back(source, backed_up, index).iter().for_each(|blob| _ = self.homes.remove(blob));
+                shadow.go_back(source, backed_up, index).iter().for_each(|blob| _ = self.homes.remove(blob));
                 // Its indexes are given out again.
                 configurations.iter_mut().for_each(|(at, _)| *at = 0);
                 self.restarts.remove(&group);
@@ -241,13 +241,13 @@ impl Logs {
         Some(Violation::new("log-can-be-followed", text))
     }
 
-    /// Drives of replicas that are about to come, as entries say that are durable and were not applied by the witnesses.
+    /// Drives of replicas that are about to come, as entries say that are durable and were not applied by the shadows.
     fn drives_to_come(&self) -> BTreeSet<DriveId> {
         let mut drives = BTreeSet::new();
         for view in self.views.values() {
             for ((group, _), log) in view.replicas() {
-                let Some(witness) = self.witnesses.get(group) else { continue };
-                for (_, entry) in log.entries.range(witness.applied() + 1..).filter(|(_, entry)| entry.change) {
+                let Some(shadow) = self.shadows.get(group) else { continue };
+                for (_, entry) in log.entries.range(shadow.applied() + 1..).filter(|(_, entry)| entry.change) {
                     if let Some(Change::AddLearner(place)) = decode_change(&entry.data) {
                         drives.insert(place.drive);
                     }
@@ -259,8 +259,8 @@ impl Logs {
 
     /// Readings of cluster time that commands brought since the last call, each with its group.
     pub fn take_readings(&mut self) -> Vec<(GroupId, u64)> {
-        let of = |witness: &mut Witness| witness.take_readings().into_iter().map(|now_ms| (witness.group, now_ms)).collect::<Vec<_>>();
-        self.witnesses.values_mut().flat_map(of).collect()
+        let of = |shadow: &mut ShadowReplica| shadow.take_readings().into_iter().map(|now_ms| (shadow.group, now_ms)).collect::<Vec<_>>();
+        self.shadows.values_mut().flat_map(of).collect()
     }
 
     /// Groups that cannot go on without the drives that are `away`, if each of them has in this moment a voter elsewhere that durably
@@ -315,29 +315,29 @@ impl Logs {
         self.out_of_sight.is_empty()
     }
 
-    /// The witness of a group.
-    pub fn witness(&self, group: GroupId) -> &Witness {
-        &self.witnesses[&group]
+    /// The shadow of a group.
+    pub fn shadow(&self, group: GroupId) -> &ShadowReplica {
+        &self.shadows[&group]
     }
 
-    /// The witness of the root group.
-    pub fn root(&self) -> &Witness {
-        self.witness(ROOT)
+    /// The shadow of the root group.
+    pub fn root(&self) -> &ShadowReplica {
+        self.shadow(ROOT)
     }
 
-    /// The witnesses of the partitions that own keys.
-    pub fn partitions(&self) -> impl Iterator<Item = &Witness> {
-        self.groups().filter(|group| *group != ROOT).map(|group| self.witness(group))
+    /// The shadows of the partitions that own keys.
+    pub fn partitions(&self) -> impl Iterator<Item = &ShadowReplica> {
+        self.groups().filter(|group| *group != ROOT).map(|group| self.shadow(group))
     }
 
-    /// All witnesses, also of children that own no key.
-    pub fn witnesses(&self) -> &BTreeMap<GroupId, Witness> {
-        &self.witnesses
+    /// All shadows, also of children that own no key.
+    pub fn shadows(&self) -> &BTreeMap<GroupId, ShadowReplica> {
+        &self.shadows
     }
 
     /// The partition of `lineage` that owns a key.
     pub fn owner(&self, lineage: GroupId, bucket: BucketId, key: &str) -> Option<GroupId> {
-        self.partitions().find(|witness| witness.lineage() == lineage && witness.owns(bucket, key)).map(|witness| witness.group)
+        self.partitions().find(|shadow| shadow.lineage() == lineage && shadow.owns(bucket, key)).map(|shadow| shadow.group)
     }
 
     /// Whether the entry `index` of `term` is held durably by the replicas that can have committed it: a majority of the voters, in a
@@ -368,7 +368,7 @@ impl Logs {
         self.groups().map(|group| GroupSpec { group, voters: self.groups[&group][0].1.voters.clone() }).collect()
     }
 
-    /// The members of a group, as of what its witness applied.
+    /// The members of a group, as of what its shadow applied.
     pub fn members(&self, group: GroupId) -> &Members {
         &self.groups[&group].last().expect("the founding one stays").1
     }
@@ -407,21 +407,21 @@ impl Logs {
     }
 
     /// The write of `key` that `is` picks, the newest first, with the group that applied it.
-    pub fn find(&self, key: &str, is: impl Fn(&WitnessedWrite) -> bool) -> Option<(GroupId, &WitnessedWrite)> {
+    pub fn find(&self, key: &str, is: impl Fn(&ShadowWrite) -> bool) -> Option<(GroupId, &ShadowWrite)> {
         // A child may serve before its parent's log has shown that the handover is committed.
-        let others = self.witnesses.values().filter(|witness| !self.owners.contains(&witness.group) && !self.is_lost(witness.group));
-        let written = self.partitions().chain(others).find_map(|witness| witness.written(key).iter().rev().find(|written| is(written)))?;
+        let others = self.shadows.values().filter(|shadow| !self.owners.contains(&shadow.group) && !self.is_lost(shadow.group));
+        let written = self.partitions().chain(others).find_map(|shadow| shadow.written(key).iter().rev().find(|written| is(written)))?;
         Some((written.group, written))
     }
 
     /// The copies that versions got since the last call.
     pub fn take_rebound(&mut self) -> BTreeSet<BlobId> {
-        self.witnesses.values_mut().flat_map(Witness::take_rebound).collect()
+        self.shadows.values_mut().flat_map(ShadowReplica::take_rebound).collect()
     }
 
     /// The blobs of garbage without a key that splits have left to the audit.
     pub fn left_to_the_audit(&self) -> BTreeSet<BlobId> {
-        self.witnesses.values().flat_map(|witness| witness.left_to_the_audit.iter().copied()).collect()
+        self.shadows.values().flat_map(|shadow| shadow.left_to_the_audit.iter().copied()).collect()
     }
 
     /// Whether a record has named `blob`.
@@ -430,9 +430,9 @@ impl Logs {
     }
 
     /// Every key's version at present, with its owner.
-    pub fn living(&self) -> impl Iterator<Item = (GroupId, &str, &WitnessedWrite, &Version)> {
+    pub fn living(&self) -> impl Iterator<Item = (GroupId, &str, &ShadowWrite, &Version)> {
         self.partitions()
-            .flat_map(|witness| witness.living().into_iter().map(|(key, written, version)| (witness.group, key, written, version)))
+            .flat_map(|shadow| shadow.living().into_iter().map(|(key, written, version)| (shadow.group, key, written, version)))
     }
 
     /// What the drives hold of the replicas of a group, without those of before it was recovered.
@@ -442,13 +442,13 @@ impl Logs {
         self.views.values().flat_map(move |view| view.replicas().iter().filter(move |(key, _)| counts(key)).map(|(_, log)| log))
     }
 
-    /// Let the witness of `group` apply what is committed.
-    fn witness_more(&mut self, group: GroupId, said: u64, known_ms: u64) {
+    /// Let the shadow of `group` apply what is committed.
+    fn advance_shadow(&mut self, group: GroupId, said: u64, known_ms: u64) {
         let written = self.logs(group).map(|log| log.commit).max().unwrap_or(0);
         loop {
             let end = said.max(written).max(self.surely_committed(group));
             let mut entries = Vec::new();
-            for index in self.witnesses[&group].applied() + 1..=end {
+            for index in self.shadows[&group].applied() + 1..=end {
                 // Cut everywhere, or not durable anywhere yet.
                 let Some(entry) = self.held_by_most(group, index) else { break };
                 let changes = entry.change;
@@ -458,8 +458,8 @@ impl Logs {
                     break;
                 }
             }
-            let witness = self.witnesses.get_mut(&group).expect("one for each group");
-            entries.iter().for_each(|(index, entry)| witness.apply(*index, entry, known_ms));
+            let shadow = self.shadows.get_mut(&group).expect("one for each group");
+            entries.iter().for_each(|(index, entry)| shadow.apply(*index, entry, known_ms));
             let Some((index, entry)) = entries.last().filter(|(_, entry)| entry.change) else { return };
             if let Some(change) = decode_change(&entry.data) {
                 self.follow(group, *index, change);
@@ -478,7 +478,7 @@ impl Logs {
     /// The last entry that a majority holds, and that no election can take back. No further than to the next change of membership: what
     /// follows may need other majorities.
     fn surely_committed(&self, group: GroupId) -> u64 {
-        let (members, applied) = (self.members(group), self.witnesses[&group].applied());
+        let (members, applied) = (self.members(group), self.shadows[&group].applied());
         let has_quorum = |index, term| self.is_quorum(members, group, |log| log.is_some_and(|log| log.holds(index, term)));
         let end = last_irrevocable(&Vec::from_iter(self.logs(group)), applied, has_quorum);
         let changes =

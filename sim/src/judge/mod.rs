@@ -53,6 +53,7 @@ mod rows;
 mod rules;
 mod safety;
 mod served;
+mod shadow;
 pub mod slots;
 mod slowness;
 mod splits;
@@ -68,7 +69,6 @@ mod upkeep;
 mod usage;
 mod versions;
 mod volumes;
-mod witness;
 mod works;
 
 pub use details::space;
@@ -83,9 +83,9 @@ pub use rollback::Rollback;
 pub use root_log::{PROPOSER, ProposalName};
 pub use safety::StatusAudit;
 pub use served::served_records_are_whole;
+pub use shadow::AcceptedCommand;
 pub use sim_base::panics::{take_panics, watch_panics};
 pub use slowness::{LoadOutcome, judge_latency};
-pub use witness::AcceptedCommand;
 
 use crate::cluster::Cluster;
 use crate::plan::{DriveAddress, Plan};
@@ -314,7 +314,7 @@ impl Judge {
     /// late message names a former replica.
     pub fn accepted(&self, group: GroupId) -> Vec<AcceptedCommand> {
         let logs = &self.advanced().logs;
-        logs.witnesses().get(&group).filter(|_| !logs.is_lost(group)).into_iter().flat_map(|witness| witness.accepted().cloned()).collect()
+        logs.shadows().get(&group).filter(|_| !logs.is_lost(group)).into_iter().flat_map(|shadow| shadow.accepted().cloned()).collect()
     }
 
     /// Blobs that lie in slots and that no record has named, with the homes that their shards say.

@@ -62,9 +62,9 @@ fn pending(logs: &Logs, most: usize) -> Vec<String> {
     }
     let uses = uses(logs);
     let pending = logs.living().filter_map(|(group, key, written, version)| {
-        let class = decode_with::<Version>(&written.row, &logs.witness(group).rows().rows().get(&written.row)?).ok()?.0.class;
+        let class = decode_with::<Version>(&written.row, &logs.shadow(group).rows().rows().get(&written.row)?).ok()?.0.class;
         let tier = keys::tier(&written.row);
-        let tier = logs.witness(group).rows().rows().get(&tier).and_then(|value| decode::<TierRow>(&tier, &value).ok());
+        let tier = logs.shadow(group).rows().rows().get(&tier).and_then(|value| decode::<TierRow>(&tier, &value).ok());
         let class = tier.and_then(|tier| tier.cold).filter(|_| map.stored_as(class) != class).unwrap_or(class);
         let mut volumes = version.blobs.iter().map(|blob| (blob.volume, uses.get(&blob.volume).copied().unwrap_or_default()));
         let (volume, used) = volumes.find(|(_, used)| used.urgency().is_some() || used.class != map.stored_as(class))?;

@@ -57,7 +57,7 @@ pub fn find(drives: &Drives, logs: &Logs) -> Vec<Orphan> {
 }
 
 fn is_named(logs: &Logs, blob: BlobId) -> bool {
-    logs.partitions().any(|witness| witness.rows().rows().get(&keys::blob(blob)).is_some())
+    logs.partitions().any(|shadow| shadow.rows().rows().get(&keys::blob(blob)).is_some())
 }
 
 /// What was deleted and lives all the same, now that no queue has it any more.

@@ -1,4 +1,4 @@
-//! I14: which partition owns a key, by the rows `B` of the witnesses, and that no other serves it. Pure.
+//! I14: which partition owns a key, by the rows `B` of the shadows, and that no other serves it. Pure.
 
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
@@ -15,7 +15,7 @@ pub fn state_in(rows: &MemoryRows) -> SplitState {
     rows.rows().get(&key).map(|value| decode(&key, &value).expect("rows in memory decode")).unwrap_or_default()
 }
 
-/// `command` for a witness in `state`, if it names the hash of a freeze. A replica's hash covers its sessions too, so a witness has another.
+/// `command` for a shadow in `state`, if it names the hash of a freeze. A replica's hash covers its sessions too, so a shadow has another.
 pub fn with_own_hash(command: &[u8], state: &SplitState) -> Option<Vec<u8>> {
     let (SplitPhase::Frozen { copy, .. } | SplitPhase::Inactive { copy, .. }) = &state.phase else { return None };
     let (_, mut command) = commands::decode(command)?;

@@ -20,12 +20,12 @@ pub fn removed(root: &MemoryRows) -> BTreeSet<VolumeId> {
 /// The volumes in which a version or an unfinished upload has a blob.
 pub fn referenced(logs: &Logs) -> BTreeSet<VolumeId> {
     let mut found: BTreeSet<VolumeId> = logs.living().flat_map(|(.., version)| &version.blobs).map(|blob| blob.volume).collect();
-    for witness in logs.partitions() {
-        let uploads = scan::<UploadRow>(witness.rows(), keys::family(keys::UPLOADS));
+    for shadow in logs.partitions() {
+        let uploads = scan::<UploadRow>(shadow.rows(), keys::family(keys::UPLOADS));
         for (.., begun) in
-            uploads.filter(|(row, _, begun)| keys::bucket_in(row).is_some_and(|bucket| witness.owns(bucket, &begun.upload.key)))
+            uploads.filter(|(row, _, begun)| keys::bucket_in(row).is_some_and(|bucket| shadow.owns(bucket, &begun.upload.key)))
         {
-            for (.., row) in scan::<PartRow>(witness.rows(), keys::parts(begun.upload.id, 0)) {
+            for (.., row) in scan::<PartRow>(shadow.rows(), keys::parts(begun.upload.id, 0)) {
                 if let Body::Blobs(blobs) = &row.part.body {
                     found.extend(blobs.iter().map(|blob| blob.volume));
                 }

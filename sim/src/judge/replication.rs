@@ -10,28 +10,28 @@ use std::collections::BTreeSet;
 impl Judge {
     /// Whether a quorum has ever synced a version of `key` with this `x-amz-meta-value` and unquoted ETag.
     pub fn has_committed(&self, key: &str, value: &str, etag: &str) -> bool {
-        let is_it = |version: &super::witness::Version| version.value.as_deref() == Some(value) && version.etag == etag;
+        let is_it = |version: &super::shadow::Version| version.value.as_deref() == Some(value) && version.etag == etag;
         self.advanced().logs.find(key, |written| written.version.as_ref().is_some_and(is_it)).is_some()
     }
 
     /// Whether a worker has ever given up the version of `key` with this `x-amz-meta-value`, in doubt whether the remote has it.
     pub fn has_given_up(&self, key: &str, value: &str) -> bool {
         let state = self.advanced();
-        let is_it = |written: &super::witness::WitnessedWrite| {
+        let is_it = |written: &super::shadow::ShadowWrite| {
             written.version.as_ref().is_some_and(|version| version.value.as_deref() == Some(value))
-                && state.logs.partitions().any(|witness| witness.given_up.contains(&written.row))
+                && state.logs.partitions().any(|shadow| shadow.given_up.contains(&written.row))
         };
         state.logs.find(key, is_it).is_some()
     }
 
     /// How many writes of another cluster reached a log, also repeated and refused ones.
     pub fn replicas_received(&self) -> usize {
-        self.advanced().logs.partitions().map(|witness| witness.replicas_received).sum()
+        self.advanced().logs.partitions().map(|shadow| shadow.replicas_received).sum()
     }
 
     /// Where the replication rows of any partition disagree now. At the end of a run no task is left to judge.
     pub fn task_differences(&self) -> Vec<String> {
-        self.advanced().logs.partitions().flat_map(|witness| differences(witness.rows())).collect()
+        self.advanced().logs.partitions().flat_map(|shadow| differences(shadow.rows())).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::refoundings::Restart;
 use super::rollback::Rollback;
-use super::witness::Witness;
+use super::shadow::ShadowReplica;
 use super::{Judge, State};
 use consensus::{Members, ReplicaPlace, ReplicaStatus};
 use protocol::{DriveId, GroupId, ROOT, ReplicaId};
@@ -20,12 +20,12 @@ impl Judge {
     pub fn loses_groups(&self, backed_up: &BTreeMap<GroupId, u64>, rollback: Option<Rollback>) -> Vec<GroupId> {
         let mut state = self.advanced();
         let State { logs, claims, .. } = &mut *state;
-        let restart = |witness: &Witness| {
-            let mut sources = witness.ancestors.iter().chain([&witness.group]).rev();
+        let restart = |shadow: &ShadowReplica| {
+            let mut sources = shadow.ancestors.iter().chain([&shadow.group]).rev();
             let (&source, &backed_up) = sources.find_map(|source| backed_up.get_key_value(source))?;
-            Some((witness.group, Restart::Restore { source, backed_up }))
+            Some((shadow.group, Restart::Restore { source, backed_up }))
         };
-        let lost: BTreeMap<GroupId, Restart> = logs.witnesses().values().filter_map(restart).collect();
+        let lost: BTreeMap<GroupId, Restart> = logs.shadows().values().filter_map(restart).collect();
         for (&group, &restart) in &lost {
             let first = ReplicaId(logs.members(group).last.0 + IDS_APART);
             self.wiped.lock().expect("nothing panics under this lock").insert(group, first);
@@ -68,7 +68,7 @@ impl Judge {
     /// The last entry that each group has committed.
     pub fn committed(&self) -> BTreeMap<GroupId, u64> {
         let state = self.advanced();
-        state.logs.groups().map(|group| (group, state.logs.witness(group).applied())).collect()
+        state.logs.groups().map(|group| (group, state.logs.shadow(group).applied())).collect()
     }
 
     /// The voters of the group that has the fewest. During an exchange, the smaller configuration counts.

@@ -2,8 +2,8 @@
 //! audit or DeleteBucket much later.
 
 use super::logs::Logs;
+use super::shadow::ShadowReplica;
 use super::usage::scan;
-use super::witness::Witness;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use metadata::keys;
@@ -20,9 +20,9 @@ const VOLUMES_MAX: usize = 1000;
 
 /// What does not agree in the rows of any partition.
 pub fn judge(logs: &Logs) -> Vec<Violation> {
-    let of_group = |witness: &Witness| -> Vec<Violation> {
-        let found = partition(witness.rows());
-        found.into_iter().take(TOLD).map(|what| violation(format!("in the rows of partition {}, {what}", witness.group))).collect()
+    let of_group = |shadow: &ShadowReplica| -> Vec<Violation> {
+        let found = partition(shadow.rows());
+        found.into_iter().take(TOLD).map(|what| violation(format!("in the rows of partition {}, {what}", shadow.group))).collect()
     };
     logs.partitions().flat_map(of_group).collect()
 }

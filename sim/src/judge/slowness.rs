@@ -42,7 +42,7 @@ impl Judge {
         Reactions {
             suspicions: SUSPICION_PROBES.iter().filter_map(|name| probes.get(name)).sum(),
             stand_ins: volumes.filter(|volume| self.scenario.schemes().all(|own| own != volume.scheme)).map(|volume| volume.id).collect(),
-            repeated_commands: state.logs.witnesses().values().map(|witness| witness.repeated_commands).sum(),
+            repeated_commands: state.logs.shadows().values().map(|shadow| shadow.repeated_commands).sum(),
         }
     }
 }
@@ -52,7 +52,7 @@ impl Reactions {
         Reactions {
             suspicions: self.suspicions - before.suspicions,
             stand_ins: &self.stand_ins - &before.stand_ins,
-            // A restore takes a witness back.
+            // A restore takes a shadow back.
             repeated_commands: self.repeated_commands.saturating_sub(before.repeated_commands),
         }
     }

@@ -3,7 +3,7 @@
 use super::Judge;
 use super::logs::Logs;
 use super::refoundings::RecoveredGroup;
-use super::witness::Witness;
+use super::shadow::ShadowReplica;
 use crate::plan::{DRIVE_BYTES, Plan, SPLIT_LIMIT};
 use crate::violation::Violation;
 use consensus::{GroupSpec, ReplicaStatus};
@@ -50,7 +50,7 @@ impl Judge {
 
     /// The partitions that own keys, each with its lineage.
     pub fn lineages(&self) -> BTreeMap<GroupId, GroupId> {
-        self.advanced().logs.partitions().map(|witness| (witness.group, witness.lineage())).collect()
+        self.advanced().logs.partitions().map(|shadow| (shadow.group, shadow.lineage())).collect()
     }
 
     /// The same, each with its present voters.
@@ -137,10 +137,10 @@ fn unfinished(logs: &Logs, status: &[ReplicaStatus]) -> Vec<String> {
             left.push(format!("partition {parent} keeps a learner for {child}"));
         }
     }
-    for witness in logs.partitions() {
-        let state = witness.split();
+    for shadow in logs.partitions() {
+        let state = shadow.split();
         if state.phase != SplitPhase::Serving || state.awaits_range || state.pruning.is_some() {
-            left.push(format!("partition {} is in {state:?}", witness.group));
+            left.push(format!("partition {} is in {state:?}", shadow.group));
         }
     }
     for ReplicaStatus { group, replica, drive, .. } in status.iter().filter(|one| one.trouble.is_none()) {
@@ -158,8 +158,8 @@ fn misplaced(logs: &Logs) -> Option<String> {
     if let Some(row) = table.active().find(|row| logs.groups().all(|owner| owner != row.child)) {
         return Some(format!("the table shows {} as active, and no partition leads to it", row.child));
     }
-    logs.partitions().find_map(|witness| {
-        let (group, lineage, own) = (witness.group, witness.lineage(), &witness.split().ownership);
+    logs.partitions().find_map(|shadow| {
+        let (group, lineage, own) = (shadow.group, shadow.lineage(), &shadow.split().ownership);
         let active = || table.active().filter(|row| row.lineage == lineage);
         let mut borders: Vec<(Position, GroupId)> =
             active().map(|row| (Position::new(row.low.bucket, row.low.key.clone()), row.child)).collect();
@@ -174,12 +174,12 @@ fn misplaced(logs: &Logs) -> Option<String> {
 }
 
 /// A row of a key that a pruned partition does not own.
-fn foreign_row(witness: &Witness) -> Option<String> {
+fn foreign_row(shadow: &ShadowReplica) -> Option<String> {
     let mut found = None;
     for range in OF_KEYS.map(keys::family) {
-        witness.rows().rows().scan(&range.start, &range.end, &mut |row, _| {
-            if keys::bucket_in(row).zip(keys::split(row)).is_some_and(|(bucket, (key, _))| !witness.owns(bucket, &key)) {
-                found = Some(format!("partition {} keeps the row {} in {:?}", witness.group, row.escape_ascii(), witness.split()));
+        shadow.rows().rows().scan(&range.start, &range.end, &mut |row, _| {
+            if keys::bucket_in(row).zip(keys::split(row)).is_some_and(|(bucket, (key, _))| !shadow.owns(bucket, &key)) {
+                found = Some(format!("partition {} keeps the row {} in {:?}", shadow.group, row.escape_ascii(), shadow.split()));
             }
             found.is_none()
         });
@@ -191,10 +191,10 @@ fn foreign_row(witness: &Witness) -> Option<String> {
 fn shared_blob(logs: &Logs) -> Option<String> {
     let (range, mut named, mut found) = (keys::family(keys::BLOBS), BTreeMap::new(), None);
     let audited: BTreeSet<Vec<u8>> = logs.left_to_the_audit().into_iter().map(keys::blob).collect();
-    for witness in logs.partitions() {
-        witness.rows().rows().scan(&range.start, &range.end, &mut |row, _| {
-            if let Some(other) = named.insert(row.to_vec(), witness.group).filter(|_| !audited.contains(row)) {
-                found = Some(format!("partitions {other} and {} both have {} in their index of blobs", witness.group, row.escape_ascii()));
+    for shadow in logs.partitions() {
+        shadow.rows().rows().scan(&range.start, &range.end, &mut |row, _| {
+            if let Some(other) = named.insert(row.to_vec(), shadow.group).filter(|_| !audited.contains(row)) {
+                found = Some(format!("partitions {other} and {} both have {} in their index of blobs", shadow.group, row.escape_ascii()));
             }
             found.is_none()
         });
@@ -207,9 +207,9 @@ fn described(logs: &Logs) -> String {
     let table = table(logs);
     let rows = table.rows().map(|row| format!("{} of {} above {}/{} is {}", row.child, row.parent, row.low.bucket, row.low.key, row.state));
     let end = |end: &Option<Position>| end.as_ref().map_or_else(String::new, |end| format!("{}/{}", end.bucket, end.key));
-    let ranges = logs.partitions().map(|witness| {
-        let range = &witness.split().ownership.range;
-        format!("{} owns ({}, {}]", witness.group, end(&range.low), end(&range.high))
+    let ranges = logs.partitions().map(|shadow| {
+        let range = &shadow.split().ownership.range;
+        format!("{} owns ({}, {}]", shadow.group, end(&range.low), end(&range.high))
     });
     format!("in the table {}; by the logs {}", rows.collect::<Vec<_>>().join(", "), ranges.collect::<Vec<_>>().join(", "))
 }

@@ -44,9 +44,9 @@ impl Host {
         let mut short = find_short(&logs, &self.progress);
         // A group that has committed more since has a quorum without this drive, and one behind a fence stops anyway.
         let fences = self.fences();
-        short.retain(|group, (number, end)| {
-            fences.get(group).is_none_or(|fence| *fence <= *number)
-                && self.status_of(*group).iter().all(|replica| replica.committed <= *end)
+        short.retain(|group, end| {
+            fences.get(group).is_none_or(|fence| *fence <= end.recovery_number)
+                && self.status_of(*group).iter().all(|replica| replica.committed <= end.index)
         });
         keys.into_iter().filter(|key| self.is_set_back(key.group) || short.contains_key(&key.group)).collect()
     }

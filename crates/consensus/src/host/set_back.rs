@@ -19,8 +19,28 @@ use std::time::Duration;
 const PEERS_WAIT: Duration = Duration::from_secs(10);
 const PEERS_PAUSE: Duration = Duration::from_millis(250);
 
-/// A recovery number and a log index for each group.
-type Progress = BTreeMap<GroupId, (u64, u64)>;
+/// How far a group has come. A recovery begins a new branch of the log, so its number counts before the index.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct ReachedEntry {
+    pub recovery_number: u64,
+    pub index: u64,
+}
+
+/// From the pair that the released [`HostMemory`](super::HostMemory) and [`NewerSources`] hold.
+impl From<(u64, u64)> for ReachedEntry {
+    fn from((recovery_number, index): (u64, u64)) -> ReachedEntry {
+        ReachedEntry { recovery_number, index }
+    }
+}
+
+pub(super) type Progress = BTreeMap<GroupId, ReachedEntry>;
+
+/// A group that is set back.
+pub(super) struct WaitingGroup {
+    /// That of its logs. A fence above it ends the wait.
+    pub recovery_number: u64,
+    pub source: AwaitedSource,
+}
 
 /// Where the entries may be that a node's logs have lost.
 #[derive(Default)]
@@ -48,18 +68,19 @@ pub enum AwaitedSource {
     Operator,
 }
 
-/// The groups that must wait, each with the recovery number of its logs. Those behind one of the `fences` stop anyway.
+/// The groups that must wait. Those behind one of the `fences` stop anyway.
 pub(super) async fn find_waiting(
     rpc: &Rpc,
     logs: &[FoundLog],
     progress: &Progress,
     fences: &BTreeMap<GroupId, u64>,
     sources: Option<&NewerSources>,
-) -> BTreeMap<GroupId, (u64, AwaitedSource)> {
+) -> BTreeMap<GroupId, WaitingGroup> {
     let mut short = find_short(logs, progress);
-    short.retain(|group, (number, _)| fences.get(group).is_none_or(|fence| *fence <= *number));
+    short.retain(|group, end| fences.get(group).is_none_or(|fence| *fence <= end.recovery_number));
+    let waiting = |end: ReachedEntry, source: AwaitedSource| WaitingGroup { recovery_number: end.recovery_number, source };
     let Some(sources) = sources.filter(|_| !short.is_empty()) else {
-        return short.into_iter().map(|(group, (number, _))| (group, (number, AwaitedSource::Operator))).collect();
+        return short.into_iter().map(|(group, end)| (group, waiting(end, AwaitedSource::Operator))).collect();
     };
     let until = time::now() + PEERS_WAIT;
     let mut questions = Vec::new();
@@ -67,15 +88,19 @@ pub(super) async fn find_waiting(
         questions.push(fetch_log_ends(rpc, *peer, PEERS_PAUSE, until));
     }
     let answers = futures::future::join_all(questions).await;
-    short.into_iter().filter_map(|(group, end)| Some((group, (end.0, sources.awaited(group, end, progress[&group], &answers)?)))).collect()
+    short
+        .into_iter()
+        .filter_map(|(group, end)| Some((group, waiting(end, sources.awaited(group, end, progress[&group], &answers)?))))
+        .collect()
 }
 
 /// The groups that could elect a leader among `logs`, although none of those reaches their `progress`. Each has the end of its best log.
 pub(super) fn find_short(logs: &[FoundLog], progress: &Progress) -> Progress {
-    let mut ends: Progress = local_quorums(logs).into_keys().map(|group| (group, (0, 0))).collect();
+    let mut ends: Progress = local_quorums(logs).into_keys().map(|group| (group, ReachedEntry::default())).collect();
     for log in logs {
         // The end counts, not the commit index: that is not synced, so a crash takes it back.
-        ends.entry(log.key.group).and_modify(|end| *end = (log.last.recovery_number(), log.end.index).max(*end));
+        let reached = ReachedEntry { recovery_number: log.last.recovery_number(), index: log.end.index };
+        ends.entry(log.key.group).and_modify(|end| *end = reached.max(*end));
     }
     ends.retain(|group, end| progress.get(group).is_some_and(|noted| *end < *noted));
     ends
@@ -86,20 +111,20 @@ impl NewerSources {
     fn awaited(
         &self,
         group: GroupId,
-        end: (u64, u64),
-        noted: (u64, u64),
+        end: ReachedEntry,
+        noted: ReachedEntry,
         answers: &[Option<Vec<(GroupId, LogEnd)>>],
     ) -> Option<AwaitedSource> {
         let remote = answers.iter().flatten().flatten().filter(|(other, _)| *other == group);
         // Only its term shows whether a peer's log has taken part in the noted recovery.
-        let number = |term: u64| if term / TERMS_PER_S >= noted.0 { noted.0 } else { end.0 };
-        let best = remote.map(|(_, last)| (number(last.term), last.index)).fold(end, Ord::max);
+        let number = |term: u64| if term / TERMS_PER_S >= noted.recovery_number { noted.recovery_number } else { end.recovery_number };
+        let best = remote.map(|(_, last)| ReachedEntry { recovery_number: number(last.term), index: last.index }).fold(end, Ord::max);
         if best >= noted {
             // The floors let that peer win the election.
             return None;
         }
         let silent = self.peers.iter().zip(answers).find(|(_, answer)| answer.is_none()).map(|(peer, _)| AwaitedSource::Node(*peer));
-        let copy = self.copies.get(&group).filter(|copied| **copied > best).map(|_| AwaitedSource::Copy);
+        let copy = self.copies.get(&group).copied().map(ReachedEntry::from).filter(|copied| *copied > best).map(|_| AwaitedSource::Copy);
         self.has_absent_drive.then_some(AwaitedSource::Drive).or(silent).or(copy)
     }
 }
@@ -123,7 +148,7 @@ mod tests {
         };
         let is_set_back = |ends: &[u64], noted: (u64, u64)| {
             let logs: Vec<FoundLog> = ends.iter().copied().zip((1..).map(ReplicaId)).map(log).collect();
-            find_short(&logs, &[(ROOT, noted)].into()).contains_key(&ROOT)
+            find_short(&logs, &[(ROOT, ReachedEntry::from(noted))].into()).contains_key(&ROOT)
         };
         assert!(is_set_back(&[7, 8], (0, 9)));
         assert!(is_set_back(&[9, 9], (5, 1)), "the group was recovered since");
@@ -136,7 +161,7 @@ mod tests {
         let awaited = |has_absent_drive: bool, peer_end: Option<u64>, copied: u64| {
             let sources = NewerSources { copies: [(ROOT, (0, copied))].into(), has_absent_drive, peers: vec![NodeId(2)] };
             let answer = peer_end.map(|index| vec![(ROOT, LogEnd { term: 1, index, replica: ReplicaId(3) })]);
-            sources.awaited(ROOT, (0, 5), (0, 9), &[answer])
+            sources.awaited(ROOT, ReachedEntry::from((0, 5)), ReachedEntry::from((0, 9)), &[answer])
         };
         assert_eq!(awaited(false, Some(5), 5), None);
         assert_eq!(awaited(true, Some(5), 5), Some(AwaitedSource::Drive));

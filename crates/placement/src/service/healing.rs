@@ -26,7 +26,7 @@ use survey::Survey;
 use work_list::{WorkList, target};
 
 /// Interval between scheduling passes. The end of a fill brings the next one forward, if due volumes are waiting.
-const LOOK: Duration = Duration::from_secs(2);
+const PASS_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest wait for the root group.
 pub(crate) const STEP: Duration = Duration::from_secs(5);
 /// Work is abandoned when its target has been away for this long.
@@ -117,14 +117,14 @@ pub(crate) async fn heal(root_leader: Arc<RootLeader>, job: Job) {
         }
         root_leader.schedule_rebuilds().await?;
         // These may seal a volume in each pass. Early passes must not make them take volumes from writers any faster.
-        if lesser_begun.is_none_or(|begun| since(begun) >= LOOK) {
+        if lesser_begun.is_none_or(|begun| since(begun) >= PASS_INTERVAL) {
             *lesser_begun = Some(now());
             root_leader.begin_lesser_moves().await?;
             root_leader.begin_vacuums().await?;
         }
         Ok(())
     };
-    job.repeat_with_wake(JobPace::every(LOOK), Some(&waker.place_freed), round).await;
+    job.repeat_with_wake(JobPace::every(PASS_INTERVAL), Some(&waker.place_freed), round).await;
 }
 
 impl RootLeader {

@@ -23,8 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval between passes while voters move, and otherwise.
-const LOOK: Duration = Duration::from_secs(2);
-const IDLE_LOOK: Duration = Duration::from_secs(60);
+const PASS_INTERVAL: Duration = Duration::from_secs(2);
+const IDLE_PASS_INTERVAL: Duration = Duration::from_secs(60);
 /// No voter of a healthy group moves while this many groups replace one. That leaves a place for repair.
 const REPLACING_MAX: usize = 3;
 /// In a cluster that only outages have made uneven, voters and leaders stay until all has been well for this long.
@@ -68,7 +68,7 @@ pub(super) async fn regroup(root_leader: Arc<RootLeader>, job: Job) {
         }
         Ok(())
     };
-    job.repeat(JobPace::every(LOOK), round).await;
+    job.repeat(JobPace::every(PASS_INTERVAL), round).await;
 }
 
 impl RootLeader {
@@ -83,7 +83,8 @@ impl RootLeader {
         }
         let (version, shedding) = (cluster.live.head.version, cluster.live.shedding_replicas());
         let is_wanted = cluster.is_reshaped() || !shedding.is_empty() || since(memory.disturbed) >= CALM;
-        if !cluster.is_seeded() || !is_wanted || memory.settled.is_some_and(|(seen, at)| seen == version && since(at) < IDLE_LOOK) {
+        if !cluster.is_seeded() || !is_wanted || memory.settled.is_some_and(|(seen, at)| seen == version && since(at) < IDLE_PASS_INTERVAL)
+        {
             return Ok(());
         }
         let groups = self.groups_of_root().await?;
@@ -253,7 +254,7 @@ impl RootLeader {
     /// Hand over one of `groups`, at most once a minute.
     async fn move_a_leader(&self, mut groups: Vec<Group>, barred: &BTreeSet<DriveId>, handed_over: &mut BTreeMap<GroupId, Instant>) {
         handed_over.retain(|_, at| since(*at) < HANDOVER_PAUSE);
-        if handed_over.values().any(|at| since(*at) < IDLE_LOOK) {
+        if handed_over.values().any(|at| since(*at) < IDLE_PASS_INTERVAL) {
             return;
         }
         let nodes: BTreeSet<NodeId> = groups.iter().flat_map(|row| &row.voters).map(|voter| voter.node).collect();

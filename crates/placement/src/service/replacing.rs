@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval between passes.
-const LOOK: Duration = Duration::from_secs(2);
+const PASS_INTERVAL: Duration = Duration::from_secs(2);
 /// Every n-th pass also checks how replicas are spread.
 const SPREAD_EVERY: u32 = 30;
 /// The reason for moving a healthy replica.
@@ -48,7 +48,7 @@ pub(crate) async fn replace_lost(root_leader: Arc<RootLeader>) {
     let look = |settled: Option<u64>, spread: Option<MisplacedReplicas>| {
         let root_leader = root_leader.clone();
         Box::pin(async move {
-            sleep(LOOK).await;
+            sleep(PASS_INTERVAL).await;
             let term = root_leader.term()?;
             Some((term, root_leader.look(settled == Some(term), spread).await))
         })
@@ -265,7 +265,7 @@ impl RootLeader {
         // Its learner would never catch up. The next pass abandons it, or finishes the exchange if it has become a voter.
         let lost_meanwhile = async {
             while why.lost.contains(&enters.drive) || !self.is_lost(enters.drive) {
-                sleep(LOOK).await;
+                sleep(PASS_INTERVAL).await;
             }
         };
         let entered = runtime::select! {
@@ -315,7 +315,7 @@ impl RootLeader {
     /// a majority of former replicas could carry on as the old group.
     async fn tell_all_former(&self) {
         loop {
-            sleep(LOOK).await;
+            sleep(PASS_INTERVAL).await;
             // While writes are paused, fences stop the former replicas, and the store may still have to go on from them.
             if self.term().is_none() || self.refounded().is_empty() || self.groups.annex::<consensus::CommandScreen>().is_set() {
                 continue;

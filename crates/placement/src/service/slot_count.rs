@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How often the leader checks whether a count is due.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const JOB: &str = "count-slots";
 /// The least pause after a count: while slots move or drives drain, and otherwise.
 const BUSY_PAUSE: Duration = Duration::from_secs(3);
@@ -63,7 +63,7 @@ pub(super) async fn count(root_leader: Arc<RootLeader>, job: Job) {
         }
         Ok(())
     };
-    job.repeat(JobPace::every(LOOK), round).await;
+    job.repeat(JobPace::every(POLL_INTERVAL), round).await;
 }
 
 /// A count that is being taken.
@@ -142,7 +142,7 @@ impl RootLeader {
             self.rpc.jobs().job(JOB).note_page();
             walk.is_doubtful |=
                 !self.retire_volumes(walk.cluster, &walk.counted, &walk.files, &mut survived, &mut page, &mut walk.uses).await?;
-            if looked.is_none_or(|at| since(at) >= LOOK) {
+            if looked.is_none_or(|at| since(at) >= POLL_INTERVAL) {
                 (targets, looked) = (self.with_gone(|state, map, gone| state.targets(map, gone))?, Some(now()));
             }
             for mut volume in page {

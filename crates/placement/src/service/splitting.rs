@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The pace of both jobs. It is also how long one plan answers all reports, and one round of questions to the nodes all operators.
-const LOOK: Duration = Duration::from_secs(1);
+const PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for a node's reports.
 const ASK: Duration = Duration::from_millis(500);
 const REPORT_AGE_MAX: Duration = Duration::from_secs(15);
@@ -87,7 +87,7 @@ pub(super) async fn report_partitions(leader: LeaderClient, desk: SplitDesk, job
         }
         Ok(())
     };
-    job.repeat(JobPace::every(LOOK), round).await;
+    job.repeat(JobPace::every(PASS_INTERVAL), round).await;
 }
 
 /// What the job remembers within a term.
@@ -123,7 +123,7 @@ pub(super) async fn plan_splits(root_leader: Arc<RootLeader>, job: Job) {
         }
         Ok(())
     };
-    job.repeat(JobPace::every(LOOK), round).await;
+    job.repeat(JobPace::every(PASS_INTERVAL), round).await;
 }
 
 impl SplitState {
@@ -241,7 +241,7 @@ impl RootLeader {
 
     pub(super) async fn partition_statuses(&self, deadline: Instant) -> Result<Vec<PartitionStatus>, Error> {
         let asked = self.state().splits.asked_all;
-        if asked.is_none_or(|at| since(at) >= LOOK) {
+        if asked.is_none_or(|at| since(at) >= PASS_INTERVAL) {
             self.ask_leaders(|_| true, false).await?;
             let splits = &mut self.state().splits;
             (splits.asked_all, splits.plan) = (Some(now()), None);
@@ -326,7 +326,7 @@ impl RootLeader {
 
     async fn recent_plan(&self, deadline: Instant) -> Result<Arc<SplitPlan>, Error> {
         let _turn = timeout_at(deadline, self.splitting.lock()).await.map_err(|_| Error::Busy)?;
-        let recent = self.state().splits.plan.clone().filter(|(at, _)| since(*at) < LOOK);
+        let recent = self.state().splits.plan.clone().filter(|(at, _)| since(*at) < PASS_INTERVAL);
         match recent {
             Some((_, plan)) => Ok(plan),
             None => self.plan(None, deadline).await,

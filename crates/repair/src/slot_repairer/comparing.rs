@@ -14,7 +14,7 @@
 
 use super::SlotRepairer;
 use super::holders::Holders;
-use super::schedule::{ComparisonSchedule, DriveSchedule, LOOK, SlotFinding, why_kept};
+use super::schedule::{ComparisonSchedule, DriveSchedule, POLL_INTERVAL, SlotFinding, why_kept};
 use super::suspects::SuspectBlobs;
 use crate::loss_survey::uses_short_rows;
 use futures::future::join_all;
@@ -34,7 +34,7 @@ use storage::{Digest, Drive, IDS_PAGE_MAX, Slot};
 /// How often to check for new drives.
 const DRIVES_LOOK: Duration = Duration::from_millis(500);
 /// The pauses between turns. They begin anew whenever a pass begins or gets on.
-const TURN_PAUSES: Backoff = Backoff::new(Duration::from_millis(20), LOOK);
+const TURN_PAUSES: Backoff = Backoff::new(Duration::from_millis(20), POLL_INTERVAL);
 /// How long one request to a metadata group or a slot may wait for its reply. A slot may have to be read first.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// While so many absent slots are undecided, no more are looked for.

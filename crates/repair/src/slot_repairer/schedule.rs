@@ -9,7 +9,7 @@ use std::time::Duration;
 use storage::{Drive, Slot};
 
 /// How often to check for slots that are due.
-pub(super) const LOOK: Duration = Duration::from_secs(2);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Slots that are chosen at a time.
 const TURN: usize = 256;
 /// The longest interval between two checks of a stray slot.
@@ -143,7 +143,7 @@ impl DriveSchedule {
         let failures = former.filter(|_| !has_just_passed).map_or(0, |next| next.failures);
         let again = if self.is_passed(at) { Backoff::new(PAUSE_MIN, PAUSE_MAX) } else { AWAITED_BACKOFF }.nth_pause(failures);
         let compared = former.map_or(now(), |next| next.compared);
-        let soon = now() + schedule.strays_stay.max(LOOK);
+        let soon = now() + schedule.strays_stay.max(POLL_INTERVAL);
         let next = match seen {
             Ok(SlotFinding::Gone) => {
                 self.slots.remove(&at);

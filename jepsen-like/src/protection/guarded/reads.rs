@@ -17,7 +17,7 @@ impl Guarded {
         let Some((place, version, is_current)) = self.any_version(|_, version| version.object.is_some()) else { return };
         match self.draws.below(8) {
             0 | 1 => self.read_lock(&place, &version, is_current).await,
-            2 | 3 => self.read_in_vain(&place, &version, is_current).await,
+            2 | 3 => self.read_with_wrong_key(&place, &version, is_current).await,
             _ => self.read(&place, &version, is_current).await,
         }
     }
@@ -80,7 +80,7 @@ impl Guarded {
     }
 
     /// Nothing of a version is served with a wrong key, without its key, or with a key that it does not have.
-    async fn read_in_vain(&mut self, place: &Place, version: &Version, is_current: bool) {
+    async fn read_with_wrong_key(&mut self, place: &Place, version: &Version, is_current: bool) {
         let Some(Object { form, .. }) = version.object else { return };
         let (shown, mut verdict) = match form {
             Form::Customer(_) => self.pick(&[(Form::Customer(9), DENIED), (Form::Plain, INVALID_REQUEST)]),

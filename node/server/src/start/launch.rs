@@ -27,11 +27,11 @@ use node_local::file_edits;
 use node_local::map_follower::MapFollower;
 use node_local::notes::level_note;
 use node_local::notes::mirror_note::MirrorNote;
+use node_local::progress_watch::{FoundNotes, ProgressWatch};
 use node_local::report::Reporter;
 use node_local::settings::{Bootstrap, LocalSettings, Settings};
 use node_local::state_folder::StateFolder;
 use node_local::table_follower::TableFollower;
-use node_local::witness::{FoundNotes, Witness};
 use placement::partitions::SplitDesk;
 use placement::{DeletionDeferral, Heartbeat};
 use protocol::{GroupId, NodeId};
@@ -122,10 +122,10 @@ impl<'a> Launch<'a> {
     }
 
     /// Compares the notes `reached` with the groups, and keeps them current.
-    pub fn bear_witness(&mut self, found: FoundNotes) -> Arc<Witness> {
-        let witness = Witness::new(self.follower.clone(), found);
-        self.tasks.push(self.job("note-progress").spawn_vital(witness.clone().run()));
-        witness
+    pub fn watch_progress(&mut self, found: FoundNotes) -> Arc<ProgressWatch> {
+        let progress_watch = ProgressWatch::new(self.follower.clone(), found);
+        self.tasks.push(self.job("note-progress").spawn_vital(progress_watch.clone().run()));
+        progress_watch
     }
 
     /// Applies lifecycle rules and counts usage in the partitions that the node leads. Returns what the rules expire.
@@ -291,15 +291,21 @@ impl<'a> Launch<'a> {
     }
 
     /// Keeps the metadata copies on the node's drives, and has all of them renewed while the node leads the root group.
-    pub fn copy_metadata(&mut self, reporter: &Reporter, keys: &SecretKeys, witness: &Arc<Witness>, deferral: DeletionDeferral) {
+    pub fn copy_metadata(
+        &mut self,
+        reporter: &Reporter,
+        keys: &SecretKeys,
+        progress_watch: &Arc<ProgressWatch>,
+        deferral: DeletionDeferral,
+    ) {
         let (follower, host) = (&self.follower, &self.stores.host);
         let client = BackupClient { rpc: follower.rpc.clone(), placement: self.placement(), groups: host.client(), keys: keys.clone() };
         let keeper = CopyKeeper::start(client, follower.founding.map.cluster, follower.drive_table.clone(), deferral);
         let asked = Arc::downgrade(&keeper);
-        let witness = Arc::downgrade(witness);
+        let progress_watch = Arc::downgrade(progress_watch);
         reporter.note_copies(Box::new(move |facts| {
             asked.upgrade().iter().for_each(|keeper| keeper.add_facts(facts));
-            witness.upgrade().iter().for_each(|witness| witness.add_facts(facts));
+            progress_watch.upgrade().iter().for_each(|progress_watch| progress_watch.add_facts(facts));
         }));
         let watcher = keeper.clone();
         // An operator who has shortened this delay wants the space back sooner than any copy would allow.

@@ -5,9 +5,9 @@
 use crate::start::identity_check::IdentityCheck;
 use node_health::overview::ClusterView;
 use node_local::drives::DriveTable;
+use node_local::progress_watch::NotedProgress;
 use node_local::report::Reporter;
 use node_local::state_folder::StateFolder;
-use node_local::witness::Testimony;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::time;
@@ -110,7 +110,7 @@ pub(crate) async fn serve_s3(
         settings.region = region.clone();
     }
     identity.confirmed_soon().await;
-    Testimony::until_rights_compared(&groups).await;
+    NotedProgress::until_rights_compared(&groups).await;
     let metadata = metadata::Client::new(groups, writer);
     let jobs = placement.clone();
     let cluster = gateway::Cluster { placement, metadata, storage, writer, partitions, secret_keys };

@@ -22,7 +22,7 @@ const SLOTS: u32 = 4;
 /// The shards of one step, by `STEPS_MIN` of `storage/src/scrub.rs`.
 const SCRUBBED_AT_ONCE: u32 = 4;
 /// The rest after a step that found no shard, as in `storage/src/scrub.rs`.
-const REST_OF_NOTHING: Duration = Duration::from_secs(1);
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ScrubTrial {
@@ -67,7 +67,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
             for (number, step) in (0..).zip(&read) {
                 // A step reads its later shards ahead of their time. One that finds none rests.
                 let (due, at) = (round * number / SHARDS as u32, step.when - begun);
-                let rests = REST_OF_NOTHING * SLOTS * (number / SHARDS as u32 + 1);
+                let rests = IDLE_PAUSE * SLOTS * (number / SHARDS as u32 + 1);
                 let ahead = round * SCRUBBED_AT_ONCE / SHARDS as u32;
                 demand(at + ahead >= due && at <= due + rests + round / 100, || format!("shard {number} is read after {at:?}"))?;
             }

@@ -5,8 +5,8 @@ use super::story::Story;
 use crate::judge::drives::Drives;
 use crate::judge::keyless::blobs_in;
 use crate::judge::logs::Logs;
+use crate::judge::shadow::{ShadowReplica, ShadowWrite};
 use crate::judge::usage::scan;
-use crate::judge::witness::{Witness, WitnessedWrite};
 use crate::subject::Subject;
 use consensus::ReplicaStatus;
 use jepsen_like::history::Operation;
@@ -51,18 +51,18 @@ impl FollowedRows {
         let mut tell = |verb, what| story.add(side::elapsed_ns(), verb, what, None);
         let mut before = std::mem::take(&mut self.writes);
         let mut removed = Vec::new();
-        for (witness, key, write) in logs.partitions().flat_map(|witness| witness.writes().map(move |(key, write)| (witness, key, write))) {
-            let (id, owner) = ((write.group, write.index, write.revision), witness.group);
+        for (shadow, key, write) in logs.partitions().flat_map(|shadow| shadow.writes().map(move |(key, write)| (shadow, key, write))) {
+            let (id, owner) = ((write.group, write.index, write.revision), shadow.group);
             let blobs = || write.version.iter().flat_map(|version| &version.blobs).map(|blob| blob.blob);
             let is_followed = match subject {
                 Subject::Key(followed) => key == followed,
                 Subject::Group(_) => false,
                 Subject::Blob(followed) => before.contains_key(&id) || blobs().any(|blob| blob == *followed),
             };
-            if !is_followed || !witness.owns(write.bucket, key) || self.writes.contains_key(&id) {
+            if !is_followed || !shadow.owns(write.bucket, key) || self.writes.contains_key(&id) {
                 continue;
             }
-            let (blobs, has_row): (Vec<BlobId>, _) = (blobs().collect(), witness.rows().rows().get(&write.row).is_some());
+            let (blobs, has_row): (Vec<BlobId>, _) = (blobs().collect(), shadow.rows().rows().get(&write.row).is_some());
             let was = before.remove(&id).unwrap_or_else(|| {
                 let path = format!("{}/{key}", bucket_name(write.bucket, logs));
                 tell(
@@ -96,11 +96,11 @@ impl FollowedRows {
     fn look_at_garbage(&mut self, subject: &Subject, logs: &Logs, story: &mut Story) {
         let mut tell = |verb, what, blob| story.add(side::elapsed_ns(), verb, what, Some(format!("blob {blob}")));
         let (mut before, mut seen) = (std::mem::take(&mut self.garbage), BTreeSet::new());
-        for witness in logs.partitions() {
-            for (blob, backups) in garbage(subject, witness).into_iter().filter(|(blob, _)| seen.insert(*blob)) {
+        for shadow in logs.partitions() {
+            for (blob, backups) in garbage(subject, shadow).into_iter().filter(|(blob, _)| seen.insert(*blob)) {
                 let was = before.remove(&blob);
                 if was.is_none() {
-                    tell("queued", format!("as garbage in group {}", witness.group), blob);
+                    tell("queued", format!("as garbage in group {}", shadow.group), blob);
                 }
                 match was.unwrap_or_default() {
                     same if same == backups => {}
@@ -115,8 +115,8 @@ impl FollowedRows {
 }
 
 /// The followed blobs in a partition's queue, each with the backups that hold it.
-fn garbage(subject: &Subject, witness: &Witness) -> Vec<(BlobId, Vec<u64>)> {
-    let (rows, mut found) = (witness.rows(), Vec::new());
+fn garbage(subject: &Subject, shadow: &ShadowReplica) -> Vec<(BlobId, Vec<u64>)> {
+    let (rows, mut found) = (shadow.rows(), Vec::new());
     let holds: Holds = rows.rows().get(&[keys::HOLDS]).and_then(|value| decode(&[keys::HOLDS], &value).ok()).unwrap_or_default();
     for (row, _, GarbageRow { home, condemned }) in scan(rows, keys::family(keys::GARBAGE)) {
         let queued = keys::garbage_of(&row).map(|id| id.revision);
@@ -131,14 +131,14 @@ fn bucket_name(id: BucketId, logs: &Logs) -> String {
     bucket.map_or_else(|| format!("bucket {id}"), |bucket| bucket.name)
 }
 
-fn content(write: &WitnessedWrite, blobs: &[BlobId]) -> String {
+fn content(write: &ShadowWrite, blobs: &[BlobId]) -> String {
     let Some(version) = &write.version else { return "a delete".to_owned() };
     let value = version.value.as_ref().map_or_else(|| format!("ETag {}", version.etag), |value| format!("value {value}"));
     if blobs.is_empty() { format!("{value}, inline") } else { format!("{value} in blobs {}", listed(blobs)) }
 }
 
 /// Where the write is logged, and its leader if that still leads.
-fn entry(WitnessedWrite { group, index, term, .. }: &WitnessedWrite, status: &[ReplicaStatus], drives: &Drives) -> String {
+fn entry(ShadowWrite { group, index, term, .. }: &ShadowWrite, status: &[ReplicaStatus], drives: &Drives) -> String {
     let leader = status.iter().find(|one| (one.group, one.term, one.leader) == (*group, *term, Some(one.replica)));
     let leader = leader.map(|leader| format!(", led from {}", drives.label(leader.drive))).unwrap_or_default();
     format!("entry {index} of group {group} in term {term}{leader}")

@@ -4,7 +4,7 @@
 //! later. So a volume never joins one that has fewer spare slots. Equally urgent volumes do share, because their total time is what counts.
 
 use super::work_list::target;
-use super::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX, LOOK, RebuildState};
+use super::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX, PASS_INTERVAL, RebuildState};
 use crate::policy::move_choice::{NextMove, Targets};
 use crate::policy::move_map::MoveMap;
 use crate::rows::{Plan, Work};
@@ -98,7 +98,7 @@ impl RebuildState {
 
     /// Whether due volumes are being given targets, or wait for busy ones. Those that have no target hold up nothing.
     pub fn is_waiting_for_targets(&self) -> bool {
-        self.progressed.is_some_and(|at| since(at) < 3 * LOOK)
+        self.progressed.is_some_and(|at| since(at) < 3 * PASS_INTERVAL)
     }
 
     /// The drives on which a slot of the volume's layout was reported damaged.

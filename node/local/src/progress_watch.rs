@@ -1,5 +1,5 @@
-//! Every node is a [`Witness`] of how far the store has come. It compares its [notes](crate::notes::reached_note) with the groups, raises
-//! a [`Doubt`] for each milestone that a group has lost, and then notes where the groups stand now.
+//! A [`ProgressWatch`] on every node follows how far the store has come. It compares its [notes](crate::notes::reached_note) with the
+//! groups, raises a [`Doubt`] for each milestone that a group has lost, and then notes where the groups stand now.
 //!
 //! Always holds:
 //! - A folder's note is read before it is first overwritten.
@@ -57,14 +57,14 @@ pub struct FoundNotes {
 }
 
 /// Keeps a running node's notes.
-pub struct Witness {
+pub struct ProgressWatch {
     follower: Arc<MapFollower>,
-    rounds: futures::lock::Mutex<WitnessRounds>,
+    rounds: futures::lock::Mutex<WatchRounds>,
 }
 
-/// What the witness of a node knows at present. It is an annex of the node's clients.
+/// What the progress watch of a node knows at present. It is an annex of the node's clients.
 #[derive(Default)]
-pub struct Testimony(watch::Sender<Evidence>);
+pub struct NotedProgress(watch::Sender<Evidence>);
 
 #[derive(Clone, Default)]
 struct Evidence {
@@ -78,7 +78,7 @@ struct Evidence {
 }
 
 /// What a round leaves to the next.
-struct WitnessRounds {
+struct WatchRounds {
     evidence: Evidence,
     /// Reads that have not ended. A folder that hangs gets no second one.
     reading: BTreeMap<NoteFolder, BoxFuture<'static, ReachedNote>>,
@@ -111,12 +111,12 @@ impl FoundNotes {
     }
 }
 
-impl Witness {
+impl ProgressWatch {
     /// Call it before the slot repairer runs, which tells the other nodes of the deferral.
-    pub fn new(follower: Arc<MapFollower>, found: FoundNotes) -> Arc<Witness> {
+    pub fn new(follower: Arc<MapFollower>, found: FoundNotes) -> Arc<ProgressWatch> {
         let mut evidence = Evidence { read: found.folders, ..Evidence::default() };
         evidence.add(found.all);
-        let mut rounds = WitnessRounds {
+        let mut rounds = WatchRounds {
             evidence,
             reading: BTreeMap::new(),
             raised: BTreeSet::new(),
@@ -126,9 +126,9 @@ impl Witness {
             noted: None,
         };
         rounds.publish(&follower);
-        let witness = Arc::new(Witness { follower, rounds: rounds.into() });
-        witness.follower.groups.annex::<outdated::OwnWitness>().0.get_or_init(|| Arc::downgrade(&witness));
-        witness
+        let progress_watch = Arc::new(ProgressWatch { follower, rounds: rounds.into() });
+        progress_watch.follower.groups.annex::<outdated::OwnWatch>().0.get_or_init(|| Arc::downgrade(&progress_watch));
+        progress_watch
     }
 
     /// Never returns.
@@ -154,8 +154,8 @@ impl Witness {
 
     /// Sets what the node reports about its notes.
     pub fn add_facts(&self, facts: &mut NodeFacts) {
-        let testimony = self.follower.groups.annex::<Testimony>();
-        let evidence = testimony.0.borrow();
+        let noted = self.follower.groups.annex::<NotedProgress>();
+        let evidence = noted.0.borrow();
         facts.are_notes_compared = Some(evidence.uncompared.is_empty());
         facts.groups_gone_back = Some(evidence.note.losses.iter().map(|loss| loss.group).collect());
         facts.awaits_mirror_sighting = Some(crate::notes::failover_notes::awaits_sighting(&self.follower));
@@ -165,18 +165,18 @@ impl Witness {
     }
 }
 
-impl Testimony {
+impl NotedProgress {
     /// Waits, for at most 10 s, until the node's notes show no lost change of rights, or the permissions are suspended. A gateway that
     /// opened sooner would accept keys that a snapshot has brought back.
     pub async fn until_rights_compared(groups: &consensus::Client) {
-        let mut evidence = groups.annex::<Testimony>().0.subscribe();
+        let mut evidence = groups.annex::<NotedProgress>().0.subscribe();
         let _ = timeout(REPLY_TIMEOUT, evidence.wait_for(|evidence| !evidence.may_lack_rights)).await;
     }
 
     /// See [`ReachedNote::progress`]. `None` if the node has no note, as below level 10.
     pub fn progress(follower: &MapFollower) -> Option<BTreeMap<GroupId, (u64, u64)>> {
-        let testimony = follower.groups.annex::<Testimony>();
-        let evidence = testimony.0.borrow();
+        let noted = follower.groups.annex::<NotedProgress>();
+        let evidence = noted.0.borrow();
         (!evidence.note.is_empty()).then(|| evidence.note.progress())
     }
 }
@@ -190,7 +190,7 @@ impl Evidence {
     }
 }
 
-impl WitnessRounds {
+impl WatchRounds {
     async fn look(&mut self, follower: &MapFollower) -> Result<(), placement::Error> {
         self.read_new_folders(follower).await;
         if !self.keeps_notes(follower) {
@@ -395,7 +395,7 @@ impl WitnessRounds {
         }
         let unraised = self.evidence.note.losses.difference(&self.raised).map(|loss| loss.group);
         follower.placement.set_uncompared_groups(self.evidence.uncompared.iter().copied().chain(unraised).collect());
-        follower.groups.annex::<Testimony>().0.send_replace(self.evidence.clone());
+        follower.groups.annex::<NotedProgress>().0.send_replace(self.evidence.clone());
     }
 }
 

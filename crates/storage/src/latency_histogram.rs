@@ -7,18 +7,18 @@ const STEPS: usize = 8;
 /// From a microsecond to more than an hour.
 const COUNTS: usize = 30 * STEPS;
 
-pub(crate) struct Times {
+pub(crate) struct LatencyHistogram {
     counts: Vec<f32>,
     sum: f32,
 }
 
-impl Default for Times {
-    fn default() -> Times {
-        Times { counts: vec![0.0; COUNTS], sum: 0.0 }
+impl Default for LatencyHistogram {
+    fn default() -> LatencyHistogram {
+        LatencyHistogram { counts: vec![0.0; COUNTS], sum: 0.0 }
     }
 }
 
-impl Times {
+impl LatencyHistogram {
     pub fn note(&mut self, took: Duration) {
         self.counts[step(took)] += 1.0;
         self.sum += 1.0;
@@ -80,20 +80,20 @@ mod tests {
 
     #[test]
     fn one_in_a_hundred_takes_longer_than_the_last_percentile() {
-        let mut times = Times::default();
-        (1..=10_000).for_each(|us| times.note(Duration::from_micros(us)));
+        let mut histogram = LatencyHistogram::default();
+        (1..=10_000).for_each(|us| histogram.note(Duration::from_micros(us)));
         for (share, expected) in [(0.01, 9900.0), (0.5, 5000.0), (1.0, 1.0)] {
-            let found = times.exceeded_by(share);
+            let found = histogram.exceeded_by(share);
             assert!((found - expected).abs() <= expected / STEPS as f32, "{share}: {found} is more than a step away");
         }
-        times.fade(0.5);
-        assert!((times.count() - 5000.0).abs() < 1.0);
-        assert!((times.exceeded_by(0.01) - 9900.0).abs() < 9900.0 / STEPS as f32, "what fades keeps its shape");
+        histogram.fade(0.5);
+        assert!((histogram.count() - 5000.0).abs() < 1.0);
+        assert!((histogram.exceeded_by(0.01) - 9900.0).abs() < 9900.0 / STEPS as f32, "what fades keeps its shape");
     }
 
     #[test]
     fn the_longest_times_share_the_last_step() {
         assert_eq!(step(Duration::MAX), COUNTS - 1);
-        assert_eq!(Times::default().exceeded_by(0.01), 0.0, "nothing was noted");
+        assert_eq!(LatencyHistogram::default().exceeded_by(0.01), 0.0, "nothing was noted");
     }
 }

@@ -1,8 +1,8 @@
-//! [`Witness`]: a replica of a group in the simulator's memory. It is fed with what the drives of the real replicas hold
+//! [`ShadowReplica`], or *shadow*: a replica of a group in the simulator's memory. It is fed with what the drives of the real replicas hold
 //! durably, and so knows every version that was ever committed, and which blobs it has. It counts commands by itself:
 //! a command that is retried is applied once here whatever the replicas do.
 //!
-//! The witness of a child partition begins as a copy of its parent's at the freeze. So it knows all writes of its keys.
+//! The shadow of a child partition begins as a copy of its parent's at the freeze. So it knows all writes of its keys.
 
 use super::expiry::Expiry;
 use super::ranges;
@@ -37,7 +37,7 @@ const VALUE: &str = "value";
 
 /// A write of a key that was applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WitnessedWrite {
+pub struct ShadowWrite {
     pub bucket: BucketId,
     /// The partition that applied it. A child may own the key by now.
     pub group: GroupId,
@@ -71,7 +71,7 @@ pub struct AcceptedCommand {
 }
 
 /// What the simulator knows of one group.
-pub struct Witness {
+pub struct ShadowReplica {
     pub group: GroupId,
     /// The partitions that it descends from, the founding one first.
     pub ancestors: Vec<GroupId>,
@@ -90,12 +90,12 @@ pub struct Witness {
     /// A restore has made it of an ancestor's rows.
     is_inherited: bool,
     /// The children of its freezes since they were last taken.
-    born: Vec<(GroupSpec, Witness)>,
+    born: Vec<(GroupSpec, ShadowReplica)>,
     applied: u64,
     /// The term of the last entry that was applied.
     term: u64,
     writers: BTreeMap<u64, Writer>,
-    written: BTreeMap<String, Vec<WitnessedWrite>>,
+    written: BTreeMap<String, Vec<ShadowWrite>>,
     accepted: VecDeque<AcceptedCommand>,
     /// Copies that versions got since they were last taken.
     rebound: BTreeSet<BlobId>,
@@ -121,10 +121,10 @@ struct Writer {
     done: BTreeSet<u64>,
 }
 
-impl Witness {
+impl ShadowReplica {
     /// Of a group that applied nothing yet.
-    pub fn new(group: GroupId, machine: Arc<dyn StateMachine>) -> Witness {
-        Witness {
+    pub fn new(group: GroupId, machine: Arc<dyn StateMachine>) -> ShadowReplica {
+        ShadowReplica {
             group,
             ancestors: Vec::new(),
             root_log: RootLog::default(),
@@ -150,8 +150,8 @@ impl Witness {
         }
     }
 
-    /// The witnesses of the children that it was frozen for since the last call, with their first voters.
-    pub fn take_born(&mut self) -> Vec<(GroupSpec, Witness)> {
+    /// The shadows of the children that it was frozen for since the last call, with their first voters.
+    pub fn take_born(&mut self) -> Vec<(GroupSpec, ShadowReplica)> {
         std::mem::take(&mut self.born)
     }
 
@@ -221,27 +221,27 @@ impl Witness {
     }
 
     /// Writes of `key` in whatever bucket, in their order.
-    pub fn written(&self, key: &str) -> &[WitnessedWrite] {
+    pub fn written(&self, key: &str) -> &[ShadowWrite] {
         self.written.get(key).map_or(&[], Vec::as_slice)
     }
 
     /// All writes, with their keys.
-    pub fn writes(&self) -> impl Iterator<Item = (&str, &WitnessedWrite)> {
+    pub fn writes(&self) -> impl Iterator<Item = (&str, &ShadowWrite)> {
         self.written.iter().flat_map(|(key, writes)| writes.iter().map(move |write| (key.as_str(), write)))
     }
 
     /// The key that has this home, if it was ever written.
     pub fn key_of(&self, home: Home) -> Option<&str> {
-        let is = |key: &str, written: &[WitnessedWrite]| written.iter().any(|one| Home::of(one.bucket, key) == home);
+        let is = |key: &str, written: &[ShadowWrite]| written.iter().any(|one| Home::of(one.bucket, key) == home);
         self.written.iter().find(|(key, written)| is(key, written)).map(|(key, _)| key.as_str())
     }
 
     /// The versions that its own keys have at present, also those that are not current.
-    pub fn living(&self) -> Vec<(&str, &WitnessedWrite, &Version)> {
+    pub fn living(&self) -> Vec<(&str, &ShadowWrite, &Version)> {
         let rows = self.rows.rows();
         let mut living = Vec::new();
         for (key, written) in &self.written {
-            let stands = |one: &&WitnessedWrite| self.owns(one.bucket, key) && rows.get(&one.row).is_some();
+            let stands = |one: &&ShadowWrite| self.owns(one.bucket, key) && rows.get(&one.row).is_some();
             let standing = written.iter().filter(stands);
             living.extend(standing.filter_map(|one| Some((key.as_str(), one, one.version.as_ref()?))));
         }
@@ -322,7 +322,7 @@ impl Witness {
     }
 
     /// The group begins again at the entry `index`, from a backup of the entry `backed_up` of `source`, which is itself or an ancestor.
-    /// Returns all blobs that it had named. It applies nothing before [`Witness::restored`].
+    /// Returns all blobs that it had named. It applies nothing before [`ShadowReplica::restored`].
     pub fn go_back(&mut self, source: GroupId, backed_up: u64, index: u64) -> Vec<BlobId> {
         let (entries, mut named) = (self.entries.take().expect("a run has one restore"), Vec::new());
         if self.group == protocol::ROOT {
@@ -331,7 +331,7 @@ impl Witness {
             named = self.replayed(&entries, self.group, u64::MAX).take_named();
             let past = self.replayed(&entries, source, backed_up);
             let (group, ancestors) = (self.group, self.ancestors.clone());
-            *self = Witness { group, ancestors, born: Vec::new(), broken: Vec::new(), rebound: BTreeSet::new(), ..past };
+            *self = ShadowReplica { group, ancestors, born: Vec::new(), broken: Vec::new(), rebound: BTreeSet::new(), ..past };
             self.is_inherited = source != group;
             self.take_given();
         }
@@ -340,18 +340,19 @@ impl Witness {
         named.into_iter().map(|(blob, _)| blob).collect()
     }
 
-    /// The witness of `source` as of its entry `last`, or of its freeze for the next of this one's ancestors. A child has a higher id than its parent.
-    fn replayed(&self, entries: &[KeptEntry], source: GroupId, last: u64) -> Witness {
-        let mut witness = Witness::new(self.lineage(), self.machine.clone());
+    /// The shadow of `source` as of its entry `last`, or of its freeze for the next of this one's ancestors.
+    /// A child has a higher id than its parent.
+    fn replayed(&self, entries: &[KeptEntry], source: GroupId, last: u64) -> ShadowReplica {
+        let mut shadow = ShadowReplica::new(self.lineage(), self.machine.clone());
         for group in self.ancestors.iter().chain([&self.group]).filter(|group| **group <= source) {
-            if let Some((_, child)) = witness.take_born().pop() {
-                witness = child;
+            if let Some((_, child)) = shadow.take_born().pop() {
+                shadow = child;
             }
             for kept in entries.iter().filter(|kept| kept.group == *group && (kept.group < source || kept.index <= last)) {
-                witness.apply(kept.index, &kept.entry, kept.known_ms);
+                shadow.apply(kept.index, &kept.entry, kept.known_ms);
             }
         }
-        witness
+        shadow
     }
 
     /// The restored group began with `rows`, at this command version. A partition must have exactly the objects and uploads of the backup.
@@ -398,7 +399,7 @@ impl Witness {
         if self.split.phase == before {
             return;
         }
-        let mut born = Witness {
+        let mut born = ShadowReplica {
             ancestors: [&self.ancestors[..], &[self.group]].concat(),
             rows: self.rows.clone(),
             applied: 1,
@@ -406,7 +407,7 @@ impl Witness {
             rules: self.rules.clone(),
             expiry: self.expiry.clone(),
             entries: self.entries.clone(),
-            ..Witness::new(child.group, self.machine.clone())
+            ..ShadowReplica::new(child.group, self.machine.clone())
         };
         self.machine.convert(&mut born.rows.rows_mut(), child.group, copy.hash).expect("the rows are frozen for this child");
         born.follow_split();
@@ -476,12 +477,12 @@ impl Witness {
         crate::subject::note_key(&key);
         let writes = self.written.entry(key).or_default();
         // A replica that was deleted and sent again has its former row key. A delete without effect only repeats the last revision.
-        let is_replaced = |former: &WitnessedWrite| former.row == row && (version.is_some() || former.revision != revision);
+        let is_replaced = |former: &ShadowWrite| former.row == row && (version.is_some() || former.revision != revision);
         writes.iter_mut().filter(|former| is_replaced(former)).for_each(|former| former.row.clear());
-        writes.push(WitnessedWrite { bucket, group: self.group, index, term, revision, row, applied_at, version });
+        writes.push(ShadowWrite { bucket, group: self.group, index, term, revision, row, applied_at, version });
     }
 
-    /// Make the swaps in the version that was witnessed, and compare it with its rows. An upload is witnessed when it completes.
+    /// Make the swaps in the version that was recorded, and compare it with its rows. An upload is recorded when it completes.
     fn follow(&mut self, rebind: &Rebind) {
         let row = &rebind.at.row;
         let Some((_, key)) = owner_of(rebind).filter(|_| row[0] == keys::OBJECTS) else { return };

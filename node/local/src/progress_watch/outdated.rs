@@ -4,7 +4,7 @@
 //!
 //! Always holds: notes are removed only below level 10, and only for exactly the losses that the operator has been shown.
 
-use super::{Evidence, REPLY_TIMEOUT, Witness, WitnessRounds};
+use super::{Evidence, ProgressWatch, REPLY_TIMEOUT, WatchRounds};
 use crate::facts::NotedLosses;
 use crate::map_follower::MapFollower;
 use crate::notes::reached_note::REACHED;
@@ -14,9 +14,9 @@ use runtime::disk;
 use runtime::time::now;
 use std::sync::{OnceLock, Weak};
 
-/// An annex of a node's clients, by which a request finds the node's witness.
+/// An annex of a node's clients, by which a request finds the node's progress watch.
 #[derive(Default)]
-pub(super) struct OwnWitness(pub OnceLock<Weak<Witness>>);
+pub(super) struct OwnWatch(pub OnceLock<Weak<ProgressWatch>>);
 
 impl NotedLosses {
     pub(super) fn of(evidence: &Evidence) -> NotedLosses {
@@ -32,8 +32,8 @@ impl NotedLosses {
 /// Removes the notes that show the `accepted` losses from all open folders of the node, durably. The error is for the operator.
 #[runtime::boxed]
 pub async fn accept_losses(follower: &MapFollower, accepted: &NotedLosses) -> Result<(), String> {
-    let witness = follower.groups.annex::<OwnWitness>().0.get().and_then(Weak::upgrade).ok_or("it is starting or stopping")?;
-    let mut rounds = witness.rounds.lock().await;
+    let progress_watch = follower.groups.annex::<OwnWatch>().0.get().and_then(Weak::upgrade).ok_or("it is starting or stopping")?;
+    let mut rounds = progress_watch.rounds.lock().await;
     let directory = follower.placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
     if directory.level() >= feature::DOUBTS {
         return Err("the cluster's level has risen, so the loss is confirmed like any other".to_owned());
@@ -51,7 +51,7 @@ pub async fn accept_losses(follower: &MapFollower, accepted: &NotedLosses) -> Re
     Ok(())
 }
 
-impl WitnessRounds {
+impl WatchRounds {
     /// If a folder fails, the evidence stays in memory, and the next note brings it back to the others.
     async fn remove_notes(&mut self, follower: &MapFollower) -> Result<(), String> {
         self.version += 1;
