@@ -243,7 +243,7 @@ def assumed_role():
 def web_identity():
     """As in a pod: another process, which has only a token and three variables."""
     bucket("workload")
-    signed = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../crates/gateway/tests/oidc")
+    signed = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../crates/keys/tests/oidc")
     url = serve({"/keys": bytes_of(f"{signed}/keys.json")}, queue.Queue()) + "/keys"
     provider = keepstone("oidc", "put", "https://cluster.test", "--audience", "keepstone", "--keys-url", url).strip()
     subject = {"cluster.test:sub": "system:serviceaccount:shop:backup"}

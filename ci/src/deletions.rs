@@ -1,4 +1,4 @@
-//! Makes every job that deletes ask `placement::Client::trust`.
+//! Makes every job that deletes ask `control::Client::trust`.
 //!
 //! The functions that delete are released, so they cannot demand its token as a parameter. Instead each call must stand inside
 //! `trust.permit(...)`, which compiles only with a token at hand.

@@ -52,6 +52,18 @@ const RULES: [Rule; 9] = [
 /// Rules that hold in `runtime` too.
 const EVERYWHERE: Rule = Rule { name: "unfinished", words: &["todo!", "unimplemented!", "dbg!"], instead: "finish it" };
 
+/// The folders of the replicated state machines.
+const STATE_MACHINES: [&str; 4] =
+    ["crates/metadata/src/machine/", "crates/metadata/src/format/", "crates/control/src/root.rs", "crates/control/src/root/"];
+
+/// Replicas apply a command at different times and on different machines. If one of them read a clock, drew a number or waited for another
+/// task, its rows could differ from the others' for ever.
+const REPLICATED: Rule = Rule {
+    name: "replicated",
+    words: &["async", "await", "Instant", "wall_ms", "runtime::time", "runtime::entropy", "runtime::task", "runtime::rpc", "crate::client"],
+    instead: "every replica must get the same result: let the client put the time or the random number into the command",
+};
+
 /// (path, rule or name, why). A path that ends in `/` stands for all below it.
 type Excuse = (&'static str, &'static str, &'static str);
 
@@ -157,6 +169,9 @@ fn judge(path: &str, text: &str, needed: &mut BTreeSet<Excuse>) -> Vec<String> {
                 wrong.push(format!("{path}:{}: select! draws its order at random: write runtime::select!", blank::line_of(&code, at)));
             }
         }
+    }
+    if STATE_MACHINES.iter().any(|place| is_at(path, place)) {
+        wrong.extend(broken(path, &code, &blank::imports(&code), &REPLICATED));
     }
     wrong.extend(broken(path, &code, &[], &EVERYWHERE));
     wrong.extend(vague_names(path, &code, needed));
@@ -276,6 +291,16 @@ mod tests {
             "fn now() { runtime::time::now() }",
         ] {
             assert_eq!(count(GATEWAY, text), 0, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_state_machine_may_not_read_a_clock_draw_or_wait() {
+        for text in
+            ["use runtime::{probe, time::now};", "let id = runtime::entropy::u64();", "async fn apply() {}", "use crate::client::Client;"]
+        {
+            let paths = ["crates/metadata/src/machine/object.rs", "crates/control/src/root/time.rs", "crates/metadata/src/client/walks.rs"];
+            assert_eq!(paths.map(|path| count(path, text)), [1, 1, 0], "{text}");
         }
     }
 

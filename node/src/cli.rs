@@ -31,4 +31,4 @@ const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// How long a command waits for the nodes to send the bootstrap record.
 const FIND_WAIT: Duration = Duration::from_secs(2);
 /// Within this many seconds every node applies a change of access keys or permissions.
-const IN_FORCE_S: u64 = placement::IDENTITY_AGE_MAX.as_secs();
+const IN_FORCE_S: u64 = control::IDENTITY_AGE_MAX.as_secs();

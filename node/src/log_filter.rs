@@ -9,6 +9,9 @@ const HOMES: [&str; 6] =
 
 /// A module's released target, and today's.
 const MOVES: &[(&str, &str)] = &[
+    ("gateway::auth::oidc", "keys::oidc"),
+    ("gateway::encryption::transit", "keys::transit"),
+    ("metadata::lifecycle::client", "metadata::client::walks"),
     ("keepstone::cli::apply", "keepstone::cli::commands::apply"),
     ("keepstone::cli::certificate", "keepstone::cli::startup::certificate"),
     ("keepstone::cli::first_login", "keepstone::cli::startup::first_login"),
@@ -49,6 +52,7 @@ const MOVES: &[(&str, &str)] = &[
     ("node_server::settings", "node_local::settings"),
     ("node_server::splitting::figures", "node_local::split_figures"),
     ("node_server::table_follower", "node_local::table_follower"),
+    ("placement", "control"),
 ];
 
 /// `filter`, in which each directive for a released module also applies where that module's code is. A plain `node` needs no
@@ -140,5 +144,25 @@ mod tests {
             let targets = ["node_local::drives", "node_health::mirror", "node_backup::schedule", "node_recovery::export"];
             assert_eq!(targets.map(|target| filter.would_enable(target, &Level::DEBUG)), [true, true, false, false], "{narrow}");
         }
+    }
+
+    #[test]
+    fn a_directive_for_a_library_reaches_the_crates_that_were_cut_from_it() {
+        let targets = [
+            "placement::service::healing",
+            "control::client::watching",
+            "control::directory",
+            "keys::transit",
+            "keys::oidc::refresh",
+            "metadata::client::walks",
+        ];
+        let shown = |directives: &str| {
+            let filter: Targets = super::expand(directives).parse().unwrap();
+            targets.map(|target| u8::from(filter.would_enable(target, &Level::DEBUG)))
+        };
+        assert_eq!(shown("placement=debug"), [1, 1, 1, 0, 0, 0]);
+        assert_eq!(shown("placement::client=warn,placement=debug"), [1, 0, 1, 0, 0, 0]);
+        assert_eq!(shown("gateway=debug"), [0, 0, 0, 1, 1, 0]);
+        assert_eq!(shown("gateway::auth=debug,metadata::lifecycle=debug"), [0, 0, 0, 0, 1, 1]);
     }
 }

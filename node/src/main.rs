@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 const COMMIT: &str = env!("KEEPSTONE_COMMIT");
 /// What `--version` prints after the name. `-V` prints only the number.
 static LONG_VERSION: LazyLock<String> =
-    LazyLock::new(|| format!("{} (commit {COMMIT}, level {})", env!("CARGO_PKG_VERSION"), placement::level::LEVEL));
+    LazyLock::new(|| format!("{} (commit {COMMIT}, level {})", env!("CARGO_PKG_VERSION"), control::level::LEVEL));
 
 /// Keepstone: an S3-compatible object store, erasure coded over drives, machines and availability zones.
 #[derive(Parser)]

@@ -91,7 +91,7 @@ impl Node {
     }
 
     /// The node's client of the root group.
-    pub fn placement(&self) -> &placement::Client {
+    pub fn placement(&self) -> &control::Client {
         &self.0.placement
     }
 
@@ -131,12 +131,12 @@ impl Node {
     }
 
     /// The cached buckets and volumes that a watch on the root group keeps current.
-    pub fn covered(&self) -> (Vec<Arc<placement::Bucket>>, Vec<Arc<Volume>>) {
+    pub fn covered(&self) -> (Vec<Arc<control::Bucket>>, Vec<Arc<Volume>>) {
         self.0.placement.covered()
     }
 
     /// The cached identities, or `None` unless a watch keeps them current.
-    pub fn covered_identities(&self) -> Option<Vec<placement::Identity>> {
+    pub fn covered_identities(&self) -> Option<Vec<control::Identity>> {
         self.0.placement.covered_identities()
     }
 
@@ -146,7 +146,7 @@ impl Node {
     }
 
     /// Declares a drive permanently lost. Its replicas are rebuilt elsewhere.
-    pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), control::Error> {
         self.0.placement.lose_drive(drive, deadline).await
     }
 

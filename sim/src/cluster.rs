@@ -462,7 +462,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         if seat.upgraded {
             settings.machine = next::machine;
         }
-        seat.options.hold_level = seat.older_level.filter(|level| placement::level::HOLD_LEVELS.contains(level));
+        seat.options.hold_level = seat.older_level.filter(|level| control::level::HOLD_LEVELS.contains(level));
         settings.machine = seat.older_level.filter(|_| seat.options.hold_level.is_none()).map_or(settings.machine, releases::machines);
         let mount = |(ordinal, drive): (usize, &SimDrive)| match seat.shown.get(&ordinal) {
             Some(other) => Ok(other.mount_again()),

@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// A key that the root group knew before its recovery. Use it on the clients' machine.
 pub struct Confirmation {
     cluster: Arc<Cluster>,
-    key: Result<Credentials, placement::Error>,
+    key: Result<Credentials, control::Error>,
 }
 
 impl Confirmation {

@@ -3,12 +3,12 @@
 use crate::cluster::Cluster;
 use crate::judge::Judge;
 use crate::violation::Violation;
+use control::Holder;
+use control::policy::durability::Domain;
 use jepsen_like::protection::{Callers, PLAIN_MARK, TierView, Trial, Workload};
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::scenario::{Protection, Scenario};
 use node::operator::{self, ClassRequest, IssuedKeys, Operator};
-use placement::Holder;
-use placement::durability::Domain;
 use protocol::{ClassName, Scheme};
 use runtime::disk::Open;
 use runtime::time::Instant;

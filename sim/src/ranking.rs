@@ -3,7 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::violation::Violation;
-use placement::replication::SenderKind;
+use control::rows::replication::SenderKind;
 use runtime::time::{now, sleep};
 use std::error::Error;
 use std::sync::Arc;

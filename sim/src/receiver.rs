@@ -3,8 +3,8 @@
 //! Always holds: an event counts as received only if the receiver answers 2xx in time.
 
 use crate::cluster::Outsider;
-use gateway::events::Webhook;
 use jepsen_like::protection::guarded::Post;
+use keys::event_target::Webhook;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};

@@ -2,7 +2,7 @@
 //! A level that can be held needs none: its nodes run this release with a hold.
 
 use consensus::{Rows, RowsMut, StateMachine};
-use placement::level::command_version;
+use control::level::command_version;
 use protocol::GroupId;
 use runtime::rpc::Method;
 use std::sync::Arc;

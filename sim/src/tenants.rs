@@ -1,14 +1,14 @@
 //! Hands new accounts to the workload of IAM calls.
 
+use control::Holder;
+use control::level::LEVEL_8;
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::tenants::{FULL_USER, Tenant, Tenants};
 use node::operator::{IssuedKeys, Operator};
-use placement::Holder;
-use placement::level::LEVEL_8;
 use runtime::time::Instant;
 
 /// Make the accounts and their first users, before any fault.
-pub async fn begin(operator: Operator, clients: &[Client], seed: u64, deadline: Instant) -> Result<Tenants, placement::Error> {
+pub async fn begin(operator: Operator, clients: &[Client], seed: u64, deadline: Instant) -> Result<Tenants, control::Error> {
     operator.placement().require_level_of(LEVEL_8, deadline).await?;
     let keys = |issued: IssuedKeys| Credentials::new(issued.identity.access_key, issued.secret_key);
     let mut tenants = Vec::new();

@@ -201,7 +201,7 @@ workload = [{ kind = "put-get-delete", clients = 1, keys = 4, object_bytes = "20
     let blob = short.lines().find_map(|line| line.split_once(" --blob ")).unwrap().1;
     let story = succeeds(&[&["explain"], &run[..], &["--blob", blob]].concat());
     assert_eq!(story.lines().last(), short.lines().last());
-    assert!(story.contains("backup-keeps-its-blobs is kept in: crates/metadata/src/hold.rs"), "{story}");
+    assert!(story.contains("backup-keeps-its-blobs is kept in: crates/metadata/src/machine/hold.rs"), "{story}");
 }
 
 #[test]

@@ -8,15 +8,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use control::commands::{Answer, Command as RootCommand};
+use control::directory::Writes;
+use control::directory::accounts::{KeyOwner, User};
+use control::partitions::PARTITIONS_MAX;
+use control::root::buckets::BUCKETS_MAX;
+use control::root::identities::IDENTITIES_MAX;
 use jepsen_like::s3::{Client, Request};
 use metadata::{Partitions, Walks};
 use node::config::Encryption;
 use node::secrets::Secrets;
-use placement::accounts::{KeyOwner, User};
-use placement::commands::{Answer, Command as RootCommand};
-use placement::directory::Writes;
-use placement::partitions::PARTITIONS_MAX;
-use placement::root::{buckets::BUCKETS_MAX, identities::IDENTITIES_MAX};
 use protocol::{BlobId, GroupId, ROOT, WriterId, wire};
 use runtime::rpc::Secret;
 use runtime::time::{now, sleep, wall_ms};
@@ -45,7 +46,7 @@ struct FullStore {
     endpoint: SocketAddr,
     partitions: Vec<GroupId>,
     groups: consensus::Client,
-    placement: placement::Client,
+    placement: control::Client,
 }
 
 #[derive(Default)]
@@ -73,13 +74,13 @@ impl FullStore {
         let secret = Secret(hex::decode(std::fs::read_to_string(data.join("cluster.secret"))?.trim())?.into());
         let rpc = node::discovery::connect_rpc(&founded.map, &Secrets::undivided(secret, Encryption::Require));
         let groups = consensus::Client::new(rpc.clone(), node::raft_groups::groups(&founded));
-        let placement = placement::Client::new(rpc, groups.clone());
+        let placement = control::Client::new(rpc, groups.clone());
         Ok(FullStore { binary: binary.to_owned(), folder: folder.to_owned(), endpoint, partitions: founded.partitions, groups, placement })
     }
 
     async fn measure(&self, keys: u64, buckets: u64) -> Outcome<Figures> {
         let (mut figures, server) = (Figures::default(), self.start().await?);
-        patiently(async || Ok(self.placement.require_level_of(placement::level::LEVEL, now() + WAIT).await?)).await?;
+        patiently(async || Ok(self.placement.require_level_of(control::level::LEVEL, now() + WAIT).await?)).await?;
         cells::create_bucket(&server).await?;
         eprintln!("making {keys} access keys and {buckets} buckets");
         self.make_keys(keys - 1).await?;
@@ -138,7 +139,7 @@ impl FullStore {
     /// Each has a user of its own. One edit makes them all, as every edit reads the directory's whole index.
     async fn make_keys(&self, count: u64) -> Outcome<()> {
         let keys = Vec::from_iter((0..count).map(|number| format!("KS{number:018}")));
-        let make_users = |_: &placement::Directory, edit: &mut placement::Edit| {
+        let make_users = |_: &control::Directory, edit: &mut control::Edit| {
             for key in &keys {
                 let owner = KeyOwner { account: access::AccountId::FIRST, user: Some(key.clone()) };
                 edit.put(&User::row_name(owner.account, key), &User { policies: vec!["full".to_owned()] });

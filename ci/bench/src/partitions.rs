@@ -10,9 +10,9 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use control::level::LEVEL;
 use jepsen_like::s3::{Client, List, ListKind, Payload, Request};
 use jepsen_like::workload::Draws;
-use placement::level::LEVEL;
 
 use crate::cells::{self, BUCKET, Plan};
 use crate::servers::{self, Server};

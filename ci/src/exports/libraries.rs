@@ -20,7 +20,7 @@ const HOOKS: [&str; 9] = [
 ];
 
 /// Crates that promise nothing. Their items are guarded only under the paths by which other crates re-export them.
-const INTERNAL: [&str; 5] = ["node_backup", "node_health", "node_local", "node_recovery", "node_replication"];
+const INTERNAL: [&str; 7] = ["control", "keys", "node_backup", "node_health", "node_local", "node_recovery", "node_replication"];
 
 /// (start of a foreign definition's path, the module that exports it). Other items are in `std::MODULE`, or at the root of their crate.
 const FOREIGN: &[(&str, &str)] = &[

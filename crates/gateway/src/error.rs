@@ -117,8 +117,8 @@ pub fn of_replica(code: &'static str, status: http::StatusCode, message: &'stati
 }
 
 /// The root group refused, or could not be asked.
-pub fn of_placement(error: placement::Error) -> S3Error {
-    use placement::Error::*;
+pub fn of_placement(error: control::Error) -> S3Error {
+    use control::Error::*;
     match error {
         BucketExists { .. } => s3_error!(BucketAlreadyExists, "The requested bucket name is not available. Select a different name."),
         NoSuchBucket => no_such_bucket(),
@@ -131,8 +131,8 @@ pub fn of_placement(error: placement::Error) -> S3Error {
             tracing::error!("an object cannot be read: its volume is unknown to the root group");
             store_fault(s3_error!(InternalError, "The object refers to a volume that does not exist."))
         }
-        refused if refused.reason() == Some(placement::Reason::LockNeedsVersioning) => of_metadata(metadata::Error::LockNeedsVersioning),
-        refused if refused.reason() == Some(placement::Reason::ReplicationNeedsVersioning) => s3_error!(
+        refused if refused.reason() == Some(control::Reason::LockNeedsVersioning) => of_metadata(metadata::Error::LockNeedsVersioning),
+        refused if refused.reason() == Some(control::Reason::ReplicationNeedsVersioning) => s3_error!(
             InvalidBucketState,
             "Versioning must stay enabled while a replication configuration is present on this bucket, or it accepts replicas."
         ),
@@ -159,10 +159,10 @@ pub fn of_placement(error: placement::Error) -> S3Error {
 }
 
 /// The cluster has not reached the level that a setting needs.
-pub fn of_level(error: placement::Error) -> S3Error {
+pub fn of_level(error: control::Error) -> S3Error {
     match error {
-        placement::Error::Refused(why) => s3_error!(NotImplemented, "This cannot be set until every node is upgraded: {why}."),
-        placement::Error::Unavailable(why) => s3_error!(ServiceUnavailable, "This cannot be set yet: {why}. Please try again."),
+        control::Error::Refused(why) => s3_error!(NotImplemented, "This cannot be set until every node is upgraded: {why}."),
+        control::Error::Unavailable(why) => s3_error!(ServiceUnavailable, "This cannot be set yet: {why}. Please try again."),
         other => of_placement(other),
     }
 }
@@ -283,7 +283,7 @@ pub fn slow_down() -> S3Error {
 /// 507, because clients retry 500, 502, 503 and 504 automatically, and space does not come back within seconds.
 fn store_full(missing: &str, obstacle: Option<&str>) -> S3Error {
     let cause = match obstacle {
-        Some(obstacle) => format!("{}. {obstacle}", placement::scheme_choice::without_advice_to_delete(missing)),
+        Some(obstacle) => format!("{}. {obstacle}", control::policy::scheme_choice::without_advice_to_delete(missing)),
         None => missing.to_owned(),
     };
     let message =
@@ -294,12 +294,12 @@ fn store_full(missing: &str, obstacle: Option<&str>) -> S3Error {
 }
 
 fn cannot_place(scheme: &str, missing: &str) -> S3Error {
-    if placement::scheme_choice::says_full(missing) {
+    if control::policy::scheme_choice::says_full(missing) {
         return store_full(missing, None);
     }
     let error = s3_error!(ServiceUnavailable, "Objects cannot currently be stored as {scheme}; nothing was stored. Missing: {missing}");
     // Clients can fill a drive.
-    if placement::scheme_choice::names_a_full_drive(missing) { error } else { store_fault(error) }
+    if control::policy::scheme_choice::names_a_full_drive(missing) { error } else { store_fault(error) }
 }
 
 #[cfg(test)]
@@ -316,7 +316,7 @@ mod tests {
     #[test]
     fn a_full_store_is_507_and_one_with_drives_missing_is_503() {
         let scheme = "rs(4,2)".parse().unwrap();
-        let told = |missing: &str| of_placement(placement::Error::CannotPlace { scheme, missing: missing.into() });
+        let told = |missing: &str| of_placement(control::Error::CannotPlace { scheme, missing: missing.into() });
         let full = told("the store is full: it needs 6 drives, 5 of 6 are usable");
         assert_eq!((full.code().as_str(), full.status_code()), ("InsufficientStorage", Some(StatusCode::INSUFFICIENT_STORAGE)));
         assert_eq!(told("needs 6 drives, 5 of 6 are usable: bring back /d3").status_code(), Some(StatusCode::SERVICE_UNAVAILABLE));
@@ -340,7 +340,7 @@ mod tests {
             of_metadata(metadata::Error::Busy),
             of_metadata(metadata::Error::Unavailable("x".into())),
             of_metadata(metadata::Error::Unknown("x".into())),
-            of_placement(placement::Error::Busy),
+            of_placement(control::Error::Busy),
             of_write(write::Error::Late { waiting: "x".into() }),
             of_write(write::Error::Busy),
         ] {
@@ -353,14 +353,14 @@ mod tests {
         use metadata::Error as Partition;
         let why = || FOLDER.to_owned();
         let scheme = protocol::Scheme::ReedSolomon { k: 4, m: 2 };
-        let unplaced = |missing: &str| of_placement(placement::Error::CannotPlace { scheme, missing: missing.into() });
+        let unplaced = |missing: &str| of_placement(control::Error::CannotPlace { scheme, missing: missing.into() });
         let too_few = |lost| of_read(read::Error::TooFew { have: 3, need: 4, missing: why(), lost, met_rot: false });
         let of_clients = [
             of_metadata(Partition::Busy),
             of_metadata(Partition::NotOpen),
             of_metadata(Partition::Settled),
             of_metadata(Partition::MustEncrypt),
-            of_placement(placement::Error::Busy),
+            of_placement(control::Error::Busy),
             of_write(write::Error::Busy),
             of_write(write::Error::Body(slow_down())),
             of_read(read::Error::Busy),
@@ -387,8 +387,8 @@ mod tests {
 
     #[test]
     fn transient_errors_are_retryable_and_only_an_unknown_outcome_says_so() {
+        use control::Error as Root;
         use metadata::Error as Partition;
-        use placement::Error as Root;
         let (why, scheme) = (|| FOLDER.to_owned(), protocol::Scheme::ReedSolomon { k: 4, m: 2 });
         let of_volumes = |error| of_write(write::Error::Volumes(error));
         let too_few = |lost| of_read(read::Error::TooFew { have: 3, need: 4, missing: why(), lost, met_rot: false });

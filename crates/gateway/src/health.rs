@@ -43,7 +43,7 @@ pub enum Question {
 pub struct Health {
     metadata: metadata::Client,
     partitions: Vec<GroupId>,
-    root: Option<placement::Client>,
+    root: Option<control::Client>,
     latest: CachedAnswer,
     probe: Option<Arc<ClusterProbe>>,
     latest_of_reads: CachedAnswer,
@@ -111,7 +111,7 @@ impl Health {
     }
 
     /// Ready only while the root group answers too. Without it, a gateway serves only what it has cached.
-    pub fn with_root(self, root: placement::Client) -> Health {
+    pub fn with_root(self, root: control::Client) -> Health {
         Health { root: Some(root), ..self }
     }
 
@@ -160,7 +160,7 @@ impl Health {
     }
 }
 
-async fn root_answers(root: Option<placement::Client>) -> bool {
+async fn root_answers(root: Option<control::Client>) -> bool {
     let Some(root) = root else { return true };
     root.standing(now() + REPLY_TIMEOUT).await.is_ok()
 }

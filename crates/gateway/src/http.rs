@@ -155,7 +155,7 @@ pub struct Edge {
     health: Option<Arc<Health>>,
     stop: OrderlyStop,
     /// Where the CORS rules and websites of buckets come from.
-    cors: Option<placement::Client>,
+    cors: Option<::control::Client>,
     options: crate::Options,
     slash_rule: Option<Arc<SlashRule>>,
     recorder: Option<Arc<Recorder>>,
@@ -205,7 +205,7 @@ impl Edge {
     }
 
     /// Also answer preflights, and follow the CORS rules of buckets. Websites need this too.
-    pub fn with_cors(self, placement: placement::Client) -> Edge {
+    pub fn with_cors(self, placement: ::control::Client) -> Edge {
         Edge { cors: Some(placement), ..self }
     }
 

@@ -1,6 +1,5 @@
 //! Parts of a gateway that tests and the simulator's drills drive alone. Product code must not use it.
 
-pub use crate::auth::oidc::jwt::{Jwt, Rejection};
 pub use crate::blobs::orphans::OrphanQueue;
 pub use crate::blobs::suspects::Suspects;
 pub use crate::blobs::volumes::{Destination, Error as VolumeError, FailedTargets, Volumes};
@@ -9,3 +8,4 @@ pub use crate::buckets::lifecycle_cache::LifecycleCache;
 pub use crate::memory::admission::Admission;
 pub use crate::operations::part_checksums::{UploadedPart, object_checksum};
 pub use crate::operations::retries::{Call, Repeats};
+pub use keys::oidc::jwt::{Jwt, Rejection};

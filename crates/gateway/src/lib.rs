@@ -26,6 +26,7 @@ mod metrics;
 pub mod operations;
 mod outcomes;
 mod permission;
+mod released;
 pub mod replication;
 mod tenants;
 mod values;
@@ -33,7 +34,7 @@ mod website;
 
 pub use access::Network;
 pub use access_log::Spool;
-pub use auth::{identity, imported_keys, oidc, secret_keys};
+pub use auth::identity;
 pub use blobs::copier::{Copier, MoveOutcome};
 pub use blobs::orphans::FailedWrites;
 pub use blobs::reads::Reads;
@@ -48,7 +49,7 @@ pub use metrics::Figures;
 pub use metrics::buckets::{BucketFigures, BucketTraffic, TrafficByBucket};
 pub use operations::{Operations, is_bucket_name};
 pub use outcomes::{FailingRequests, RequestOutcomes};
-pub use replication::remotes;
+pub use released::{imported_keys, oidc, remotes, secret_keys};
 pub use values::version::{parse_version_id, shown as version_id};
 pub use website::port::WebsitePort;
 
@@ -102,13 +103,13 @@ pub struct Options {
     /// The most buckets that the metrics name. With 0, nothing is counted by bucket.
     pub metrics_buckets_max: u16,
     /// The root leader's rules for writing during an outage. The cluster's health check for writes applies them.
-    pub stand_ins: placement::stand_in::StandInRules,
+    pub stand_ins: control::policy::stand_in::StandInRules,
 }
 
 /// The clients of the services below.
 #[derive(Clone)]
 pub struct Cluster {
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub metadata: metadata::Client,
     pub storage: storage::Client,
     pub writer: protocol::WriterId,
@@ -244,7 +245,7 @@ impl Gateway {
 
     /// Keep the keys of OIDC providers up to date while `leads_root` says so, for ever.
     pub async fn refresh_provider_keys(&self, leads_root: impl Fn() -> bool) {
-        oidc::refresh_all(&self.delivery.cluster.placement, leads_root).await;
+        keys::oidc::refresh_all(&self.delivery.cluster.placement, leads_root).await;
     }
 
     /// Lets writes that a full store refuses wait while `outlook` says that space is returning. Without this call they get 507 at once.

@@ -12,16 +12,28 @@
 
 mod acceptance;
 mod amend;
+pub(crate) mod batches;
+pub(crate) mod borders;
+pub(crate) mod coverage;
 mod events;
 mod holds;
 mod losses;
+pub(crate) mod merge;
 mod naming;
+pub(crate) mod partitions;
 mod ranks;
+mod replication;
+pub(crate) mod replies;
 mod requests;
 mod restoring;
+pub(crate) mod router;
+pub(crate) mod routes;
+pub(crate) mod session;
+mod splits;
 mod tiers;
 mod uploads;
 mod usage;
+pub(crate) mod walks;
 
 use bytes::Bytes;
 use protocol::{
@@ -35,20 +47,20 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use crate::answers::{self, WithExtra};
-use crate::batches::KeyBatches;
-use crate::borders::ListedKeys;
-use crate::commands::{Command, Page, Query};
+use crate::client::batches::KeyBatches;
+use crate::client::borders::ListedKeys;
+use crate::client::replies::reply_of;
+use crate::client::router::{Router, Served};
+use crate::client::routes::Target;
+use crate::client::session::Sessions;
 use crate::error::Reason;
-use crate::extra::Naming;
-use crate::replies::reply_of;
-use crate::router::{Router, Served};
-use crate::routes::Target;
-use crate::rows::Share;
-use crate::session::Sessions;
+use crate::format::answers::{self, WithExtra};
+use crate::format::commands::{Command, Page, Query};
+use crate::format::extra::Naming;
+use crate::format::rows::Share;
 use crate::{
     AppliedWrite, BucketRef, BucketUsage, Deletion, Error, FoundVersion, Garbage, GarbageId, ListPage, ListQuery, ListedVersion, Part,
-    Partitions, Position, Preconditions, Protection, Range, Terms, VersionPage, VersionQuery, Visit, merge,
+    Partitions, Position, Preconditions, Protection, Range, Terms, VersionPage, VersionQuery, Visit,
 };
 
 /// The longest that it takes to learn what became of an upload.

@@ -175,7 +175,7 @@ mod tests {
             (unavailable("still removes the rows that a split has moved"), Reason::Unpruned),
             (unavailable("waits for its range of keys"), Reason::AwaitsRange),
             (unavailable("does not own the key"), Reason::NotOwned),
-            (crate::rows::unreadable(b"}", "it is missing"), Reason::UnreadableRow),
+            (crate::format::rows::unreadable(b"}", "it is missing"), Reason::UnreadableRow),
             (malformed("the command does not decode"), Reason::UnknownCommand),
             (malformed("the query does not decode"), Reason::UnknownQuery),
             (malformed("a restore is not confirmed"), Reason::RestoreUnconfirmed),

@@ -1,96 +1,41 @@
 #![doc = include_str!("../README.md")]
 
-mod admission;
-mod ages;
-mod amend;
-mod answers;
-mod batches;
-mod blob;
-mod borders;
-mod bucket;
-pub mod catalog;
 pub mod client;
-mod command_versions;
-pub mod commands;
-mod completion;
-pub mod contents;
-mod coverage;
-mod envelope;
 mod error;
-pub mod events;
-mod extra;
-mod families;
-mod garbage;
-mod guard;
-pub mod hold;
-mod jumps;
-pub mod keys;
-mod lifecycle;
-mod listing;
-mod lock;
-mod loss_row;
-pub mod losses;
-mod merge;
-mod naming;
-mod object;
-mod overdue;
-mod owned;
-mod ownership;
-pub mod partition;
-mod partition_messages;
-mod partition_requests;
-mod partitions;
-mod pause;
-mod pieces;
-mod prefixed;
-mod protection;
-pub mod queued;
-mod range;
-mod ranks;
-mod rebind;
-mod recovery;
-mod replica;
-pub mod replication;
-mod replies;
-mod restore;
-pub mod restoring;
-mod rewrap;
-mod router;
-mod routes;
-pub mod rows;
-mod session;
-pub mod short;
-pub mod split;
-pub mod staging;
-mod stored;
-mod tags;
+mod format;
+mod machine;
 #[cfg(test)]
 mod tests;
-mod tier_rules;
-pub mod tiers;
-mod transitions;
-mod upload;
-pub mod usage;
-mod versions;
 
+pub use client::coverage::ActiveChild;
+pub use client::partitions::{Cover, Partitions, Visit, VisitOutcome};
+pub use client::walks::Walks;
 pub use client::{Client, Wait};
-pub use commands::Rebind;
-pub use completion::CompletedUpload;
-pub use coverage::{ActiveChild, Extent};
 pub use error::{Error, Reason};
-pub use extra::{Extra, Guard, Initiator, RankFacts, Replica, Terms, VersionSource};
-pub use lifecycle::Walks;
-pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
-pub use overdue::OverduePage;
-pub use partition::Partition;
-pub use partition_messages::{PartitionCommand, PartitionQuery, PartitionReply};
-pub use partitions::{Cover, Partitions, Visit, VisitOutcome};
-pub use pause::passes_pause;
-pub use pieces::inline_footprint_bytes;
-pub use range::{Position, Range};
-pub use ranks::{RankingRow, alias_of};
-pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
-pub use rows::BucketName;
+pub use format::commands::Rebind;
+pub use format::completion::CompletedUpload;
+pub use format::extra::{Extra, Guard, Initiator, RankFacts, Replica, Terms, VersionSource};
+pub use format::partition_messages::{PartitionCommand, PartitionQuery, PartitionReply};
+pub use format::range::{Extent, Position, Range};
+pub use format::rows::BucketName;
+pub use machine::lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
+pub use machine::overdue::OverduePage;
+pub use machine::partition::Partition;
+pub use machine::pause::passes_pause;
+pub use machine::pieces::inline_footprint_bytes;
+pub use machine::ranks::{RankingRow, alias_of};
+pub use machine::rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
+
+// These modules are public at the root of the crate, whichever folder holds them.
+pub use format::{commands, keys, rows};
+pub use machine::unconfirmed_restore as restoring;
+pub use machine::{catalog, contents, events, hold, losses, partition, queued, replication, short, staging, tiers, usage};
+
+/// Splitting a partition: the steps of the state machine, and how clients learn of the children.
+pub mod split {
+    pub use crate::client::router::follow_table;
+    pub use crate::machine::split::*;
+}
 
 use protocol::record::Headers;
 use protocol::{

@@ -1,11 +1,10 @@
 //! Released functions that only forward to their successors. They keep their paths and signatures; product code does not call them.
 
-use crate::level::LEVEL_2;
-use crate::stand_in::{StandInRules, StandIns};
-use crate::{Bootstrap, Changes, Client, Error, RebuildDelays, Service};
+use crate::{RebuildDelays, Service};
 use consensus::Host;
+use control::policy::stand_in::{StandInRules, StandIns};
+use control::{Bootstrap, Changes};
 use runtime::rpc::Rpc;
-use runtime::time::Instant;
 use std::sync::Arc;
 
 impl Service {
@@ -36,13 +35,5 @@ impl Service {
         stand_ins: StandIns,
     ) -> Service {
         Service::start_with_rules(rpc, host, bootstrap, changes, rebuild_after, StandInRules::new(stand_ins, false))
-    }
-}
-
-impl Client {
-    /// [`require_level_of`](Self::require_level_of) level 2.
-    #[runtime::boxed]
-    pub async fn require_level(&self, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(LEVEL_2, deadline).await
     }
 }

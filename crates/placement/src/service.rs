@@ -35,24 +35,26 @@ mod tests;
 mod timekeeping;
 mod vacuum;
 
-pub use healing::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX};
+pub use control::messages::leader::{COMING_TO_DRIVE_MAX, DRIVE_AWAY, FULL};
+pub use control::root::time::MARK_EVERY;
+pub use healing::COMING_TO_NODE_MAX;
 
-use crate::commands::{Command, Query, Reply, decoded};
-use crate::level::LevelGate;
-use crate::messages::leader::{LeaderClient, Refusal, SERVICE, WATCH, error_of};
-use crate::partitions::SplitDesk;
-use crate::policy::replicas::locations;
-use crate::policy::scheme_choice::Exclusion;
-use crate::policy::stand_in::StandInRules;
-use crate::root_messages::{RootCommand, RootReply};
-use crate::soft_state::changes::Changes;
 use crate::soft_state::clock_watch::{ClockWatch, Uptime};
 use crate::soft_state::liveness::{CLOSED_MAX, Liveness, SpentReplicas, TICK_MAX};
 use crate::soft_state::open_volumes::OpenVolumes;
 use crate::soft_state::rebuild_delays::RebuildDelays;
-use crate::{Bootstrap, Error, Membership};
 use bytes::Bytes;
 use consensus::Host;
+use control::changes::Changes;
+use control::commands::{Command, Query, Reply, decoded};
+use control::level::LevelGate;
+use control::messages::leader::{LeaderClient, Refusal, SERVICE, WATCH, error_of};
+use control::partitions::SplitDesk;
+use control::policy::replicas::locations;
+use control::policy::scheme_choice::Exclusion;
+use control::policy::stand_in::StandInRules;
+use control::root_messages::{RootCommand, RootReply};
+use control::{Bootstrap, Error, Membership};
 use following::StoredCluster;
 use healing::{RebuildState, heal};
 use last_copies::LastCopies;
@@ -77,14 +79,8 @@ const FIRST_TICK: Duration = Duration::from_millis(20);
 const REFRESH_IDLE: Duration = Duration::from_secs(30);
 /// The longest that the leader waits for its own group in its own work.
 const WORK: Duration = Duration::from_secs(2);
-/// How often the leader advances cluster time, counted in its own ticks.
-pub const MARK_EVERY: Duration = Duration::from_secs(10);
 /// Seals proposed at a time.
 const SEALS_AT_ONCE: usize = 16;
-/// How gateways report a slot that refused for want of space, its own or its drive's.
-pub const FULL: &str = "full";
-/// How gateways report a slot whose drive is closed or missing. The drive may be back soon.
-pub const DRIVE_AWAY: &str = "drive unavailable";
 
 /// Runs on every node; acts only while a replica of the root group on it leads.
 pub struct Service {

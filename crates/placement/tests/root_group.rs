@@ -8,10 +8,10 @@ mod batches;
 mod splits;
 
 use consensus::{Host, HostDrive, StateMachine};
-use placement::{
-    Bootstrap, BucketState, Changes, Client, DriveHealth, Error, Heartbeat, REFOUNDED_MAX, Root, Service, TO_BE_REPLACED_MAX,
-    place_replicas,
+use control::{
+    Bootstrap, BucketState, Changes, Client, DriveHealth, Error, Heartbeat, REFOUNDED_MAX, Root, TO_BE_REPLACED_MAX, place_replicas,
 };
+use placement::Service;
 use protocol::{
     ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, ROOT, SlotIndex, Versioning, VolumeState, WriterId,
 };
@@ -472,7 +472,7 @@ fn a_replica_that_nothing_heals_is_replaced_although_its_drive_is_good() {
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Page(String);
 
-impl placement::Row for Page {
+impl control::Row for Page {
     const TABLE: &'static str = "page";
     const ROWS_MAX: usize = 8;
 }
@@ -484,7 +484,7 @@ fn the_level_waits_for_a_silent_node_and_then_edits_of_any_size_reach_every_node
         let start = async |node| start_with(NodeId(node), &bootstrap, folder.path(), &[ROOT, GroupId(1), GroupId(2)], Arc::new(Root)).await;
         let (first, second) = (start(1).await, start(2).await);
         let (one, other) = (&first.client, &second.client);
-        assert_eq!(one.level_obstacle(soon()).await, Ok(Some(placement::level::Obstacle::Silent(NodeId(3)))));
+        assert_eq!(one.level_obstacle(soon()).await, Ok(Some(control::level::Obstacle::Silent(NodeId(3)))));
         let key = one.create_identity("KSAAAAAAAAAAAAAAAA", "", [1; 16], soon()).await.unwrap().access_key;
         assert!(other.caller(&key, soon()).await.unwrap().unwrap().is_root_of(access::AccountId::FIRST));
         assert_eq!(other.level(), 1);
@@ -493,7 +493,7 @@ fn the_level_waits_for_a_silent_node_and_then_edits_of_any_size_reach_every_node
 
         let _third = start(3).await;
         let put = async |names: std::ops::Range<u8>| {
-            let change = |_: &placement::Directory, edit: &mut placement::Edit| {
+            let change = |_: &control::Directory, edit: &mut control::Edit| {
                 names.clone().for_each(|name| edit.put(&name.to_string(), &Page("x".repeat(100 << 10))));
                 Ok(())
             };
@@ -502,10 +502,10 @@ fn the_level_waits_for_a_silent_node_and_then_edits_of_any_size_reach_every_node
         put(0..8).await.unwrap();
         put(7..8).await.unwrap();
         assert!(matches!(put(7..9).await, Err(Error::Refused(_))));
-        one.set_bucket_access("photos", id, placement::AccessPart::Cors(Some(vec![1])), soon()).await.unwrap();
+        one.set_bucket_access("photos", id, control::AccessPart::Cors(Some(vec![1])), soon()).await.unwrap();
         one.restrict_key(&key, None, &["read-only".to_owned()], soon()).await.unwrap();
         until(|| other.last_directory().unwrap().caller(&key).unwrap().policies.len() == 1).await;
-        assert_eq!((other.level(), other.last_directory().unwrap().all::<Page>().len()), (placement::level::LEVEL, 8));
+        assert_eq!((other.level(), other.last_directory().unwrap().all::<Page>().len()), (control::level::LEVEL, 8));
         let end = soon();
         while other.bucket_view("photos", end).await.unwrap().access.cors.is_none() {
             assert!(now() < end, "the cached view is never renewed");
@@ -519,7 +519,7 @@ struct OlderRoot;
 
 impl StateMachine for OlderRoot {
     fn version(&self) -> u32 {
-        placement::commands::THIRD
+        control::commands::THIRD
     }
 
     fn apply(&self, rows: &mut consensus::RowsMut<'_>, command: &[u8]) -> Vec<u8> {
@@ -529,7 +529,7 @@ impl StateMachine for OlderRoot {
     fn after_recovery(&self, _: &mut consensus::RowsMut<'_>) {}
 
     fn query(&self, rows: &consensus::Rows<'_>, query: &[u8]) -> Vec<u8> {
-        let last_known = protocol::wire::encode(&placement::commands::Query::NewDrives)[1];
+        let last_known = protocol::wire::encode(&control::commands::Query::NewDrives)[1];
         Root.query(rows, if query[1] <= last_known { query } else { &[] })
     }
 }
@@ -571,7 +571,7 @@ fn the_volumes_of_a_drive_are_found_with_and_without_the_index() {
             let (client, is_indexed) = (&process.client, groups.len() > 1);
             let volume = client.volume_for_writing(&[], soon()).await.unwrap();
             // As with a root group that has reached the level and not yet filled the index.
-            client.learn_level(placement::level::LEVEL_5);
+            client.learn_level(control::level::LEVEL_5);
             assert!(!is_indexed || client.seeded_map(soon()).await.unwrap().head.indexed);
             for drive in bootstrap.map.nodes[0].drives.iter().map(|drive| drive.id) {
                 let is_on = volume.slots.iter().any(|place| place.drive == drive);
@@ -594,8 +594,8 @@ fn a_removal_is_known_of_just_its_volume_and_makes_no_mover_reload() {
         let protocol::Volume { id, epoch, .. } = *client.seal_volume(built.id, built.epoch, soon()).await.unwrap();
         // The leader would end the retirement.
         drop(service);
-        let volumes = vec![(id, epoch, Some(placement::relocation::Retirement::Empty))];
-        let retire = protocol::wire::encode(&placement::commands::Command::RetireVolumes { redefined, volumes });
+        let volumes = vec![(id, epoch, Some(control::messages::relocation::Retirement::Empty))];
+        let retire = protocol::wire::encode(&control::commands::Command::RetireVolumes { redefined, volumes });
         host.client().propose(ROOT, None, retire.into(), soon()).await.unwrap();
         let before = client.relocation_for_moves(soon()).await.unwrap();
         client.remove_volume(id, epoch, soon()).await.unwrap();
@@ -609,17 +609,17 @@ fn a_removal_is_known_of_just_its_volume_and_makes_no_mover_reload() {
 
 #[test]
 fn a_client_follows_the_map_by_its_changes_and_learns_what_they_seal() {
-    use placement::{MapDrive, Membership};
+    use control::{MapDrive, Membership};
     runtime::process::block_on(async {
         let (folder, bootstrap, node) = (tempfile::tempdir().unwrap(), bootstrap(&ports(1), 6), NodeId(1));
         let process = start_with(node, &bootstrap, folder.path(), &[ROOT, GroupId(1), GroupId(2)], Arc::new(Root)).await;
         let client = &process.client;
-        client.require_level_of(placement::level::LEVEL_7, soon()).await.unwrap();
+        client.require_level_of(control::level::LEVEL_7, soon()).await.unwrap();
         client.seeded_map(soon()).await.unwrap();
         let volume = client.volume_built(client.volume_for_writing(&[], soon()).await.unwrap().id, soon()).await.unwrap();
         client.announce(node, Some("h:1".into()), Vec::new(), soon()).await.unwrap();
         assert_eq!(client.known_map().unwrap().nodes[&node].address.as_deref(), Some("h:1"));
-        let moved = placement::MapEdit::SetNode { node, address: Some("h:2".into()), zone: None, rack: None };
+        let moved = control::MapEdit::SetNode { node, address: Some("h:2".into()), zone: None, rack: None };
         let whole = client.edit_map(None, moved, soon()).await.unwrap();
         assert_eq!(client.live_map_now(soon()).await.unwrap(), whole);
         until(|| client.is_outdated(&volume)).await;
@@ -627,7 +627,7 @@ fn a_client_follows_the_map_by_its_changes_and_learns_what_they_seal() {
         // These make the map too large for a reply.
         let spare = MapDrive { label: "l".repeat(255), state: Membership::Removed, ..whole.drives[&volume.slots[0].drive].clone() };
         let drives = (6..300).map(|ordinal| MapDrive { id: DriveId::at_bootstrap(node, ordinal), ..spare.clone() }).collect();
-        let grown = placement::MapEdit::Readmit { node: whole.nodes[&node].clone(), drives };
+        let grown = control::MapEdit::Readmit { node: whole.nodes[&node].clone(), drives };
         assert_eq!(client.edit_map(None, grown, soon()).await.unwrap().drives.len(), 300);
     });
 }

@@ -31,10 +31,10 @@ use crate::inventory::slots;
 use crate::losses::Losses;
 use crate::references::{by_home, check_founding, check_trusted, trust};
 use crate::sources::{ListedBlob, Sources};
+use control::trust::Purpose;
+use control::{CountedOrphans, feature};
 use futures::future::join_all;
 use metadata::{Partitions, Walks};
-use placement::trust::Purpose;
-use placement::{CountedOrphans, feature};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, GroupId, NodeId, SlotIndex, Volume, VolumeId, VolumeState, WriterId};
 use runtime::jobs::Job;
@@ -67,7 +67,7 @@ pub struct Auditor {
     /// The node that it runs on.
     pub node: NodeId,
     /// Reads volumes and permissions from the root group.
-    pub placement: placement::Client,
+    pub placement: control::Client,
     /// Lists slots, and deletes shards.
     pub storage: storage::Client,
     /// Asks partitions for references, and raises their floors.
@@ -216,13 +216,13 @@ impl Auditor {
     }
 
     /// How many orphans a confirmation has given up without naming them, as below level 10. 0 once that permission has expired.
-    async fn permitted_orphans(&self) -> Result<u64, placement::Error> {
+    async fn permitted_orphans(&self) -> Result<u64, control::Error> {
         let confirmed = self.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
         // While the root group doubts the clocks, cluster time stands still and the permission would never expire, so it does not count. An
         // older release answers `Malformed`, and never doubts the clocks.
         if confirmed.orphans > 0 {
             match self.placement.clock_status(now() + REPLY_TIMEOUT).await.map(|status| status.doubt) {
-                Ok(None) | Err(placement::Error::Malformed(_)) => {}
+                Ok(None) | Err(control::Error::Malformed(_)) => {}
                 doubt => return doubt.map(|_| 0),
             }
         }

@@ -2,8 +2,8 @@
 //! A restore finds buckets by them that the root group has forgotten.
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT};
+use control::feature;
 use metadata::BucketName;
-use placement::feature;
 use protocol::GroupId;
 use runtime::jobs::JobPace;
 use runtime::time::{Instant, now, since};
@@ -46,7 +46,7 @@ impl Inventory {
                 self.placement.list_buckets(&after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), now() + REPLY_TIMEOUT).await?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.name);
-            for placement::Bucket { id, name, owner, created_ms, .. } in page {
+            for control::Bucket { id, name, owner, created_ms, .. } in page {
                 if unnamed.remove(&id) {
                     self.placement.job(JOB).note_page();
                     self.walks.name_bucket(partition, id, BucketName { name, owner, created_ms }, now() + REPLY_TIMEOUT).await?;

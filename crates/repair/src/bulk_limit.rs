@@ -4,7 +4,7 @@
 //! The limit applies to the last look at each of a node's volumes, so to one round. Orphans that were deleted since still count: a
 //! large loss must not pass in small steps.
 
-use placement::CountedOrphans;
+use control::CountedOrphans;
 use protocol::{BlobId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 

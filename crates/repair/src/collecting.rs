@@ -14,11 +14,11 @@
 //!   root group confirms, in one answer, that the epoch is unchanged and no rebuild or move is in progress. So a later rebuild does not
 //!   copy the blob, and an earlier one is detected.
 
+use control::feature;
+use control::trust::{Basis, Distrust, Purpose, Trust};
 use futures::StreamExt;
 use futures::stream::iter;
 use metadata::{Garbage, GarbageId, Walks};
-use placement::feature;
-use placement::trust::{Basis, Distrust, Purpose, Trust};
 use protocol::{BlobId, GroupId, Revision, VolumeId};
 use runtime::jobs::JobPace;
 use runtime::probe;
@@ -49,7 +49,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_sec
 
 /// The garbage collector.
 pub struct Collector {
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub storage: storage::Client,
     pub walks: Walks,
     /// The shortest grace period, which applies even without reads.
@@ -181,7 +181,7 @@ impl Collector {
     async fn is_lost_in_recovery(&self, id: VolumeId) -> bool {
         let root_recovery = self.walks.recoveries(&[]);
         !root_recovery.is_empty()
-            && self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await == Err(placement::Error::NoSuchVolume)
+            && self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await == Err(control::Error::NoSuchVolume)
             && self.placement.are_confirmed(root_recovery, now() + REPLY_TIMEOUT).await == Ok(true)
     }
 
@@ -254,11 +254,7 @@ impl Collector {
 }
 
 /// The inner error says why all garbage must stay. After a loss it may be the last readable content of its key, or a lost command may have locked it.
-pub(crate) async fn fetch_trust(
-    placement: &placement::Client,
-    walks: &Walks,
-    partition: GroupId,
-) -> Result<Result<Trust, Distrust>, String> {
+pub(crate) async fn fetch_trust(placement: &control::Client, walks: &Walks, partition: GroupId) -> Result<Result<Trust, Distrust>, String> {
     let mut basis = Basis::new(walks.recoveries(&[partition]));
     let mut trust = placement.trust(Purpose::Garbage(partition), basis.clone(), now() + REPLY_TIMEOUT).await;
     if matches!(trust, Err(Distrust::Recovered))

@@ -16,7 +16,7 @@ impl Auditor {
 
 /// [`carry_out_lifecycles_and_tiers`] with days of 24 hours, and without the report of what expired.
 pub fn carry_out_lifecycles(
-    placement: placement::Client,
+    placement: control::Client,
     walks: Walks,
     every: Duration,
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
@@ -26,7 +26,7 @@ pub fn carry_out_lifecycles(
 
 /// Like [`carry_out_lifecycles`], and reports what expired.
 pub fn carry_out_and_report_lifecycles(
-    placement: placement::Client,
+    placement: control::Client,
     walks: Walks,
     every: Duration,
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
@@ -36,7 +36,7 @@ pub fn carry_out_and_report_lifecycles(
 
 /// [`walk_for_expiry`] without drives for its note. Age marks that wait for cluster time are then lost at a restart.
 pub fn carry_out_lifecycles_and_tiers(
-    placement: placement::Client,
+    placement: control::Client,
     walks: Walks,
     every: Duration,
     day_ms: u64,

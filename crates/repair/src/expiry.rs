@@ -8,10 +8,10 @@
 
 mod waiting_marks;
 
+use control::feature;
+use control::trust::{Basis, Purpose, Trust};
 use metadata::tiers::{TierClock, TierRules};
 use metadata::{Cursor, Cutoff, Error, ExpiredItem, Walks};
-use placement::feature;
-use placement::trust::{Basis, Purpose, Trust};
 use protocol::{BucketId, GroupId, Revision};
 use runtime::disk::Disk;
 use runtime::jobs::{Job, JobPace, RoundFailure};
@@ -45,7 +45,7 @@ pub type Expiries = sync::Receiver<(BucketId, Vec<ExpiredItem>)>;
 /// Walk every `every` over the partitions that `led` says this node leads, until the task is dropped.
 /// The second result reports what expired. The days of access tiers last `day_ms`. `disks` are the drives that can take a note.
 pub fn walk_for_expiry(
-    placement: placement::Client,
+    placement: control::Client,
     walks: Walks,
     every: Duration,
     day_ms: u64,
@@ -66,7 +66,7 @@ pub fn walk_for_expiry(
 
 struct Walker {
     job: Job,
-    placement: placement::Client,
+    placement: control::Client,
     walks: Walks,
     day_ms: u64,
     reports: sync::Sender<(BucketId, Vec<ExpiredItem>)>,
@@ -154,7 +154,7 @@ impl Walker {
     /// Cluster time stops while no majority agrees, and then catches up in maximal steps. Objects created meanwhile would seem much older
     /// than they are. So it must advance twice, each time by less than a maximal step. The first advance may use readings from before this
     /// process or the whole cluster was suspended. The second uses newer heartbeats.
-    async fn read_time(&self) -> Result<(u64, bool), placement::Error> {
+    async fn read_time(&self) -> Result<(u64, bool), control::Error> {
         let mut before = self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?;
         let mut steps = 0;
         for _ in 0..SETTLE_TRIES {
@@ -162,7 +162,7 @@ impl Walker {
             let now_ms = self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?;
             match now_ms.saturating_sub(before) {
                 0 => {}
-                step if step < placement::root::time::STEP_MS_MAX => steps += 1,
+                step if step < control::root::time::STEP_MS_MAX => steps += 1,
                 _ => steps = 0,
             }
             if steps == 2 {
@@ -323,6 +323,6 @@ impl Walker {
     }
 }
 
-fn unavailable(error: placement::Error) -> Error {
+fn unavailable(error: control::Error) -> Error {
     Error::Unavailable(error.to_string())
 }

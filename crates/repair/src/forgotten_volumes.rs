@@ -7,8 +7,8 @@ mod restoring;
 pub use restoring::FoundVolumes;
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT};
+use control::Error;
 use futures::future::join_all;
-use placement::Error;
 use protocol::{DriveId, DriveState, ROOT, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::jobs::Job;
 use runtime::task::{Task, spawn};
@@ -49,7 +49,7 @@ impl Inventory {
                 pauses.reset();
                 sleep(pauses.next_pause()).await;
             }
-            let doubts = self.placement.last_directory().map(|directory| placement::Doubt::unconfirmed(&directory)).unwrap_or_default();
+            let doubts = self.placement.last_directory().map(|directory| control::Doubt::unconfirmed(&directory)).unwrap_or_default();
             if leads_root() && (self.walks.recoveries(&[]).contains_key(&ROOT) || doubts.iter().any(|doubt| doubt.group == ROOT)) {
                 job.note(self.find_forgotten_volumes().await.map(drop));
             } else {

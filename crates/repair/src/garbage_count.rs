@@ -1,12 +1,12 @@
 //! Counts the garbage queues of all partitions, for the status and for writes that wait for space.
 //!
-//! Always holds: it asks [`trust`](placement::trust) exactly as the [collector](crate::collecting) does, so garbage counts as doubted only
+//! Always holds: it asks [`trust`](control::trust) exactly as the [collector](crate::collecting) does, so garbage counts as doubted only
 //! if the collector leaves it. What a backup holds is in no listing, and so in no count.
 
 use crate::collecting::fetch_trust;
+use control::trust::{Basis, Distrust, Purpose};
 use futures::future::join_all;
 use metadata::{Garbage, Partitions, Visit, Walks};
-use placement::trust::{Basis, Distrust, Purpose};
 use protocol::{GroupId, WriterId};
 use runtime::time::{Instant, timeout_at};
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ struct QueueCount {
 impl GarbageCount {
     /// Asks all partitions that descend from the `founding` ones. Those that have not answered by `deadline` are silent.
     #[runtime::boxed]
-    pub async fn fetch(placement: &placement::Client, walks: &Walks, founding: &[GroupId], deadline: Instant) -> GarbageCount {
+    pub async fn fetch(placement: &control::Client, walks: &Walks, founding: &[GroupId], deadline: Instant) -> GarbageCount {
         let partitions = Partitions::new(walks, founding);
         let mut count = GarbageCount::default();
         let mut queues = Vec::new();

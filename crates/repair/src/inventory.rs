@@ -13,7 +13,7 @@ pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Takes stock of a whole cluster; cheap to clone.
 #[derive(Clone)]
 pub struct Inventory {
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub storage: storage::Client,
     pub walks: Walks,
     /// The founding partitions of the cluster.
@@ -42,7 +42,7 @@ impl Inventory {
         Ok(())
     }
 
-    pub(crate) async fn fetch_volumes(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {
+    pub(crate) async fn fetch_volumes(&self) -> Result<BTreeMap<VolumeId, Volume>, control::Error> {
         let mut all = BTreeMap::new();
         loop {
             let page = self.placement.volumes(all.keys().next_back().copied().unwrap_or(VolumeId(0)), now() + REPLY_TIMEOUT).await?;

@@ -5,10 +5,10 @@
 //! can come between them.
 
 use crate::losses::{LostObject, PartitionLosses, names_max};
+use control::{AcknowledgedLoss, Directory, KeyObstacle, feature};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
 use metadata::short::ShortPage;
 use metadata::{Partitions, Visit, Walks};
-use placement::{AcknowledgedLoss, Directory, KeyObstacle, feature};
 use protocol::{BucketId, DriveId, GroupId, ROOT};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ pub struct LossSurvey {
 impl LossSurvey {
     /// `lineages` are the founding partitions of the cluster.
     #[runtime::boxed]
-    pub async fn fetch(placement: &placement::Client, walks: &Walks, lineages: &[GroupId], deadline: Instant) -> LossSurvey {
+    pub async fn fetch(placement: &control::Client, walks: &Walks, lineages: &[GroupId], deadline: Instant) -> LossSurvey {
         let (mut survey, mut names) = (LossSurvey::default(), BucketNames::default());
         let cause = match fetch_cause(placement, walks, deadline).await {
             Ok(cause) => cause,
@@ -78,7 +78,7 @@ impl LossSurvey {
     /// Leaves in `lost` only what no operator has acknowledged in `directory`. A partition whose rows have overflowed or cannot all be read
     /// keeps its count, so its alarm stays.
     #[runtime::boxed]
-    pub async fn set_acknowledged_apart(&mut self, placement: &placement::Client, walks: &Walks, directory: &Directory, deadline: Instant) {
+    pub async fn set_acknowledged_apart(&mut self, placement: &control::Client, walks: &Walks, directory: &Directory, deadline: Instant) {
         if self.lost.is_empty() || directory.all::<AcknowledgedLoss>().is_empty() {
             return;
         }
@@ -124,11 +124,11 @@ fn is_acknowledged(directory: &Directory, row: &[u8]) -> bool {
 }
 
 /// The version in `row` can be read again. If it is lost once more, that must raise an alarm.
-pub(crate) async fn forget_acknowledgement(placement: &placement::Client, row: &[u8], deadline: Instant) -> Result<(), placement::Error> {
+pub(crate) async fn forget_acknowledgement(placement: &control::Client, row: &[u8], deadline: Instant) -> Result<(), control::Error> {
     if !is_acknowledged(&*placement.directory_now(deadline).await?, row) {
         return Ok(());
     }
-    let forget = |directory: &Directory, edit: &mut placement::Edit| {
+    let forget = |directory: &Directory, edit: &mut control::Edit| {
         acknowledgement_name(row).iter().for_each(|name| edit.remove::<AcknowledgedLoss>(name));
         // The version may be undecryptable too. A key's walk that has found only acknowledged ones must then be repeated.
         for (key, obstacle) in directory.all::<KeyObstacle>() {
@@ -142,17 +142,17 @@ pub(crate) async fn forget_acknowledgement(placement: &placement::Client, row: &
 }
 
 /// Whether the partitions record the losses. Otherwise only the nodes' memories do.
-pub(crate) fn uses_rows(placement: &placement::Client) -> bool {
+pub(crate) fn uses_rows(placement: &control::Client) -> bool {
     placement.level() >= feature::LOSS_ROWS
 }
 
 /// Whether the partitions also record short blobs, and what explains their losses.
-pub(crate) fn uses_short_rows(placement: &placement::Client) -> bool {
+pub(crate) fn uses_short_rows(placement: &control::Client) -> bool {
     placement.level() >= feature::SHORT_ROWS
 }
 
 /// A number that changes whenever a drive is declared lost or the root group is recovered. A counter would go back with a restore.
-pub(crate) async fn fetch_cause(placement: &placement::Client, walks: &Walks, deadline: Instant) -> Result<u64, placement::Error> {
+pub(crate) async fn fetch_cause(placement: &control::Client, walks: &Walks, deadline: Instant) -> Result<u64, control::Error> {
     let lost = placement.lost_drives(deadline).await?;
     Ok(cause(walks.recoveries(&[]).remove(&ROOT).unwrap_or(0), &lost))
 }
@@ -193,7 +193,7 @@ pub(crate) struct BucketNames(BTreeMap<BucketId, String>);
 
 impl BucketNames {
     /// Its number if it has no name any more.
-    pub async fn fetch(&mut self, placement: &placement::Client, id: BucketId, deadline: Instant) -> String {
+    pub async fn fetch(&mut self, placement: &control::Client, id: BucketId, deadline: Instant) -> String {
         let mut after = String::new();
         while !self.0.contains_key(&id)
             && let Ok(page) = placement.list_buckets(&after, BUCKETS, deadline).await
@@ -208,7 +208,7 @@ impl BucketNames {
     /// `None` if the partition has recorded no loss.
     pub async fn describe(
         &mut self,
-        placement: &placement::Client,
+        placement: &control::Client,
         partition: GroupId,
         page: &LossPage,
         deadline: Instant,

@@ -6,8 +6,8 @@
 //! From level 9 on, the partitions [record](metadata::losses) losses and searches. Then only those stay here that could not be recorded yet,
 //! beside a copy of what the partitions say that this node leads.
 
+use control::{DeletionDeferral, feature};
 use metadata::StoredPosition;
-use placement::{DeletionDeferral, feature};
 use protocol::{DriveId, GroupId};
 use runtime::time::{Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet};
@@ -184,7 +184,7 @@ impl Losses {
 
     /// As [`Losses::seek`], for a loss that may be a sign of restored drives. Garbage may then be all that is left of some keys, so
     /// deletions wait until the searches have ended and raised their doubts.
-    pub(crate) fn suspect(&self, placement: &placement::Client) {
+    pub(crate) fn suspect(&self, placement: &control::Client) {
         let mut state = self.state();
         state.sought += 1;
         if placement.level() >= feature::SHORT_ROWS {
@@ -207,7 +207,7 @@ impl Losses {
     }
 
     /// A lost blob is absent from damaged slots. Only their rebuild shows whether rot took it, so deletions wait for a while.
-    pub(crate) fn await_verdict(&self, placement: &placement::Client) {
+    pub(crate) fn await_verdict(&self, placement: &control::Client) {
         self.state().awaited_verdict.get_or_insert_with(|| (now(), placement.defer_deletions())).0 = now();
     }
 

@@ -39,7 +39,7 @@ impl Inventory {
     /// A drive that fails joins `silent`, and is not asked again.
     async fn fetch_short(&self, id: VolumeId, blobs: &[BlobId], silent: &mut BTreeSet<DriveId>) -> Result<Vec<BlobId>, Failure> {
         let volume = match self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
-            Err(placement::Error::NoSuchVolume) => return Ok(Vec::new()),
+            Err(control::Error::NoSuchVolume) => return Ok(Vec::new()),
             answer => answer?.0,
         };
         let mut gaps = BTreeMap::<BlobId, usize>::new();

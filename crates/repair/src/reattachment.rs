@@ -106,7 +106,7 @@ impl CopySearch<'_> {
     /// The gaps of each blob. A drive that was declared lost is one, unless it answers.
     async fn fetch_gaps(&mut self, id: VolumeId, blobs: &[BlobId]) -> Result<Vec<usize>, Failure> {
         let volume = match self.inventory.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
-            Err(placement::Error::NoSuchVolume) => return Ok(vec![UNREADABLE; blobs.len()]),
+            Err(control::Error::NoSuchVolume) => return Ok(vec![UNREADABLE; blobs.len()]),
             answer => answer?.0,
         };
         let (silent, mut lists) = (&mut self.result.silent_drives, Vec::new());

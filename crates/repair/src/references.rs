@@ -1,8 +1,8 @@
 //! Where to look for a reference to a blob, and whether a blob without one may be given up.
 
+use control::root::buckets::choose_partitions;
+use control::trust::{Basis, Distrust, Purpose, Trust};
 use metadata::{Partitions, Walks};
-use placement::root::buckets::choose_partitions;
-use placement::trust::{Basis, Distrust, Purpose, Trust};
 use protocol::{BlobId, BucketId, GroupId, Home};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
@@ -26,17 +26,17 @@ pub(crate) fn by_home(walks: &Walks, blobs: impl Iterator<Item = (BlobId, Home)>
 }
 
 /// Fails unless `lineages` are all that the cluster was founded with. Blobs that another one references would pass for garbage.
-pub(crate) async fn check_founding(placement: &placement::Client, lineages: &[GroupId], deadline: Instant) -> Result<(), String> {
+pub(crate) async fn check_founding(placement: &control::Client, lineages: &[GroupId], deadline: Instant) -> Result<(), String> {
     if placement.founding(deadline).await.map_err(|error| error.to_string())?.partitions != lineages {
         return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
     }
     Ok(())
 }
 
-/// [`placement::Client::trust`] for a decision that rests on the answers of all `partitions`, on a node whose audit keeps `held_orphans`.
+/// [`control::Client::trust`] for a decision that rests on the answers of all `partitions`, on a node whose audit keeps `held_orphans`.
 /// Call it after those answers: only they reveal a group recovery.
 pub(crate) async fn trust(
-    placement: &placement::Client,
+    placement: &control::Client,
     purpose: Purpose,
     partitions: &Partitions,
     held_orphans: u64,
@@ -48,12 +48,12 @@ pub(crate) async fn trust(
 }
 
 /// Fails unless a blob that `partitions` do not reference can be taken for garbage. That permits no deletion yet.
-pub(crate) async fn check_trusted(placement: &placement::Client, partitions: &Partitions) -> Result<(), String> {
+pub(crate) async fn check_trusted(placement: &control::Client, partitions: &Partitions) -> Result<(), String> {
     trust(placement, Purpose::References, partitions, 0).await.map(drop).map_err(|why| why.to_string())
 }
 
 /// Whether `partition` was recovered, as far as its answers have shown, and no operator has confirmed that.
-pub(crate) async fn is_unconfirmed(placement: &placement::Client, walks: &Walks, partition: GroupId) -> Result<bool, placement::Error> {
+pub(crate) async fn is_unconfirmed(placement: &control::Client, walks: &Walks, partition: GroupId) -> Result<bool, control::Error> {
     let Some(number) = walks.recoveries(&[partition]).remove(&partition) else { return Ok(false) };
     Ok(!placement.are_confirmed([(partition, number)].into(), now() + REPLY_TIMEOUT).await?)
 }

@@ -10,8 +10,8 @@ use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::losses::Losses;
 use crate::references::trust;
 use crate::write_off::Failure;
+use control::trust::{Distrust, Purpose};
 use futures::future::join_all;
-use placement::trust::{Distrust, Purpose};
 use protocol::{BlobId, Epoch, Volume, VolumeId, WriterId};
 use runtime::jobs::JobPace;
 use runtime::probe;
@@ -66,7 +66,7 @@ impl Inventory {
                     probe!("repair: an empty volume was removed");
                     tracing::info!(volume = %id, "removed an empty volume");
                 }
-                Err(placement::Error::Refused(why)) => tracing::debug!(volume = %id, why, "an empty volume stays for now"),
+                Err(control::Error::Refused(why)) => tracing::debug!(volume = %id, why, "an empty volume stays for now"),
                 Err(error) => return Err(error.into()),
             }
         }

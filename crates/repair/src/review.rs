@@ -4,9 +4,9 @@
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::loss_survey::uses_short_rows;
+use control::rows::recoveries::RecoveryNumbers;
+use control::{CountedOrphans, DivergedReplica, Doubt, MissedRestoreRow};
 use futures::future::join_all;
-use placement::recoveries::RecoveryNumbers;
-use placement::{CountedOrphans, DivergedReplica, Doubt, MissedRestoreRow};
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::{BlobId, BucketId, DriveId, GroupId, Home, SlotPlace, Volume, VolumeId};
 use runtime::time::now;

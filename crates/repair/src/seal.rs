@@ -32,7 +32,7 @@ impl SealedVolume {
 pub enum Error {
     /// The root group did not raise the epoch, or it is not known whether it did; no slot was fenced.
     #[error("volume {volume} is not sealed: {error}")]
-    Placement { volume: VolumeId, error: placement::Error },
+    Placement { volume: VolumeId, error: control::Error },
     /// The epoch is raised and some slots are fenced, but too few to say what was acknowledged.
     #[error("volume {volume}: {fenced} slots are fenced, {needed} are needed; last refusal: {last}")]
     TooFew { volume: VolumeId, fenced: usize, needed: usize, last: storage::Error },
@@ -42,7 +42,7 @@ pub enum Error {
 /// can be reached until `deadline` makes the fence durable and gives its list.
 #[runtime::boxed]
 pub async fn seal(
-    placement: &placement::Client,
+    placement: &control::Client,
     storage: &storage::Client,
     volume: VolumeId,
     deadline: Instant,

@@ -28,10 +28,10 @@ mod vacuum;
 use crate::drive_loads::DriveLoads;
 use crate::losses::Losses;
 use chunk_budget::ChunkBudget;
+use control::{DriveRoom, Error, RoomySlot, Work};
 use fill_error::FillError;
 use last_copies::NeededStrays;
 use metadata::{Partitions, Walks};
-use placement::{DriveRoom, Error, RoomySlot, Work};
 use protocol::{DriveId, GroupId, NodeId, SlotIndex, VolumeId};
 use runtime::jobs::JobPace;
 use runtime::sync::Notify;
@@ -64,7 +64,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Fills slots on the drives of a node.
 pub struct SlotRepairer {
     node: NodeId,
-    placement: placement::Client,
+    placement: control::Client,
     storage: storage::Client,
     server: Arc<storage::Server>,
     walks: Walks,
@@ -97,7 +97,7 @@ pub struct SlotRepairer {
 impl SlotRepairer {
     pub fn new(
         node: NodeId,
-        placement: placement::Client,
+        placement: control::Client,
         storage: storage::Client,
         server: Arc<storage::Server>,
         walks: Walks,
@@ -283,7 +283,7 @@ impl SlotRepairer {
         tracing::debug!(volume = %work.volume, ?outcome, "a fill ended");
         if outcome.is_ok() {
             // An outdated report would have the slot rebuilt again. The next look finds what is still damaged.
-            let placement::Plan::Move { slot, to, .. } = work.plan;
+            let control::Plan::Move { slot, to, .. } = work.plan;
             self.damaged.lock().expect("nothing panics under this lock").retain(|damaged| *damaged != (to.drive, work.volume, slot));
         }
         runtime::probe::waypoint("repair-slot-filled").await;

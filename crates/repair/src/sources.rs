@@ -249,9 +249,9 @@ impl Source {
 
 /// Interpret the root leader's answer about last copies. A leader of an older build cannot decode the request, and knows of none. Any other
 /// failure leaves the question open.
-pub(crate) fn reported_copies<T>(answer: Result<Vec<T>, placement::Error>) -> Result<Vec<T>, placement::Error> {
+pub(crate) fn reported_copies<T>(answer: Result<Vec<T>, control::Error>) -> Result<Vec<T>, control::Error> {
     match answer {
-        Err(placement::Error::Malformed(_)) => Ok(Vec::new()),
+        Err(control::Error::Malformed(_)) => Ok(Vec::new()),
         answer => answer,
     }
 }
@@ -259,7 +259,7 @@ pub(crate) fn reported_copies<T>(answer: Result<Vec<T>, placement::Error>) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement::Error;
+    use control::Error;
 
     #[test]
     fn a_failed_request_does_not_mean_that_there_are_no_last_copies() {

@@ -1,7 +1,7 @@
 //! Has upgraded partitions count their old buckets once. A partition that is done costs two queries whenever this node begins to lead it.
 
+use control::feature;
 use metadata::{Error, Walks};
-use placement::feature;
 use protocol::{BucketId, GroupId};
 use runtime::jobs::{Job, JobPace};
 use runtime::time::{Instant, now, since, sleep};
@@ -16,7 +16,7 @@ const WAIT: Duration = Duration::from_secs(10);
 const REST: u32 = 4;
 
 /// Seed the usage rows of the partitions that `led` names, from level 5 on, and their weight rows from level 8 on. Never ends.
-pub async fn seed_usage(placement: placement::Client, walks: Walks, led: impl Fn() -> Vec<GroupId>) {
+pub async fn seed_usage(placement: control::Client, walks: Walks, led: impl Fn() -> Vec<GroupId>) {
     let job = placement.job("count-old-usage");
     let pages = job.clone();
     let round = async move |done: &mut BTreeSet<(GroupId, bool)>| {

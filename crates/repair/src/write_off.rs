@@ -7,8 +7,8 @@
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::losses::Losses;
 use crate::references::trust;
+use control::trust::Purpose;
 use metadata::{Partitions, StoredPosition};
-use placement::trust::Purpose;
 use protocol::{DriveId, Volume, VolumeId, VolumeState};
 use runtime::jobs::{Job, JobPace};
 use runtime::task::{Task, spawn};
@@ -97,7 +97,7 @@ impl Inventory {
         gone
     }
 
-    async fn beyond_repair(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {
+    async fn beyond_repair(&self) -> Result<BTreeMap<VolumeId, Volume>, control::Error> {
         let (mut lost, mut found) = (BTreeSet::new(), BTreeMap::new());
         for drive in self.placement.lost_drives(now() + REPLY_TIMEOUT).await? {
             if self.placement.left_on(drive, now() + REPLY_TIMEOUT).await? != Some(0) {

@@ -7,7 +7,7 @@ use crate::audit;
 use crate::fault::Fault;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use gateway::admin::AdminScope;
+use keys::admin_token::AdminScope;
 use node_local::discovery::Contacts;
 use protocol::NodeId;
 use runtime::sync::{OwnedSemaphorePermit, Receiver, Sender, channel, oneshot};

@@ -47,9 +47,9 @@ impl Fault {
     }
 }
 
-impl From<placement::Error> for Fault {
-    fn from(error: placement::Error) -> Fault {
-        use placement::Error::*;
+impl From<control::Error> for Fault {
+    fn from(error: control::Error) -> Fault {
+        use control::Error::*;
         let status = match error {
             Refused(why) => return Fault(StatusCode::CONFLICT, why),
             NoSuchBucket | NoSuchIdentity | NoSuchVolume => StatusCode::NOT_FOUND,

@@ -25,8 +25,9 @@ pub use command_call::{AdmittedCommand, CommandCall, CommandEvent, CommandReques
 pub use openapi::document as openapi;
 pub use settings::Settings;
 
-use gateway::admin::{AdminScope, Responder};
-use gateway::secret_keys::SecretKeys;
+use gateway::admin::Responder;
+use keys::admin_token::AdminScope;
+use keys::secret_keys::SecretKeys;
 use node_operator::admin_rpc::{AdminQuestion, S3Port, SERVICE};
 use node_operator::operator::Operator;
 use node_server::start::{Error, Roles};

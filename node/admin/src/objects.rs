@@ -9,13 +9,13 @@ use crate::fault::Fault;
 use crate::session::{Attempt, Audience, Claim, Credential, Login, Session};
 use crate::state::{ANSWER_WAIT, State};
 use access::AccountId;
+use control::feature;
 use gateway::admin::{AdminClient, ConsoleCaller, HttpResponse, ObjectAddress};
 use gateway::gate::query::Query;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
 use hyper::body::Incoming;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use placement::feature;
 use runtime::time::{now, wall_ms};
 use serde::Serialize;
 use std::net::IpAddr;
@@ -167,7 +167,7 @@ pub(crate) async fn caller(state: &State, session: &Session, bucket: Option<&str
     let account = match bucket.filter(|_| account.is_none()) {
         None => state.operator.account_id(account, now() + ANSWER_WAIT).await?,
         Some(bucket) => match state.operator.placement().bucket_view(bucket, now() + ANSWER_WAIT).await {
-            Err(placement::Error::NoSuchBucket) => AccountId::FIRST,
+            Err(control::Error::NoSuchBucket) => AccountId::FIRST,
             found => found?.owner(),
         },
     };

@@ -17,10 +17,12 @@ use crate::state::{ANSWER_WAIT, State};
 use access::Caller;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use gateway::admin::{AdminScope, AdminToken, KeyProof, is_vouched};
+use control::Directory;
+use gateway::admin::KeyProof;
 use hmac::{Hmac, KeyInit, Mac};
 use http::{HeaderMap, Request, StatusCode, header};
-use placement::Directory;
+use keys::admin_token::{AdminScope, AdminToken};
+use keys::operators::is_vouched;
 use protocol::ClusterId;
 use runtime::rpc::Secret;
 use runtime::time::{now, wall_ms};
@@ -278,7 +280,7 @@ impl Credential {
 }
 
 /// What `find` sees in the directory. 503 while no right may be derived from that.
-async fn look_up<T>(placement: &placement::Client, find: impl Fn(&Directory) -> Option<T>) -> Result<Option<T>, Fault> {
+async fn look_up<T>(placement: &control::Client, find: impl Fn(&Directory) -> Option<T>) -> Result<Option<T>, Fault> {
     let mut directory = placement.directory(now() + ANSWER_WAIT).await.map_err(unchecked)?;
     if find(&directory).is_none() {
         // It may be newer than the copy. Concurrent callers share one query.
@@ -288,7 +290,7 @@ async fn look_up<T>(placement: &placement::Client, find: impl Fn(&Directory) -> 
 }
 
 /// No details: the client is not authenticated yet.
-pub(crate) fn unchecked(_: placement::Error) -> Fault {
+pub(crate) fn unchecked(_: control::Error) -> Fault {
     Fault::unavailable("logins and stored tokens cannot be checked now: see `keepstone status`. A link from `keepstone console` works")
 }
 

@@ -4,7 +4,7 @@
 //! end of all sessions that are at least as old. Each realm has its own row, so that can end no session of another account or scope.
 
 use crate::state::ANSWER_WAIT;
-use placement::{Directory, Edit, Row, feature};
+use control::{Directory, Edit, Row, feature};
 use runtime::time::{now, wall_ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -42,7 +42,7 @@ pub(crate) fn has_ended(directory: &Directory, realm: &str, session: SessionId) 
 }
 
 /// Ends a session at all nodes, and forgets the sign-outs of expired ones. Refused below level 8.
-pub(crate) async fn end(placement: &placement::Client, realm: &str, session: SessionId) -> Result<(), placement::Error> {
+pub(crate) async fn end(placement: &control::Client, realm: &str, session: SessionId) -> Result<(), control::Error> {
     placement.require_level_of(feature::CONSOLE_LOGINS, now() + ANSWER_WAIT).await?;
     let add = |directory: &Directory, edit: &mut Edit| {
         let now_ms = wall_ms();

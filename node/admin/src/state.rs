@@ -96,7 +96,7 @@ impl State {
         let Some((name, password)) = pending.as_ref() else { return true };
         match self.operator.create_first_login(name, password, now() + ANSWER_WAIT).await {
             Ok(()) => {}
-            Err(error @ (Error::Invalid(_) | Error::Store(placement::Error::Refused(_)))) => {
+            Err(error @ (Error::Invalid(_) | Error::Store(control::Error::Refused(_)))) => {
                 tracing::warn!(%error, "cannot create the first operator; `keepstone operator create` makes one");
             }
             Err(_) => return false,

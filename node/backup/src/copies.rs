@@ -18,8 +18,8 @@ mod watch;
 mod writing;
 
 use super::Manifest;
+use control::{Directory, Row};
 use node_local::facts::DriveCopy;
-use placement::{Directory, Row};
 use protocol::DriveId;
 use protocol::limits::is_short;
 use runtime::note::Note;

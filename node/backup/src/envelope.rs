@@ -6,8 +6,8 @@
 use super::Error;
 use super::name::FileName;
 use bytes::Bytes;
-use gateway::encryption::keys::StoreKey;
-use gateway::secret_keys::SecretKeys;
+use keys::object_keys::StoreKey;
+use keys::secret_keys::SecretKeys;
 use protocol::encryption::Fingerprint;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::hmac;

@@ -28,7 +28,7 @@ pub use summary::{BackupList, BackupSummary, ListedBackup};
 pub use taking::{BackupRequest, TakenBackup};
 
 use consensus::export::ExportHead;
-use gateway::secret_keys::SecretKeys;
+use keys::secret_keys::SecretKeys;
 use protocol::encryption::Fingerprint;
 use protocol::{ClusterId, GroupId};
 use runtime::rpc::Rpc;
@@ -49,8 +49,8 @@ pub struct Manifest {
     pub completed_ms: u64,
     /// The end of its hold in cluster time, unless that was released earlier. 0 in a [copy](Self::is_copy).
     pub hold_until_ms: u64,
-    pub bootstrap: placement::Bootstrap,
-    pub map: placement::LiveMap,
+    pub bootstrap: control::Bootstrap,
+    pub map: control::LiveMap,
     /// The partitions, and then the root group. A child that was born during the backup may be in [its parent's file](BackupRanges).
     pub groups: Vec<GroupFile>,
 }
@@ -75,7 +75,7 @@ pub struct GroupFile {
 pub enum Error {
     /// The root group refused, or did not answer.
     #[error(transparent)]
-    Root(#[from] placement::Error),
+    Root(#[from] control::Error),
     #[error("metadata group {group} is not available: {reason}. See `keepstone status`")]
     Group { group: GroupId, reason: String },
     /// The folder or the remote failed.
@@ -94,7 +94,7 @@ pub enum Error {
 #[derive(Clone)]
 pub struct BackupClient {
     pub rpc: Rpc,
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub groups: consensus::Client,
     pub keys: SecretKeys,
 }

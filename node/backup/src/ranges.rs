@@ -2,9 +2,9 @@
 //!
 //! Always holds: a file's range is the one in its own rows. A child that was born after its parent's export has no file, and needs none.
 
+use control::PartitionTable;
 use metadata::split::{SplitPhase, SplitState};
 use metadata::{Extent, Range};
-use placement::PartitionTable;
 use protocol::{GroupId, ROOT, wire};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use super::{BackupRanges, Error, GroupFile, Manifest, Store, envelope};
 use bytes::Bytes;
 use consensus::export::ExportPage;
 use crc_fast::{CrcAlgorithm, Digest};
-use gateway::secret_keys::SecretKeys;
+use keys::secret_keys::SecretKeys;
 use protocol::{ClusterId, GroupId};
 use runtime::rpc::Secret;
 use std::collections::BTreeMap;
@@ -60,7 +60,7 @@ impl Backup {
 
     pub(crate) async fn read(store: &Store, keys: SecretKeys, name: FileName) -> Result<Backup, Error> {
         let plain = envelope::open(&keys, name, &store.read(name).await?)?;
-        let decoded = BackupRanges::decode_after(&plain).ok().filter(|(manifest, _)| manifest.level <= placement::level::LEVEL);
+        let decoded = BackupRanges::decode_after(&plain).ok().filter(|(manifest, _)| manifest.level <= control::level::LEVEL);
         let (manifest, ranges) =
             decoded.ok_or_else(|| Error::Refused(format!("a newer release took backup {}: use that release", name.id)))?;
         Ok(Backup { store: store.clone(), keys, manifest: Arc::new(manifest), ranges: Arc::new(ranges), damaged: Arc::default() })

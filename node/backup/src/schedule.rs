@@ -4,9 +4,9 @@
 
 use super::upkeep::Heartbeats;
 use super::{BackupClient, BackupRequest, Error, REPLY_TIMEOUT, Store};
-use gateway::remotes::Remote;
-use placement::backups::{BackupCatalog, BackupSchedule, shortened};
-use placement::feature;
+use control::directory::backups::{BackupCatalog, BackupSchedule, shortened};
+use control::feature;
+use keys::remotes::Remote;
 use runtime::time::{Backoff, now, sleep, wall_ms};
 use std::time::Duration;
 
@@ -86,12 +86,12 @@ impl BackupClient {
     }
 
     /// Tests the remote of `schedule`, and stores the schedule as beginning now.
-    pub async fn schedule(&self, schedule: placement::backups::BackupSchedule) -> Result<(), Error> {
+    pub async fn schedule(&self, schedule: control::directory::backups::BackupSchedule) -> Result<(), Error> {
         let cluster = self.placement.founding(now() + REPLY_TIMEOUT).await?.map.cluster;
         self.open_remote(&schedule.remote).await?.check(cluster).await?;
-        let schedule = placement::backups::BackupSchedule { since_ms: self.fetch_clock_ms().await?, ..schedule };
+        let schedule = control::directory::backups::BackupSchedule { since_ms: self.fetch_clock_ms().await?, ..schedule };
         let setting = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, directory| {
-            directory.get::<Remote>(&schedule.remote).ok_or_else(|| placement::Error::Refused("the remote was just removed".into()))?;
+            directory.get::<Remote>(&schedule.remote).ok_or_else(|| control::Error::Refused("the remote was just removed".into()))?;
             (catalog.schedule, catalog.failure) = (Some(schedule.clone()), None);
             Ok(())
         });

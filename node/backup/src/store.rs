@@ -128,7 +128,7 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes a backup that the caller has just written itself, and so needs no [trust](placement::trust).
+    /// Deletes a backup that the caller has just written itself, and so needs no [trust](control::trust).
     pub(crate) async fn discard(&self, cluster: ClusterId, number: u64) -> Result<(), Error> {
         self.delete(cluster, &[number].into()).await
     }

@@ -1,10 +1,10 @@
 //! The backups of a cluster as operators see them, from the catalog and the holds of partitions. Keys in JSON keep their meaning.
 
 use super::BackupId;
+use control::directory::backups::{BackupCatalog, BackupState};
+use control::feature;
 use metadata::hold::Holds;
 use metadata::{Partitions, Visit};
-use placement::backups::{BackupCatalog, BackupState};
-use placement::feature;
 use protocol::{GroupId, ROOT};
 use runtime::time::{Instant, wall_ms};
 use serde::Serialize;
@@ -68,11 +68,11 @@ impl BackupList {
     /// Fails only without the root group.
     #[doc(hidden)]
     pub async fn fetch(
-        placement: &placement::Client,
+        placement: &control::Client,
         groups: &consensus::Client,
         partitions: &[GroupId],
         deadline: Instant,
-    ) -> Result<BackupList, placement::Error> {
+    ) -> Result<BackupList, control::Error> {
         let directory = placement.directory_now(deadline).await?;
         let partitions = Partitions::new(&metadata::Walks::new(groups.clone()), partitions);
         Ok(BackupList::fetch_holds(&directory, placement, groups, &partitions, deadline).await)
@@ -80,8 +80,8 @@ impl BackupList {
 
     /// The backups of `directory`, with what the partitions hold for them.
     pub async fn fetch_holds(
-        directory: &placement::Directory,
-        placement: &placement::Client,
+        directory: &control::Directory,
+        placement: &control::Client,
         groups: &consensus::Client,
         partitions: &Partitions,
         deadline: Instant,

@@ -12,12 +12,12 @@ use super::writer::RowWriter;
 use super::{Backup, BackupClient, BackupRanges, Error, GroupFile, Manifest, REPLY_TIMEOUT, Store, envelope, ranges};
 use consensus::GroupSpec;
 use consensus::export::Export;
-use gateway::encryption::keys::StoreKey;
+use control::directory::backups::{BackupCatalog, BackupState, KEEP_MAX};
+use control::feature;
+use keys::object_keys::StoreKey;
 use metadata::hold::{self, HoldChange};
 use metadata::split::SplitState;
 use node_local::report::{self, ReportAnswer};
-use placement::backups::{BackupCatalog, BackupState, KEEP_MAX};
-use placement::feature;
 use protocol::{GroupId, ROOT};
 use runtime::time::{now, since, sleep, wall_ms};
 use std::sync::Arc;
@@ -189,7 +189,7 @@ impl BackupClient {
         loop {
             sleep(HEARTBEAT_EVERY).await;
             heartbeats += 1;
-            if let Err(refusal @ placement::Error::Refused(_)) = self.advance(id, BackupState::Running { heartbeats }).await {
+            if let Err(refusal @ control::Error::Refused(_)) = self.advance(id, BackupState::Running { heartbeats }).await {
                 return refusal.into();
             }
         }
@@ -227,7 +227,7 @@ impl BackupClient {
         Backup::read(store, self.keys.clone(), name).await.map(drop)
     }
 
-    async fn advance(&self, id: BackupId, state: BackupState) -> Result<(), placement::Error> {
+    async fn advance(&self, id: BackupId, state: BackupState) -> Result<(), control::Error> {
         self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| catalog.advance(id.0, state.clone())).await
     }
 

@@ -42,7 +42,7 @@ async fn write(store: &Store, name: FileName, secret: &str, pages: &[ExportPage]
     let bootstrap = node_local::settings::bootstrap(&toml::from_str(&file).unwrap()).unwrap();
     let spec = node_local::raft_groups::groups(&bootstrap).into_iter().find(|spec| spec.group == GroupId(1)).unwrap();
     let head = ExportHead { applied: 9, term: 2, members: consensus::Members::founding(&spec), state_hash: 3 };
-    let (keys, map) = (keys(secret, name.cluster), placement::LiveMap::founded(&bootstrap, &[], &[]));
+    let (keys, map) = (keys(secret, name.cluster), control::LiveMap::founded(&bootstrap, &[], &[]));
     let mut writer = RowWriter::new(store, &keys, name, head, 0);
     for page in pages {
         writer.append(page).await.unwrap();

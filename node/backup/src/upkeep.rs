@@ -4,12 +4,12 @@
 //! end. While a loss is unconfirmed, only an operator ends one.
 
 use super::{BackupClient, BackupId, Error, REPLY_TIMEOUT};
+use control::directory::backups::{BackupCatalog, BackupState};
+use control::feature;
+use control::trust::{Basis, Distrust, Purpose, Trust};
 use metadata::hold::{HoldChange, Holds};
 use metadata::{ActiveChild, Partitions, Visit, Walks};
 use node_local::table_follower::position;
-use placement::backups::{BackupCatalog, BackupState};
-use placement::feature;
-use placement::trust::{Basis, Distrust, Purpose, Trust};
 use protocol::GroupId;
 use runtime::time::{Instant, now, since, sleep, wall_ms};
 use std::collections::{BTreeMap, BTreeSet};

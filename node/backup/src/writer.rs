@@ -4,7 +4,7 @@ use super::name::FileName;
 use super::{Error, GroupFile, Store, envelope};
 use consensus::export::{ExportHead, ExportPage};
 use crc_fast::{CrcAlgorithm, Digest};
-use gateway::secret_keys::SecretKeys;
+use keys::secret_keys::SecretKeys;
 
 /// A segment ends with the page that reaches this many bytes.
 const SEGMENT_BYTES: usize = 8 << 20;

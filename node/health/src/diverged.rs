@@ -3,8 +3,8 @@
 //! Always holds: a replica is deleted only if a linearizable read shows its row as confirmed, and its group has replaced it. The row goes
 //! last, so that a later replica of the same name needs a confirmation of its own.
 
+use control::{Directory, DivergedReplica, Edit, Group};
 use node_local::map_follower::MapFollower;
-use placement::{Directory, DivergedReplica, Edit, Group};
 use runtime::jobs::{Job, JobPace, RoundFailure};
 use runtime::time::{now, timeout};
 use std::sync::Arc;

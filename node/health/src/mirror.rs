@@ -5,6 +5,7 @@
 //! only once that group has two voters again, or is to have only one, and never if they have committed more than it went on with.
 
 use consensus::{Members, ReplicaPlace, ReplicaStatus};
+use control::feature;
 use node_local::map_follower::MapFollower;
 use node_local::notes::failover_notes::{
     FAILOVERS, Failovers, can_vouch, due_confirmations, has_closed_a_drive, is_state_away, keep_recoveries, known_recoveries,
@@ -13,7 +14,6 @@ use node_local::notes::failover_notes::{
 use node_local::notes::fence_note::Fences;
 use node_local::notes::map_note::MapNote;
 use node_local::notes::mirror_note::{MirrorNote, MirrorRecord};
-use placement::feature;
 use protocol::{DriveId, GroupId, ROOT, ReplicaId};
 use runtime::jobs::{Job, JobPace};
 use runtime::note::Reading;
@@ -271,7 +271,7 @@ impl MirrorWatch {
         let mut due = due_confirmations(&self.failovers, &confirmed);
         // An abandoned child never runs again, so its failover would stay due for good.
         let table = follower.table();
-        due.retain(|group, _| table.row(*group).is_none_or(|row| row.state != placement::partitions::ChildState::Abandoned));
+        due.retain(|group, _| table.row(*group).is_none_or(|row| row.state != control::partitions::ChildState::Abandoned));
         self.is_confirmed = due.is_empty();
         due.retain(|group, number| running(replicas, *group).any(|members| members.recovery_number() == *number));
         if !due.is_empty()
@@ -410,7 +410,7 @@ fn stopped_groups(follower: &MapFollower, replicas: &[ReplicaStatus], voters: u8
     replicas
         .iter()
         .map(|replica| replica.group)
-        .filter(|group| table.row(*group).is_none_or(|row| row.state == placement::partitions::ChildState::Active))
+        .filter(|group| table.row(*group).is_none_or(|row| row.state == control::partitions::ChildState::Active))
         .filter(|group| is_mirrored(*group) && !is_served(*group) && !is_elsewhere(*group))
         .collect()
 }

@@ -4,10 +4,10 @@
 //! Always holds: such a node stores a row in the restored root group as soon as it can. The row outlives the node, and counts as a
 //! problem until an operator has confirmed that very row.
 
+use control::{Directory, Edit, MissedRestoreRow};
 use node_local::map_follower::MapFollower;
 use node_local::notes::fence_note::{self, Fences};
 use node_local::plural::count;
-use placement::{Directory, Edit, MissedRestoreRow};
 use protocol::{NodeId, ROOT};
 use runtime::time::{Instant, now, sleep};
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl MissedRestore {
             }
             Ok(())
         };
-        placement::Client::new(rpc, groups).edit(deadline, put).await.map_err(|error| error.to_string())
+        control::Client::new(rpc, groups).edit(deadline, put).await.map_err(|error| error.to_string())
     }
 }
 

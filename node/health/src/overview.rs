@@ -56,16 +56,16 @@ use crate::missed_restores::MissedRestore;
 use crate::survival::Survival;
 use crate::tolerance::Layout;
 use consensus::ReplicaPlace;
+use control::directory::ClusterStanding;
+use control::level::{Obstacle, UpgradeStatus};
+use control::policy::durability::{Domain, ToleratedLosses};
+use control::policy::scheme_choice::Exclusion;
+use control::policy::stand_in::StandIns;
+use control::{Error, Health};
 use node_backup::BackupSummary;
 use node_local::facts::NodeFacts;
 use node_local::report::{self, Report, ReportAnswer, StoppedReplica};
 use node_local::units::size;
-use placement::directory::ClusterStanding;
-use placement::durability::{Domain, ToleratedLosses};
-use placement::level::{Obstacle, UpgradeStatus};
-use placement::scheme_choice::Exclusion;
-use placement::stand_in::StandIns;
-use placement::{Error, Health};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, SlotPlace, Volume, VolumeId};
 use runtime::rpc::Rpc;
 use spares::Spares;
@@ -79,7 +79,7 @@ pub struct ClusterView {
     pub map: ClusterMap,
     pub partitions: Vec<GroupId>,
     pub rpc: Rpc,
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub groups: consensus::Client,
 }
 
@@ -120,8 +120,8 @@ pub struct Overview {
 struct Root {
     health: Health,
     /// `None`: the root leader's release is too old to tell its clocks.
-    clock: Option<placement::clock::ClockStatus>,
-    reach: placement::Reachability,
+    clock: Option<control::clock::ClockStatus>,
+    reach: control::Reachability,
     /// The addresses that the nodes agree on, where the map has others.
     unrecorded_addresses: BTreeMap<NodeId, String>,
     standing: ClusterStanding,
@@ -129,9 +129,9 @@ struct Root {
     recovered: Vec<GroupId>,
     missed_restores: Vec<MissedRestore>,
     /// Those that are not confirmed.
-    doubts: Vec<placement::Doubt>,
+    doubts: Vec<control::Doubt>,
     /// Confirmed ones too.
-    diverged: Vec<placement::DivergedReplica>,
+    diverged: Vec<control::DivergedReplica>,
     followers: voter_checks::FollowerSurvey,
     /// What keeps the level from rising, apart from holds: those excuse no failure.
     obstacle: Option<Obstacle>,
@@ -157,11 +157,11 @@ struct Root {
     /// Encryption keys whose move to the Transit engine, or back, is unfinished.
     moving_keys: Vec<String>,
     /// What the last walk over each encryption key has left behind.
-    key_obstacles: Vec<(String, placement::KeyObstacle)>,
+    key_obstacles: Vec<(String, control::KeyObstacle)>,
     /// Locked versions that cannot be decrypted, and that an operator has acknowledged.
     acknowledged_undecryptable: u64,
     /// The rule of each sign-on, by its name.
-    session_names: Vec<(String, gateway::oidc::SessionNames)>,
+    session_names: Vec<(String, keys::oidc::SessionNames)>,
     /// The number of volumes that wait for a rebuild, by reason.
     waits: BTreeMap<String, u64>,
     /// There are more volumes than could be counted in time.

@@ -2,9 +2,9 @@
 //!
 //! Always holds: a row has no border between ranges. Those are users' keys, and tokens of the scope `view` see these rows.
 
+use control::partitions::{ChildRow, ChildState, PartitionStatus, SplitCause, SplitWait};
+use control::{Group, PartitionTable};
 use node_local::plural::count;
-use placement::partitions::{ChildRow, ChildState, PartitionStatus, SplitCause, SplitWait};
-use placement::{Group, PartitionTable};
 use protocol::{GroupId, NodeId, ROOT};
 use serde::Serialize;
 use std::time::Duration;
@@ -145,7 +145,7 @@ impl SplitProgress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement::partitions::Border;
+    use control::partitions::Border;
 
     #[test]
     fn a_child_needs_its_drives_from_the_start_and_may_own_keys_once_it_is_forking() {

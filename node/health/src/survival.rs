@@ -2,11 +2,11 @@
 //!
 //! Always holds: it covers shards and metadata, and is the weaker of the two. It counts folders; [`shared_disks`] says where that flatters.
 
+use control::policy::durability::{Domain, ToleratedLosses, durability};
+use control::{Bootstrap, LiveMap};
 use node_local::facts::NodeFacts;
 use node_local::plural::count;
 use node_local::report::ReportAnswer;
-use placement::durability::{Domain, ToleratedLosses, durability};
-use placement::{Bootstrap, LiveMap};
 use protocol::{ClassName, NodeId};
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! Which further losses reads and writes survive, judged by where slots and voters are. Pure.
 
-use placement::durability::Domain;
-use placement::replicas::place_replicas;
-use placement::scheme_choice::{Exclusion, choose_scheme};
-use placement::stand_in::{StandInRules, StandIns};
-use placement::{Bootstrap, Error, LiveMap, durability};
+use control::policy::durability::Domain;
+use control::policy::replicas::place_replicas;
+use control::policy::scheme_choice::{Exclusion, choose_scheme};
+use control::policy::stand_in::{StandInRules, StandIns};
+use control::{Bootstrap, Error, LiveMap, durability};
 use protocol::{ClassName, ClusterMap, DriveId, DriveState, ROOT, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -3,12 +3,12 @@
 //! Always holds: a figure that lacks a partition's answer is unknown, never too small.
 
 use access::AccountId;
+use control::directory::tenants::{Quota, RateLimit};
+use control::{Account, Bucket, Client, Error};
 use metadata::tiers::ColdAmounts;
 use metadata::usage::Amount;
 use metadata::usage::weight::WeighedUsage;
 use metadata::{BucketRef, Walks};
-use placement::tenants::{Quota, RateLimit};
-use placement::{Account, Bucket, Client, Error};
 use protocol::{ClassName, GroupId};
 use runtime::time::{Instant, now};
 use serde::Serialize;

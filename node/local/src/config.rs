@@ -210,7 +210,7 @@ pub struct ClusterFile {
     pub best_effort: bool,
     /// Which schemes new objects may get while too few drives are online for `scheme`.
     #[serde(default)]
-    pub stand_ins: placement::stand_in::StandIns,
+    pub stand_ins: control::policy::stand_in::StandIns,
     /// Metadata partitions.
     #[serde(default = "default_partitions")]
     pub partitions: u16,

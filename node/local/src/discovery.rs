@@ -4,8 +4,8 @@ use crate::notes::fence_note::Fences;
 use crate::notes::map_note::MapNote;
 use crate::secrets::Secrets;
 use bytes::Bytes;
+use control::Bootstrap;
 use futures::future::join_all;
-use placement::Bootstrap;
 use protocol::{ClusterMap, NodeId, wire};
 use runtime::rpc::{self, Class, Method, OPERATOR_ID_MIN, Rpc};
 use runtime::time::{Instant, now};
@@ -262,7 +262,7 @@ mod tests {
             let counted = sent.clone();
             // One endpoint plays all nodes. Only the 90th that is asked has version 8.
             let serve = move |request: rpc::Request| {
-                let mut note = MapNote { map: placement::LiveMap::founded(&founding, &[], &[]), founding: founding.clone() };
+                let mut note = MapNote { map: control::LiveMap::founded(&founding, &[], &[]), founding: founding.clone() };
                 note.map.head.version = if calls.fetch_add(1, Relaxed) == 89 { 8 } else { 7 };
                 let note = Some(note).filter(|note| note.map.head.version > wire::decode::<u64>(&request.meta).unwrap());
                 counted.fetch_add(usize::from(note.is_some()), Relaxed);

@@ -4,8 +4,8 @@
 //! looked yet, or cannot, says so inside the value.
 
 use consensus::ReplicaPlace;
-use gateway::encryption::transit::TransitFailure;
 use gateway::{FailingRequests, SlashScan};
+use keys::transit::TransitFailure;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};

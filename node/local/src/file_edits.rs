@@ -2,8 +2,8 @@
 //!
 //! Always holds: a value that agrees with the bootstrap record or with the live map is no edit. So no file needs to follow a command.
 
-use placement::live_map::survives_word;
-use placement::{Bootstrap, LiveMap, MapNode};
+use control::live_map::survives_word;
+use control::{Bootstrap, LiveMap, MapNode};
 use protocol::Node;
 
 /// One line for each value of `configured` that is not in force. `live` is `None` until the cluster stores a map.

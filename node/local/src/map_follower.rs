@@ -13,9 +13,9 @@ use crate::settings::LocalSettings;
 use crate::split_figures::SplitFigures;
 use crate::state_folder::{NoteFolder, StateFolder};
 use crate::table_follower::TableFollower;
+use control::{Bootstrap, DriveFacts, LiveMap, MapDrive, MapEdit, Membership, PartitionTable};
 use futures::FutureExt;
 use futures::future::join_all;
-use placement::{Bootstrap, DriveFacts, LiveMap, MapDrive, MapEdit, Membership, PartitionTable};
 use protocol::{DriveId, NodeId, ROOT, wire};
 use runtime::disk::{Disk, FileSystem};
 use runtime::rpc::{Reply, Request, Rpc};
@@ -44,7 +44,7 @@ pub struct MapFollower {
     pub local: LocalSettings,
     pub state_folder: Arc<StateFolder>,
     pub rpc: Rpc,
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub groups: consensus::Client,
     pub host: Weak<consensus::Host>,
     pub storage: Weak<storage::Server>,
@@ -267,7 +267,7 @@ impl MapFollower {
                 if told != state && !self.rpc.stands_aside() {
                     match self.announce(&note, note.has_grown()).await {
                         Ok(()) => told = state,
-                        Err(error @ placement::Error::Refused(_)) => {
+                        Err(error @ control::Error::Refused(_)) => {
                             tracing::warn!(%error, "the root group does not take this node's zone, address or drives");
                             told = state;
                         }
@@ -280,7 +280,7 @@ impl MapFollower {
     }
 
     /// A founder's address enters the map only `with_address`: until a node joins, the cluster files decide it.
-    pub async fn announce(&self, note: &MapNote, with_address: bool) -> Result<(), placement::Error> {
+    pub async fn announce(&self, note: &MapNote, with_address: bool) -> Result<(), control::Error> {
         let node = self.rpc.node();
         let Some(row) = note.map.nodes.get(&node).filter(|row| !row.removed) else { return Ok(()) };
         if let Some(zone) = self.local.zone.clone().filter(|zone| *zone != row.zone) {

@@ -19,10 +19,10 @@ use crate::notes::reached_note::{NotedLoss, REACHED, ReachedNote};
 use crate::notes::versioned_writes::VersionedWrites;
 use crate::state_folder::NoteFolder;
 use consensus::{AwaitedSource, MilestoneCheck};
+use control::partitions::ChildState;
+use control::{DeletionDeferral, Doubt, PartitionTable, feature};
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt};
-use placement::partitions::ChildState;
-use placement::{DeletionDeferral, Doubt, PartitionTable, feature};
 use protocol::{GroupId, ROOT};
 use runtime::disk::{self, Disk};
 use runtime::sync::watch;
@@ -191,7 +191,7 @@ impl Evidence {
 }
 
 impl WatchRounds {
-    async fn look(&mut self, follower: &MapFollower) -> Result<(), placement::Error> {
+    async fn look(&mut self, follower: &MapFollower) -> Result<(), control::Error> {
         self.read_new_folders(follower).await;
         if !self.keeps_notes(follower) {
             return Ok(());
@@ -267,12 +267,12 @@ impl WatchRounds {
 
     /// Fails if the root group does not answer. A partition that does not keeps its milestones.
     #[runtime::boxed]
-    async fn compare(&mut self, follower: &MapFollower) -> Result<(), placement::Error> {
+    async fn compare(&mut self, follower: &MapFollower) -> Result<(), control::Error> {
         // Both come before the root's milestone, so that it covers that change of rights and the splits of these partitions.
         let own = own_partitions(follower);
         let rights = follower.placement.rights_revision(now() + REPLY_TIMEOUT).await?;
         let (_, root) = ask(follower, ROOT, &self.evidence.note).await;
-        let root = root.ok_or_else(|| placement::Error::Unavailable("no voter of the root group compares milestones".into()))?;
+        let root = root.ok_or_else(|| control::Error::Unavailable("no voter of the root group compares milestones".into()))?;
         if root.lost.is_empty() || self.raise_root_doubts(follower, &root, rights).await {
             // S3 need not wait for a silent partition.
             self.note_rights_compared(follower);
@@ -327,7 +327,7 @@ impl WatchRounds {
         self.raise_doubts(follower, Some(ROOT), false).await.is_ok()
     }
 
-    async fn raise_doubts(&mut self, follower: &MapFollower, only: Option<GroupId>, repeats: bool) -> Result<(), placement::Error> {
+    async fn raise_doubts(&mut self, follower: &MapFollower, only: Option<GroupId>, repeats: bool) -> Result<(), control::Error> {
         for loss in self.evidence.note.losses.clone() {
             if only.is_none_or(|group| group == loss.group) && (repeats || !self.raised.contains(&loss)) {
                 follower.placement.raise_doubt(doubt_of(follower, &loss), now() + REPLY_TIMEOUT).await?;
@@ -339,8 +339,8 @@ impl WatchRounds {
     }
 
     /// Forgets the losses that an operator has confirmed, and then removes their rows.
-    async fn retire_doubts(&mut self, follower: &MapFollower) -> Result<(), placement::Error> {
-        let confirmed = |directory: &placement::Directory| {
+    async fn retire_doubts(&mut self, follower: &MapFollower) -> Result<(), control::Error> {
+        let confirmed = |directory: &control::Directory| {
             let own = Doubt::all(directory).into_iter().filter(|doubt| doubt.witness() == Some(follower.rpc.node()));
             Vec::from_iter(own.filter(|doubt| doubt.is_confirmed_in(directory)))
         };

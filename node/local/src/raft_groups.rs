@@ -1,7 +1,7 @@
 //! The Raft groups of a cluster: where their replicas start out, and which state machine each runs.
 
 use consensus::{GroupSpec, Members};
-use placement::{Bootstrap, Group};
+use control::{Bootstrap, Group};
 use protocol::{GroupId, ROOT};
 use std::sync::Arc;
 
@@ -9,12 +9,12 @@ use std::sync::Arc;
 pub fn groups(bootstrap: &Bootstrap) -> Vec<GroupSpec> {
     let mut groups = vec![ROOT];
     groups.extend(&bootstrap.partitions);
-    placement::place_replicas(&bootstrap.map, &groups)
+    control::place_replicas(&bootstrap.map, &groups)
 }
 
 /// The state machine of each group.
 pub fn machine(group: GroupId) -> Arc<dyn consensus::StateMachine> {
-    if group == ROOT { Arc::new(placement::Root) } else { Arc::new(metadata::Partition) }
+    if group == ROOT { Arc::new(control::Root) } else { Arc::new(metadata::Partition) }
 }
 
 /// Tells `groups` where to look for the group of `row`, unless it knows.

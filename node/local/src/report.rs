@@ -11,9 +11,9 @@ use crate::drives::{DriveTable, times};
 use crate::facts::{DriveBacking, NodeFacts};
 use crate::state_folder::StateFolder;
 use bytes::Bytes;
-use gateway::encryption::transit::TransitKeys;
+use control::policy::stand_in::StandIns;
 use gateway::{RequestOutcomes, SlashScan};
-use placement::stand_in::StandIns;
+use keys::transit::TransitKeys;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId, WriterId};
 use runtime::jobs::{JobPace, JobStatus};
 use runtime::rpc::{Method, Reply, Request, Rpc};
@@ -254,7 +254,7 @@ pub struct Reporter {
     outcomes: OnceLock<Arc<RequestOutcomes>>,
     slash_scan: OnceLock<watch::Receiver<SlashScan>>,
     address_overrides: OnceLock<Vec<(NodeId, String)>>,
-    placement: OnceLock<placement::Client>,
+    placement: OnceLock<control::Client>,
     copies: OnceLock<CopySource>,
     transit_keys: OnceLock<TransitKeys>,
     since: Instant,
@@ -341,7 +341,7 @@ impl Reporter {
     }
 
     fn facts(&self) -> NodeFacts {
-        let directory = self.placement.get().and_then(placement::Client::last_directory);
+        let directory = self.placement.get().and_then(control::Client::last_directory);
         let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
         let least_syncs =
             self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, disk.timer()?.least_sync().as_micros() as u64)));
@@ -361,7 +361,7 @@ impl Reporter {
             groups_gone_back: Some(Vec::new()),
             noted_losses: Some(Default::default()),
             waiting_groups: Some(Vec::new()),
-            known_level: Some(placement::level::LEVEL),
+            known_level: Some(control::level::LEVEL),
             address_overrides: Some(self.address_overrides.get().cloned().unwrap_or_default()),
             filled_bytes_per_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes_per_s())),
             kept_orphan_bytes: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.losses().kept_orphan_bytes())),
@@ -379,7 +379,7 @@ impl Reporter {
             drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),
             failing_requests: Some(self.outcomes.get().map(|outcomes| outcomes.failing()).unwrap_or_default()),
             slash_scan: Some(self.slash_scan.get().map(|scan| scan.borrow().clone()).unwrap_or_default()),
-            are_writes_paused: Some(self.placement.get().is_some_and(placement::Client::are_writes_paused)),
+            are_writes_paused: Some(self.placement.get().is_some_and(control::Client::are_writes_paused)),
             unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
             least_sync_us: Some(least_syncs.collect()),
             read_wait_percents: Some(self.host.upgrade().iter().flat_map(|host| host.read_wait_percents()).collect()),
@@ -457,7 +457,7 @@ impl Reporter {
     }
 
     /// Sets the client through which the node reads the root group's rows, once.
-    pub fn note_placement(&self, placement: placement::Client) {
+    pub fn note_placement(&self, placement: control::Client) {
         self.placement.get_or_init(|| placement);
     }
 
@@ -504,8 +504,8 @@ impl Reporter {
         let labels: BTreeMap<DriveId, String> = storage.status().into_iter().map(|status| (status.drive, status.label)).collect();
         let (disks, facts) = (self.drive_table.open_disks(), self.drive_table.facts());
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        let report = |health: placement::DriveHealth| {
-            let placement::DriveHealth { drive, closed, without_replicas, free_bytes, total_bytes } = health;
+        let report = |health: control::DriveHealth| {
+            let control::DriveHealth { drive, closed, without_replicas, free_bytes, total_bytes } = health;
             let here = open.get(&drive);
             let drive::DriveUsage { slots, unread, shards, bytes, damage } = here.map(|here| here.usage()).unwrap_or_default();
             let scrubbed = here.and_then(|here| self.rounds.share(drive, here));

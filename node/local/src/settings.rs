@@ -15,9 +15,10 @@ use std::time::Duration;
 
 pub use crate::memory::DefaultMemory;
 pub use consensus::Settings as ConsensusSettings;
+pub use control::Bootstrap;
 pub use gateway::Settings as GatewaySettings;
 pub use gateway::http::CONNECTIONS_MAX;
-pub use placement::{Bootstrap, RebuildDelays};
+pub use placement::RebuildDelays;
 
 /// How often lifecycle rules are applied. The rules count in days.
 pub const LIFECYCLE_EVERY: Duration = Duration::from_secs(3600);
@@ -73,7 +74,7 @@ pub struct Settings {
     /// The delays before the slots of a closed drive or a silent node are rebuilt elsewhere. The root group's leader uses its own values.
     pub rebuild_after: RebuildDelays,
     /// The schemes that may stand in for the class during an outage. The root group's leader uses its own value.
-    pub stand_ins: placement::stand_in::StandIns,
+    pub stand_ins: control::policy::stand_in::StandIns,
     /// Within this time every shard on its drives is read and verified.
     pub scrub_within: Duration,
     /// The minimum delay before the space of deleted objects is reclaimed. Reads in progress extend it.
@@ -117,7 +118,7 @@ pub struct NodeOptions {
     pub single_copy_writes: bool,
     /// Keeps the store secret beside the drives. By default no drive gets it.
     pub secret_keeper: Option<SecretKeeper>,
-    /// Keeps the cluster from rising above this level, one of [`placement::level::HOLD_LEVELS`]. By default the level rises by itself.
+    /// Keeps the cluster from rising above this level, one of [`control::level::HOLD_LEVELS`]. By default the level rises by itself.
     pub hold_level: Option<u32>,
     /// Opens [the state folder](LocalSettings::state) again after its disk was replaced. By default that takes a restart.
     pub state_opener: Option<StateOpener>,
@@ -201,7 +202,7 @@ pub fn bootstrap(file: &ClusterFile) -> Result<Bootstrap, Error> {
     if let Some(fault) = faults.into_iter().next() {
         return Err(fault);
     }
-    if file.partitions == 0 || usize::from(file.partitions) > placement::partitions::PARTITIONS_MAX {
+    if file.partitions == 0 || usize::from(file.partitions) > control::partitions::PARTITIONS_MAX {
         return Err(Error::Partitions(file.partitions));
     }
     if let Some(node) = file.node.iter().find(|node| node.drives == 0 || node.drives > 64) {

@@ -8,11 +8,11 @@ use crate::drives::{DriveTable, times};
 use crate::notes::table_note;
 use crate::notes::versioned_writes::VersionedWrites;
 use consensus::{ChildGroup, ChildPhase};
+use control::PartitionTable;
+use control::partitions::{Border, ChildRow, ChildState};
 use futures::FutureExt;
 use metadata::split::Child;
 use metadata::{ActiveChild, Position};
-use placement::PartitionTable;
-use placement::partitions::{Border, ChildRow, ChildState};
 use protocol::DriveId;
 use runtime::disk::Disk;
 use runtime::sync::watch;
@@ -30,7 +30,7 @@ const ADOPTION_WAIT: Duration = Duration::from_secs(30);
 
 /// A node's one view of the partition table.
 pub struct TableFollower {
-    placement: placement::Client,
+    placement: control::Client,
     host: Weak<consensus::Host>,
     drive_table: Arc<DriveTable>,
     /// With the number of its changes since the start.
@@ -42,7 +42,7 @@ pub struct TableFollower {
 
 impl TableFollower {
     /// Call it before the client's watch starts, which offers `noted` to a recovered root group.
-    pub fn new(placement: placement::Client, host: &Arc<consensus::Host>, drive_table: Arc<DriveTable>, noted: &PartitionTable) -> Self {
+    pub fn new(placement: control::Client, host: &Arc<consensus::Host>, drive_table: Arc<DriveTable>, noted: &PartitionTable) -> Self {
         let (table, written) = (watch::channel((0, Arc::default())).0, watch::channel(0).0);
         let follower = TableFollower { placement, host: Arc::downgrade(host), drive_table, table, written, has_heard_root: false.into() };
         follower.merge(noted);
@@ -70,7 +70,7 @@ impl TableFollower {
     }
 
     /// The root group's table, linearizably. It is merged into the node's.
-    pub async fn fetch(&self, deadline: Instant) -> Result<Arc<PartitionTable>, placement::Error> {
+    pub async fn fetch(&self, deadline: Instant) -> Result<Arc<PartitionTable>, control::Error> {
         let table = self.placement.partition_table_now(deadline).await?;
         self.merge(&table);
         self.has_heard_root.store(true, Ordering::SeqCst);

@@ -4,9 +4,9 @@
 //! Always holds: only wrapped keys cross the network, and a node calls only the engine that the root group has recorded.
 
 use bytes::Bytes;
+use control::RingKey;
 use futures::StreamExt;
-use gateway::encryption::transit::TransitKeys;
-use placement::RingKey;
+use keys::transit::TransitKeys;
 use protocol::encryption::MasterKey;
 use protocol::{NodeId, wire};
 use runtime::jobs::JobPace;
@@ -49,7 +49,7 @@ pub struct KeyObjections {
 }
 
 /// Answers questions, and renews `keys` until the task is dropped.
-pub fn start(rpc: &Rpc, placement: placement::Client, keys: TransitKeys) -> Task<()> {
+pub fn start(rpc: &Rpc, placement: control::Client, keys: TransitKeys) -> Task<()> {
     let placement = Arc::new(placement);
     // The client owns the endpoint that keeps the service. A circle would keep the drives locked after the node has stopped.
     register(rpc, Arc::downgrade(&placement), keys.clone());
@@ -84,7 +84,7 @@ pub async fn ask(rpc: &Rpc, nodes: &[NodeId], question: &KeyQuestion) -> KeyObje
     objections
 }
 
-fn register(rpc: &Rpc, placement: Weak<placement::Client>, keys: TransitKeys) {
+fn register(rpc: &Rpc, placement: Weak<control::Client>, keys: TransitKeys) {
     rpc.register(
         SERVICE,
         Arc::new(move |request: Request| {
@@ -96,7 +96,7 @@ fn register(rpc: &Rpc, placement: Weak<placement::Client>, keys: TransitKeys) {
     );
 }
 
-async fn answer(placement: &Weak<placement::Client>, keys: &TransitKeys, question: Option<KeyQuestion>) -> Result<(), String> {
+async fn answer(placement: &Weak<control::Client>, keys: &TransitKeys, question: Option<KeyQuestion>) -> Result<(), String> {
     let question = question.ok_or("its release does not know the question")?;
     let placement = placement.upgrade().ok_or("it is stopping")?;
     let directory = placement.directory_now(now() + ROOT_TIMEOUT).await.map_err(|error| error.to_string())?;

@@ -2,7 +2,8 @@
 
 use access::AccountId;
 use bytes::Bytes;
-use gateway::admin::{AdminScope, TraceFilter};
+use gateway::admin::TraceFilter;
+use keys::admin_token::AdminScope;
 use protocol::NodeId;
 use runtime::rpc::{Class, Method, Rpc};
 use runtime::time::Instant;

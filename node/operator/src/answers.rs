@@ -6,7 +6,7 @@
 use crate::operator::{GroupStatus, IssuedKeys, KeyRights, ListedAccount, ListedProvider, ListedRole, ListedTarget, ListedUser, MapChange};
 use access::{PublicAccessBlock, Resource};
 use consensus::ReplicaPlace;
-use placement::{Directory, Identity, KeyDescription, LastUses, MapNode, RingKey};
+use control::{Directory, Identity, KeyDescription, LastUses, MapNode, RingKey};
 use protocol::{GroupId, NodeId, ReplicaId};
 use serde::Serialize;
 

@@ -11,8 +11,8 @@ mod versions;
 pub use rule::RestoreAction;
 
 use crate::operator::{Error, Operator};
+use control::feature;
 use futures::StreamExt;
-use placement::feature;
 use protocol::NodeId;
 use remote::{Client, Entry, Fault, Listing};
 use rule::KeyHistory;

@@ -5,7 +5,7 @@
 
 use crate::import::{AcceptedGaps, Import};
 use crate::operator::{ClassChange, ClassRequest, Error, Operator, RemoteOptionsChange, RemoteOwner, RemoteSettings};
-use gateway::remotes::RemoteKind;
+use keys::remotes::RemoteKind;
 use node_replication::{Difference, Gap, ReplicationLink, VerifyOptions, VerifyTotals};
 use protocol::DriveId;
 use runtime::time::Instant;

@@ -1,7 +1,7 @@
 //! The client behind the operator's commands. It connects like a node, under an id that no node has, and stores nothing.
 //!
 //! Always holds: its methods take and return values. They print nothing and read no configuration file, so any front end can call them.
-//! Every gateway applies a change of identities or permissions within [`placement::IDENTITY_AGE_MAX`].
+//! Every gateway applies a change of identities or permissions within [`control::IDENTITY_AGE_MAX`].
 
 mod accounts;
 mod acknowledging;
@@ -45,6 +45,7 @@ pub use bucket_settings::{SettingSupport, SettingsGateway};
 pub use buckets::BucketSummary;
 pub use classes::{ClassChange, ClassRequest, ListedClass};
 pub use confirmation::{BucketPermissions, UnconfirmedPermissions};
+pub use control::directory::tenants::{Quota, RateLimit};
 pub use error::Error;
 pub use groups::{ClusterStatus, GroupStatus};
 pub use identities::{IdentityList, IssuedKeys, RequestedOwner};
@@ -56,7 +57,6 @@ pub use node_health::partition_list::{PartitionRow, SplitProgress};
 pub use node_health::usage::{AccountUsage, BucketUsage, DetailedUsage, Usage, UsageReport, UsageScope};
 pub use node_local::discovery::connect_rpc;
 pub use partitions::SplitStep;
-pub use placement::tenants::{Quota, RateLimit};
 pub use providers::{ListedProvider, ProviderKeys};
 pub use question::bucket_facts;
 pub use question::{AccessAnswer, AccessQuestion, SigningIdentity};
@@ -72,12 +72,12 @@ pub use targets::ListedTarget;
 pub use tenants::QuotaTarget;
 pub use users::ListedUser;
 
-use gateway::secret_keys::SecretKeys;
+use ::keys::secret_keys::SecretKeys;
+use control::Bucket;
 use node_health::overview::{ClusterView, Overview};
 use node_local::discovery::Contacts;
 use node_local::secrets::Secrets;
 use node_local::settings::Bootstrap;
-use placement::Bucket;
 use protocol::{ClusterMap, GroupId};
 use runtime::rpc::Rpc;
 use runtime::task::Task;
@@ -91,7 +91,7 @@ const BUCKET_PAGE: u32 = 500;
 pub struct Operator {
     map: ClusterMap,
     groups: consensus::Client,
-    placement: placement::Client,
+    placement: control::Client,
     secret_keys: SecretKeys,
     founded: Bootstrap,
     view: ClusterView,
@@ -117,7 +117,7 @@ impl Operator {
     fn over(rpc: Rpc, bootstrap: &Bootstrap, map: ClusterMap, secrets: &Secrets) -> Operator {
         let secret_keys = SecretKeys::new(&secrets.store, map.cluster);
         let groups = consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(bootstrap));
-        let placement = placement::Client::new(rpc.clone(), groups.clone());
+        let placement = control::Client::new(rpc.clone(), groups.clone());
         let partitions = bootstrap.partitions.clone();
         let view = ClusterView { map: map.clone(), partitions, rpc, placement: placement.clone(), groups: groups.clone() };
         Operator { map, groups, placement, secret_keys, founded: bootstrap.clone(), view, _following: None }
@@ -129,12 +129,12 @@ impl Operator {
     }
 
     /// The client of the root group.
-    pub fn placement(&self) -> &placement::Client {
+    pub fn placement(&self) -> &control::Client {
         &self.placement
     }
 
     /// A client of the partitions, under a new writer id.
-    pub(crate) async fn metadata_writer(&self, deadline: Instant) -> Result<metadata::Client, placement::Error> {
+    pub(crate) async fn metadata_writer(&self, deadline: Instant) -> Result<metadata::Client, control::Error> {
         Ok(metadata::Client::new(self.groups.clone(), self.placement.open_writer(deadline).await?))
     }
 
@@ -173,7 +173,7 @@ impl Operator {
 
     /// Fetches the bootstrap record from the root group.
     #[runtime::boxed]
-    pub async fn founding(&self, deadline: Instant) -> Result<Bootstrap, placement::Error> {
+    pub async fn founding(&self, deadline: Instant) -> Result<Bootstrap, control::Error> {
         self.placement.founding(deadline).await
     }
 
@@ -185,7 +185,7 @@ impl Operator {
 
     /// All buckets, by name. They are fetched in pages, each of which may take `page_wait`.
     #[runtime::boxed]
-    pub async fn buckets(&self, page_wait: Duration) -> Result<Vec<Bucket>, placement::Error> {
+    pub async fn buckets(&self, page_wait: Duration) -> Result<Vec<Bucket>, control::Error> {
         let mut buckets: Vec<Bucket> = Vec::new();
         loop {
             let after = buckets.last().map_or("", |last| &last.name);

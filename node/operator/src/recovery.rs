@@ -21,10 +21,10 @@ pub use plan::{Loss, PlannedStep, RecoveryPlan, StepActor, StepKind};
 pub use stopped::{StoppedStore, plan_after_adoption};
 
 use crate::operator::{Error, Operator};
+use control::MapEdit;
 use node_backup::Backup;
 use node_recovery::outdated_notes;
 use node_recovery::restore::diagnosis::RestoreOutline;
-use placement::MapEdit;
 use plan::Action;
 use protocol::{DriveId, NodeId};
 use runtime::time::{now, sleep};

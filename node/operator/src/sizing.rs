@@ -11,12 +11,12 @@ mod text;
 pub use hardware::{Hardware, SurvivedLosses};
 pub use speeds::{DriveKind, Speeds};
 
+use control::default_scheme;
+use control::partitions::SPLIT_BYTES;
+use control::root::buckets::PARTITIONS_PER_BUCKET;
+use control::root::map::PARTITIONS_MAX;
 use node_local::settings::REBUILD_AFTER;
-use placement::default_scheme;
 use placement::liveness::CLOSED_MAX;
-use placement::partitions::SPLIT_BYTES;
-use placement::root::buckets::PARTITIONS_PER_BUCKET;
-use placement::root::map::PARTITIONS_MAX;
 use protocol::Scheme;
 use protocol::limits::{
     BLOB_BYTES, INLINE_BYTES_MAX, LARGE_SLOT_BLOBS_MAX, OBJECT_BYTES_MAX, large_slot_bytes, left_by_rebuilding, room_for_shards, slot_bytes,
@@ -33,8 +33,8 @@ const FURTHER_BLOB_BYTES: f64 = 80.0;
 const PARTITION_BYTES: u64 = 8 << 30;
 const YEAR_S: f64 = 365.0 * 86_400.0;
 
-const MAP_DRIVES_MAX: u64 = placement::live_map::DRIVES_MAX as u64;
-const WORKS_MAX: f64 = placement::root::volumes::works::LEVEL_7_WORKS_MAX as f64;
+const MAP_DRIVES_MAX: u64 = control::live_map::DRIVES_MAX as u64;
+const WORKS_MAX: f64 = control::root::volumes::works::LEVEL_7_WORKS_MAX as f64;
 const DRIVE_SLOTS_MAX: u64 = drive::SLOTS_OF_DRIVE_MAX as u64;
 
 /// What a plan assumes besides the hardware.
@@ -226,7 +226,7 @@ impl Assumptions {
             data_nines: nines(losses),
             all_data_nines: nines(any_losses),
             metadata_nines: nines(self.losses_per_year(voters, (voters - 1) / 2, voter_s)),
-            class_list_nines: placement::durability::nines(scheme),
+            class_list_nines: control::policy::durability::nines(scheme),
             metadata_bytes: metadata_bytes as u64,
             partitions,
             objects_per_partition,

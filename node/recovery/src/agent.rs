@@ -271,7 +271,7 @@ impl RestoreAgent {
             restarted.map_err(|error| error.to_string())?;
         } else if mirror.record().has_switched(ROOT) {
             runtime::probe::tell("failover-root-numbers-skipped", &[number]);
-            self.staged(ROOT)?.amend(move |rows| placement::root::pause::skip_paused_numbers(rows, number)).await?;
+            self.staged(ROOT)?.amend(move |rows| control::root::pause::skip_paused_numbers(rows, number)).await?;
         }
         let end = self.staged(group)?.applied();
         if keeps_note(&follower)

@@ -19,11 +19,11 @@ mod walk;
 pub use destination::{Destination, ExportedVersion, MemoryDestination};
 
 use bodies::BodyQueue;
+use control::TransitEngine;
 use drives::StoppedDrives;
-use gateway::encryption::keys::StoreKey;
-use gateway::secret_keys::SecretKeys;
+use keys::object_keys::StoreKey;
+use keys::secret_keys::SecretKeys;
 use node_backup::Backup;
-use placement::TransitEngine;
 use protocol::{GroupId, NodeId, ReplicaId};
 use rows::OpenRows;
 use runtime::disk::Disk;

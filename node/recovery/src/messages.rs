@@ -3,10 +3,10 @@
 
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
+use control::PartitionTable;
+use control::root::restoring::RootAmendment;
 use metadata::staging::PartitionAmendment;
 use node_local::notes::failover_notes::{Failover, Failovers, SeenRecoveries};
-use placement::PartitionTable;
-use placement::root::restoring::RootAmendment;
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::rpc::Method;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! The number of a restore, failover or recovery. It is its time in seconds, but never falls.
 
-use placement::clock::FLOOR_MS;
+use control::clock::FLOOR_MS;
 use protocol::lifecycle::DAY_MS;
 
 /// An operator can wait this long for the clock to pass a number.

@@ -26,6 +26,7 @@ mod testing;
 
 use crate::messages::Step;
 use consensus::Members;
+use control::directory::backups::BackupCatalog;
 use diagnosis::RestoreOutline;
 use futures::future::join_all;
 use lease::Leases;
@@ -33,7 +34,6 @@ pub use lease::find_nodes;
 use node_backup::Backup;
 use node_health::overview::ClusterView;
 use node_local::notes::map_note::MapNote;
-use placement::backups::BackupCatalog;
 use plan::{ClusterSurvey, GroupPlan, RowSource};
 use protocol::{GroupId, ROOT};
 use runtime::time::{now, sleep, wall_ms};
@@ -260,7 +260,7 @@ impl<'a> RestoreRun<'a> {
     /// Waits a while until the root group has recorded all recoveries. It refuses a confirmation before that.
     async fn until_recorded(&mut self) {
         let (view, end) = (self.view, now() + ANSWER_WAIT);
-        let is_recorded = |row: &placement::Group| view.groups.known(row.group).is_ok_and(|known| known.recovery_number() <= row.era);
+        let is_recorded = |row: &control::Group| view.groups.known(row.group).is_ok_and(|known| known.recovery_number() <= row.era);
         while now() < end && !view.placement.groups(end).await.is_ok_and(|rows| rows.iter().all(is_recorded)) {
             sleep(PROBE_WAIT / 10).await;
         }

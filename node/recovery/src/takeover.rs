@@ -15,10 +15,10 @@ mod plan;
 mod rights;
 mod translation;
 
-use gateway::secret_keys::SecretKeys;
+use control::client::takeover::{ClusterSettings, ExportedSettings, UnfinishedTakeover};
+use control::{Directory, Edit, feature};
+use keys::secret_keys::SecretKeys;
 use node_backup::{Backup, BackupClient, Error};
-use placement::client::takeover::{ClusterSettings, ExportedSettings, UnfinishedTakeover};
-use placement::{Directory, Edit, feature};
 use plan::{Planner, Step};
 use protocol::ROOT;
 use runtime::time::now;
@@ -208,16 +208,14 @@ impl TakeoverRun<'_> {
                 }
                 Step::Key(key) => placement.import_key(key, now() + REPLY_TIMEOUT).await?,
                 Step::EncryptionKey(name) => {
-                    placement
-                        .create_ring_key(&gateway::encryption::keys::StoreKey::new(keys).draw_master(name), now() + REPLY_TIMEOUT)
-                        .await?;
+                    placement.create_ring_key(&keys::object_keys::StoreKey::new(keys).draw_master(name), now() + REPLY_TIMEOUT).await?;
                 }
                 Step::Bucket { name, owner, change } => {
                     let changed = gateway::takeover::BucketChange::clone(change).apply(placement, &metadata, name, *owner).await;
                     changed.map_err(|why| Error::Refused(format!("bucket {name}: {why}")))?;
                 }
                 Step::BucketQuota { name, quota } => {
-                    let row = placement::tenants::Quota::row_name(placement.bucket_now(name, now() + REPLY_TIMEOUT).await?.id);
+                    let row = control::directory::tenants::Quota::row_name(placement.bucket_now(name, now() + REPLY_TIMEOUT).await?.id);
                     let write = plan::RowWrite::new(row, *quota, None);
                     placement.edit(now() + REPLY_TIMEOUT, |directory, edit| write.add_to(directory, edit)).await?;
                 }

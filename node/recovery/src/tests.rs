@@ -1,7 +1,7 @@
 //! What the tests of several modules start from.
 
+use control::{Bootstrap, LiveMap};
 use node_local::notes::map_note::MapNote;
-use placement::{Bootstrap, LiveMap};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme};
 
 /// Of one node with one drive, in the folder `d`.

@@ -5,7 +5,7 @@
 
 use super::gap::GapKind;
 use super::remote_rules::RemoteRules;
-use gateway::remotes::RemoteKind;
+use keys::remotes::RemoteKind;
 use metadata::replication::VersionState;
 use metadata::{Lock, LockMode, Retention, VersionSource};
 use protocol::record::Headers;

@@ -8,7 +8,7 @@
 use super::inspection::GROUP_WAIT;
 use super::link::{ByteDifferences, LastVerification, LinkReview, ReplicationLink};
 use super::verifier::{LinkVerifier, PassPurpose};
-use placement::{Directory, Edit, feature};
+use control::{Directory, Edit, feature};
 use runtime::shrinkable;
 use runtime::time::{now, sleep, wall_ms};
 use std::collections::BTreeSet;
@@ -91,7 +91,7 @@ impl LinkVerifier {
         outcome
     }
 
-    async fn verify_due_links(&self) -> Result<(), placement::Error> {
+    async fn verify_due_links(&self) -> Result<(), control::Error> {
         let directory = self.placement.directory_now(now() + GROUP_WAIT).await?;
         let mut links = ReplicationLink::fetch_all(&self.placement, now() + GROUP_WAIT).await?;
         let names: BTreeSet<String> = links.iter().map(ReplicationLink::row_name).collect();

@@ -6,9 +6,9 @@
 use super::comparison::{Comparison, LinkFacts, LocalVersion, VersionDetails, latest};
 use super::gap::GapKind;
 use super::link::ReplicationLink;
-use gateway::encryption::keys::ObjectName;
-use gateway::remotes::RemoteKind;
 use gateway::replication::{DigestReader, differing_headers};
+use keys::object_keys::ObjectName;
+use keys::remotes::RemoteKind;
 use metadata::replication::{ReplicationRules, VersionState};
 use metadata::{ListedVersion, Lock, LockMode, Retention, VersionQuery};
 use protocol::{Lifecycle, RankedId, Version, VersionId, key_hash};
@@ -27,7 +27,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Root(#[from] placement::Error),
+    Root(#[from] control::Error),
     #[error(transparent)]
     Partition(#[from] metadata::Error),
     #[error(transparent)]

@@ -1,8 +1,8 @@
 //! A link as the root group knows it, and the rows that keep the results of its verifications.
 
 use super::gap::GapKind;
+use control::{Bucket, Directory};
 use metadata::BucketRef;
-use placement::{Bucket, Directory};
 use runtime::time::{Instant, wall_ms};
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ pub(crate) struct LastVerification {
     pub differing_keys: Option<u64>,
 }
 
-impl placement::Row for LastVerification {
+impl control::Row for LastVerification {
     const TABLE: &'static str = "link-verification";
     const ROWS_MAX: usize = 10_000;
 }
@@ -34,9 +34,9 @@ pub(crate) struct ByteDifferences {
     pub keys: u64,
 }
 
-impl placement::Row for ByteDifferences {
+impl control::Row for ByteDifferences {
     const TABLE: &'static str = "link-byte-differences";
-    const ROWS_MAX: usize = <LastVerification as placement::Row>::ROWS_MAX;
+    const ROWS_MAX: usize = <LastVerification as control::Row>::ROWS_MAX;
 }
 
 /// What is known of a link under one state of its bucket's settings. Named like [`LastVerification`]. The order of fields is a disk format.
@@ -54,9 +54,9 @@ pub struct LinkReview {
     pub since_ms: u64,
 }
 
-impl placement::Row for LinkReview {
+impl control::Row for LinkReview {
     const TABLE: &'static str = "link-review";
-    const ROWS_MAX: usize = <LastVerification as placement::Row>::ROWS_MAX;
+    const ROWS_MAX: usize = <LastVerification as control::Row>::ROWS_MAX;
 }
 
 impl LinkReview {
@@ -72,7 +72,7 @@ impl LinkReview {
 impl ReplicationLink {
     /// The links of all buckets, by the bucket's name.
     #[doc(hidden)]
-    pub async fn fetch_all(placement: &placement::Client, deadline: Instant) -> Result<Vec<ReplicationLink>, placement::Error> {
+    pub async fn fetch_all(placement: &control::Client, deadline: Instant) -> Result<Vec<ReplicationLink>, control::Error> {
         let mut links = Vec::new();
         for (bucket, replication) in placement.replicated_buckets(deadline).await? {
             links.extend(replication.remotes.into_iter().map(|remote| ReplicationLink { bucket: bucket.clone(), remote }));

@@ -3,9 +3,9 @@
 //! the bucket's configuration ends the state.
 
 use super::link::ReplicationLink;
+use control::Error;
 use metadata::replication::ReplicationRules;
 use metadata::{Partitions, Visit, Walks};
-use placement::Error;
 use protocol::{BucketId, ROOT};
 use runtime::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ fn is_root_restored(walks: &Walks) -> bool {
 
 /// The links that only partitions have, beside those that are `known` to the root group. Silent partitions are left out.
 pub async fn fetch_forgotten(
-    placement: &placement::Client,
+    placement: &control::Client,
     walks: &Walks,
     known: &[ReplicationLink],
     deadline: Instant,
@@ -57,7 +57,7 @@ pub async fn fetch_forgotten(
 
 /// What is wrong and what to do, if the link is stranded. The text continues a sentence about the link.
 pub async fn fetch_problem(
-    placement: &placement::Client,
+    placement: &control::Client,
     walks: &Walks,
     link: &ReplicationLink,
     deadline: Instant,

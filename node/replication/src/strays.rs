@@ -4,7 +4,7 @@
 //! the removal, or a Keepstone's word that it exchanged the version with this side. A restore or a younger bucket voids that word.
 
 use super::inspection::{Error, GROUP_WAIT, KeyInspector, patiently};
-use gateway::remotes::RemoteKind;
+use keys::remotes::RemoteKind;
 use protocol::lifecycle::{Expiration, Filter, Lifecycle};
 use remote::Entry;
 use runtime::time::now;

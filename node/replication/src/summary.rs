@@ -5,10 +5,10 @@
 use super::gap::GapKind;
 use super::link::{ByteDifferences, LastVerification, LinkReview, ReplicationLink};
 use super::stranded::{STRANDED, fetch_problem};
+use control::Directory;
 use futures::{StreamExt, stream};
 use metadata::replication::{LinkStatus, PauseCause};
 use metadata::{Partitions, Visit, Walks};
-use placement::Directory;
 use protocol::GroupId;
 use runtime::time::{Instant, wall_ms};
 use serde::Serialize;
@@ -56,11 +56,11 @@ impl LinkSummary {
     /// One for each of `links`. Only a silent root group is an error.
     #[doc(hidden)]
     pub async fn fetch(
-        placement: &placement::Client,
+        placement: &control::Client,
         walks: &Walks,
         links: &[ReplicationLink],
         deadline: Instant,
-    ) -> Result<Vec<LinkSummary>, placement::Error> {
+    ) -> Result<Vec<LinkSummary>, control::Error> {
         if links.is_empty() {
             return Ok(Vec::new());
         }
@@ -76,7 +76,7 @@ impl LinkSummary {
                 reported.insert((outcome.partition, status.bucket, status.remote.clone()), status.clone());
             }
         }
-        let summary = |(link, problem): (&ReplicationLink, Result<Option<String>, placement::Error>)| {
+        let summary = |(link, problem): (&ReplicationLink, Result<Option<String>, control::Error>)| {
             let bucket = link.partitions();
             let owners: Vec<GroupId> = answers.iter().filter(|it| it.concerns(&bucket)).map(|it| it.partition).collect();
             let parts: Vec<_> = owners.iter().filter_map(|owner| reported.remove(&(*owner, bucket.id, link.remote.clone()))).collect();

@@ -9,13 +9,13 @@ use super::gap::{Gap, GapKind, LinkVerdict, VerifyOptions};
 use super::inspection::{ByteReading, ComparedVersion, Error, GROUP_WAIT, KeyInspector, ListedKey, patiently};
 use super::link::{ByteDifferences, LastVerification, LinkReview, ReplicationLink};
 use super::remote_rules::RemoteRules;
+use control::{Directory, Edit};
 use futures::{StreamExt, stream};
-use gateway::remotes::{Remote, RemoteKind, RemoteOptions};
 use gateway::replication::DigestReader;
-use gateway::secret_keys::SecretKeys;
+use keys::remotes::{Remote, RemoteKind, RemoteOptions};
+use keys::secret_keys::SecretKeys;
 use metadata::replication::VersionState;
 use metadata::{Partitions, VersionSource, Visit, Walks};
-use placement::{Directory, Edit};
 use protocol::VersionId;
 use protocol::lifecycle::DAY_MS;
 use remote::{Element, Entry, Listing};
@@ -36,7 +36,7 @@ const SETTLED_MS: u64 = 3_600_000;
 /// The clients that a node or a command verifies links with.
 pub struct LinkVerifier {
     pub rpc: Rpc,
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub groups: consensus::Client,
     pub secret_keys: SecretKeys,
 }

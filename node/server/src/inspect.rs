@@ -1,10 +1,10 @@
 //! Read-only access to the root group's rows, for the simulator's checks of raw drives.
 
 use consensus::rows::MemoryRows;
+use control::commands::{Answer, Query, Reply};
+pub use control::root::time::{AGREE_MS as CLUSTER_TIME_AGREE_MS, STEP_MS_MAX as CLUSTER_TIME_STEP_MS_MAX};
+pub use control::{Bucket, IDENTITY_AGE_MAX, Identity};
 pub use node_local::raft_groups::{groups, machine};
-use placement::commands::{Answer, Query, Reply};
-pub use placement::root::time::{AGREE_MS as CLUSTER_TIME_AGREE_MS, STEP_MS_MAX as CLUSTER_TIME_STEP_MS_MAX};
-pub use placement::{Bucket, IDENTITY_AGE_MAX, Identity};
 use protocol::{DriveId, Lifecycle, ROOT, Volume, VolumeId, VolumeState, wire};
 
 /// The volume in these rows of the root group.
@@ -16,7 +16,7 @@ pub fn volume(root: &MemoryRows, volume: VolumeId) -> Option<Volume> {
 }
 
 /// The map in these rows of the root group; `None` before the bootstrap.
-pub fn live_map(root: &MemoryRows) -> Option<placement::LiveMap> {
+pub fn live_map(root: &MemoryRows) -> Option<control::LiveMap> {
     match ask(root, &Query::Map)? {
         Reply::Map(map) => Some(*map),
         _ => None,
@@ -43,7 +43,7 @@ pub struct ChosenDrive {
 /// Drives that are to take a replica or a slot by these rows of the root group.
 pub fn chosen(root: &MemoryRows) -> Vec<ChosenDrive> {
     let mut chosen = Vec::new();
-    if let Some(Reply::Groups(groups)) = ask(root, &Query::Groups { from: ROOT, max: placement::root::groups::PAGE_MAX }) {
+    if let Some(Reply::Groups(groups)) = ask(root, &Query::Groups { from: ROOT, max: control::root::groups::PAGE_MAX }) {
         let entering = groups.iter().filter_map(|group| Some((group.group, group.replacing.filter(|one| !one.is_dismissal())?)));
         chosen.extend(entering.map(|(group, replacing)| ChosenDrive {
             attempt: replacing.attempt,
@@ -53,7 +53,7 @@ pub fn chosen(root: &MemoryRows) -> Vec<ChosenDrive> {
     }
     if let Some(Reply::Works(works)) = ask(root, &Query::Works) {
         chosen.extend(works.iter().map(|work| {
-            let placement::Plan::Move { slot, to, .. } = work.plan;
+            let control::Plan::Move { slot, to, .. } = work.plan;
             ChosenDrive { attempt: work.attempt, what: format!("slot {} of volume {}", slot.0, work.volume), drive: to.drive }
         }));
     }
@@ -155,7 +155,7 @@ pub fn work_attempt(root: &MemoryRows, volume: VolumeId) -> Option<u64> {
 /// The drive that the work on `volume` fills, in these rows of the root group, if there is one.
 pub fn work_target(root: &MemoryRows, volume: VolumeId) -> Option<DriveId> {
     let Reply::VolumeAndWork(_, work) = ask(root, &Query::VolumeAndWork { volume })? else { return None };
-    let placement::Plan::Move { to, .. } = work?.plan;
+    let control::Plan::Move { to, .. } = work?.plan;
     Some(to.drive)
 }
 

@@ -21,10 +21,10 @@ mod tests;
 pub(crate) use meter::LoadMeters;
 pub use node_local::split_figures::{SplitCounts, SplitFigures};
 
+use control::feature;
+use control::partitions::SplitDesk;
 use leader::{LeaderTools, PartitionLeader};
 use node_local::table_follower::TableFollower;
-use placement::feature;
-use placement::partitions::SplitDesk;
 use protocol::GroupId;
 use runtime::jobs::{Job, JobPace};
 use runtime::task::Task;
@@ -48,7 +48,7 @@ pub(crate) struct Splitter {
 impl Splitter {
     pub fn new(
         host: Arc<consensus::Host>,
-        placement: placement::Client,
+        placement: control::Client,
         desk: SplitDesk,
         follower: Arc<TableFollower>,
         figures: Arc<SplitFigures>,

@@ -22,9 +22,9 @@ mod skipping;
 mod stores;
 
 use crate::monitoring::ListenerState;
-use gateway::secret_keys::SecretKeys;
 use identity_check::IdentityCheck;
 use joining::Admissions;
+use keys::secret_keys::SecretKeys;
 use launch::Launch;
 use membership::Membership;
 use node_health::cause::CauseKind;
@@ -64,7 +64,7 @@ pub struct Roles {
     /// The slots of this node.
     pub storage: Arc<storage::Server>,
     /// The client of the root group.
-    pub placement: placement::Client,
+    pub placement: control::Client,
     /// The client of the slots of all nodes.
     pub shards: storage::Client,
     pub rpc: Rpc,
@@ -156,7 +156,7 @@ impl Roles {
         consensus::restore::merge_fences(&mut member.fences, fences);
         let stores = Stores::open(&settings, &mut member, options.hold_level, mirror.record(), &reached.latest).await;
         mirror.enforce(&stores.host);
-        let stand_ins = placement::stand_in::StandInRules::new(settings.stand_ins, options.single_copy_writes);
+        let stand_ins = control::policy::stand_in::StandInRules::new(settings.stand_ins, options.single_copy_writes);
         if options.single_copy_writes && !stand_ins.allows_single_copy() {
             tracing::warn!("ignoring `single_copy_writes`: `stand_ins = \"full-parity\"` overrides it");
         }

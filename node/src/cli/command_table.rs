@@ -2,7 +2,7 @@
 //!
 //! Always holds: a command without a row is refused to tokens, and audited. A test demands a row for every command.
 
-use gateway::admin::AdminScope;
+use keys::admin_token::AdminScope;
 
 /// What holds for one command. Arguments are named by their ids.
 pub struct CommandRow {

@@ -150,7 +150,7 @@ mod slow {
             racing.map(|thread| thread.join().unwrap())
         });
         assert_eq!(made.iter().filter(|made| **made).count(), 1);
-        assert!(commands.run("status").stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
+        assert!(commands.run("status").stdout.contains(&format!("\nlevel {}\n", control::level::LEVEL)));
         let before = commands.ok("account list");
         for (line, why) in [
             ("account create keepstone", "exists"),

@@ -3,9 +3,9 @@
 mod slow {
     use crate::slow_slots::settings;
     use consensus::{Rows, RowsMut, StateMachine};
+    use control::commands::{Answer, Query};
     use jepsen_like::s3::{Client, Content, Credentials};
     use node::{Node, drives};
-    use placement::commands::{Answer, Query};
     use protocol::{BlobId, GroupId, ROOT, VolumeId, wire};
     use runtime::process::block_on;
     use runtime::time::{now, sleep};
@@ -57,7 +57,7 @@ mod slow {
                 if let Ok(Query::VolumesOn { .. }) = wire::decode(query) {
                     log.index_pages += 1;
                     if log.is_unindexed {
-                        let result = Err(placement::Error::Unavailable("not indexed".into()));
+                        let result = Err(control::Error::Unavailable("not indexed".into()));
                         return wire::encode(&Answer { result, ..wire::decode(&answer).unwrap() });
                     }
                 }

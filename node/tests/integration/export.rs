@@ -157,7 +157,7 @@ mod slow {
         let mut machines = Machines::new();
         machines.run("a1", "keepstone init --address a1.example.com:7100 /disks/1 /disks/2");
         machines.serve("a1", "keepstone node");
-        machines.until("a1", "keepstone status", &format!("\nlevel {}\n", placement::level::LEVEL));
+        machines.until("a1", "keepstone status", &format!("\nlevel {}\n", control::level::LEVEL));
         let written = fill(&machines.client("a1"), || {
             (1..=4).for_each(|group| machines.until("a1", &format!("keepstone partition split {group}"), ""))
         });
@@ -263,7 +263,7 @@ mod slow {
 
     fn at_last_level(folder: &Path) -> Zones {
         let (zones, _) = three_machines(folder, 1, "scheme = 'rs(2,1)'\nbest_effort = true");
-        until_it_says(&zones, &["status"], &format!("\nlevel {}\n", placement::level::LEVEL));
+        until_it_says(&zones, &["status"], &format!("\nlevel {}\n", control::level::LEVEL));
         zones
     }
 

@@ -43,7 +43,7 @@ mod slow {
     fn cluster(folder: &Path) -> Zones {
         let (zones, _) = three_machines(folder, 1, "scheme = 'replicas(3)'\npartitions = 2");
         eventually(|| put(&zones, 1, "small", "before"));
-        for note in ["map".to_owned(), format!("level-{}", placement::level::LEVEL)] {
+        for note in ["map".to_owned(), format!("level-{}", control::level::LEVEL)] {
             eventually(|| (1..=3).all(|node| zones.drive(node, 1).join(&note).exists()).then_some(()).ok_or_else(|| note.clone()));
         }
         zones

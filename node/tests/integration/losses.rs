@@ -48,7 +48,7 @@ mod slow {
         let folder = tempfile::tempdir().unwrap();
         let (zones, _) = three_machines(folder.path(), 1, "scheme = 'replicas(3)'");
         put(&zones, 1, 0..4);
-        until_status(&zones, "level", placement::level::LEVEL);
+        until_status(&zones, "level", control::level::LEVEL);
         let raft = zones.drive(3, 1).join("raft");
         // The second loss is of replicas that the bootstrap record does not name.
         for is_removed in [false, true] {
@@ -81,7 +81,7 @@ mod slow {
         let folder = tempfile::tempdir().unwrap();
         let (zones, _) = three_machines(folder.path(), 1, "scheme = 'replicas(3)'");
         put(&zones, 1, 0..8);
-        until_status(&zones, "level", placement::level::LEVEL);
+        until_status(&zones, "level", control::level::LEVEL);
         until_it_says(&zones, &["node", "ok-to-stop", "1"], "stored as");
         // The survivor misses five objects, and their volumes.
         zones.kill(1);

@@ -29,7 +29,7 @@ mod slow {
             zones.start(node);
             zones.serves(node);
         }
-        until(&zones, |status| status["level"] == placement::level::LEVEL && status["well"] == true);
+        until(&zones, |status| status["level"] == control::level::LEVEL && status["well"] == true);
         zones
     }
 

@@ -13,7 +13,7 @@ fn printed(command: &mut Command) -> String {
 
 #[test]
 fn the_binary_and_its_node_show_the_same_version_commit_and_level() {
-    let (version, commit, level) = (env!("CARGO_PKG_VERSION"), env!("KEEPSTONE_COMMIT"), placement::level::LEVEL);
+    let (version, commit, level) = (env!("CARGO_PKG_VERSION"), env!("KEEPSTONE_COMMIT"), control::level::LEVEL);
     assert_eq!(printed(keepstone().arg("-V")), format!("keepstone {version}\n"));
     assert_eq!(printed(keepstone().arg("--version")), format!("keepstone {version} (commit {commit}, level {level})\n"));
     let data = TempDir::new().unwrap();

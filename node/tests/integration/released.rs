@@ -109,7 +109,7 @@ fn read_back_one_process(folders: Vec<PathBuf>) {
             up.client().put("empty", "new", new).await.unwrap();
         });
         if let Some(text) = optional(&release, "access.json") {
-            until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
+            until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", control::level::LEVEL)));
             let rights = serde_json::from_str::<ExpectedRights>(&text).unwrap();
             rights.assert_kept(&up.client());
             if release.ends_with("c25eb23") {

@@ -231,7 +231,7 @@ mod slow {
             let groups = consensus::Client::new(rpc.clone(), node_server::raft_groups::groups(&note.founding));
             let deadline = runtime::time::now() + Duration::from_secs(60);
             // It makes the children known to `groups`.
-            placement::Client::new(rpc, groups.clone()).partition_table_now(deadline).await.unwrap();
+            control::Client::new(rpc, groups.clone()).partition_table_now(deadline).await.unwrap();
             groups.propose(GroupId(group), Some(session), "no command".into(), deadline).await.map(drop)
         })
     }

@@ -9,8 +9,8 @@ use serde_json::json;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-pub const KEYS: &str = include_str!("../../../crates/gateway/tests/oidc/keys.json");
-const TOKEN: &str = include_str!("../../../crates/gateway/tests/oidc/rs256.jwt");
+pub const KEYS: &str = include_str!("../../../crates/keys/tests/oidc/keys.json");
+const TOKEN: &str = include_str!("../../../crates/keys/tests/oidc/rs256.jwt");
 const TRUST: &str = r#"{"Statement": {"Effect": "Allow", "Action": "sts:AssumeRoleWithWebIdentity",
   "Principal": {"Federated": "PROVIDER"}, "Condition": {"StringLike": {"cluster.test:sub": "system:serviceaccount:shop:*"}}}}"#;
 
@@ -106,7 +106,7 @@ fn keys_are_discovered_and_fetched_with_a_token_that_rotates_and_stays_with_its_
             ("/here", _) => discovery("https://cluster.test", own),
             ("/away", _) => discovery("https://cluster.test", &elsewhere),
             (_, "second") => KEYS.to_owned(),
-            _ => include_str!("../../../crates/gateway/tests/oidc/sizes.json").to_owned(),
+            _ => include_str!("../../../crates/keys/tests/oidc/sizes.json").to_owned(),
         })
     });
     let put = |rest: &str| format!("oidc put {rest} --audience keepstone --token-file {}", token.display());

@@ -31,7 +31,7 @@ pub fn settings() -> Settings {
     Settings {
         node: THIS,
         secrets: node::secrets::Secrets::undivided(Secret(Arc::from(&b"secret"[..])), Default::default()),
-        configured: placement::Bootstrap {
+        configured: control::Bootstrap {
             map: ClusterMap { cluster: CLUSTER, version: 1, nodes: vec![node] },
             partitions: (1..=4).map(GroupId).collect(),
             scheme: "rs(4,2)".parse().unwrap(),

@@ -3,8 +3,8 @@
 use crate::admin::port::Port;
 use crate::machines::{Machines, eventually};
 use crate::small_clusters::put_with_retries;
+use control::partitions::SplitObstacle;
 use jepsen_like::s3::{Client, Content, List, ListKind};
-use placement::partitions::SplitObstacle;
 use runtime::process::block_on;
 use serde_json::{Value, json};
 

@@ -199,7 +199,7 @@ mod slow {
             &json!({ "Statement": { "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "AWS": format!("{FIRST}:user/ann") } } })
                 .to_string(),
         );
-        all.write("jwks", include_str!("../../../crates/gateway/tests/oidc/keys.json"));
+        all.write("jwks", include_str!("../../../crates/keys/tests/oidc/keys.json"));
         for line in [
             format!("identity remove {}", former_bob.access_key).as_str(),
             "user remove bob",

@@ -6,9 +6,9 @@ mod slow {
     use crate::server::{ACCESS_KEY, SECRET_KEY, Up, folders};
     use crate::watched::keep_renewing_copies;
     use crate::webhook::Webhook;
+    use control::UploadExpiry;
     use jepsen_like::s3::{Client, Credentials, Request};
     use node::operator::Operator;
-    use placement::UploadExpiry;
     use protocol::{DriveId, NodeId};
     use runtime::process::block_on;
     use runtime::time::{now, sleep, timeout};

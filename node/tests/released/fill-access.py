@@ -209,7 +209,7 @@ def namesakes() -> None:
 
 def provider() -> None:
     """Keys of all sizes, and a condition on a claim. The token file is gone afterwards, so the test fetches nothing."""
-    folder = Path(__file__).parents[3] / "crates/gateway/tests/oidc"
+    folder = Path(__file__).parents[3] / "crates/keys/tests/oidc"
     server = http.server.HTTPServer(("127.0.0.1", 0), lambda *request: http.server.SimpleHTTPRequestHandler(*request, directory=folder))
     threading.Thread(target=server.serve_forever, daemon=True).start()
     with tempfile.NamedTemporaryFile("w") as file:

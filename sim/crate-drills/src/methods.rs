@@ -1,4 +1,4 @@
-//! The RPC methods that `consensus` and `placement` keep private. Their numbers are part of the format on the wire, so they do not change.
+//! The RPC methods that `consensus` and `control` use. Their numbers are part of the format on the wire, so they do not change.
 
 use runtime::rpc::Method;
 

@@ -5,12 +5,12 @@ use crate::cluster::Cluster;
 use crate::judge::Judge;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
+use control::commands::{Query, Reply};
+use control::{AccessPart, BucketAccess, BucketState, Error};
 use futures::FutureExt;
 use jepsen_like::s3::{Client, Request};
 use node::inspect;
 use node::operator::Operator;
-use placement::commands::{Query, Reply};
-use placement::{AccessPart, BucketAccess, BucketState, Error};
 use protocol::VolumeId;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -168,7 +168,7 @@ async fn held_up<F: Future>(future: F) -> F::Output {
     future.await
 }
 
-async fn look_up(observer: placement::Client, lookup: Lookup) -> Result<String, Error> {
+async fn look_up(observer: control::Client, lookup: Lookup) -> Result<String, Error> {
     let deadline = time::now() + CALL;
     let said = match lookup {
         Lookup::Map => observer.map(deadline).await.map(|map| format!("{map:?}")),

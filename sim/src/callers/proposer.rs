@@ -6,7 +6,7 @@ use crate::judge::{Judge, PROPOSER, ProposalName};
 use crate::violation::Violation;
 use bytes::Bytes;
 use consensus::client::{Error, Session};
-use placement::commands::{Command, Query};
+use control::commands::{Command, Query};
 use protocol::{CommandId, ROOT, WriterId, wire};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

@@ -95,7 +95,7 @@ mod tests {
         let list =
             "| check | demand | kept in |\n|---|---|---|\n| `lost-for-good` | a | `a.rs` |\n| `late`, `lost` | b | `b.rs`, `c.rs` |\n";
         assert_eq!([last_cell(list, "lost"), last_cell(list, "good")], [Some("b.rs, c.rs".to_owned()), None]);
-        assert!(render(&read("drills").unwrap(), "fences-as-modelled").contains("kept in: crates/metadata/src/bucket.rs"));
+        assert!(render(&read("drills").unwrap(), "fences-as-modelled").contains("kept in: crates/metadata/src/machine/bucket.rs"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Facts about single nodes and drives, and about the root group's rows, for comparison with `keepstone status` and the metrics.
 
 use super::{Facts, Judge};
-use placement::commands::{Query, Reply};
+use control::commands::{Query, Reply};
 use protocol::{GroupId, ROOT};
 use std::collections::BTreeMap;
 

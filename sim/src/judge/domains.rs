@@ -7,8 +7,8 @@ use super::Judge;
 use super::drives::{DriveLocation, Drives};
 use super::mover::class_of;
 use consensus::rows::MemoryRows;
+use control::policy::durability::Domain;
 use node::inspect;
-use placement::durability::Domain;
 use protocol::{DriveId, Scheme, Volume};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,7 +4,7 @@
 use super::Judge;
 use crate::cluster::Cluster;
 use crate::violation::Violation;
-use placement::{Directory, Doubt, Edit};
+use control::{Directory, Doubt, Edit};
 use protocol::NodeId;
 use runtime::side::Machine;
 use runtime::time::{now, sleep};
@@ -48,7 +48,7 @@ impl Judge {
 }
 
 /// All doubts, and the missed restores of `nodes`.
-async fn confirm(cluster: Arc<Cluster>, nodes: BTreeSet<NodeId>) -> Result<(), placement::Error> {
+async fn confirm(cluster: Arc<Cluster>, nodes: BTreeSet<NodeId>) -> Result<(), control::Error> {
     let operator = cluster.following_operator();
     let mut missed = operator.missed_restores(now() + ANSWER).await?;
     missed.retain(|missed| nodes.iter().any(|node| missed.to_string().starts_with(&format!("node {node} "))));

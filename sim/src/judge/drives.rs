@@ -5,7 +5,7 @@ use super::unwalked::UnwalkedSchemes;
 use crate::cluster::Cluster;
 use crate::plan::DriveAddress;
 use crate::violation::Violation;
-use placement::{LiveMap, Membership};
+use control::{LiveMap, Membership};
 use protocol::{DriveId, NodeId};
 use runtime::disk::Disk;
 use runtime::side::{FaultMark, SimDrive};

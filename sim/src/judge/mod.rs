@@ -140,7 +140,7 @@ struct State {
     slots: Slots,
     spoiled: spoiled::SpoiledShards,
     /// The map, in a scenario that changes it.
-    map: Option<placement::LiveMap>,
+    map: Option<control::LiveMap>,
     found: Vec<Violation>,
     /// Of what was acknowledged, by the drive that should have held it.
     missing: Vec<acknowledged::MissingItem>,

@@ -3,11 +3,11 @@
 use super::Judge;
 use crate::plan::DriveAddress;
 use consensus::ReplicaPlace;
+use control::Membership;
+use control::level::LEVEL_9;
+use control::policy::durability::Domain;
+use control::policy::stand_in::StandIns;
 use node::inspect;
-use placement::Membership;
-use placement::durability::Domain;
-use placement::level::LEVEL_9;
-use placement::stand_in::StandIns;
 use protocol::{DriveId, Scheme, Volume, VolumeState};
 use std::collections::BTreeSet;
 

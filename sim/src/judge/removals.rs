@@ -5,9 +5,9 @@ use super::usage::scan;
 use crate::root::ask;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
+use control::commands::{Query, Reply};
 use metadata::keys;
 use metadata::rows::{PartRow, UploadRow};
-use placement::commands::{Query, Reply};
 use protocol::{Body, VolumeId};
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ use crate::violation::Violation;
 use bytes::Bytes;
 use consensus::inspect::Session;
 use consensus::rows::MemoryRows;
-use placement::commands::{Command, Query, Reply};
+use control::commands::{Command, Query, Reply};
 use protocol::wire;
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ impl Judge {
     /// A group that a release of `level` could no longer run.
     pub fn group_above(&self, level: u32) -> Option<protocol::GroupId> {
         let state = self.advanced();
-        state.logs.groups().find(|group| state.logs.members(*group).machine > placement::level::command_version(*group, level))
+        state.logs.groups().find(|group| state.logs.members(*group).machine > control::level::command_version(*group, level))
     }
 
     /// The cluster's level by the root group's log.

@@ -309,7 +309,7 @@ impl ShadowReplica {
         if self.group != protocol::ROOT {
             metadata::staging::restart_revisions(&mut self.rows.rows_mut(), members.recovery_number()).expect("rows in memory decode");
         } else if changed_sides {
-            placement::root::pause::skip_paused_numbers(&mut self.rows.rows_mut(), members.recovery_number());
+            control::root::pause::skip_paused_numbers(&mut self.rows.rows_mut(), members.recovery_number());
             self.root_log.model.changed_sides(members.recovery_number());
         }
         self.follow_split();

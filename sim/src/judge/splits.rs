@@ -7,12 +7,12 @@ use super::shadow::ShadowReplica;
 use crate::plan::{DRIVE_BYTES, Plan, SPLIT_LIMIT};
 use crate::violation::Violation;
 use consensus::{GroupSpec, ReplicaStatus};
+use control::PartitionTable;
+use control::partitions::ChildState;
 use jepsen_like::history::{History, Outcome};
 use jepsen_like::scenario::When;
 use metadata::split::SplitPhase;
 use metadata::{Position, keys};
-use placement::PartitionTable;
-use placement::partitions::ChildState;
 use protocol::{GroupId, ROOT};
 use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +28,7 @@ const OF_KEYS: [u8; 8] = [keys::OBJECTS, keys::UPLOADS, keys::ALIASES, keys::NUL
 
 /// The partition table by the root group's log.
 pub(super) fn table(logs: &Logs) -> PartitionTable {
-    placement::root::partitions::table(&logs.root().rows().rows())
+    control::root::partitions::table(&logs.root().rows().rows())
 }
 
 /// The groups that were recovered. The former replicas of an abandoned child need not be kept: its parent has their rows.

@@ -1,6 +1,6 @@
 //! [`UnwalkedSchemes`]: what volumes owe between a change of the class and the walk that corrects their marks.
 
-use placement::MapHead;
+use control::MapHead;
 use protocol::Scheme;
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ pub fn survives(scheme: Scheme, domains: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement::StorageClass;
+    use control::StorageClass;
     use protocol::{ClusterId, NodeId};
     use std::collections::BTreeMap;
 

@@ -2,8 +2,8 @@
 
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
+use control::commands::Command;
 use node::inspect;
-use placement::commands::Command;
 use protocol::{VolumeId, wire};
 
 /// A work that a command of the root group must leave alone.

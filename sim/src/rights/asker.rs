@@ -197,7 +197,7 @@ impl Asker {
     }
 
     /// The result of an operator's command that must succeed.
-    pub fn done<T>(&mut self, what: &str, result: Result<T, placement::Error>) -> Option<T> {
+    pub fn done<T>(&mut self, what: &str, result: Result<T, control::Error>) -> Option<T> {
         match &result {
             Err(error) if is_trouble(error) => self.give_up(),
             Err(error) => self.violated("operator-obeyed", format!("{what} fails: {error}")),
@@ -207,7 +207,7 @@ impl Asker {
     }
 
     /// The result of an operator's command that breaks a rule.
-    pub fn refused<T>(&mut self, what: &str, result: Result<T, placement::Error>) {
+    pub fn refused<T>(&mut self, what: &str, result: Result<T, control::Error>) {
         match result {
             Err(error) if is_trouble(&error) => self.give_up(),
             Err(_) => {}
@@ -253,8 +253,8 @@ pub fn soon() -> Instant {
     time::now() + TIMEOUT
 }
 
-fn is_trouble(error: &placement::Error) -> bool {
-    matches!(error, placement::Error::Unavailable(_) | placement::Error::Unknown(_) | placement::Error::Busy)
+fn is_trouble(error: &control::Error) -> bool {
+    matches!(error, control::Error::Unavailable(_) | control::Error::Unknown(_) | control::Error::Busy)
 }
 
 /// One try.

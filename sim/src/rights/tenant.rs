@@ -2,9 +2,9 @@
 
 use super::asker::{Answer, Asker, OK, Signer, soon};
 use access::AccountId;
+use control::directory::roles::{Role, SessionMark};
+use control::{Account, Holder};
 use jepsen_like::s3::{Credentials, Request, Tamper};
-use placement::roles::{Role, SessionMark};
-use placement::{Account, Holder};
 use serde_json::{Value, json};
 
 /// The headers of a request with a customer's key, through a proxy that has TLS.

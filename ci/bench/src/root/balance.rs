@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use control::{Allocator, Bootstrap, LiveMap};
 use placement::open_volumes::{Decision, OpenVolumes};
-use placement::{Allocator, Bootstrap, LiveMap};
 use protocol::limits::large_slot_bytes;
 use protocol::{DriveId, Volume, VolumeState};
 

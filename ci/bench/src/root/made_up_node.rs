@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use control::changes::Change;
+use control::commands::{Answer, Query, Reply};
+use control::messages::movement::{DriveInventory, Inventory};
+use control::{Client, DriveHealth, DriveRoom, Heartbeat, Plan, RoomySlot};
 use futures::FutureExt;
 use futures::future::{join_all, ready};
 use node::report::{DriveReport, Report};
-use placement::changes::Change;
-use placement::commands::{Answer, Query, Reply};
-use placement::movement::{DriveInventory, Inventory};
-use placement::{Client, DriveHealth, DriveRoom, Heartbeat, Plan, RoomySlot};
 use protocol::layout::SlotAddress;
 use protocol::limits::large_slot_bytes;
 use protocol::{DriveId, Generation, NodeId, ROOT, SlotIndex, VolumeId, wire};
@@ -63,7 +63,7 @@ impl MadeUpNode {
         let report = move |_| {
             let mut report = serde_json::to_value(reported.state().report()).expect("text and numbers");
             // A node that does not name its level counts as one of an older release.
-            report["facts"] = serde_json::json!({ "known_level": placement::level::LEVEL });
+            report["facts"] = serde_json::json!({ "known_level": control::level::LEVEL });
             ready(rpc::Reply { meta: report.to_string().into(), body: Vec::new() }).boxed()
         };
         rpc.register(REPORTS, Arc::new(report));
@@ -101,7 +101,7 @@ impl NodeLoops {
         }
     }
 
-    async fn fill(&self, work: placement::Work) {
+    async fn fill(&self, work: control::Work) {
         let Plan::Move { slot, to, .. } = work.plan;
         self.state().works.entry((work.volume, slot)).or_insert_with(Instant::now);
         if self.placement.volume_and_work(work.volume, soon()).await.is_ok() && self.placement.filled(&work, soon()).await.is_ok() {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use consensus::StateMachine;
+use control::{Client, Holds, MapEdit, Newcomer, Root};
 use futures::future::try_join_all;
 use node::config::Encryption;
 use node::discovery::{Contacts, connect_rpc};
 use node::map_note::MapNote;
 use node::operator::Operator;
 use node::secrets::Secrets;
-use placement::{Client, Holds, MapEdit, Newcomer, Root};
 use protocol::{DriveId, NodeId, ROOT, SlotIndex, VolumeId, VolumeState, wire};
 use runtime::rpc::{Class, Method};
 use runtime::task::spawn;
@@ -280,7 +280,7 @@ async fn write(node: Arc<NodeLoops>, time: Duration) -> Outcome<Vec<Duration>> {
             // Another writer may have built and filled it.
             let _ = node.placement.volume_built(volume.id, soon()).await;
         } else if runtime::entropy::u64().is_multiple_of(FULL_EVERY) {
-            node.placement.report_slot(volume.id, SlotIndex(0), placement::service::FULL);
+            node.placement.report_slot(volume.id, SlotIndex(0), control::messages::leader::FULL);
         }
         sleep(Duration::from_secs(1)).await;
     }

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
-use placement::commands::{Answer, Command, Query, Reply};
-use placement::root::volumes::FIRST;
-use placement::{Holds, LiveMap, MapDrive, MapEdit, MapHead, MapNode, Root};
+use control::commands::{Answer, Command, Query, Reply};
+use control::root::volumes::FIRST;
+use control::{Holds, LiveMap, MapDrive, MapEdit, MapHead, MapNode, Root};
 use protocol::{DriveId, Generation, NodeId, SlotPlace, Volume, VolumeId, VolumeState, wire};
 
 use super::shape::{ClusterShape, DRIVE_BYTES, DRIVES, FOUNDING_MARK, SCHEME, VOTERS, ZONES, uuid};

@@ -3,8 +3,8 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
-use placement::Bootstrap;
-use placement::live_map::DRIVES_MAX;
+use control::Bootstrap;
+use control::live_map::DRIVES_MAX;
 use protocol::limits::large_slot_bytes;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
 use runtime::rpc::{Rpc, Secret, Settings};

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{Host, HostDrive, Rows, RowsMut, StateMachine};
+use control::{Changes, Root};
 use node::raft_groups;
-use placement::{Changes, RebuildDelays, Root, Service};
+use placement::{RebuildDelays, Service};
 use protocol::{ROOT, wire};
 
 use super::made_up_node::MadeUpNode;

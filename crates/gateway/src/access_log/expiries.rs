@@ -32,7 +32,7 @@ pub(crate) async fn log(cluster: &Cluster, queue: &Queue, mut expiries: sync::Re
                     queue.push(&log, at, &line(bucket, item).text(&owner, &log.bucket, at));
                 }
             }
-            Ok(None) | Err(placement::Error::NoSuchBucket) => {}
+            Ok(None) | Err(control::Error::NoSuchBucket) => {}
             Err(error) => tracing::warn!(%error, count = items.len(), "expiries are in no access log: the root group does not answer"),
         }
     }
@@ -40,10 +40,10 @@ pub(crate) async fn log(cluster: &Cluster, queue: &Queue, mut expiries: sync::Re
 
 /// Partitions know a bucket only by its id, and the root group only by its name. `names` keeps the last listing.
 async fn fetch_log(
-    placement: &placement::Client,
+    placement: &control::Client,
     names: &mut BTreeMap<BucketId, String>,
     bucket: BucketId,
-) -> Result<Option<Log>, placement::Error> {
+) -> Result<Option<Log>, control::Error> {
     let deadline = time::now() + REPLY_TIMEOUT;
     if !names.contains_key(&bucket) {
         names.clear();

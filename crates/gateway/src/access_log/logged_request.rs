@@ -31,7 +31,7 @@ pub(crate) struct Recorder {
     pub queue: Arc<Queue>,
     pub trace: Arc<Trace>,
     pub buckets: Option<Arc<BucketFigures>>,
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub cluster: [u8; 16],
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, OnceLock};
 
-use placement::BucketView;
+use control::BucketView;
 use s3s::S3Error;
 
 use super::setting::Log;

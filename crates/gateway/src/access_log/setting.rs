@@ -1,7 +1,7 @@
 //! Where a bucket's access logs go, and what their objects are called.
 
 use access::AccountId;
-use placement::BucketView;
+use control::BucketView;
 use protocol::{BucketId, wire};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;

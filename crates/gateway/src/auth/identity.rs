@@ -3,16 +3,16 @@
 //!
 //! Always holds:
 //! - The node's own identity takes precedence. It needs no other node once the gateway serves, and cannot be changed remotely.
-//! - Any other identity is accepted only on information at most [`placement::IDENTITY_AGE_MAX`] old. Without that, the answer is 503.
+//! - Any other identity is accepted only on information at most [`control::IDENTITY_AGE_MAX`] old. Without that, the answer is 503.
 //! - A disabled identity gets the same answer as an unknown one. An expired one is refused by [`Identities::caller`].
 //! - Every temporary access key has a secret key, issued or not. It is [`Identities::caller`] that demands its token.
 
-use super::imported_keys;
-use super::secret_keys::SecretKeys;
 use super::sessions::{self, SessionGrant, Sessions};
 use access::{AccountId, Caller, Principal};
 use async_trait::async_trait;
-use placement::{Directory, KeyUse, SignedApi};
+use control::{Directory, KeyUse, SignedApi};
+use keys::imported_keys;
+use keys::secret_keys::SecretKeys;
 use runtime::time::{now, wall_ms};
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -64,7 +64,7 @@ pub struct Identities {
 
 #[derive(Clone)]
 struct RootIdentities {
-    placement: placement::Client,
+    placement: control::Client,
     secret_keys: SecretKeys,
     sessions: Arc<Sessions>,
 }
@@ -84,7 +84,7 @@ impl From<Identity> for Identities {
 
 impl Identities {
     /// `own`, and those that the root group has.
-    pub fn new(own: Identity, placement: placement::Client, secret_keys: SecretKeys) -> Identities {
+    pub fn new(own: Identity, placement: control::Client, secret_keys: SecretKeys) -> Identities {
         Identities {
             own,
             own_caller: first_root(&secret_keys.cluster().0.to_be_bytes()),
@@ -93,7 +93,7 @@ impl Identities {
     }
 
     /// The enabled identity with this access key, if there is one.
-    async fn find(&self, access_key: &str) -> Result<Option<Identity>, placement::Error> {
+    async fn find(&self, access_key: &str) -> Result<Option<Identity>, control::Error> {
         if access_key == self.own.access_key() {
             return Ok(Some(self.own.clone()));
         }
@@ -102,7 +102,7 @@ impl Identities {
             return Ok(Some(Identity::new(access_key, &sessions.keys.secret_key(access_key))));
         }
         let row = placement.identity_even_if_new(access_key, now() + REPLY_TIMEOUT).await?.filter(|row| row.enabled);
-        if let Some(row) = row.as_ref().filter(|row| row.generation == placement::imported_keys::GENERATION) {
+        if let Some(row) = row.as_ref().filter(|row| row.generation == control::directory::imported_keys::GENERATION) {
             let secret_key = imported_keys::fetch(placement, secret_keys, row, now() + REPLY_TIMEOUT).await?;
             return Ok(secret_key.map(|secret_key| Identity::new(access_key, &secret_key)));
         }
@@ -110,7 +110,7 @@ impl Identities {
     }
 
     /// The root group, unless only the node's own identity is accepted.
-    pub(crate) fn placement(&self) -> Option<&placement::Client> {
+    pub(crate) fn placement(&self) -> Option<&control::Client> {
         self.of_the_root.as_ref().map(|root| &root.placement)
     }
 
@@ -179,7 +179,7 @@ impl Identities {
             let present = self.find(&parent.access_key).await.map_err(rights_unknown)?;
             present.filter(|present| root.sessions.keys.fingerprint(present.secret_key()) == parent.fingerprint).ok_or_else(ended)?;
         }
-        let find = |directory: Result<Arc<Directory>, placement::Error>| -> S3Result<Option<Caller>> {
+        let find = |directory: Result<Arc<Directory>, control::Error>| -> S3Result<Option<Caller>> {
             let directory = directory.and_then(|directory| directory.trusted().map(|()| directory)).map_err(rights_unknown)?;
             let has_expired = grant.parent().is_some_and(|parent| directory.key_expiry(&parent.access_key).has_passed(wall_ms()));
             Ok(root.sessions.caller(grant, &directory, self.own.access_key()).filter(|_| !has_expired))
@@ -209,7 +209,7 @@ pub(crate) fn stray_token() -> S3Error {
 }
 
 /// 503 while the root group cannot say what a caller may do.
-pub(crate) fn rights_unknown(error: placement::Error) -> S3Error {
+pub(crate) fn rights_unknown(error: control::Error) -> S3Error {
     tracing::debug!(%error, "the holders of access keys are not known");
     s3_error!(ServiceUnavailable, "The rights of the access key cannot be looked up at this moment. Please try again.")
 }

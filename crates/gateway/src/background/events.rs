@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::feature;
 use metadata::events::Event;
-use placement::feature;
 use prometheus_client::metrics::gauge::Gauge;
 use protocol::GroupId;
 use runtime::sync::Semaphore;
@@ -19,8 +19,9 @@ use runtime::time;
 use s3s::StdError;
 
 use crate::Cluster;
-use crate::events::{Target, message};
+use crate::events::message;
 use crate::metrics::EventFigures;
+use keys::event_target::Target;
 use window::Window;
 
 /// How often a node looks at what it leads, and a task that waits to retry looks at its target.

@@ -13,11 +13,11 @@
 
 use crate::Cluster;
 use crate::blobs::copier::{Copier, MoveOutcome};
+use control::feature;
+use control::messages::relocation::{MoverPermit, MoverReport, Relocation, Urgency};
+use control::trust::{Basis, Purpose};
 use futures::StreamExt;
 use metadata::{StoredEntry, StoredPosition, Walks};
-use placement::feature;
-use placement::relocation::{MoverPermit, MoverReport, Relocation, Urgency};
-use placement::trust::{Basis, Purpose};
 use protocol::{ClassName, GroupId};
 use runtime::sync::Semaphore;
 use runtime::task::Task;
@@ -48,7 +48,7 @@ type MoveKind = (Urgency, ClassName);
 
 /// The movers of one node.
 pub(crate) struct Mover {
-    placement: placement::Client,
+    placement: control::Client,
     walks: Walks,
     copier: Copier,
     /// Counts bytes.
@@ -174,7 +174,7 @@ impl Mover {
         Ok(())
     }
 
-    async fn consult_root(&self) -> Result<(), placement::Error> {
+    async fn consult_root(&self) -> Result<(), control::Error> {
         let asked = now();
         let relocation = self.placement.relocation_for_moves(asked + REPLY_TIMEOUT).await?;
         self.state().relocation = relocation.clone();

@@ -6,10 +6,10 @@
 //! - This node's clock has no say: notes bear cluster time.
 
 use crate::buckets::REPLY_TIMEOUT;
+use control::feature;
 use futures::future::join_all;
 use metadata::tiers::{TierClock, VERSIONS_MAX};
 use metadata::{BucketRef, Extra, Walks};
-use placement::feature;
 use protocol::{GroupId, Record};
 use runtime::jobs::RoundFailure;
 use runtime::time::{now, sleep};
@@ -25,7 +25,7 @@ const NOTE_BYTES: usize = 64;
 
 /// The reads of one gateway that no partition knows of yet.
 pub(crate) struct ReadNotes {
-    placement: placement::Client,
+    placement: control::Client,
     walks: Walks,
     day_ms: u64,
     unsent: Mutex<UnsentNotes>,
@@ -47,7 +47,7 @@ impl UnsentNotes {
 }
 
 impl ReadNotes {
-    pub fn new(placement: placement::Client, walks: Walks, day_ms: u64) -> ReadNotes {
+    pub fn new(placement: control::Client, walks: Walks, day_ms: u64) -> ReadNotes {
         ReadNotes { placement, walks, day_ms, unsent: Mutex::default() }
     }
 

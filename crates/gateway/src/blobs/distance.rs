@@ -1,7 +1,7 @@
 //! Where slots lie, as seen from this gateway. That tells a slow drive from a slow link, which a hedge would only load further.
 
 use crate::Cluster;
-use placement::LiveMap;
+use control::LiveMap;
 use protocol::{NodeId, SlotPlace};
 use std::sync::Arc;
 

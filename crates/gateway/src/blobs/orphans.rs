@@ -8,8 +8,8 @@
 //! records already hold, under other keys. So asking the blob's home is not enough.
 
 use crate::Cluster;
+use control::trust::{Basis, Purpose};
 use metadata::{Error, Partitions};
-use placement::trust::{Basis, Purpose};
 use protocol::{BlobId, VolumeId};
 use runtime::sync::{Notify, Receiver, Sender, channel};
 use runtime::task::Task;

@@ -19,10 +19,10 @@ use super::reads::{ActiveRead, Reads};
 use super::suspects::Suspects;
 use super::throttle::{Throttle, Ticket};
 use crate::Cluster;
-use crate::encryption::keys::ObjectKey;
 use crate::memory::admission::Admission;
 use crate::memory::share::Share;
 use bytes::Bytes;
+use keys::object_keys::ObjectKey;
 use loads::DriveLoads;
 use metadata::BucketRef;
 use protocol::limits::SHARD_BLOCK_BYTES;
@@ -97,7 +97,7 @@ pub enum Error {
     #[error(transparent)]
     Metadata(metadata::Error),
     #[error(transparent)]
-    Placement(placement::Error),
+    Placement(control::Error),
 }
 
 impl ReadPath {

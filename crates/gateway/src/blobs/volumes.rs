@@ -11,10 +11,10 @@ use super::distance::Surroundings;
 use super::rotation::{OPEN_MIN, Rotation, WriteLoads, is_large};
 use super::suspects::{SUSPICION, Suspects};
 use crate::Cluster;
+use control::messages::relocation::Relocation;
 use erasure::Code;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use placement::relocation::Relocation;
 use protocol::layout::SlotAddress;
 use protocol::{ClassName, DriveId, Epoch, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::probe::waypoint;
@@ -129,15 +129,15 @@ pub enum Error {
     #[error("the volume is being reconfigured")]
     Changing,
     #[error(transparent)]
-    Placement(placement::Error),
+    Placement(control::Error),
 }
 
-impl From<placement::Error> for Error {
-    fn from(error: placement::Error) -> Error {
+impl From<control::Error> for Error {
+    fn from(error: control::Error) -> Error {
         match error {
-            placement::Error::CannotPlace { scheme, missing } => Error::CannotPlace { scheme, missing },
+            control::Error::CannotPlace { scheme, missing } => Error::CannotPlace { scheme, missing },
             // Mostly a volume was sealed, or a drive declared lost, between the choice and its entry. The client is not at fault.
-            placement::Error::Refused(why) => Error::Refused(why),
+            control::Error::Refused(why) => Error::Refused(why),
             other => Error::Placement(other),
         }
     }
@@ -188,7 +188,7 @@ impl Volumes {
             self.spread();
             return Ok(volume);
         }
-        let busy = |_| Error::Placement(placement::Error::Busy);
+        let busy = |_| Error::Placement(control::Error::Busy);
         let _asking = runtime::time::timeout_at(deadline, self.asking.lock()).await.map_err(busy)?;
         // Another blob may have asked meanwhile.
         if let Some(volume) = self.choose(blob_bytes, failed, true) {
@@ -232,7 +232,7 @@ impl Volumes {
         if counts(&self.state()) {
             return Ok(());
         }
-        let busy = |_| Error::Placement(placement::Error::Busy);
+        let busy = |_| Error::Placement(control::Error::Busy);
         let _asking = runtime::time::timeout_at(deadline, self.asking_for_room.lock()).await.map_err(busy)?;
         if counts(&self.state()) {
             return Ok(());
@@ -240,8 +240,8 @@ impl Volumes {
         match self.cluster.placement.volume_unless_busy(deadline).await {
             Ok(volume) if volume.state == VolumeState::Building => self.open_in_background(Some(volume)),
             // The root leader has found drives with room, and has no volume on them yet.
-            Ok(_) | Err(placement::Error::Busy | placement::Error::Refused(_)) => {}
-            Err(placement::Error::CannotPlace { missing, .. }) if !placement::scheme_choice::names_a_full_drive(&missing) => {}
+            Ok(_) | Err(control::Error::Busy | control::Error::Refused(_)) => {}
+            Err(control::Error::CannotPlace { missing, .. }) if !control::policy::scheme_choice::names_a_full_drive(&missing) => {}
             Err(error) => return Err(error.into()),
         }
         self.state().writable_until = Some(runtime::time::now() + ANSWER_COUNTS);
@@ -348,7 +348,7 @@ impl Volumes {
         // The calls outlast the build, so that running out of time is never taken for their failure.
         let failures = runtime::time::timeout_at(deadline, self.open_slots(volume, room, deadline + TICK)).await;
         let Some(failures) = failures.ok().filter(|_| runtime::time::now() < deadline) else {
-            return Err((Vec::new(), Error::Placement(placement::Error::Busy)));
+            return Err((Vec::new(), Error::Placement(control::Error::Busy)));
         };
         let (mut broken, mut reasons) = (Vec::new(), Vec::new());
         for (index, error) in failures {
@@ -437,11 +437,11 @@ impl Volumes {
             Busy => {}
             Drive { .. } => {
                 self.suspects.suspect_drive(place.drive, SUSPICION);
-                report(placement::service::DRIVE_AWAY);
+                report(control::messages::leader::DRIVE_AWAY);
                 self.forget(volume.id);
             }
             Sealed { .. } | Full => {
-                report(if matches!(error, Full) { placement::service::FULL } else { "sealed" });
+                report(if matches!(error, Full) { control::messages::leader::FULL } else { "sealed" });
                 self.forget(volume.id);
             }
             NotFound | Corrupt { .. } => {
@@ -505,7 +505,7 @@ fn control_target(place: SlotPlace) -> Target {
 
 /// Whether a volume that is Building was never sealed: none of its slots has anything.
 fn is_new(volume: &Volume) -> bool {
-    volume.epoch == placement::root::volumes::FIRST
+    volume.epoch == control::root::volumes::FIRST
 }
 
 /// A slot's number. Volumes have at most [`protocol::limits::SLOTS_MAX`] slots.

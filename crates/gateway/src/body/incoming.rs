@@ -9,7 +9,6 @@
 use super::buffer::{BlobBuffer, BlobBytes};
 use super::digest::{Digests, ExpectedDigests, VerifiedDigests};
 use super::hashing::{HashingThreads, OffloadedMd5};
-use crate::encryption::cipher::{CHUNK_BYTES, Encryptor, chunks_per_blob};
 use crate::gate::framing::Framing;
 use crate::http::facts::RequestFacts;
 use crate::memory::transfers::Arrival;
@@ -17,6 +16,7 @@ use crate::tenants::tenant::Tenant;
 use bytes::Bytes;
 use futures::stream::{BoxStream, Peekable};
 use futures::{StreamExt, TryStreamExt};
+use keys::cipher::{CHUNK_BYTES, Encryptor, chunks_per_blob};
 use s3s::dto::StreamingBlob;
 use s3s::{S3Error, S3Result, StdError, TrailingHeaders, s3_error};
 use std::pin::Pin;

@@ -10,9 +10,9 @@
 
 use super::{REPLY_TIMEOUT, Steps, reference};
 use crate::error;
+use control::{Bucket, BucketState};
 use futures::StreamExt;
 use metadata::{BucketRef, Partitions, Visit};
-use placement::{Bucket, BucketState};
 use runtime::probe::waypoint;
 use runtime::time::{self, Instant};
 use s3s::S3Result;
@@ -59,7 +59,7 @@ fn due<'a>(seen: &mut BTreeMap<String, (u64, Instant)>, unfinished: &'a [Bucket]
 }
 
 impl Steps {
-    async fn unfinished(&self) -> Result<Vec<Bucket>, placement::Error> {
+    async fn unfinished(&self) -> Result<Vec<Bucket>, control::Error> {
         let mut all: Vec<Bucket> = Vec::new();
         loop {
             let after = all.last().map_or("", |bucket| bucket.name.as_str());
@@ -119,7 +119,7 @@ impl Steps {
         }
         // The root group refuses if the rows were those of a later attempt at the same bucket.
         match self.placement.finish_delete_bucket(&creating.name, creating.attempt, true, deadline).await {
-            Err(placement::Error::NoSuchBucket) => return Err(error::of_placement(placement::Error::StaleAttempt)),
+            Err(control::Error::NoSuchBucket) => return Err(error::of_placement(control::Error::StaleAttempt)),
             finished => finished.map_err(error::of_placement)?,
         }
         tracing::error!(id = %creating.id, "partitions hold a bucket that the root group has forgotten; its rows stay, and its id is skipped");

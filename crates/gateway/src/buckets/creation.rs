@@ -3,7 +3,7 @@
 use super::{REPLY_TIMEOUT, Steps, half_done, reference};
 use crate::error;
 use access::AccountId;
-use placement::{Bucket, BucketAccess, feature};
+use control::{Bucket, BucketAccess, feature};
 use runtime::probe::waypoint;
 use runtime::time::{Instant, now};
 use s3s::{S3ErrorCode, S3Result, s3_error};
@@ -36,7 +36,7 @@ impl Steps {
             let begun = self.placement.begin_bucket(name, owner, runtime::time::wall_ms(), settings.clone(), deadline).await;
             let bucket = match begun {
                 Ok(bucket) => bucket,
-                Err(placement::Error::BucketExists { owner: other }) if AccountId::of_bucket_owner(&other) == owner => {
+                Err(control::Error::BucketExists { owner: other }) if AccountId::of_bucket_owner(&other) == owner => {
                     return Err(s3_error!(
                         BucketAlreadyOwnedByYou,
                         "Your previous request to create the named bucket succeeded and you already own it."
@@ -61,7 +61,7 @@ impl Steps {
         waypoint("bucket-creation-open-everywhere").await;
         match self.placement.finish_create_bucket(name, bucket.attempt, deadline).await {
             // Another creation overtook this one and what it made was deleted since, or it was taken back.
-            Err(placement::Error::NoSuchBucket) => return Err(error::of_placement(placement::Error::StaleAttempt)),
+            Err(control::Error::NoSuchBucket) => return Err(error::of_placement(control::Error::StaleAttempt)),
             finished => finished.map_err(|error| half_done(error::of_placement(error), WHAT))?,
         }
         waypoint("bucket-creation-live").await;

@@ -4,8 +4,8 @@
 
 use super::{REPLY_TIMEOUT, Steps, half_done, is_unavailable, reference, unknown};
 use crate::error;
+use control::Bucket;
 use metadata::{Partitions, Visit};
-use placement::Bucket;
 use runtime::probe::waypoint;
 use runtime::time::{self, Instant};
 use s3s::{S3Error, S3Result, s3_error};
@@ -38,7 +38,7 @@ impl Steps {
     async fn try_close(&self, name: &str, begun: &mut bool) -> S3Result<Option<Bucket>> {
         let deadline = time::now() + REPLY_TIMEOUT;
         let bucket = self.placement.begin_delete_bucket(name, deadline).await;
-        *begun |= matches!(bucket, Ok(_) | Err(placement::Error::Unknown(_)));
+        *begun |= matches!(bucket, Ok(_) | Err(control::Error::Unknown(_)));
         let bucket = bucket.map_err(error::of_placement)?;
         waypoint("bucket-deletion-begun").await;
         let empty = self.metadata.close_bucket(&reference(&bucket), bucket.attempt, deadline).await.map_err(error::of_metadata)?;
@@ -104,7 +104,7 @@ impl Steps {
         }
         waypoint("bucket-deletion-reopened-everywhere").await;
         match self.placement.finish_delete_bucket(&bucket.name, bucket.attempt, false, deadline).await {
-            Ok(()) | Err(placement::Error::StaleAttempt) => Ok(()),
+            Ok(()) | Err(control::Error::StaleAttempt) => Ok(()),
             Err(error) => Err(error::of_placement(error)),
         }
     }

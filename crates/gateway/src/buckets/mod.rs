@@ -17,8 +17,8 @@ mod spreading;
 pub mod takeover;
 
 use crate::{Cluster, error};
+use control::{Bucket, BucketAccess};
 use metadata::BucketRef;
-use placement::{Bucket, BucketAccess};
 use protocol::{Lifecycle, Versioning};
 use runtime::sync::oneshot;
 use runtime::task::{Task, TaskSet};
@@ -45,7 +45,7 @@ pub(crate) struct Buckets {
 /// The steps of the changes. They are cancelled with the future that awaits them.
 #[derive(Clone)]
 struct Steps {
-    placement: placement::Client,
+    placement: control::Client,
     metadata: metadata::Client,
 }
 

@@ -6,8 +6,8 @@
 use super::{REPLY_TIMEOUT, Steps, reference};
 use crate::error;
 use crate::replication::configuration::rules_of;
-use placement::replication::{AcceptedSender, ReplicationChange, SenderKind};
-use placement::{AccessPart, Bucket, BucketAccess, feature};
+use control::rows::replication::{AcceptedSender, ReplicationChange, SenderKind};
+use control::{AccessPart, Bucket, BucketAccess, feature};
 use runtime::time::{Instant, now};
 use s3s::S3Result;
 
@@ -15,9 +15,9 @@ use s3s::S3Result;
 #[derive(Debug, thiserror::Error)]
 pub enum SettingError {
     #[error("replication and imports need every node to run this release: {0}")]
-    Level(placement::Error),
+    Level(control::Error),
     #[error(transparent)]
-    Root(#[from] placement::Error),
+    Root(#[from] control::Error),
     #[error(
         "the change is stored, but has not reached all partitions of the bucket. A gateway will complete it; repeat the command to be sure"
     )]
@@ -27,7 +27,7 @@ pub enum SettingError {
 /// Let `access_key` write replicas or imported versions into `bucket`, where policies allow it to write. The bucket is ranked from then on.
 /// Safe to repeat. Refused for replicas unless versioning is enabled, and for imports after [`finish_import`].
 pub async fn accept(
-    placement: &placement::Client,
+    placement: &control::Client,
     metadata: &metadata::Client,
     bucket: &str,
     access_key: &str,
@@ -39,7 +39,7 @@ pub async fn accept(
 
 /// Undo [`accept`]. Returns whether the key was accepted. Its versions stay.
 pub async fn withdraw(
-    placement: &placement::Client,
+    placement: &control::Client,
     metadata: &metadata::Client,
     bucket: &str,
     access_key: &str,
@@ -51,12 +51,12 @@ pub async fn withdraw(
 }
 
 /// End the import into `bucket` for good. Safe to repeat.
-pub async fn finish_import(placement: &placement::Client, metadata: &metadata::Client, bucket: &str) -> Result<(), SettingError> {
+pub async fn finish_import(placement: &control::Client, metadata: &metadata::Client, bucket: &str) -> Result<(), SettingError> {
     apply(placement, metadata, &*placement.bucket_now(bucket, now() + REPLY_TIMEOUT).await?, ReplicationChange::FinishImport).await
 }
 
 async fn apply(
-    placement: &placement::Client,
+    placement: &control::Client,
     metadata: &metadata::Client,
     bucket: &Bucket,
     change: ReplicationChange,

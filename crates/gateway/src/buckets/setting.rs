@@ -32,7 +32,7 @@ impl Steps {
         }
         waypoint("versioning-set-everywhere").await;
         match self.placement.finish_set_versioning(name, begun.attempt, deadline).await {
-            Err(placement::Error::StaleAttempt) => return Ok(None),
+            Err(control::Error::StaleAttempt) => return Ok(None),
             finished => finished.map_err(|error| half_set(&error, VERSIONING))?,
         }
         waypoint("versioning-done").await;
@@ -50,7 +50,7 @@ impl Steps {
         }
         waypoint("lifecycle-set-everywhere").await;
         match self.placement.finish_set_lifecycle(name, attempt, deadline).await {
-            Err(placement::Error::StaleAttempt) => return Ok(None),
+            Err(control::Error::StaleAttempt) => return Ok(None),
             finished => finished.map_err(|error| half_set(&error, LIFECYCLE))?,
         }
         waypoint("lifecycle-done").await;
@@ -82,7 +82,7 @@ where
             None => {}
         }
     }
-    Err(half_set(&placement::Error::StaleAttempt, what))
+    Err(half_set(&control::Error::StaleAttempt, what))
 }
 
 /// Some partitions may have the setting, so the error must not claim that nothing changed.

@@ -8,8 +8,8 @@ use super::{Buckets, REPLY_TIMEOUT, Steps, TRIES_MAX, reference};
 use crate::error;
 use crate::events::configuration;
 use crate::values::lock;
+use control::{AccessPart, Bucket, BucketAccess, BucketState, BucketView, feature};
 use metadata::Protection;
-use placement::{AccessPart, Bucket, BucketAccess, BucketState, BucketView, feature};
 use protocol::BucketId;
 use runtime::time::{Instant, now};
 use s3s::{S3ErrorCode, S3Result};
@@ -49,7 +49,7 @@ impl Steps {
             }
             view = self.placement.bucket_view_now(&view.bucket.name, deadline).await.map_err(|error| unknown(&error))?;
         }
-        Err(unknown(&placement::Error::StaleAttempt))
+        Err(unknown(&control::Error::StaleAttempt))
     }
 
     async fn spread_once(&self, view: &BucketView, deadline: Instant) -> S3Result<()> {

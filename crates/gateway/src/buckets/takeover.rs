@@ -6,10 +6,10 @@ use super::{REPLY_TIMEOUT, Steps, reference};
 use crate::access_log::setting::Logging;
 use crate::error;
 use crate::replication::configuration;
-use crate::replication::remotes::RemoteKind;
 use access::AccountId;
-use placement::replication::ReplicationChange;
-use placement::{AccessPart, Bucket, BucketAccess, Tags};
+use control::rows::replication::ReplicationChange;
+use control::{AccessPart, Bucket, BucketAccess, Tags};
+use keys::remotes::RemoteKind;
 use protocol::{BucketId, Lifecycle, Versioning, wire};
 use runtime::time::now;
 use s3s::dto::ReplicationConfiguration;
@@ -70,13 +70,7 @@ impl LinkRules {
 impl BucketChange {
     /// Changes the bucket `name`, unless another account than `owner` has it. After an error the change may still take effect.
     #[runtime::boxed]
-    pub async fn apply(
-        self,
-        placement: &placement::Client,
-        metadata: &metadata::Client,
-        name: &str,
-        owner: AccountId,
-    ) -> Result<(), String> {
+    pub async fn apply(self, placement: &control::Client, metadata: &metadata::Client, name: &str, owner: AccountId) -> Result<(), String> {
         let steps = Steps { placement: placement.clone(), metadata: metadata.clone() };
         steps.take_over(name, owner, self).await.map_err(|error| text_of(&error))
     }

@@ -11,8 +11,8 @@ pub mod rules;
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::BucketAccess;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header, request};
-use placement::BucketAccess;
 use s3s::path::S3Path;
 use s3s::{Body, HttpResponse, S3ErrorCode};
 
@@ -31,7 +31,7 @@ const VARY: &str = "Origin, Access-Control-Request-Headers, Access-Control-Reque
 
 /// What CORS needs to know of a request to a bucket or an object.
 pub struct CrossOrigin<'a> {
-    placement: &'a placement::Client,
+    placement: &'a control::Client,
     screen: &'a Screen,
     path: S3Path,
     is_preflight: bool,
@@ -45,7 +45,7 @@ pub struct CrossOrigin<'a> {
 
 impl<'a> CrossOrigin<'a> {
     /// `None`: the request addresses no bucket, or no rule could change its answer.
-    pub fn of(head: &request::Parts, hosts: &Hosts, placement: &'a placement::Client, screen: &'a Screen) -> Option<CrossOrigin<'a>> {
+    pub fn of(head: &request::Parts, hosts: &Hosts, placement: &'a control::Client, screen: &'a Screen) -> Option<CrossOrigin<'a>> {
         if !head.headers.contains_key(header::ORIGIN) && !matches!(head.method, Method::OPTIONS | Method::GET | Method::HEAD) {
             return None;
         }
@@ -55,7 +55,7 @@ impl<'a> CrossOrigin<'a> {
     }
 
     /// Of a request for `path`, which must name a bucket.
-    pub fn at(head: &request::Parts, path: S3Path, placement: &'a placement::Client, screen: &'a Screen) -> CrossOrigin<'a> {
+    pub fn at(head: &request::Parts, path: S3Path, placement: &'a control::Client, screen: &'a Screen) -> CrossOrigin<'a> {
         let origin = head.headers.get(header::ORIGIN).cloned();
         let asked = head.headers.get(header::ACCESS_CONTROL_REQUEST_METHOD).and_then(|value| Method::from_bytes(value.as_bytes()).ok());
         let (method, headers) = (asked.unwrap_or_else(|| head.method.clone()), asked_headers(&head.headers));
@@ -122,7 +122,7 @@ impl<'a> CrossOrigin<'a> {
         let _turn = turn.map_err(|_| Refusal::new(S3ErrorCode::SlowDown, "Please reduce your request rate."))?;
         match self.placement.bucket_view(self.bucket(), deadline).await {
             Ok(view) => Ok(Some(view.access)),
-            Err(placement::Error::NoSuchBucket) => Ok(None),
+            Err(control::Error::NoSuchBucket) => Ok(None),
             // No details: the client is not authenticated.
             Err(_) => Err(Refusal::new(S3ErrorCode::ServiceUnavailable, "The CORS rules cannot be looked up now. Please try again.")),
         }
@@ -192,7 +192,7 @@ mod tests {
             // It does not listen and has no peers.
             let (secret, listen) = (Secret(b"secret".as_slice().into()), "127.0.0.1:0".parse().unwrap());
             let rpc = Rpc::new(Settings { node: NodeId(1), cluster: ClusterId(7), secret, listen, peers: Default::default() });
-            let placement = placement::Client::new(rpc.clone(), consensus::Client::new(rpc, Vec::new()));
+            let placement = control::Client::new(rpc.clone(), consensus::Client::new(rpc, Vec::new()));
             let identities = Identity::new("key", "secret").into();
             let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
             let screen = Screen::new(&gate, crate::tenants::Tenants::new(1, Default::default()));

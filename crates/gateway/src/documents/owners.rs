@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use access::{AccountId, Acl, CanonicalId};
-use placement::{BucketView, Directory};
+use control::{BucketView, Directory};
 use s3s::dto::{Initiator, Owner};
 use s3s::{S3Result, s3_error};
 

@@ -2,11 +2,11 @@
 //!
 //! Always holds: no error repeats a customer's key. An empty header counts as absent.
 
-use super::keys::Key;
 use crate::error::details::{self, invalid_argument};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue, StatusCode};
+use keys::object_keys::Key;
 use md5::{Digest, Md5};
 use protocol::encryption::{BucketEncryption, DEFAULT_KEY, Form, is_key_name};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -171,4 +171,20 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> S3Result<Option<&'a str>> {
 /// 400 that names the header, but not its value.
 pub fn invalid(name: &str, message: &str) -> S3Error {
     details::with(S3Error::with_message(S3ErrorCode::InvalidArgument, message.to_owned()), &[("ArgumentName", name)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_named_by_name_alias_or_arn() {
+        for id in ["pay", "alias/pay", "arn:aws:kms:us-east-1:000000000001:key/pay", "arn:aws:kms:r:1:alias/pay"] {
+            assert_eq!(key_name(Some(id)).unwrap(), "pay");
+        }
+        assert_eq!([None, Some("alias/aws/s3")].map(|id| key_name(id).unwrap()), ["s3", "s3"]);
+        for id in ["a b", "alias/", "arn:aws:s3:::pay", &"x".repeat(300)] {
+            assert!(key_name(Some(id)).is_err(), "{id}");
+        }
+    }
 }

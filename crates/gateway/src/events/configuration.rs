@@ -1,17 +1,17 @@
 //! S3's NotificationConfiguration to rules, and back.
 
 use access::AccountId;
+use control::BucketAccess;
 use metadata::events::{EventKind, EventRule, EventRules, KeyEnd, RULES_MAX};
 use percent_encoding::percent_decode_str;
-use placement::BucketAccess;
 use protocol::limits::KEY_BYTES_MAX;
 use protocol::wire;
 use s3s::dto::*;
 use s3s::{S3Error, S3Result, s3_error};
 
 use super::minio;
-use super::target::Target;
 use crate::error::details::{in_rule, invalid_argument};
+use keys::event_target::Target;
 
 const ID_BYTES_MAX: usize = 255;
 /// Of all rules of a bucket, as they are stored.

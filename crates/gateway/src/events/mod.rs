@@ -1,12 +1,10 @@
-//! Event notifications: the operator's targets, the configurations of buckets, and messages. `background/events.rs` posts them.
+//! Event notifications: the configurations of buckets, and messages. `background/events.rs` posts them.
 //!
 //! Always holds: the store connects only to addresses that the operator gave. An S3 client names a target of the bucket's account.
 
-mod authorization;
 pub(crate) mod configuration;
 pub(crate) mod message;
 pub(crate) mod minio;
-pub(crate) mod target;
 
+pub use keys::event_target::{Target, Webhook};
 pub use minio::MINIO_PREFIX;
-pub use target::{Target, Webhook};

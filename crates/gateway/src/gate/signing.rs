@@ -22,7 +22,7 @@ use time::{OffsetDateTime, PrimitiveDateTime};
 use super::query::Query;
 use super::refusal::Refusal;
 use crate::auth::identity::{Identity, UNKNOWN};
-use crate::auth::secret_keys::mac;
+use keys::secret_keys::mac;
 
 pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// S3's message for a wrong signature.

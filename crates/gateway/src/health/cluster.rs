@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use control::messages::tally::{ReadableDrive, TallyRequest, VolumeTally};
+use control::policy::scheme_choice::Exclusion;
+use control::policy::stand_in::StandInRules;
+use control::{Error, LiveMap, MapDrive, Membership};
 use metadata::{Partitions, Visit};
-use placement::scheme_choice::Exclusion;
-use placement::stand_in::StandInRules;
-use placement::tally::{ReadableDrive, TallyRequest, VolumeTally};
-use placement::{Error, LiveMap, MapDrive, Membership};
 use protocol::{ClassName, DriveId, VolumeId};
 use runtime::time::{Instant, now, since};
 

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use access::{AccountId, Caller, GivenValues};
 use bytes::Bytes;
+use control::feature;
 use http::{HeaderMap, HeaderValue, Method, Request, header, request};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use percent_encoding::utf8_percent_encode;
-use placement::feature;
 use runtime::time::{now, wall_ms};
 use s3s::{Body, HttpResponse, S3ErrorCode, S3Result, s3_error};
 use serde::{Deserialize, Serialize};
@@ -64,7 +64,7 @@ pub(super) struct RoleProof {
 /// For whom a request is made. The admin port has authenticated it.
 pub enum ConsoleCaller {
     User(KeyProof),
-    /// An operator, as the root of `account`. `token` is its [voucher](crate::admin::is_vouched), if it has one.
+    /// An operator, as the root of `account`. `token` is its [voucher](keys::operators::is_vouched), if it has one.
     Operator {
         account: AccountId,
         token: Option<String>,
@@ -103,7 +103,7 @@ impl KeyProof {
         Some((role.name.split_once('/')?.0, role.grant.expires_s * 1000))
     }
 
-    /// For a role: the [voucher](crate::admin::is_vouched) of its sign-on.
+    /// For a role: the [voucher](keys::operators::is_vouched) of its sign-on.
     pub fn voucher(&self) -> Option<&str> {
         let Proof::Role(role) = &self.0 else { return None };
         Some(&role.voucher)
@@ -128,7 +128,7 @@ impl ConsoleEntry {
             Proof::Role(role) => return self.role_holder(role).await,
         };
         let Some(identity) = self.proved(parent).await? else { return Ok(None) };
-        self.0.gate.identities.caller(identity.access_key(), None, placement::SignedApi::S3).await.map(Some)
+        self.0.gate.identities.caller(identity.access_key(), None, control::SignedApi::S3).await.map(Some)
     }
 
     /// The client's address, and the condition keys that follow from its connection.
@@ -292,7 +292,7 @@ impl ConsoleEntry {
         &self.0.gate.identities.sessions().expect("a started gateway has a root group").keys
     }
 
-    pub(super) fn placement(&self) -> &placement::Client {
+    pub(super) fn placement(&self) -> &control::Client {
         self.0.gate.identities.placement().expect("a started gateway has a root group")
     }
 }

@@ -5,21 +5,21 @@
 use std::sync::Arc;
 
 use access::Caller;
+use control::Directory;
 use http::HeaderMap;
-use placement::Directory;
 use runtime::time::{now, wall_ms};
 use s3s::S3Result;
 
 use super::admin_port::AdminClient;
 use super::console::{ConsoleEntry, KeyProof, Proof, RoleProof};
 use super::proxies;
-use crate::auth::admin_token::AdminScope;
 use crate::auth::identity::rights_unknown;
-use crate::auth::oidc::{CodeRequest, Jwt, ProviderTokens, SessionNames, SignOn, SignOnError};
-use crate::auth::operators::is_vouched;
 use crate::auth::sessions::{Origin, SessionGrant};
 use crate::auth::sts::{Circumstances, Sts};
 use crate::buckets::REPLY_TIMEOUT;
+use keys::admin_token::AdminScope;
+use keys::oidc::{CodeRequest, Jwt, ProviderTokens, SessionNames, SignOn, SignOnError};
+use keys::operators::is_vouched;
 
 /// A user whose ID token was verified.
 #[non_exhaustive]
@@ -86,7 +86,7 @@ impl ConsoleEntry {
         if proof.grant.check_expiry(wall_ms()).is_err() {
             return Ok(None);
         }
-        let find = |directory: Result<Arc<Directory>, placement::Error>| -> S3Result<Option<Arc<Caller>>> {
+        let find = |directory: Result<Arc<Directory>, control::Error>| -> S3Result<Option<Arc<Caller>>> {
             let directory = directory.and_then(|directory| directory.trusted().map(|()| directory)).map_err(rights_unknown)?;
             Ok(sessions.caller(&proof.grant, &directory, "").filter(|_| is_vouched(&directory, &proof.voucher)).map(Arc::new))
         };

@@ -65,7 +65,7 @@ pub(super) fn question(head: &request::Parts, hosts: &Hosts) -> Option<HealthChe
 }
 
 /// Whether the bucket `minio` is known to exist.
-pub(super) async fn has_bucket(placement: Option<&placement::Client>, screen: &Screen) -> bool {
+pub(super) async fn has_bucket(placement: Option<&control::Client>, screen: &Screen) -> bool {
     let (Some(placement), deadline) = (placement, now() + LOOKUP_WAIT) else { return false };
     let Ok(_turn) = screen.anonymous_turn(placement, BUCKET, LOOKUP_WAIT).await else { return false };
     placement.bucket_view(BUCKET, deadline).await.is_ok()

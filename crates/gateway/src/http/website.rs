@@ -120,7 +120,7 @@ impl PageRequest<'_> {
         response
     }
 
-    async fn fetch_website(&self, placement: &placement::Client, bucket: &str) -> Result<Website, PageError> {
+    async fn fetch_website(&self, placement: &control::Client, bucket: &str) -> Result<Website, PageError> {
         let view = self.edge.dispatch.screen.fetch(placement, bucket, true).await?;
         if view.outdated {
             return Err(s3_error!(ServiceUnavailable).into());

@@ -6,9 +6,9 @@
 //! Always holds: a document that cannot be read is never taken for one without such a key.
 
 use access::AccountId;
-use placement::accounts::StoredPolicy;
-use placement::iam::{AccountPolicy, Profile};
-use placement::{Directory, Row};
+use control::directory::accounts::StoredPolicy;
+use control::directory::iam::{AccountPolicy, Profile};
+use control::{Directory, Row};
 use serde_json::Value;
 
 /// How much of a policy's text a finding repeats.

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use access::AccountId;
-use placement::Directory;
+use control::Directory;
 use runtime::sync::watch;
 use runtime::task::Task;
 use runtime::time::timeout;

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::Bucket;
 use futures::StreamExt;
 use metadata::usage::UsageCounts;
 use metadata::{ListedVersion, UploadQuery, VersionQuery};
-use placement::Bucket;
 use protocol::{BucketId, GroupId};
 use runtime::sync::watch;
 use runtime::time::{Backoff, Instant, now, sleep};
@@ -126,7 +126,7 @@ async fn scan_bucket(cluster: &Cluster, bucket: Bucket, counts: Result<UsageCoun
 async fn scan_settings(cluster: &Cluster, name: &str) -> Result<(), ScanStop> {
     let view = match cluster.placement.bucket_view_now(name, deadline()).await {
         // It was deleted since it was listed, or is still being created.
-        Err(placement::Error::NoSuchBucket) => return Ok(()),
+        Err(control::Error::NoSuchBucket) => return Ok(()),
         fetched => fetched.map_err(failed(&format!("the settings of bucket {name}")))?,
     };
     if let Some(fault) = view.access.policy.as_deref().and_then(policies::fault) {

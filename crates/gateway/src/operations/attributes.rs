@@ -5,11 +5,11 @@
 use super::list::page_size;
 use super::{Operations, ResolvedVersion, check_key, etag, partition_deadline, set_checksums, signed, timestamp};
 use crate::body::digest;
-use crate::encryption::keys::ObjectName;
 use crate::error;
 use crate::error::details::invalid_argument;
 use crate::values::revision;
 use crate::values::version;
+use keys::object_keys::ObjectName;
 use protocol::Body;
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};

@@ -9,8 +9,8 @@ use crate::error::details::invalid_argument;
 use crate::gate::coverage::FIRST_REGION;
 use crate::permission::LateValues;
 use access::{Acl, Action, Ownership};
+use control::{BucketAccess, feature};
 use futures::{StreamExt, TryStreamExt, stream};
-use placement::{BucketAccess, feature};
 use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
@@ -164,7 +164,7 @@ impl Operations {
                 after = last.name.clone();
             }
             // One that is being deleted is there until it is removed.
-            let page: Vec<placement::Bucket> = page.into_iter().filter(|bucket| bucket.name.starts_with(&prefix)).collect();
+            let page: Vec<control::Bucket> = page.into_iter().filter(|bucket| bucket.name.starts_with(&prefix)).collect();
             found.extend(if is_filtered { self.listable_buckets(page).await? } else { page });
         }
         // As at MinIO. An empty list would tell a caller without any rights that the store is empty.
@@ -193,11 +193,11 @@ impl Operations {
     }
 
     /// Those of `buckets` that the caller may list.
-    async fn listable_buckets(&self, buckets: Vec<placement::Bucket>) -> S3Result<Vec<placement::Bucket>> {
-        let judge = |bucket: placement::Bucket| async move {
+    async fn listable_buckets(&self, buckets: Vec<control::Bucket>) -> S3Result<Vec<control::Bucket>> {
+        let judge = |bucket: control::Bucket| async move {
             match self.cluster.placement.bucket_view(&bucket.name, now() + REPLY_TIMEOUT).await {
                 Ok(view) => self.permit.may_list(&view).await.map(|may| may.then_some(bucket)),
-                Err(placement::Error::NoSuchBucket) => Ok(None),
+                Err(control::Error::NoSuchBucket) => Ok(None),
                 Err(other) => Err(error::of_placement(other)),
             }
         };

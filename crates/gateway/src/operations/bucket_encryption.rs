@@ -8,7 +8,7 @@ use crate::documents::supplement::{BlockedType, Supplement};
 use crate::encryption::blocked;
 use crate::encryption::headers::{self, AES256, KMS};
 use crate::error::details::malformed;
-use placement::{AccessPart, feature};
+use control::{AccessPart, feature};
 use protocol::encryption::BucketEncryption;
 use runtime::time::now;
 use s3s::dto::*;

@@ -6,7 +6,7 @@ use crate::documents::supplement::Supplement;
 use crate::documents::tags;
 use crate::error;
 use access::AccountId;
-use placement::feature;
+use control::feature;
 use protocol::limits::BUCKET_TAGS_MAX;
 use runtime::time::now;
 use s3s::dto::*;
@@ -69,12 +69,12 @@ impl Operations {
         self.require(feature::TAG_RESOURCE).await?;
         let changed = self.cluster.placement.change_bucket_tags(name, bucket.id, added, call.tag_keys.clone(), now() + REPLY_TIMEOUT).await;
         changed.map_err(|error| match error {
-            refused if refused.reason() == Some(placement::Reason::TooManyTags) => tags::too_many("Bucket", BUCKET_TAGS_MAX),
+            refused if refused.reason() == Some(control::Reason::TooManyTags) => tags::too_many("Bucket", BUCKET_TAGS_MAX),
             other => error::of_placement(other),
         })
     }
 
-    fn check_account_id(&self, call: &Supplement, bucket: &placement::Bucket) -> S3Result<()> {
+    fn check_account_id(&self, call: &Supplement, bucket: &control::Bucket) -> S3Result<()> {
         match call.account_id.as_deref().and_then(AccountId::parse) {
             Some(named) if named == AccountId::of_bucket_owner(&bucket.owner) || Some(named) == self.permit.account() => Ok(()),
             _ => Err(s3_error!(AccessDenied, "x-amz-account-id must be the account of the caller or of the bucket.")),

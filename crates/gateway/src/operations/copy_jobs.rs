@@ -11,10 +11,10 @@
 
 use super::retries::Call;
 use crate::blobs::write::StoredBody;
-use crate::encryption::keys::EtagKey;
 use crate::http::early_answer::CopiedBytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, maybe_done};
+use keys::object_keys::EtagKey;
 use protocol::encryption::Envelope;
 use runtime::rpc::flow::WORK_MAX;
 use runtime::sync::{Receiver, Sender, channel, oneshot};

@@ -3,7 +3,7 @@
 use super::{Operations, REPLY_TIMEOUT};
 use crate::cors::rules::{self, Rule};
 use crate::error::details;
-use placement::AccessPart;
+use control::AccessPart;
 use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};

@@ -5,15 +5,15 @@
 
 use super::{Operations, REPLY_TIMEOUT};
 use crate::encryption::blocked;
-use crate::encryption::cipher::Encryptor;
 use crate::encryption::headers::{self, CONTEXT, CUSTOMER, KEY_ID, METHOD, SOURCE_CUSTOMER, Wish};
-use crate::encryption::keys::{Error, EtagKey, ObjectKey, ObjectName};
-use crate::encryption::transit;
 use crate::error::details::invalid_argument;
 use crate::error::{self, SERVER_SIDE_ENCRYPTION};
+use control::{RingKey, feature};
 use http::HeaderMap;
+use keys::cipher::Encryptor;
+use keys::object_keys::{Error, EtagKey, ObjectKey, ObjectName};
+use keys::transit;
 use metadata::{Extra, Upload};
-use placement::{RingKey, feature};
 use protocol::encryption::{DEFAULT_KEY, Form, MasterKey};
 use runtime::time::now;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};

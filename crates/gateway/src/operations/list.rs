@@ -10,11 +10,11 @@
 use super::listed_metadata::{ListedKey, ListedMetadata};
 use super::{Operations, etag, partition_deadline, signed, timestamp};
 use crate::body::digest;
-use crate::encryption::keys::StoreKey;
 use crate::error::details::invalid_argument;
 use access::Acl;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use keys::object_keys::StoreKey;
 use metadata::{BucketRef, ListEntry, ListPage, ListQuery};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::limits::{KEY_BYTES_MAX, LIST_KEYS_MAX};
@@ -353,7 +353,7 @@ fn show(page: ListPage, escape: bool, owner: impl Fn(&Acl) -> Option<Owner>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::secret_keys::SecretKeys;
+    use keys::secret_keys::SecretKeys;
     use quickcheck::quickcheck;
 
     const HOME: Listing<'static> = Listing { bucket: "bucket", prefix: "home/", delimiter: Some("/") };

@@ -7,8 +7,8 @@
 //! listing fails.
 
 use access::{Action, ObjectFacts};
+use control::BucketView;
 use futures::{StreamExt, TryStreamExt, stream};
-use placement::BucketView;
 use protocol::encryption::Form;
 use protocol::record::Headers;
 use protocol::{Version, VersionId};

@@ -45,8 +45,6 @@ use crate::blobs::volumes::Volumes;
 use crate::blobs::write::WritePath;
 use crate::buckets::lifecycle_cache::LifecycleCache;
 use crate::buckets::{Buckets, REPLY_TIMEOUT, reference};
-use crate::encryption::keys::StoreKey;
-use crate::encryption::masters::MasterKeys;
 use crate::error;
 use crate::gate::operation::Operation;
 use crate::memory::admission::Admission;
@@ -62,9 +60,11 @@ use crate::values::version::{self, RequestedVersion};
 use crate::{Cluster, Settings};
 use access::ObjectFacts;
 use async_trait::async_trait;
+use control::{Bucket, BucketState, BucketView};
 use http::{HeaderMap, HeaderValue};
+use keys::masters::MasterKeys;
+use keys::object_keys::StoreKey;
 use metadata::BucketRef;
-use placement::{Bucket, BucketState, BucketView};
 use protocol::limits::{KEY_BYTES_MAX, USER_METADATA_BYTES_MAX};
 use protocol::record::Headers;
 use protocol::{Body, Marker, Record, Revision, Version};
@@ -256,7 +256,7 @@ impl Operations {
         self.permitted(self.cluster.placement.bucket_view(name, deadline.min(now() + REPLY_TIMEOUT)).await).await
     }
 
-    async fn permitted(&self, fetched: Result<BucketView, placement::Error>) -> S3Result<BucketView> {
+    async fn permitted(&self, fetched: Result<BucketView, control::Error>) -> S3Result<BucketView> {
         let view = fetched.map_err(error::of_placement)?;
         if view.bucket.state == BucketState::Creating {
             return Err(error::no_such_bucket());
@@ -273,7 +273,7 @@ impl Operations {
         Ok(self.present_access(name, deadline).await?.bucket)
     }
 
-    /// Waits until the cluster has the level of `feature`, a constant of [`placement::feature`]. Fails with 501 while a node runs a
+    /// Waits until the cluster has the level of `feature`, a constant of [`control::feature`]. Fails with 501 while a node runs a
     /// release that lacks the feature, and with 503 if the level is not reached in time.
     async fn require(&self, feature: u32) -> S3Result<()> {
         self.cluster.placement.require_level_of(feature, now() + REPLY_TIMEOUT).await.map_err(error::of_level)

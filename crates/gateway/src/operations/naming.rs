@@ -3,8 +3,8 @@
 use super::{Operations, partition_deadline};
 use crate::error;
 use crate::values::version;
+use control::feature;
 use metadata::{BucketRef, Client, Error, FoundVersion, ListedVersion, Terms, VersionPage, VersionQuery};
-use placement::feature;
 use protocol::{RankedId, Revision, VersionId};
 use runtime::time::{Instant, now};
 use s3s::S3Result;

@@ -2,11 +2,12 @@
 
 use super::{Operations, REPLY_TIMEOUT};
 use crate::error;
-use crate::events::{Target, configuration, message, minio};
+use crate::events::{configuration, message, minio};
 use crate::gate::operation::Operation;
 use crate::gate::signing::Mechanism;
+use control::{AccessPart, feature};
+use keys::event_target::Target;
 use metadata::events::{EventKind, EventRules, Origin};
-use placement::{AccessPart, feature};
 use runtime::time::{now, wall_ms};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};

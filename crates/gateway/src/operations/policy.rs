@@ -4,8 +4,8 @@ use super::unset::not_set;
 use super::{Operations, REPLY_TIMEOUT};
 use crate::error;
 use access::{Kind, Ownership, PublicAccessBlock};
+use control::{AccessPart, feature};
 use http::{HeaderMap, HeaderValue, header};
-use placement::{AccessPart, feature};
 use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
@@ -143,12 +143,12 @@ impl Operations {
     }
 
     /// Change one setting of the incarnation in `view`. 501 while a node runs an older release.
-    pub(super) async fn set_access(&self, view: &placement::BucketView, part: AccessPart) -> S3Result<()> {
+    pub(super) async fn set_access(&self, view: &control::BucketView, part: AccessPart) -> S3Result<()> {
         self.require(feature::BUCKET_ACCESS).await?;
         let conflict = if matches!(part, AccessPart::Acl(_)) { error::acls_disabled } else { error::acl_against_ownership };
         match self.cluster.placement.set_bucket_access(&view.bucket.name, view.bucket.id, part, now() + REPLY_TIMEOUT).await {
-            Err(refused) if refused.reason() == Some(placement::Reason::AclsDisabled) => Err(conflict()),
-            Err(ref refused @ placement::Error::Refused(ref why)) if refused.reason() == Some(placement::Reason::InvalidPrincipal) => {
+            Err(refused) if refused.reason() == Some(control::Reason::AclsDisabled) => Err(conflict()),
+            Err(ref refused @ control::Error::Refused(ref why)) if refused.reason() == Some(control::Reason::InvalidPrincipal) => {
                 Err(s3_error!(MalformedPolicy, "{why}."))
             }
             set => set.map(|_| ()).map_err(error::of_placement),
@@ -156,7 +156,7 @@ impl Operations {
     }
 
     /// The public access block of a bucket and that of its account together.
-    pub(super) async fn block(&self, owner: access::AccountId, bucket: &placement::BucketAccess) -> S3Result<PublicAccessBlock> {
+    pub(super) async fn block(&self, owner: access::AccountId, bucket: &control::BucketAccess) -> S3Result<PublicAccessBlock> {
         let account = self.cluster.placement.directory(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?.account(owner);
         Ok(bucket.block.unwrap_or_default().stricter(account.map(|account| account.block).unwrap_or_default()))
     }

@@ -8,9 +8,9 @@ use crate::documents::tags;
 use crate::permission::LateValues;
 use crate::values::revision;
 use crate::values::version::{self, RequestedVersion};
+use control::feature;
 use http::{HeaderMap, StatusCode};
 use metadata::{BucketRef, Client, Terms, Time};
-use placement::feature;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
 

@@ -42,7 +42,7 @@ impl Operations {
                         .await
                         .map_err(|_| Error::TimeInDoubt)?;
                     // Clocks that have jumped ahead can only make it longer, by under 30 days.
-                    let is_usable = matches!(status.doubt, None | Some(placement::clock::ClockDoubt::Jumped));
+                    let is_usable = matches!(status.doubt, None | Some(control::clock::ClockDoubt::Jumped));
                     let clocks_ms = status.clocks_ms.filter(|_| is_usable).ok_or(Error::TimeInDoubt)?;
                     (time, was_in_doubt) = (Some(beside_own_clock(clocks_ms, clocks_ms)), true);
                     continue;
@@ -109,7 +109,7 @@ impl Operations {
     /// One try of a change that was decided in `view`. `None`: the version is no longer what the guard of `terms` saw.
     pub(super) async fn try_change<F, Fut>(
         &self,
-        view: &placement::BucketView,
+        view: &control::BucketView,
         key: &str,
         named: Option<RequestedVersion>,
         terms: &Terms,
@@ -155,5 +155,5 @@ impl Operations {
 fn beside_own_clock(reached_ms: u64, cluster_ms: u64) -> Time {
     let clock_ms = time::wall_ms();
     let (lesser_ms, greater_ms) = (reached_ms.min(clock_ms), cluster_ms.max(clock_ms));
-    Time { cluster_ms: if lesser_ms < placement::clock::FLOOR_MS { 0 } else { lesser_ms }, clock_ms: greater_ms }
+    Time { cluster_ms: if lesser_ms < control::clock::FLOOR_MS { 0 } else { lesser_ms }, clock_ms: greater_ms }
 }

@@ -5,7 +5,7 @@ use crate::error;
 use crate::error::details;
 use crate::website::configuration::Website;
 use crate::website::object_redirect;
-use placement::{AccessPart, feature};
+use control::{AccessPart, feature};
 use protocol::record::Headers;
 use runtime::time::now;
 use s3s::dto::*;

@@ -8,8 +8,8 @@ use access::{
     AccountId, Acl, Action, Ask, BucketFacts, Caller, Facts, Grant, Grantee, ObjectFacts, Ownership, Permission, PublicAccessBlock,
     Resource,
 };
+use control::BucketView;
 use metadata::{Initiator, Upload};
-use placement::BucketView;
 use protocol::BucketId;
 use remote::replica::ReplicaHeader;
 use runtime::time::now;
@@ -65,7 +65,7 @@ enum Holder {
 struct Client {
     caller: Arc<Caller>,
     head: Head,
-    placement: Option<placement::Client>,
+    placement: Option<control::Client>,
     /// See [`PolicyWaiver`](crate::admin::PolicyWaiver).
     waives_policy: bool,
 }
@@ -86,7 +86,7 @@ impl Permit {
         Permit { holder: Holder::Store(account), ..Permit::default() }
     }
 
-    pub(super) fn of_request(caller: Arc<Caller>, head: Head, placement: Option<placement::Client>, waives_policy: bool) -> Permit {
+    pub(super) fn of_request(caller: Arc<Caller>, head: Head, placement: Option<control::Client>, waives_policy: bool) -> Permit {
         let (operation, key) = (head.facts.operation, head.facts.path.get_object_key());
         let mut need = Need::of(operation, key, head.query.get("versionId"), head.header("x-amz-expected-bucket-owner"));
         need.actions.extend(actions::of_headers(operation, |name| head.header(name)));
@@ -466,7 +466,7 @@ impl Client {
 
     /// Whether the headers grant full control to `owner`, and nothing else. That opens no more than `bucket-owner-full-control` does.
     fn hands_over_to(&self, owner: AccountId) -> bool {
-        let Some(directory) = self.placement.as_ref().and_then(placement::Client::last_directory) else { return false };
+        let Some(directory) = self.placement.as_ref().and_then(control::Client::last_directory) else { return false };
         let Ok(Some(stated @ StatedAcl::Listed { .. })) = StatedAcl::of_headers(&self.head.headers) else { return false };
         stated.resolve(&Owners(directory), owner, owner).is_ok_and(|grants| grants.iter().all(|grant| *grant == Grant::full_control(owner)))
     }

@@ -10,8 +10,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use access::{AccountId, Caller, Principal};
+use control::BucketView;
 use http::{Extensions, HeaderMap, HeaderValue, Uri, header};
-use placement::BucketView;
 use runtime::sync::{Semaphore, SemaphorePermit};
 use runtime::time;
 use s3s::auth::{Credentials, S3Auth};
@@ -81,7 +81,7 @@ impl Screen {
                 if !self.identities.is_temporary(access_key) {
                     facts.connection.keep();
                 }
-                let caller = self.identities.caller(access_key, token, placement::SignedApi::S3).await?;
+                let caller = self.identities.caller(access_key, token, control::SignedApi::S3).await?;
                 facts.connection.keep();
                 facts.requester.get_or_init(|| caller.principal.arn());
                 // A command on this machine needs no TLS. The clients of a proxy, of the console and of shared links can be anywhere.
@@ -138,7 +138,7 @@ impl Screen {
         // The permit takes `head`, so check now. The result counts only for a request to a bucket.
         let owners_check = check_expected_owners(&head);
         let placement = self.identities.placement();
-        if !operation.only_reads() && placement.is_some_and(placement::Client::are_writes_paused) {
+        if !operation.only_reads() && placement.is_some_and(control::Client::are_writes_paused) {
             // The metadata would refuse it too, but only after its body was stored.
             return Err(s3_error!(
                 ServiceUnavailable,
@@ -230,7 +230,7 @@ impl Screen {
     }
 
     /// The bucket, possibly cached. It checks no permission.
-    pub async fn fetch(&self, placement: &placement::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
+    pub async fn fetch(&self, placement: &control::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
         let deadline = time::now() + REPLY_TIMEOUT;
         let _turn = if is_anonymous { self.anonymous_turn(placement, name, protocol::limits::PUT_WAIT).await? } else { None };
         placement.bucket_view(name, deadline).await.map_err(error::of_placement)
@@ -238,7 +238,7 @@ impl Screen {
 
     /// The permit that an unauthenticated caller's look-up of bucket `name` must hold. `None` if the bucket is cached, and `SlowDown` if no
     /// permit is free within `wait`.
-    pub async fn anonymous_turn(&self, placement: &placement::Client, name: &str, wait: Duration) -> S3Result<Option<SemaphorePermit<'_>>> {
+    pub async fn anonymous_turn(&self, placement: &control::Client, name: &str, wait: Duration) -> S3Result<Option<SemaphorePermit<'_>>> {
         if placement.cached_bucket(name).is_some() {
             return Ok(None);
         }

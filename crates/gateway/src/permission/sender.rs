@@ -8,8 +8,8 @@ use crate::error;
 use crate::error::details::invalid_argument;
 use crate::gate::operation::Operation;
 use crate::gate::signing::Mechanism;
-use placement::BucketView;
-use placement::replication::SenderKind;
+use control::BucketView;
+use control::rows::replication::SenderKind;
 use remote::replica::{FOREIGN_ID, HEADER, PROBE, ReplicaHeader, is_foreign_id};
 use s3s::{S3Result, s3_error};
 

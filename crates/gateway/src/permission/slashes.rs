@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use access::Caller;
-use placement::BucketView;
+use control::BucketView;
 use runtime::time::now;
 use s3s::dto::ObjectIdentifier;
 use s3s::{S3Error, S3Result, s3_error};

@@ -5,11 +5,11 @@
 
 use crate::documents::tags;
 use crate::error::details::{self, invalid_argument, malformed};
-use crate::replication::remotes::{Remote, RemoteKind};
 use crate::values::class;
 use access::AccountId;
+use control::{BucketAccess, Directory};
+use keys::remotes::{Remote, RemoteKind};
 use metadata::replication::{LINKS_MAX, RULES_MAX, ReplicationRule, ReplicationRules};
-use placement::{BucketAccess, Directory};
 use protocol::limits::KEY_BYTES_MAX;
 use protocol::wire;
 use s3s::dto::{self, ReplicationConfiguration};

@@ -9,9 +9,9 @@ use sha2::{Digest, Sha256};
 
 use crate::Cluster;
 use crate::blobs::read::{Error, ReadPath, Source};
-use crate::encryption::keys::ObjectName;
-use crate::encryption::masters::MasterKeys;
 use crate::memory::admission::Admission;
+use keys::masters::MasterKeys;
+use keys::object_keys::ObjectName;
 
 const READ_BYTES_MAX: usize = 4 << 20;
 /// How often a record is read whose blobs are gone. The mover may have replaced them.

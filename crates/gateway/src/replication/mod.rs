@@ -1,13 +1,13 @@
-//! Bucket replication: its configuration, its remotes, and the keys that a bucket accepts replicas from.
+//! Bucket replication: its configuration, and the keys that a bucket accepts replicas from.
 //! `background/replication/` sends the versions.
 
 pub(crate) mod clock;
 pub(crate) mod configuration;
 mod copy_headers;
 mod digests;
-pub mod remotes;
 
 pub use crate::buckets::replication::{SettingError, accept, finish_import, withdraw};
+pub use crate::released::remotes;
 pub use crate::values::encoded_words::decode as decode_words;
 pub use crate::values::text::shown as original_header;
 pub use configuration::rules_of;

@@ -17,7 +17,7 @@ mod tests;
 
 use crate::metrics::AccountFigures;
 use access::AccountId;
-use placement::tenants::RateLimit;
+use control::directory::tenants::RateLimit;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tenant::{Tenant, TenantRequest};

@@ -11,10 +11,10 @@
 
 use crate::buckets::reference;
 use access::AccountId;
+use control::Bucket;
+use control::directory::tenants::Quota;
 use metadata::usage::weight::WeighedUsage;
 use metadata::{BucketRef, Walks};
-use placement::Bucket;
-use placement::tenants::Quota;
 use protocol::BucketId;
 use runtime::sync;
 use runtime::time::{Instant, now, since, sleep_until, timeout_at};
@@ -72,7 +72,7 @@ struct OwnedBuckets {
 }
 
 pub(crate) struct Quotas {
-    placement: placement::Client,
+    placement: control::Client,
     walks: Walks,
     ledgers: Mutex<BTreeMap<QuotaScope, Arc<Ledger>>>,
 }
@@ -141,7 +141,7 @@ impl Patience {
 }
 
 impl Quotas {
-    pub fn new(placement: placement::Client, walks: Walks) -> Quotas {
+    pub fn new(placement: control::Client, walks: Walks) -> Quotas {
         Quotas { placement, walks, ledgers: Mutex::default() }
     }
 
@@ -199,8 +199,8 @@ impl Quotas {
             return Ok(creating);
         }
         match self.placement.bucket_now(name, deadline).await {
-            Ok(bucket) if bucket.state != placement::BucketState::Creating => Ok(creating),
-            Ok(_) | Err(placement::Error::NoSuchBucket) => Err(Error::Exceeded("buckets")),
+            Ok(bucket) if bucket.state != control::BucketState::Creating => Ok(creating),
+            Ok(_) | Err(control::Error::NoSuchBucket) => Err(Error::Exceeded("buckets")),
             Err(_) => Err(Error::Unknown),
         }
     }

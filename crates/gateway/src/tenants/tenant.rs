@@ -4,7 +4,7 @@ use super::Payer;
 use super::token_bucket::TokenBucket;
 use super::turns::{Lane, Scheduler, Turn};
 use crate::metrics::AccountCounters;
-use placement::tenants::RateLimit;
+use control::directory::tenants::RateLimit;
 use runtime::time;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,9 +1,9 @@
 //! Object lock as requests state it and replies show it. Pure. The partition decides what a lock allows.
 
 use crate::error::details::{invalid_argument, malformed};
+use control::BucketAccess;
 use http::{HeaderMap, HeaderValue};
 use metadata::{BucketLock, DefaultRetention, Lock, LockMode, Period, Retention};
-use placement::BucketAccess;
 use protocol::wire;
 use s3s::dto::{self, Timestamp, TimestampFormat};
 use s3s::{S3Result, s3_error};

@@ -1,16 +1,16 @@
 //! A whole cluster in this process: one node with six folders, every service, and the operations of S3 on top.
 
 use bytes::Bytes;
+use control::{Bootstrap, DriveHealth, Heartbeat};
 use futures::{Stream, StreamExt};
 use gateway::gate::Gate;
 use gateway::gate::target::Hosts;
 use gateway::http::{Edge, Limits};
 use gateway::identity::Identity;
-use gateway::secret_keys::SecretKeys;
 use gateway::{Operations, Settings};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use jepsen_like::s3::{Client, Credentials};
-use placement::{Bootstrap, DriveHealth, Heartbeat};
+use keys::secret_keys::SecretKeys;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, ROOT, Scheme};
 use runtime::net::TcpListener;
 use runtime::rpc::{Rpc, Secret};
@@ -37,7 +37,7 @@ pub const INLINE_BYTES: usize = 8 << 10;
 
 pub struct Cluster {
     pub operations: Operations,
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub metadata: metadata::Client,
     pub server: Arc<storage::Server>,
     /// What `operations` was made of.
@@ -56,9 +56,9 @@ pub fn secret_keys() -> SecretKeys {
 }
 
 /// Once a volume is sealed, the root leader holds writers back for up to 3 s until each drive has named its slots with room.
-async fn report_no_room(placement: placement::Client, count: u16) {
+async fn report_no_room(placement: control::Client, count: u16) {
     loop {
-        let drives = (0..count).map(|ordinal| placement::DriveRoom { drive: DriveId::at_bootstrap(NODE, ordinal), slots: Vec::new() });
+        let drives = (0..count).map(|ordinal| control::DriveRoom { drive: DriveId::at_bootstrap(NODE, ordinal), slots: Vec::new() });
         // A report that meets an election is followed by the next.
         let _ = placement.tell_room(drives.collect(), now() + Duration::from_secs(1)).await;
         sleep(Duration::from_millis(100)).await;
@@ -79,9 +79,9 @@ impl Cluster {
     /// The same on any number of folders.
     pub async fn start_on(drive_count: u16, partition: Arc<dyn consensus::StateMachine>) -> Cluster {
         let level = match partition.version() {
-            5 => placement::level::LEVEL_7,
-            6 => placement::level::LEVEL_8,
-            _ => placement::level::LEVEL,
+            5 => control::level::LEVEL_7,
+            6 => control::level::LEVEL_8,
+            _ => control::level::LEVEL,
         };
         let folders: Vec<TempDir> = (0..drive_count).map(|_| TempDir::new().unwrap()).collect();
         let rpc = Rpc::new(runtime::rpc::Settings {
@@ -107,7 +107,7 @@ impl Cluster {
         let partitions: Vec<GroupId> = (1..=3).map(GroupId).collect();
         let mut groups = vec![ROOT];
         groups.extend(&partitions);
-        let specs = placement::place_replicas(&map, &groups);
+        let specs = control::place_replicas(&map, &groups);
         let (server, failed) = storage::Server::open(&rpc, disks.clone()).await;
         assert!(failed.is_empty(), "{failed:?}");
         let server = Arc::new(server);
@@ -117,10 +117,10 @@ impl Cluster {
             .collect();
         // The election timeout of the product: a busy machine would exceed a shorter one.
         let settings = consensus::Settings { tick: Duration::from_millis(20), election_ticks: 50, ..consensus::Settings::default() };
-        let changes = placement::Changes::default();
+        let changes = control::Changes::default();
         let fed = changes.clone();
         let (host, failed) = consensus::Host::open_with(settings, rpc.clone(), host_drives, specs.clone(), move |group| {
-            if group == ROOT { fed.fed_by(Arc::new(placement::Root)) } else { partition.clone() }
+            if group == ROOT { fed.fed_by(Arc::new(control::Root)) } else { partition.clone() }
         })
         .await;
         assert!(failed.is_empty(), "{failed:?}");
@@ -128,7 +128,7 @@ impl Cluster {
         let bootstrap =
             Bootstrap { map, partitions, scheme: Scheme::ReedSolomon { k: 4, m: 2 }, best_effort: true, region: "us-east-1".into() };
         let service = placement::Service::start(rpc.clone(), Arc::new(host), bootstrap, changes, Duration::from_secs(600));
-        let placement = placement::Client::new(rpc.clone(), groups.clone());
+        let placement = control::Client::new(rpc.clone(), groups.clone());
         let clock_lag_ms = Arc::new(AtomicU64::new(0));
         let (pulse, lag_ms) = (server.clone(), clock_lag_ms.clone());
         let heart = placement.heartbeat(move || Heartbeat {

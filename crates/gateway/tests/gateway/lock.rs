@@ -2,9 +2,9 @@
 
 use crate::cluster::{Cluster, serve};
 use crate::unset::expect;
+use control::trust::{Basis, Distrust, Purpose};
+use control::{Directory, Doubt, Edit};
 use jepsen_like::s3::{Checksum, Client, Request};
-use placement::trust::{Basis, Distrust, Purpose};
-use placement::{Directory, Doubt, Edit};
 use protocol::GroupId;
 use runtime::process::block_on;
 
@@ -119,7 +119,7 @@ async fn malformed_locks_store_nothing(client: &Client) {
     expect_all(client, cases).await;
 }
 
-async fn no_version_goes_while_its_lock_may_be_lost(client: &Client, placement: &placement::Client) {
+async fn no_version_goes_while_its_lock_may_be_lost(client: &Client, placement: &control::Client) {
     let id = header(client, put("doubted"), "x-amz-version-id").await;
     let went_back: fn(GroupId) -> Doubt = |partition| Doubt::went_back(partition, protocol::NodeId(1), 0, 1);
     placement.set_uncompared_groups([protocol::ROOT].into());

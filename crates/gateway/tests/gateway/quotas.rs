@@ -3,10 +3,10 @@
 use crate::cluster::Cluster;
 use access::AccountId;
 use consensus::{Rows, RowsMut, StateMachine};
+use control::directory::tenants::Quota;
+use control::{Directory, Edit};
 use metadata::Partition;
 use metadata::commands::Query;
-use placement::tenants::Quota;
-use placement::{Directory, Edit};
 use runtime::process::block_on;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

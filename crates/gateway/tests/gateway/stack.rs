@@ -132,7 +132,7 @@ fn the_nodes_own_identity_wins_over_a_row_and_rows_are_taken_as_they_stand() {
         // One request at a time: it may expire between the two of `ask`.
         let client = Client::new(address, Credentials::new(other, secret_keys().of(&row)), "us-east-1");
         while code(&client, object("GET", "key")).await == TAKEN {
-            assert!(now() < began + placement::IDENTITY_AGE_MAX, "it is still taken");
+            assert!(now() < began + control::IDENTITY_AGE_MAX, "it is still taken");
             runtime::time::sleep(Duration::from_millis(50)).await;
         }
         assert_eq!(ask(other, &secret_keys().of(&row)).await, "InvalidAccessKeyId");

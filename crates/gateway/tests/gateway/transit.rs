@@ -3,13 +3,13 @@
 use crate::cluster::{Cluster, secret_keys, serve, with_headers};
 use crate::unset::expect;
 use bytes::Bytes;
-use gateway::encryption::keys::{ObjectName, StoreKey};
-use gateway::encryption::masters::MasterKeys;
-use gateway::encryption::transit::{Error, draw_master};
+use control::TransitEngine;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use jepsen_like::s3::Request;
-use placement::TransitEngine;
+use keys::masters::MasterKeys;
+use keys::object_keys::{ObjectName, StoreKey};
+use keys::transit::{Error, draw_master};
 use protocol::GroupId;
 use protocol::encryption::MasterKey;
 use runtime::net::TcpListener;
@@ -42,7 +42,7 @@ async fn answer(request: http::Request<Incoming>) -> http::Result<http::Response
     http::Response::builder().status(status).header("connection", "close").body(answer.to_string())
 }
 
-async fn mock_engine(placement: &placement::Client) -> (TransitEngine, NamedTempFile, Task<()>) {
+async fn mock_engine(placement: &control::Client) -> (TransitEngine, NamedTempFile, Task<()>) {
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let token = NamedTempFile::new().unwrap();
     std::fs::write(&token, "valid\n").unwrap();
@@ -71,7 +71,7 @@ async fn move_to(parts: &gateway::Cluster, next: &MasterKey) -> u32 {
             for entry in page.entries {
                 let name = ObjectName { bucket: "bucket", key: &entry.key };
                 let new = keys.rewrap(&entry.envelope, name, next).await.unwrap();
-                let opens_by_secret = gateway::encryption::plain::VersionKey::open(&StoreKey::new(&parts.secret_keys), &new, name).is_ok();
+                let opens_by_secret = keys::plain::VersionKey::open(&StoreKey::new(&parts.secret_keys), &new, name).is_ok();
                 assert_eq!(opens_by_secret, next.transit_key().is_none());
                 let change = metadata::Rewrap { row: entry.row, old: entry.envelope.object_key, new };
                 rewrapped += walks.rewrap(partition, vec![change], deadline()).await.unwrap();

@@ -4,8 +4,8 @@ mod plain_stores;
 
 use crate::cluster::{Cluster, secret_keys};
 use crate::unset::expect;
-use gateway::remotes::{Remote, RemoteKind};
 use jepsen_like::s3::{Checksum, Client, Credentials, Request};
+use keys::remotes::{Remote, RemoteKind};
 use metadata::Walks;
 use metadata::replication::{LinkStatus, Queue, TaskReport, TaskResult};
 use protocol::GroupId;
@@ -76,7 +76,7 @@ async fn serve(stream: Box<dyn Duplex>, calls: Sender<RemoteCall>, is_versioned:
 struct Link {
     client: Client,
     walks: Walks,
-    placement: placement::Client,
+    placement: control::Client,
     calls: Receiver<RemoteCall>,
     is_versioned: Arc<AtomicBool>,
 }

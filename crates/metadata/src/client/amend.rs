@@ -8,7 +8,7 @@ use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 
 use super::{Client, CommandOutcome, owner_of};
-use crate::commands::Command;
+use crate::format::commands::Command;
 use crate::{BucketRef, LockChange, TaggedVersion};
 
 impl Client {

@@ -4,8 +4,8 @@ use protocol::{GroupId, Revision};
 use runtime::time::Instant;
 
 use super::Client;
-use crate::commands::{Command, Query};
-use crate::events::{Backlog, Event, EventRules};
+use crate::format::commands::{Command, Query};
+use crate::machine::events::{Backlog, Event, EventRules};
 use crate::{BucketRef, Error};
 
 impl Client {

@@ -1,10 +1,10 @@
-//! The calls for the [holds](crate::hold) of backups. They need no session.
+//! The calls for the [holds](crate::machine::hold) of backups. They need no session.
 
 use protocol::GroupId;
 use runtime::time::Instant;
 
-use crate::commands::{Command, Query};
-use crate::hold::{HoldChange, Holds};
+use crate::format::commands::{Command, Query};
+use crate::machine::hold::{HoldChange, Holds};
 use crate::{Error, Walks};
 
 impl Walks {

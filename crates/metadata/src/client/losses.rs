@@ -1,11 +1,11 @@
-//! The calls for [lost objects](crate::losses). They need no session.
+//! The calls for [lost objects](crate::machine::losses). They need no session.
 
 use protocol::GroupId;
 use runtime::time::Instant;
 
-use crate::losses::{LossCommand, LossPage};
-use crate::queued::QueuedPage;
-use crate::short::{ShortCommand, ShortPage};
+use crate::machine::losses::{LossCommand, LossPage};
+use crate::machine::queued::QueuedPage;
+use crate::machine::short::{ShortCommand, ShortPage};
 use crate::{Error, PartitionCommand, PartitionQuery, PartitionReply, StoredPosition, Walks};
 
 impl Walks {

@@ -8,11 +8,11 @@ use runtime::time::Instant;
 use std::collections::BTreeMap;
 
 use super::{Client, batches_of, owner_of};
-use crate::batches::KeyBatches;
-use crate::commands::Query;
-use crate::events::Event;
-use crate::extra::Naming;
-use crate::naming::ASKED_MAX;
+use crate::client::batches::KeyBatches;
+use crate::format::commands::Query;
+use crate::format::extra::Naming;
+use crate::machine::events::Event;
+use crate::machine::naming::ASKED_MAX;
 use crate::{BucketRef, Error, FoundVersion, Walks};
 
 impl Client {

@@ -7,10 +7,11 @@ use protocol::{RankedId, Revision, VersionId};
 use runtime::time::Instant;
 
 use super::{Client, CommandOutcome, capped, check_partitions, enough};
-use crate::borders::ListedKeys;
-use crate::commands::{Command, Page, Query};
+use crate::client::borders::ListedKeys;
+use crate::client::merge;
 use crate::error::Reason;
-use crate::{BucketRef, Error, ListedVersion, Lock, Partitions, Range, TaggedVersion, VersionPage, VersionQuery, Visit, merge};
+use crate::format::commands::{Command, Page, Query};
+use crate::{BucketRef, Error, ListedVersion, Lock, Partitions, Range, TaggedVersion, VersionPage, VersionQuery, Visit};
 
 impl Client {
     /// Make the bucket ranked in each partition under `attempt`, for good, and say whether it takes replicas and imports from now on. The

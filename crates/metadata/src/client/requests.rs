@@ -7,13 +7,13 @@ use serde::de::DeserializeOwned;
 use std::time::Duration;
 
 use super::{Client, CommandOutcome, Wait, ranks};
-use crate::answers::{self, WithExtra};
-use crate::command_versions::VERSION_3;
-use crate::commands::{self, Command, Query, Reply};
+use crate::client::replies::{answer_of, reply_of};
+use crate::client::router::{ASK_PAUSE, Delivery, Served};
+use crate::client::routes::Target;
 use crate::error::Reason;
-use crate::replies::{answer_of, reply_of};
-use crate::router::{ASK_PAUSE, Delivery, Served};
-use crate::routes::Target;
+use crate::format::answers::{self, WithExtra};
+use crate::format::command_versions::VERSION_3;
+use crate::format::commands::{self, Command, Query, Reply};
 use crate::{Error, Extent, Terms};
 
 /// How long a command waits for its partition to raise the command version. A new or just upgraded group needs a few seconds.

@@ -1,11 +1,11 @@
-//! The calls for the [catalog](crate::catalog) and for [restores](crate::restoring). They need no session.
+//! The calls for the [catalog](crate::machine::catalog) and for [restores](crate::machine::unconfirmed_restore). They need no session.
 
 use protocol::{BucketId, GroupId};
 use runtime::time::Instant;
 
-use crate::catalog::CatalogEntry;
-use crate::commands::{Command, Query};
-use crate::restoring::RestoreMark;
+use crate::format::commands::{Command, Query};
+use crate::machine::catalog::CatalogEntry;
+use crate::machine::unconfirmed_restore::RestoreMark;
 use crate::{BucketName, Error, Walks};
 
 impl Walks {

@@ -1,14 +1,15 @@
-//! The calls about [access tiers](crate::tiers). They are safe to repeat, and need level 8.
+//! The calls about [access tiers](crate::machine::tiers). They are safe to repeat, and need level 8.
 
 use protocol::{ClassName, GroupId, Record};
 use runtime::time::Instant;
 
 use super::partition_of;
-use crate::batches::KeyBatches;
-use crate::commands::{Command, Query};
+use crate::client::batches::KeyBatches;
 use crate::error::malformed;
-use crate::tiers::{DueTiers, TierClock, TierRules, VERSIONS_MAX, is_tiered};
-use crate::{BucketRef, ClassedPage, Error, Extra, Position, StoredPosition, Walks, keys};
+use crate::format::commands::{Command, Query};
+use crate::format::keys;
+use crate::machine::tiers::{DueTiers, TierClock, TierRules, VERSIONS_MAX, is_tiered};
+use crate::{BucketRef, ClassedPage, Error, Extra, Position, StoredPosition, Walks};
 
 impl Walks {
     /// The lineage and the row by which a note names a version that was read. `None` unless it [is tiered](is_tiered).

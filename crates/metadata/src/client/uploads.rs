@@ -6,9 +6,10 @@ use runtime::time::Instant;
 use std::sync::atomic::Ordering;
 
 use super::{ASK_WAIT, Client, CommandOutcome, Wait, capped, check_partitions, enough, owner_of};
-use crate::borders::ListedKeys;
-use crate::commands::{Command, Page, Query, UploadLine};
-use crate::{BucketRef, CompletedUpload, Completion, Error, Part, Terms, Upload, UploadPage, UploadQuery, merge};
+use crate::client::borders::ListedKeys;
+use crate::client::merge;
+use crate::format::commands::{Command, Page, Query, UploadLine};
+use crate::{BucketRef, CompletedUpload, Completion, Error, Part, Terms, Upload, UploadPage, UploadQuery};
 
 impl Client {
     /// Begin a multipart upload.

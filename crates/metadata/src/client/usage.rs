@@ -1,4 +1,4 @@
-//! The calls that sum and seed [usage](crate::usage). They need no session.
+//! The calls that sum and seed [usage](crate::machine::usage). They need no session.
 
 use futures::future::{join, join_all};
 use protocol::{BucketId, GroupId};
@@ -6,10 +6,10 @@ use runtime::time::Instant;
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
 
-use crate::commands::{Command, Query};
-use crate::tiers::ColdAmounts;
-use crate::usage::weight::{ExcessWeight, WeighedUsage};
-use crate::usage::{Amount, BUCKETS_MAX, UsageCounts};
+use crate::format::commands::{Command, Query};
+use crate::machine::tiers::ColdAmounts;
+use crate::machine::usage::weight::{ExcessWeight, WeighedUsage};
+use crate::machine::usage::{Amount, BUCKETS_MAX, UsageCounts};
 use crate::{BucketRef, Error, Partitions, Range, Visit, Walks};
 
 impl Walks {
@@ -20,7 +20,7 @@ impl Walks {
         sum_by_bucket(self, buckets, |visit, ids| async move { visit.walks.usage_in(visit.partition, ids, deadline).await }).await
     }
 
-    /// The same with the [weight](crate::usage::weight) of their metadata, which takes a second query.
+    /// The same with the [weight](crate::machine::usage::weight) of their metadata, which takes a second query.
     #[runtime::boxed]
     pub async fn weighed_usage(&self, buckets: &[BucketRef], deadline: Instant) -> Vec<Result<WeighedUsage, GroupId>> {
         let weights =
@@ -29,7 +29,7 @@ impl Walks {
         counts.into_iter().zip(weights).map(|(counts, excess)| Ok(WeighedUsage::new(counts?, excess?))).collect()
     }
 
-    /// What each of `buckets` has in the cold [tiers](crate::tiers), as [`usage_of_buckets`](Self::usage_of_buckets).
+    /// What each of `buckets` has in the cold [tiers](crate::machine::tiers), as [`usage_of_buckets`](Self::usage_of_buckets).
     #[runtime::boxed]
     pub async fn cold_amounts(&self, buckets: &[BucketRef], deadline: Instant) -> Vec<Result<ColdAmounts, GroupId>> {
         sum_by_bucket(self, buckets, |visit, ids| async move { visit.walks.cold_amounts_in(visit.partition, ids, deadline).await }).await
@@ -157,7 +157,8 @@ fn touched<'a>(page: &'a [usize], buckets: &[BucketRef], range: &Range) -> &'a [
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::split::{Child, follow_table};
+    use crate::client::router::follow_table;
+    use crate::machine::split::Child;
     use crate::{ActiveChild, Extent, Position};
     use futures::FutureExt;
     use std::cell::RefCell;

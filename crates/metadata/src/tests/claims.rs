@@ -1,10 +1,11 @@
 //! Claims about single commands.
 
 use super::*;
-use crate::commands::{Page, UploadLine};
-use crate::rows::{PartRow, VersionHead, decode_head};
-use crate::upload::RESULTS_KEPT;
-use crate::{Etags, GarbageId, UploadQuery, keys};
+use crate::format::commands::{Page, UploadLine};
+use crate::format::keys;
+use crate::format::rows::{PartRow, VersionHead, decode_head};
+use crate::machine::upload::RESULTS_KEPT;
+use crate::{Etags, GarbageId, UploadQuery};
 use protocol::{Checksum, ChecksumKind, Home};
 
 fn five_mib(counter: u64) -> BlobRef {
@@ -314,7 +315,7 @@ fn the_head_of_a_record_is_read_without_its_body() {
     assert_eq!((checksum.kind, checksum.value, checksum.composite), (ChecksumKind::Sha1, &[7; 20][..], true));
     let row = PartRow { revision: Revision(8), part: part(2, 3, &[blob(1, 2)]) };
     let value = wire::encode(&row);
-    let head: crate::rows::PartHead<'_> = decode_head(b"p", &value).unwrap();
+    let head: crate::format::rows::PartHead<'_> = decode_head(b"p", &value).unwrap();
     assert_eq!((head.number, head.bytes, head.etag.to_string(), head.checksum.is_none()), (2, 2, etag(3), true));
 }
 

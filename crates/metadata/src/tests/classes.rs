@@ -1,12 +1,13 @@
 //! Storage classes: transitions, restores, overdue uploads, and their stored bytes.
 
 use super::*;
-use crate::command_versions::{VERSION_3, VERSION_4};
 use crate::error::{UNKNOWN_COMMAND, malformed};
-use crate::events::{Event, EventKind, EventRule, EventRules};
+use crate::format::command_versions::{VERSION_3, VERSION_4};
+use crate::format::keys;
+use crate::machine::events::{Event, EventKind, EventRule, EventRules};
 use crate::{
     AppliedWrite, BucketLock, Cutoff, ExpiredItem, ExpiryStep, Extra, Lock, LockMode, Lookahead, OverduePage, Protection, Retention,
-    TaggedVersion, Terms, keys,
+    TaggedVersion, Terms,
 };
 use protocol::ClassName::{self, *};
 use protocol::Versioning;
@@ -42,7 +43,11 @@ fn put(machine: &mut Machine, key: &str, bytes: u32, extra: Extra) -> Result<App
 
 /// Of all versions, by key and newest first.
 fn extras(machine: &Machine) -> Vec<Extra> {
-    machine.family(keys::OBJECTS).iter().map(|row| crate::rows::extra_of(row, &machine.rows.rows().get(row).unwrap()).unwrap()).collect()
+    machine
+        .family(keys::OBJECTS)
+        .iter()
+        .map(|row| crate::format::rows::extra_of(row, &machine.rows.rows().get(row).unwrap()).unwrap())
+        .collect()
 }
 
 /// The classes after one step.
@@ -73,7 +78,7 @@ fn the_coldest_due_class_wins_and_only_the_class_changes() {
     put(&mut machine, "a", LARGE, of_class(Standard)).unwrap();
     put(&mut machine, "b", LARGE, of_class(DeepArchive)).unwrap();
     machine.mark(101);
-    let record = |machine: &Machine| crate::versions::newest(&machine.rows.rows(), BUCKET, "a").unwrap();
+    let record = |machine: &Machine| crate::machine::versions::newest(&machine.rows.rows(), BUCKET, "a").unwrap();
     let before = record(&machine);
     for (now_ms, class) in [(119, Standard), (120, StandardIa), (139, StandardIa), (140, Glacier), (999, Glacier)] {
         assert!(machine.walk(now_ms).is_empty(), "a walker that knows no classes makes no transition");

@@ -1,8 +1,9 @@
 //! [`Partitions`] against a model in which partitions split, and misbehave, between any two calls.
 #![cfg(not(madsim))]
 
-use crate::coverage::Stretch;
-use crate::split::{Child, follow_table};
+use crate::client::coverage::Stretch;
+use crate::client::router::follow_table;
+use crate::machine::split::Child;
 use crate::{ActiveChild, Error, Extent, Partitions, Position, Range, Visit, Walks};
 use futures::FutureExt;
 use protocol::{BucketId, ClusterId, GroupId, NodeId};

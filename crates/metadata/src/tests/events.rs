@@ -1,10 +1,11 @@
 //! Events: which commands queue one, the bounds of queues, and their stored bytes.
 
 use super::*;
-use crate::command_versions::VERSION_3;
-use crate::commands;
-use crate::events::{Backlog, Event, EventKind, EventRule, EventRules, KeyEnd, Origin, QueueSize};
-use crate::{AppliedWrite, Cursor, ExpiryStep, Terms, keys};
+use crate::format::command_versions::VERSION_3;
+use crate::format::commands;
+use crate::format::keys;
+use crate::machine::events::{Backlog, Event, EventKind, EventRule, EventRules, KeyEnd, Origin, QueueSize};
+use crate::{AppliedWrite, Cursor, ExpiryStep, Terms};
 use protocol::Versioning;
 use protocol::lifecycle::{Expiration, Lifecycle, Rule};
 

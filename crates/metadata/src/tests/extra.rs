@@ -1,11 +1,12 @@
 //! Command version 3: extra facts stay with their rows, every reader gets past them, and guards hold.
 
 use super::*;
-use crate::answers::{self, WithExtra};
-use crate::commands::{self, Page, UploadLine};
+use crate::format::answers::{self, WithExtra};
+use crate::format::commands::{self, Page, UploadLine};
+use crate::format::{keys, prefixed};
 use crate::{
     AppliedWrite, BucketLock, DefaultRetention, Extra, Guard, Initiator, ListEntry, ListQuery, ListedVersion, Lock, LockMode, Period,
-    Protection, Retention, StoredPage, TaggedVersion, Terms, Time, Upload, UploadQuery, VersionQuery, keys, prefixed,
+    Protection, Retention, StoredPage, TaggedVersion, Terms, Time, Upload, UploadQuery, VersionQuery,
 };
 use access::{AccountId, Acl, Grant, Grantee, Permission};
 use protocol::encryption::{Envelope, Form, WrappedKey};

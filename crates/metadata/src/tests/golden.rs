@@ -1,10 +1,11 @@
 //! Bytes of rows as drives hold them. If a test here fails, the format changed: that needs a new format version.
 
 use super::*;
-use crate::rows::{
+use crate::format::keys;
+use crate::format::rows::{
     Ages, BucketRow, BucketState, CompletedRow, Counters, GarbageContent, GarbageRow, LifecycleRow, PartRow, UploadRow, decode,
 };
-use crate::{Cursor, GarbageId, Upload, keys};
+use crate::{Cursor, GarbageId, Upload};
 use protocol::lifecycle::{Expiration, Lifecycle, Rule};
 use protocol::record::PartRef;
 use protocol::{Checksum, ChecksumKind, Home, Marker, Versioning};

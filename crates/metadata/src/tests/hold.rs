@@ -1,8 +1,8 @@
 //! Holds beside the garbage queue.
 
 use super::*;
-use crate::command_versions::{VERSION_4, VERSION_5};
-use crate::hold::{HoldChange, Holds};
+use crate::format::command_versions::{VERSION_4, VERSION_5};
+use crate::machine::hold::{HoldChange, Holds};
 
 fn place(machine: &mut Machine, backup: u64) -> Result<(), Error> {
     machine.apply(&Command::Hold(HoldChange::Place { backup, until_ms: 300 }))
@@ -30,7 +30,7 @@ fn garbage_from_after_the_oldest_hold_is_referenced_and_not_listed() {
         machine.apply::<()>(&Command::Hold(HoldChange::Release { backup })).unwrap();
         assert_eq!(listed(&machine), left);
     }
-    assert!(machine.family(crate::keys::HOLDS).is_empty());
+    assert!(machine.family(crate::format::keys::HOLDS).is_empty());
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Lifecycles: what expires, when, and what each step leaves as it is.
 
 use super::*;
-use crate::commands::{Page, UploadLine};
-use crate::rows::Read;
-use crate::versions;
-use crate::{Cursor, ExpiryStep, ExpiryTarget, ListedVersion, Lookahead, UploadQuery, VersionQuery, keys};
+use crate::format::commands::{Page, UploadLine};
+use crate::format::keys;
+use crate::format::rows::Read;
+use crate::machine::versions;
+use crate::{Cursor, ExpiryStep, ExpiryTarget, ListedVersion, Lookahead, UploadQuery, VersionQuery};
 use protocol::lifecycle::{Expiration, Filter, Lifecycle, NoncurrentExpiration, Rule};
 use protocol::{Marker, Versioning};
 use quickcheck::{Arbitrary, Gen, QuickCheck};
@@ -113,12 +114,12 @@ impl Machine {
 #[test]
 fn after_an_acceptance_wrong_times_neither_stop_the_walk_nor_age_an_object() {
     let encoded =
-        |after| crate::partition_messages::encode(&crate::PartitionCommand::ForgetTimes { acceptance: 7, kept_ms_max: 100, after });
+        |after| crate::format::partition_messages::encode(&crate::PartitionCommand::ForgetTimes { acceptance: 7, kept_ms_max: 100, after });
     assert_eq!(encoded(None), [4, 1, 7, 100, 0]);
     let forget =
         |machine: &mut Machine| [None, None, Some(BUCKET)].map(|after| Partition.apply(&mut machine.rows.rows_mut(), &encoded(after)));
     let mut machine = Machine::with(vec![days(10)], Versioning::Unversioned);
-    machine.rows.set_version(crate::command_versions::VERSION_7);
+    machine.rows.set_version(crate::format::command_versions::VERSION_7);
     machine.walk(9000);
     for (key, now_ms) in [("old", 100), ("new", 9000)] {
         machine.put(key, record("e", inline("x"))).unwrap();

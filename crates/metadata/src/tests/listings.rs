@@ -1,8 +1,10 @@
 //! Listings of one partition and of several merged ones, against a reference that sorts everything.
 
 use super::*;
-use crate::commands::{Line, Page};
-use crate::{ListEntry, ListQuery, listing, merge};
+use crate::client::merge;
+use crate::format::commands::{Line, Page};
+use crate::machine::listing;
+use crate::{ListEntry, ListQuery};
 use futures::FutureExt;
 use protocol::key_hash;
 use quickcheck::{Arbitrary, Gen, QuickCheck};
@@ -181,7 +183,7 @@ fn a_common_prefix_is_sought_past_not_scanned() {
     let page: Page<ListEntry> = machine.ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
     assert_eq!(names(&page), (vec![("deep/".into(), true), ("z".into(), false)], false));
     // The row behind the first key of the prefix cannot be decoded; a walk that reads it would fail.
-    let key = crate::keys::object(BUCKET, "deep/1000", machine.get("deep/1000").unwrap().revision);
+    let key = crate::format::keys::object(BUCKET, "deep/1000", machine.get("deep/1000").unwrap().revision);
     machine.rows.rows_mut().put(&key, b"no row");
     assert!(machine.ask::<Page<ListEntry>>(&Query::List { bucket: BUCKET, query }).is_ok());
 }

@@ -24,8 +24,8 @@ mod transcripts;
 mod usage;
 mod versions;
 
-use crate::commands::{Command, Query, Reply};
-use crate::rows::Share;
+use crate::format::commands::{Command, Query, Reply};
+use crate::format::rows::Share;
 use crate::{CompletedUpload, Error, FoundVersion, NamedPart, Part, Partition, Preconditions};
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
@@ -63,7 +63,8 @@ impl Machine {
 
     pub fn apply_with<T: DeserializeOwned>(&mut self, terms: &crate::Terms, command: &Command) -> Result<T, Error> {
         let before = self.rows.state_hash();
-        let reply: Reply<T> = wire::decode(&Partition.apply(&mut self.rows.rows_mut(), &crate::commands::encode(terms, command))).unwrap();
+        let reply: Reply<T> =
+            wire::decode(&Partition.apply(&mut self.rows.rows_mut(), &crate::format::commands::encode(terms, command))).unwrap();
         if reply.result.is_err() {
             assert_eq!(before, self.rows.state_hash(), "a refused command wrote a row: {command:?}");
         }
@@ -136,7 +137,7 @@ impl Machine {
 
     /// Keys of the rows of a family.
     pub fn family(&self, family: u8) -> Vec<Vec<u8>> {
-        let range = crate::keys::family(family);
+        let range = crate::format::keys::family(family);
         let mut keys = Vec::new();
         self.rows.rows().scan(&range.start, &range.end, &mut |key, _| {
             keys.push(key.to_vec());

@@ -2,10 +2,11 @@
 
 use super::listings::{Question, names, reference};
 use super::*;
-use crate::commands::Page;
-use crate::rows::BucketState;
+use crate::format::commands::Page;
+use crate::format::keys;
+use crate::format::rows::BucketState;
 use crate::{
-    AppliedWrite, BucketUsage, CompletedUpload, Etags, FoundVersion, ListEntry, ListedVersion, TaggedVersion, Upload, VersionQuery, keys,
+    AppliedWrite, BucketUsage, CompletedUpload, Etags, FoundVersion, ListEntry, ListedVersion, TaggedVersion, Upload, VersionQuery,
 };
 use md5::{Digest, Md5};
 use protocol::limits::PART_BYTES_MIN;
@@ -252,7 +253,7 @@ impl Model {
 
     /// The newest version, if it is an object.
     fn current(&self, bucket: u64, key: &str) -> Option<&Record> {
-        self.versions(bucket, key).last().and_then(crate::object::object)
+        self.versions(bucket, key).last().and_then(crate::machine::object::object)
     }
 
     fn named(&self, bucket: u64, key: &str, id: VersionId) -> Option<&Version> {
@@ -260,7 +261,7 @@ impl Model {
     }
 
     fn records(&self) -> impl Iterator<Item = &Record> {
-        self.objects.values().flatten().filter_map(crate::object::object)
+        self.objects.values().flatten().filter_map(crate::machine::object::object)
     }
 
     fn is_null(&self, bucket: u64) -> bool {
@@ -499,7 +500,7 @@ impl Model {
                 self.writable(*bucket)?;
                 let found = self.named(*bucket, key, *id).cloned();
                 if self.version == 1 {
-                    self.judge_on(found.as_ref().and_then(crate::object::object), *condition)?;
+                    self.judge_on(found.as_ref().and_then(crate::machine::object::object), *condition)?;
                 } else if found.is_some() {
                     self.judge(*bucket, key, *condition)?;
                 }
@@ -724,7 +725,7 @@ fn check_state(model: &Model, machine: &Machine) {
     for (bucket, (state, attempt)) in &model.buckets {
         let of = |other: &u64| other == bucket;
         let versions = model.objects.iter().filter(|((other, _), _)| of(other)).flat_map(|(_, versions)| versions);
-        let objects: Vec<&Record> = versions.filter_map(crate::object::object).collect();
+        let objects: Vec<&Record> = versions.filter_map(crate::machine::object::object).collect();
         let usage: Option<BucketUsage> = machine.ask(&Query::Usage { bucket: BucketId(*bucket) }).unwrap();
         let expected = BucketUsage {
             open: *state == BucketState::Open,

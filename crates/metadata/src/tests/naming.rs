@@ -2,13 +2,14 @@
 
 use super::ranks::{deleting, replica, sending};
 use super::*;
-use crate::command_versions::{VERSION_5, VERSION_6};
-use crate::commands::{Page, encode_named};
 use crate::error::{UNKNOWN_COMMAND, malformed};
-use crate::events::{Event, EventRule, EventRules};
-use crate::extra::Naming;
-use crate::replication::{Assignment, LinkPage, ReplicationCommand, ReplicationQuery, ReplicationRule, ReplicationRules};
-use crate::{AppliedWrite, ExpiryStep, ListedVersion, Replica, Terms, VersionQuery, alias_of, keys};
+use crate::format::command_versions::{VERSION_5, VERSION_6};
+use crate::format::commands::{Page, encode_named};
+use crate::format::extra::Naming;
+use crate::format::keys;
+use crate::machine::events::{Event, EventRule, EventRules};
+use crate::machine::replication::{Assignment, LinkPage, ReplicationCommand, ReplicationQuery, ReplicationRule, ReplicationRules};
+use crate::{AppliedWrite, ExpiryStep, ListedVersion, Replica, Terms, VersionQuery, alias_of};
 use protocol::lifecycle::{DAY_MS, Expiration, NoncurrentExpiration, Rule};
 use protocol::{RankedId, Versioning};
 use std::collections::BTreeSet;
@@ -116,7 +117,7 @@ fn stored_ids_work_beside_keyed_ones_here_and_at_a_remote() {
     (0..2).for_each(|_| machine.clone().ranked(1).replicate(&mut remote));
     assert_eq!(remote.etags(), all);
     assert_eq!(remote.found(Some(keyed)).version.unwrap().record().unwrap().etag, "keyed");
-    let of_another_bucket = Replica { id: crate::naming::keyed(BucketId(8), "k", Revision(9)), ..replica("e", 1) };
+    let of_another_bucket = Replica { id: crate::machine::naming::keyed(BucketId(8), "k", Revision(9)), ..replica("e", 1) };
     assert_eq!(remote.receive(of_another_bucket), Err(Error::ReplicaConflict));
 
     machine.delete_version("k", Some(keyed)).unwrap();
@@ -234,7 +235,7 @@ fn a_group_with_an_older_replica_judges_a_keyed_id_as_that_replica_does() {
     machine.set_versioning(Versioning::Enabled);
     let machine = machine.ranked(1);
     for (etag, revision) in [("null", 1), ("later", 9)] {
-        let keyed = Replica { id: crate::naming::keyed(BUCKET, "k", Revision(revision)), ..replica(etag, 1) };
+        let keyed = Replica { id: crate::machine::naming::keyed(BUCKET, "k", Revision(revision)), ..replica(etag, 1) };
         assert_eq!(machine.clone().receive(keyed.clone()), Err(Error::ReplicaConflict));
         machine.clone().upgraded().receive(keyed).unwrap();
     }

@@ -3,10 +3,11 @@
 use super::golden::hex;
 use super::ranks::{deleting, replica, sending};
 use super::*;
-use crate::command_versions::{VERSION_6, VERSION_7};
-use crate::replication::{LinkPage, ReplicationCommand, ReplicationQuery, ReplicationRule, ReplicationRules};
-use crate::restoring::RestoreMark;
-use crate::{Extra, Lock, Replica, Rewrap, Terms, Time, keys};
+use crate::format::command_versions::{VERSION_6, VERSION_7};
+use crate::format::keys;
+use crate::machine::replication::{LinkPage, ReplicationCommand, ReplicationQuery, ReplicationRule, ReplicationRules};
+use crate::machine::unconfirmed_restore::RestoreMark;
+use crate::{Extra, Lock, Replica, Rewrap, Terms, Time};
 use protocol::encryption::{Envelope, Fingerprint, Form, MasterKey, WrappedKey, encrypted_bytes};
 use protocol::{ClassName, Versioning};
 
@@ -138,13 +139,16 @@ fn an_upgraded_partition_replies_as_one_without_pieces_and_a_purge_leaves_none()
                 new.rows.set_version(VERSION_7);
             }
             let (terms, command) = drawn(&old, kind, choice.into());
-            let encoded = crate::commands::encode(&terms, &command);
+            let encoded = crate::format::commands::encode(&terms, &command);
             assert_eq!(Partition.apply(&mut new.rows.rows_mut(), &encoded), Partition.apply(&mut old.rows.rows_mut(), &encoded));
             assert!(reads(&new) == reads(&old) && pieces(&old).is_empty());
         }
-        crate::restoring::begin(&mut new.rows.rows_mut(), RestoreMark { recovery_number: 1, backup_ms: None, deleted: vec![BUCKET] })
-            .unwrap();
-        while !crate::restoring::confirm(&mut new.rows.rows_mut(), 1).unwrap() {}
+        crate::machine::unconfirmed_restore::begin(
+            &mut new.rows.rows_mut(),
+            RestoreMark { recovery_number: 1, backup_ms: None, deleted: vec![BUCKET] },
+        )
+        .unwrap();
+        while !crate::machine::unconfirmed_restore::confirm(&mut new.rows.rows_mut(), 1).unwrap() {}
         assert!(pieces(&new).is_empty());
     }
     quickcheck::QuickCheck::new().rng(quickcheck::Gen::new(40)).quickcheck(agree as fn(Vec<(u8, u16)>, bool));

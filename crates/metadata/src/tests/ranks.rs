@@ -1,14 +1,15 @@
 //! Ranked buckets: ids, order, listings, lifecycles and stored bytes.
 
 use super::*;
-use crate::command_versions::{VERSION_4, VERSION_5};
-use crate::commands::Page;
 use crate::error::{UNKNOWN_COMMAND, malformed};
-use crate::rows::Read;
-use crate::usage::UsageCounts;
+use crate::format::command_versions::{VERSION_4, VERSION_5};
+use crate::format::commands::Page;
+use crate::format::keys;
+use crate::format::rows::Read;
+use crate::machine::usage::UsageCounts;
 use crate::{
     AppliedWrite, Cutoff, ExpiredItem, ExpiryStep, Extra, ListedVersion, RankFacts, Replica, TaggedVersion, Terms, VersionQuery,
-    VersionSource, alias_of, keys,
+    VersionSource, alias_of,
 };
 use protocol::lifecycle::{Expiration, NoncurrentExpiration, Rule, Transition, TransitionTime};
 use protocol::{ClassName, RankedId, Versioning};

@@ -1,8 +1,9 @@
 //! Rebind beside the commands of clients, and the walk that feeds it.
 
 use super::*;
-use crate::command_versions::{VERSION_3, VERSION_4};
-use crate::{AppliedWrite, ClassedPage, Extra, Rebind, StoredEntry, StoredPosition, Terms, keys};
+use crate::format::command_versions::{VERSION_3, VERSION_4};
+use crate::format::keys;
+use crate::{AppliedWrite, ClassedPage, Extra, Rebind, StoredEntry, StoredPosition, Terms};
 use protocol::ClassName;
 
 fn page(machine: &Machine, from: StoredPosition) -> ClassedPage {
@@ -42,7 +43,8 @@ fn with_object() -> (Machine, Rebind) {
 fn only_the_reference_changes_and_the_old_blob_waits_as_new_garbage() {
     let (mut machine, plan) = with_object();
     machine.set_tags("k", None, tags(&[("set", "meanwhile")])).unwrap();
-    let stored = |machine: &Machine| crate::versions::newest(&machine.rows.rows(), BUCKET, "k").unwrap().unwrap().record().unwrap();
+    let stored =
+        |machine: &Machine| crate::machine::versions::newest(&machine.rows.rows(), BUCKET, "k").unwrap().unwrap().record().unwrap();
     let before = stored(&machine);
     rebind(&mut machine, &plan).unwrap();
     assert_eq!(stored(&machine), Record { body: Body::Blobs(vec![copy(blob(1, 10)), blob(2, 10)]), ..before });
@@ -75,7 +77,7 @@ fn it_undoes_no_overwrite_and_no_deletion() {
 #[test]
 fn a_transition_refuses_copies_for_the_former_class_and_is_counted() {
     let (mut machine, plan) = with_object();
-    crate::versions::set_class(
+    crate::machine::versions::set_class(
         &mut machine.rows.rows_mut(),
         BUCKET,
         "k",

@@ -2,9 +2,10 @@
 
 use super::ranks::{deleting, old_replica, replica, sending};
 use super::*;
-use crate::command_versions::VERSION_5;
-use crate::events::{Event, EventRule, EventRules};
-use crate::{AppliedWrite, BucketLock, Extra, Lock, LockMode, Protection, Replica, Retention, TaggedVersion, Terms, Time, alias_of, keys};
+use crate::format::command_versions::VERSION_5;
+use crate::format::keys;
+use crate::machine::events::{Event, EventRule, EventRules};
+use crate::{AppliedWrite, BucketLock, Extra, Lock, LockMode, Protection, Replica, Retention, TaggedVersion, Terms, Time, alias_of};
 use protocol::{RankedId, Versioning};
 
 const CONFLICT: Result<AppliedWrite, Error> = Err(Error::ReplicaConflict);

@@ -1,9 +1,10 @@
 //! Replication tasks: what makes and ends them, and their stored bytes.
 
 use super::*;
-use crate::command_versions::{VERSION_5, VERSION_6};
-use crate::replication::*;
-use crate::{AppliedWrite, Cursor, ExpiryStep, Replica, Terms, keys};
+use crate::format::command_versions::{VERSION_5, VERSION_6};
+use crate::format::keys;
+use crate::machine::replication::*;
+use crate::{AppliedWrite, Cursor, ExpiryStep, Replica, Terms};
 use ReplicationStatus::{Completed, Failed, Pending};
 use protocol::lifecycle::{Expiration, Lifecycle, Rule};
 use protocol::{RankedId, Versioning};
@@ -97,7 +98,7 @@ impl Source {
     }
 
     fn status(&self, key: &str, id: VersionId) -> Option<ReplicationStatus> {
-        crate::object::get(&self.0.rows.rows(), BUCKET, key, Some(id)).unwrap().extra.replication_status
+        crate::machine::object::get(&self.0.rows.rows(), BUCKET, key, Some(id)).unwrap().extra.replication_status
     }
 }
 

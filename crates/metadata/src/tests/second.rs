@@ -81,7 +81,7 @@ fn uploads_go_with_their_closed_bucket_in_steps_and_their_parts_are_garbage() {
     let garbage = machine.garbage();
     assert_eq!(garbage.iter().flat_map(|entry| &entry.blobs).collect::<Vec<_>>(), [&blob(1, 5)]);
     assert!(machine.apply::<bool>(&Command::Collect { entry: garbage[0].id, through: garbage[0].through }).unwrap());
-    assert!(machine.family(crate::keys::PARTS).is_empty() && machine.family(crate::keys::BLOBS).is_empty());
+    assert!(machine.family(crate::format::keys::PARTS).is_empty() && machine.family(crate::format::keys::BLOBS).is_empty());
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Access tiers: what cools and warms a version, and their stored bytes. Days last 10 ms.
 
 use super::*;
-use crate::command_versions::{VERSION_5, VERSION_6};
 use crate::error::{UNKNOWN_COMMAND, malformed};
-use crate::tiers::{ColdAmounts, DueTiers, TierClock, TierRules};
+use crate::format::command_versions::{VERSION_5, VERSION_6};
+use crate::format::keys;
+use crate::machine::tiers::{ColdAmounts, DueTiers, TierClock, TierRules};
 use crate::{
-    AppliedWrite, BucketLock, ClassedPage, ExpiryStep, Extra, LockChange, Protection, Rebind, StoredPosition, TaggedVersion, Terms, keys,
+    AppliedWrite, BucketLock, ClassedPage, ExpiryStep, Extra, LockChange, Protection, Rebind, StoredPosition, TaggedVersion, Terms,
 };
 use protocol::ClassName::{self, Glacier, GlacierIr, IntelligentTiering, Standard, StandardIa};
 use protocol::Versioning;

@@ -3,7 +3,7 @@
 //! A line is `P<n> <verb> <arguments> => <answer>`; empty lines and lines that begin with `#` are skipped.
 
 use super::*;
-use crate::commands::Page;
+use crate::format::commands::Page;
 use crate::{AppliedWrite, Etags, ListedVersion, VersionQuery};
 use protocol::Versioning;
 use std::collections::BTreeMap;

@@ -2,11 +2,12 @@
 
 use super::ranks::{replica, sending};
 use super::*;
-use crate::command_versions::{VERSION_3, VERSION_4, VERSION_5, VERSION_6};
-use crate::rows::{PartRow, Read, UploadRow};
-use crate::usage::weight::{ExcessWeight, WeighedUsage, WeightRow};
-use crate::usage::{Amount, Breakdown, UsageCounts, UsageRow};
-use crate::{AppliedWrite, Extra, Terms, keys};
+use crate::format::command_versions::{VERSION_3, VERSION_4, VERSION_5, VERSION_6};
+use crate::format::keys;
+use crate::format::rows::{PartRow, Read, UploadRow};
+use crate::machine::usage::weight::{ExcessWeight, WeighedUsage, WeightRow};
+use crate::machine::usage::{Amount, Breakdown, UsageCounts, UsageRow};
+use crate::{AppliedWrite, Extra, Terms};
 use protocol::{ClassName, Versioning};
 use quickcheck::{Arbitrary, Gen};
 
@@ -45,7 +46,7 @@ fn change(machine: &mut Machine, random: &mut Gen, step: u64, classes: &[ClassNa
         (1, ..) => drop(machine.delete_version(key, Some(VersionId::Null))),
         (2 | 3, Some((key, revision)), _) => drop(machine.delete_version(&key, Some(VersionId::Numbered(revision)))),
         (4, Some((key, revision)), _) if classes.len() > 1 => {
-            crate::versions::set_class(
+            crate::machine::versions::set_class(
                 &mut machine.rows.rows_mut(),
                 BUCKET,
                 &key,

@@ -2,8 +2,10 @@
 
 use super::listings::{Question, Text, keys_of, merged as objects, names, page_of, reference};
 use super::*;
-use crate::commands::Page;
-use crate::{ListEntry, ListQuery, ListedVersion, VersionQuery, listing, merge};
+use crate::client::merge;
+use crate::format::commands::Page;
+use crate::machine::listing;
+use crate::{ListEntry, ListQuery, ListedVersion, VersionQuery};
 use futures::FutureExt;
 use protocol::{Versioning, key_hash};
 use quickcheck::QuickCheck;

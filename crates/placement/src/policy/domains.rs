@@ -1,8 +1,8 @@
 //! The failure domains of each drive, indexed so that a walk over all volumes can afford to ask about every slot. Pure.
 
-use crate::policy::durability::{Domain, Shape};
-use crate::policy::replicas::locations;
-use crate::policy::scheme_choice::promise;
+use control::policy::durability::{Domain, Shape};
+use control::policy::replicas::locations;
+use control::policy::scheme_choice::promise;
 use protocol::{ClusterMap, DriveId, Scheme, SlotPlace};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,11 +2,11 @@
 //!
 //! Always holds: only a steady load causes a move. Each move leaves both ends well below what the busier one had, so moves come to an end.
 
-use super::replicas::locations;
 use super::voter_balance::{VoterMove, VoterTargets};
-use crate::partitions::PartitionLoad;
-use crate::rows::Group;
 use consensus::ReplicaPlace;
+use control::partitions::PartitionLoad;
+use control::policy::replicas::locations;
+use control::rows::Group;
 use protocol::{DriveId, DriveState, GroupId, NodeId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,8 +124,8 @@ impl LoadMap {
 mod tests {
     use super::*;
     use crate::policy::domains::Domains;
-    use crate::policy::replicas::{misplaced, place_replicas};
-    use crate::root::testing::map;
+    use control::policy::replicas::{misplaced, place_replicas};
+    use control::testing::map;
 
     #[test]
     fn steady_load_evens_out_in_few_moves_and_a_burst_or_a_light_load_moves_nothing() {
@@ -135,8 +135,11 @@ mod tests {
         let targets = VoterTargets { map: &grown, domains: &domains, barred: BTreeSet::new(), all: Vec::new() };
         let mut rows = Vec::from_iter(place_replicas(&former, &Vec::from_iter((1..=32).map(GroupId))).into_iter().map(Group::founded));
         let loads = |rows: &[Group], is_steady, busy_from| {
-            let load =
-                |row: &Group| (row.group, PartitionLoad { is_steady, ..PartitionLoad::new(row.group, 100 + row.group.0 * 37 % 100) });
+            let load = |row: &Group| {
+                let mut load = PartitionLoad::new(row.group, 100 + row.group.0 * 37 % 100);
+                load.is_steady = is_steady;
+                (row.group, load)
+            };
             LoadMap::new(rows.iter().map(load).collect(), rows, busy_from)
         };
         let mut leaders: BTreeMap<_, _> =

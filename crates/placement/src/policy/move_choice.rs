@@ -3,11 +3,11 @@
 //! Always holds: the slots of a volume stay on distinct drives. Except when a last copy moves back, they are spread over zones, then racks,
 //! then nodes as evenly as the usable drives allow.
 
-use crate::policy::allocator::mix;
 use crate::policy::domains::{Domains, drives};
-use crate::policy::move_map::{DomainPath, MoveMap};
-use crate::rows::Plan;
-use protocol::{ClusterMap, DriveId, DriveState, Node, Scheme, SlotIndex, SlotPlace, Volume};
+use control::policy::allocator::mix;
+use control::policy::move_map::{DomainPath, MoveMap};
+use control::rows::Plan;
+use protocol::{DriveId, DriveState, Node, SlotIndex, SlotPlace, Volume};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,11 +20,6 @@ pub const MANY_NODES: usize = 16;
 
 pub(crate) fn many_nodes() -> usize {
     runtime::shrinkable("many-nodes", MANY_NODES, 1)
-}
-
-/// [`MoveMap::excess`] for a single volume.
-pub fn excess(map: &ClusterMap, scheme: Scheme, slots: &[SlotPlace]) -> usize {
-    MoveMap::new(map.clone()).excess(scheme, slots)
 }
 
 /// What can be done for a volume now.
@@ -179,8 +174,8 @@ fn when_free(chosen: Option<(Plan, usize)>, targets: &Targets) -> NextMove {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::replicas::locations;
-    use crate::root::testing;
+    use control::policy::replicas::locations;
+    use control::testing;
     use protocol::{Epoch, Generation, NodeId, VolumeId, VolumeState};
 
     fn map(zones: u64, nodes: u64, drives: u16) -> MoveMap {

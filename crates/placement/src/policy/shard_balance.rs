@@ -117,9 +117,9 @@ fn best_volume(domains: &Domains, from: &DriveFill, to: &DriveFill, layouts: &La
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Allocator;
-    use crate::policy::allocator::mix;
-    use crate::root::testing::map;
+    use control::Allocator;
+    use control::policy::allocator::mix;
+    use control::testing::map;
     use protocol::ClusterMap;
     use quickcheck::QuickCheck;
 

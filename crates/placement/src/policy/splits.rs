@@ -4,10 +4,10 @@
 //! parent, or than the whole map allows. Load makes at most one small partition for each drive, and leaves half of the table to growth.
 
 use super::load_balance::LoadMap;
-use super::replicas::{idlest_replacement, locations};
-use crate::partitions::{PartitionReport, SplitCause, SplitLimits, SplitObstacle, SplitWait};
-use crate::rows::Group;
 use consensus::ReplicaPlace;
+use control::partitions::{PartitionReport, SplitCause, SplitLimits, SplitObstacle, SplitWait};
+use control::policy::replicas::{idlest_replacement, locations};
+use control::rows::Group;
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, ReplicaId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

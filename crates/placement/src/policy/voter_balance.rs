@@ -3,9 +3,9 @@
 //! Always holds: a group is never spread worse for balance, nor for a drain because a better drive is away for the moment.
 
 use crate::policy::domains::Domains;
-use crate::policy::replicas::{locations, replacement};
-use crate::rows::Group;
 use consensus::ReplicaPlace;
+use control::policy::replicas::{locations, replacement};
+use control::rows::Group;
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,8 +83,8 @@ fn tally<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::replicas::{misplaced, place_replicas};
-    use crate::root::testing::map;
+    use control::policy::replicas::{misplaced, place_replicas};
+    use control::testing::map;
 
     fn founded(map: &ClusterMap, count: u64) -> Vec<Group> {
         place_replicas(map, &Vec::from_iter((0..count).map(GroupId))).into_iter().map(Group::founded).collect()

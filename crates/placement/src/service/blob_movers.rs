@@ -4,9 +4,9 @@
 
 use super::following::StoredCluster;
 use super::{RootLeader, State};
-use crate::messages::relocation::{MoverPermit, MoverReport, Reencoding, UseSummary};
-use crate::policy::scheme_choice::{Exclusion, SchemeChoice, choose_scheme};
-use crate::{Error, PartitionTable};
+use control::messages::relocation::{MoverPermit, MoverReport, Reencoding, UseSummary};
+use control::policy::scheme_choice::{Exclusion, SchemeChoice, choose_scheme};
+use control::{Error, PartitionTable};
 use protocol::{ClassName, DriveId, GroupId, VolumeId};
 use runtime::time::{Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -57,7 +57,7 @@ impl BlobMoverState {
             waiting.extend(report.problem.clone());
         }
         if !sum.is_done() {
-            waiting.extend(permit.closed.into_values().chain(permit.deferred.filter(|_| sum.pending_bytes > sum.urgent_bytes)));
+            waiting.extend(permit.into_reasons_to_wait(sum.pending_bytes > sum.urgent_bytes));
             sum.waiting = waiting.into_iter().take(WAITING_MAX).collect();
         }
         let period = self.moved.front().map_or(Duration::ZERO, |(at, _)| since(*at)) + REPORT_LAG;
@@ -97,7 +97,7 @@ impl State {
         let closed = ClassName::ALL.into_iter().filter_map(|name| Some((name, obstacles.get(&cluster.live.stored_as(name))?.clone())));
         let paused = cluster.live.head.balance_paused.then_some("optional moves are paused. Run `keepstone balance resume`");
         let deferred = paused.or(self.healing.is_waiting_for_targets().then_some("repair and spreading go first"));
-        MoverPermit { closed: closed.collect(), deferred: deferred.map(str::to_owned), avoid }
+        MoverPermit::new(avoid, closed.collect(), deferred.map(str::to_owned))
     }
 }
 
@@ -137,10 +137,10 @@ impl RootLeader {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::messages::relocation::Urgency;
-    use crate::partitions::{Border, ChildRow, ChildState};
-    use crate::root::testing::bootstrap;
-    use crate::{DriveHealth, Heartbeat, LiveMap};
+    use control::messages::relocation::Urgency;
+    use control::partitions::{Border, ChildRow, ChildState};
+    use control::testing::bootstrap;
+    use control::{DriveHealth, Heartbeat, LiveMap};
 
     fn cluster(change: impl FnOnce(&mut LiveMap)) -> StoredCluster {
         let mut live = LiveMap::founded(&bootstrap(1, 1, 6), &[], &[]);
@@ -181,7 +181,14 @@ mod tests {
     fn it_is_done_only_when_all_partitions_have_counted_after_the_last_retirement() {
         let is_done = |silent, generation, redefined, child: Option<ChildState>| {
             let row = ChildRow::new(GroupId(9), GroupId(1), GroupId(1), Border::new(protocol::BucketId(1), "m"), Vec::new(), 0);
-            let table: PartitionTable = child.map(|state| ChildRow { state, ..row }).into_iter().collect();
+            let table: PartitionTable = child
+                .map(|state| {
+                    let mut row = row;
+                    row.state = state;
+                    row
+                })
+                .into_iter()
+                .collect();
             let (cluster, mut movers) = (cluster(|live| live.head.redefined = redefined), BlobMoverState::default());
             for &partition in &cluster.bootstrap.partitions[silent..] {
                 movers.hear(MoverReport { partition, generation, pending_bytes: 0, urgent_bytes: 0, moved_bytes: 0, problem: None });

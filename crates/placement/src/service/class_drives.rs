@@ -2,11 +2,11 @@
 //!
 //! Always holds: only a rebuild puts a slot on other media, and only if the class has no drive for it. The slot moves back later.
 
-use crate::messages::relocation::VolumeUse;
-use crate::policy::durability::Domain;
 use crate::policy::move_choice::{NextMove, Targets, next_move};
-use crate::policy::move_map::MoveMap;
-use crate::{Allocator, Bootstrap, LiveMap, Plan};
+use control::messages::relocation::VolumeUse;
+use control::policy::durability::Domain;
+use control::policy::move_map::MoveMap;
+use control::{Allocator, Bootstrap, LiveMap, Plan};
 use protocol::{ClassName, DriveId, Volume};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -67,7 +67,7 @@ impl ClassDrives {
 mod tests {
     use super::*;
     use crate::policy::move_choice::drain_move;
-    use crate::root::testing::{bootstrap, sealed_volume};
+    use control::testing::{bootstrap, sealed_volume};
 
     #[test]
     fn a_rebuild_borrows_other_media_only_if_it_must_and_the_slot_moves_back() {

@@ -1,10 +1,10 @@
 //! Carries out the checks of [reach](crate::soft_state::reach): the root leader asks witnesses, and any node dials as one.
 
 use super::RootLeader;
-use crate::messages::leader::{DIAL, KNOWN_LEVEL, LeaderReply};
 use crate::soft_state::liveness::Liveness;
 use crate::soft_state::reach::Findings;
 use bytes::Bytes;
+use control::messages::leader::{DIAL, KNOWN_LEVEL, LeaderReply};
 use futures::future::join_all;
 use protocol::limits::HEARTBEAT;
 use protocol::{NodeId, wire};

@@ -2,11 +2,11 @@
 
 use super::class_drives::ClassDrives;
 use super::{RootLeader, WORK};
-use crate::commands::{Command, Query, Reply, unexpected};
-use crate::messages::leader::{HEARD, LeaderReply, Refusal};
 use crate::policy::domains::Domains;
-use crate::policy::move_map::MoveMap;
-use crate::{Bootstrap, Error, LiveMap, MapEdit, NewDrive};
+use control::commands::{Command, Query, Reply, unexpected};
+use control::messages::leader::{HEARD, LeaderReply, Refusal};
+use control::policy::move_map::MoveMap;
+use control::{Bootstrap, Error, LiveMap, MapEdit, NewDrive};
 use futures::future::join_all;
 use protocol::{ClassName, ClusterMap, DriveId, NodeId, ROOT, wire};
 use runtime::jobs::{Job, JobPace};

@@ -10,11 +10,11 @@ mod survey;
 pub(super) mod work_list;
 
 use super::{RootLeader, State};
-use crate::Error;
-use crate::commands::{Command, Query, Reply, unexpected};
-use crate::messages::leader::FillFailure;
 use crate::policy::move_choice::Targets;
-use crate::rows::{NewDrive, Plan, Work};
+use control::Error;
+use control::commands::{Command, Query, Reply, unexpected};
+use control::messages::leader::FillFailure;
+use control::rows::{NewDrive, Plan, Work};
 use protocol::limits::{HEARTBEAT, LARGE_SLOT_BYTES_MAX, SUSPECT_AFTER, left_by_rebuilding};
 use protocol::{ClusterMap, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::jobs::{Job, JobPace};
@@ -44,8 +44,6 @@ const SEAL_EVERY: Duration = Duration::from_secs(5);
 pub(crate) const CHOSEN_MAX: usize = 64;
 /// Most volumes that are remembered as blocked, or as written off.
 const REMEMBERED_MAX: usize = 1024;
-/// Most concurrent rebuilds onto one drive.
-pub const COMING_TO_DRIVE_MAX: usize = 2;
 /// A drain, spread or balance begins a move onto a node only while it has fewer works than half of this. Repair has no limit for a node,
 /// which itself begins no more fills than its memory admits.
 pub const COMING_TO_NODE_MAX: usize = 8;
@@ -233,7 +231,7 @@ impl RootLeader {
     pub fn works_of(&self, node: NodeId, damaged: &[(DriveId, VolumeId, SlotIndex)], reading_ms: u64) -> Result<Vec<Work>, Error> {
         let state = &mut *self.state();
         let healing = &mut state.healing;
-        let defers_deletions = reading_ms == crate::messages::leader::DEFERRING;
+        let defers_deletions = reading_ms == control::messages::leader::DEFERRING;
         let reading = match defers_deletions {
             // If the node falls silent now, it must hold garbage no longer than any other silent node.
             true => healing.repairers.get(&node).map_or(Duration::ZERO, |last| last.reading),
@@ -252,7 +250,7 @@ impl RootLeader {
     /// at least an hour.
     ///
     /// `None` until all nodes have had time to report, and while a live node does not report. Such a node runs an older build, which would
-    /// also take deleted shards for damage. Also `None` while a live node [defers deletions](crate::Client::defer_deletions).
+    /// also take deleted shards for damage. Also `None` while a live node [defers deletions](control::Client::defer_deletions).
     pub fn reading_ms(&self) -> Result<Option<u64>, Error> {
         self.cluster().map(|cluster| {
             let (state, map) = (self.state(), &cluster.bootstrap.map);

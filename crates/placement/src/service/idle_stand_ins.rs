@@ -5,10 +5,10 @@
 //! risk keeps the store degraded.
 
 use super::State;
-use crate::Bootstrap;
-use crate::policy::scheme_choice::{Exclusion, SchemeChoice};
-use crate::policy::stand_in::StandInRules;
 use crate::soft_state::open_volumes::OpenVolumes;
+use control::Bootstrap;
+use control::policy::scheme_choice::{Exclusion, SchemeChoice};
+use control::policy::stand_in::StandInRules;
 use protocol::{ClassName, Scheme, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +77,7 @@ impl State {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::root::testing::sealed_volume;
+    use control::testing::sealed_volume;
     use protocol::VolumeState::*;
 
     #[test]

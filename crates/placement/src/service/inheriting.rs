@@ -3,8 +3,8 @@
 use super::State;
 use super::following::StoredCluster;
 use crate::policy::move_choice::Targets;
-use crate::policy::scheme_choice::Exclusion;
-use crate::rows::NewDrive;
+use control::policy::scheme_choice::Exclusion;
+use control::rows::NewDrive;
 use protocol::limits::SUSPECT_AFTER;
 use protocol::{ClusterMap, DriveId, Volume};
 use std::borrow::Cow;

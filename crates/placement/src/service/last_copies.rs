@@ -5,10 +5,10 @@
 
 use super::RootLeader;
 use super::healing::{CHOSEN_MAX, WorkKind};
-use crate::Error;
-use crate::messages::leader::LastCopy;
 use crate::policy::move_choice::{NextMove, way_back};
-use crate::rows::Plan;
+use control::Error;
+use control::messages::leader::LastCopy;
+use control::rows::Plan;
 use protocol::limits::SUSPECT_AFTER;
 use protocol::{NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, since};

@@ -14,10 +14,10 @@
 
 use super::following::StoredCluster;
 use super::{RootLeader, State};
-use crate::Error;
-use crate::messages::leader::MarginRequest;
-use crate::policy::scheme_choice::{Exclusion, names_a_full_drive};
 use crate::soft_state::open_volumes::Decision;
+use control::Error;
+use control::messages::leader::MarginRequest;
+use control::policy::scheme_choice::{Exclusion, names_a_full_drive};
 use protocol::limits::{SHARD_OVERHEAD_BYTES_MAX, takes_inline_objects, takes_slots_for_small_objects, takes_small_shard};
 use protocol::{ClassName, DriveId, NodeId, Volume};
 use runtime::time::{Instant, now, sleep, timeout_at};
@@ -60,7 +60,7 @@ impl RootLeader {
         self.prepare(deadline).await?;
         let cluster = self.cluster()?;
         let request = MarginRequest { class: cluster.live.stored_as(request.class), ..request };
-        let avoid: BTreeSet<DriveId> = request.avoid.iter().take(crate::root::map::DRIVES_MAX).copied().collect();
+        let avoid: BTreeSet<DriveId> = request.avoid.iter().take(control::root::map::DRIVES_MAX).copied().collect();
         let _turn = timeout_at(deadline, self.entering.lock()).await.map_err(|_| Error::Busy)?;
         pause_among_many_drives(&cluster).await;
         let (decision, unusable) = self.state().decide_in_margin(&cluster, &request, &avoid, from)?;
@@ -165,9 +165,9 @@ impl State {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::policy::scheme_choice::says_full;
-    use crate::root::testing::{bootstrap, sealed_volume};
-    use crate::{DriveHealth, Heartbeat, LiveMap};
+    use control::policy::scheme_choice::says_full;
+    use control::testing::{bootstrap, sealed_volume};
+    use control::{DriveHealth, Heartbeat, LiveMap};
     use protocol::VolumeState;
 
     /// A cluster of six drives with one open volume.

@@ -6,9 +6,9 @@
 
 use super::State;
 use super::following::StoredCluster;
-use crate::Error;
-use crate::policy::scheme_choice::SchemeChoice;
 use crate::soft_state::open_volumes::Decision;
+use control::Error;
+use control::policy::scheme_choice::SchemeChoice;
 use protocol::{ClassName, DriveId, NodeId, SlotPlace, Volume, VolumeState};
 use runtime::time::Instant;
 use std::collections::BTreeSet;
@@ -98,9 +98,9 @@ impl State {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::LiveMap;
-    use crate::root::testing::{bootstrap, sealed_volume};
     use ClassName::Standard;
+    use control::LiveMap;
+    use control::testing::{bootstrap, sealed_volume};
 
     /// A cluster in which a writer that avoids the first `avoided` drives has opened a volume.
     fn with_a_volume(nodes_a_zone: u64, avoided: usize, now: Instant) -> (State, StoredCluster, Volume) {

@@ -4,10 +4,10 @@
 
 use super::RootLeader;
 use super::following::StoredCluster;
-use crate::commands::{Command, Query, Reply, VERSION_9, unexpected};
-use crate::policy::replicas::locations;
-use crate::root::map::DRIVES_BELOW_VERSION_9_MAX;
-use crate::{Error, LiveMap};
+use control::commands::{Command, Query, Reply, VERSION_9, unexpected};
+use control::policy::replicas::locations;
+use control::root::map::DRIVES_BELOW_VERSION_9_MAX;
+use control::{Error, LiveMap};
 use runtime::time::{Instant, now, timeout_at};
 use std::sync::Arc;
 use std::time::Duration;

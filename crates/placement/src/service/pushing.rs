@@ -1,13 +1,13 @@
 //! The leader's side of the watch: a request is held until something changes.
 //!
-//! A slow watcher costs the leader only its waiting request. Unsent changes are in the shared ring ([`crate::changes`]), or the watcher is
+//! A slow watcher costs the leader only its waiting request. Unsent changes are in the shared ring ([`control::changes`]), or the watcher is
 //! reset.
 
 use super::RootLeader;
-use crate::Error;
-use crate::commands::Query;
-use crate::messages::leader::{HOLD, LeaderReply, Refusal, WatchRequest};
-use crate::soft_state::changes::{ChangeBatch, Changes};
+use control::Error;
+use control::changes::{ChangeBatch, Changes};
+use control::commands::Query;
+use control::messages::leader::{HOLD, LeaderReply, Refusal, WatchRequest};
 use protocol::wire;
 use runtime::rpc::Request;
 use runtime::time::{Instant, now, sleep_until};

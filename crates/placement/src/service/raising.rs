@@ -1,10 +1,12 @@
-//! The root leader raises the cluster's [level](crate::level) as soon as nothing stands in the way.
+//! The root leader raises the cluster's [level](control::level) as soon as nothing stands in the way.
 
 use super::{RootLeader, WORK};
-use crate::commands::{Command, Query, Reply, unexpected};
-use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, obstacle, of_nodes, send_permits};
-use crate::root_messages::RootCommand;
-use crate::{Bootstrap, Error, PartitionTable, feature};
+use control::commands::{Command, Query, Reply, unexpected};
+use control::level::{
+    AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, obstacle, of_nodes, send_permits,
+};
+use control::root_messages::RootCommand;
+use control::{Bootstrap, Error, PartitionTable, feature};
 use protocol::NodeId;
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep};

@@ -1,8 +1,8 @@
-//! What the root leader knows of [group recoveries](crate::rows::recoveries).
+//! What the root leader knows of [group recoveries](control::rows::recoveries).
 
 use super::RootLeader;
-use crate::Error;
-use crate::commands::{Query, Reply, unexpected};
+use control::Error;
+use control::commands::{Query, Reply, unexpected};
 use protocol::GroupId;
 use runtime::time::Instant;
 

@@ -4,11 +4,11 @@
 //! The nodes' reports of room are soft state and may be wrong. The state machine and the slots check each reopening.
 
 use super::{DRIVE_AWAY, RootLeader, State};
-use crate::commands::{Command, Query, Reply, unexpected};
-use crate::messages::leader::{DriveRoom, RoomySlot};
-use crate::messages::relocation::VolumeUse;
-use crate::policy::scheme_choice::{Exclusion, SchemeChoice};
-use crate::{Error, Work};
+use control::commands::{Command, Query, Reply, unexpected};
+use control::messages::leader::{DriveRoom, RoomySlot};
+use control::messages::relocation::VolumeUse;
+use control::policy::scheme_choice::{Exclusion, SchemeChoice};
+use control::{Error, Work};
 use protocol::{ClassName, DriveId, Epoch, NodeId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,15 +5,15 @@
 //! group's answer ends a replacement.
 
 use super::RootLeader;
-use crate::Error;
-use crate::commands::{Command, Query, Reply, unexpected};
-use crate::messages::leader;
-use crate::policy::replicas::{misplaced, replacement};
-use crate::root::groups::PAGE_MAX;
-use crate::rows::{Group, Replacement};
 use crate::soft_state::liveness::SpentReplicas;
 use consensus::members::{Change, ChangeRefusal};
 use consensus::{Members, ReplicaPlace};
+use control::Error;
+use control::commands::{Command, Query, Reply, unexpected};
+use control::messages::leader;
+use control::policy::replicas::{misplaced, replacement};
+use control::root::groups::PAGE_MAX;
+use control::rows::{Group, Replacement};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -384,7 +384,7 @@ impl RootLeader {
     fn own_drive(&self, row: &Group, leaves: ReplicaId, why: &ReplacementReasons) -> Option<(NodeId, DriveId)> {
         let voter = row.voters.iter().find(|voter| voter.replica == leaves && why.spent.has(row.group, voter))?;
         let is_usable = !why.lost.contains(&voter.drive) && !self.is_barred(voter.drive);
-        (is_usable && self.version() >= Some(crate::commands::VERSION_6)).then_some((voter.node, voter.drive))
+        (is_usable && self.version() >= Some(control::commands::VERSION_6)).then_some((voter.node, voter.drive))
     }
 
     async fn finish(&self, row: &Group, replacing: Replacement, members: &Members) -> Result<(), Error> {
@@ -430,9 +430,9 @@ impl RootLeader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::root::testing::map;
     use crate::soft_state::liveness::Liveness;
-    use crate::{DriveHealth, Heartbeat};
+    use control::testing::map;
+    use control::{DriveHealth, Heartbeat};
 
     #[test]
     fn a_group_that_is_stuck_keeps_its_own_place_and_no_other() {

@@ -5,15 +5,15 @@
 use super::following::VOUCH_EVERY;
 use super::offering::VolumeOffer;
 use super::{FULL, RootLeader, State};
-use crate::commands::{Command, Reply, unexpected};
-use crate::messages::leader::{
+use crate::soft_state::open_volumes::Decision;
+use bytes::Bytes;
+use control::commands::{Command, Reply, unexpected};
+use control::messages::leader::{
     ASK, DIAL, HAND_OVER, HEARD, HEARTBEAT, HELD_LEVEL, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, PARTITION_REPORTS, PERMIT_LEVEL,
     Refusal,
 };
-use crate::policy::scheme_choice::SchemeChoice;
-use crate::soft_state::open_volumes::Decision;
-use crate::{Error, Health, Heartbeat};
-use bytes::Bytes;
+use control::policy::scheme_choice::SchemeChoice;
+use control::{Error, Health, Heartbeat};
 use protocol::{ClassName, DriveId, NodeId, SlotPlace, Volume, wire};
 use runtime::rpc::flow::STALL_MAX;
 use runtime::rpc::{Reply as RpcReply, Request};
@@ -33,7 +33,7 @@ impl RootLeader {
             KNOWN_LEVEL => Ok(LeaderReply::KnownLevel(self.level_gate.agreed_level())),
             HELD_LEVEL => {
                 let agreed = self.level_gate.agreed_level();
-                Ok(if agreed < crate::level::LEVEL { LeaderReply::KnownLevel(agreed) } else { LeaderReply::Done })
+                Ok(if agreed < control::level::LEVEL { LeaderReply::KnownLevel(agreed) } else { LeaderReply::Done })
             }
             PERMIT_LEVEL => match wire::decode(&request.meta) {
                 Ok(level) => {
@@ -143,7 +143,7 @@ impl RootLeader {
             }
             LeaderRequest::MajorityClock => {
                 let clocks = self.voters_clocks().map(|clocks| clocks.into_iter().map(|(_, shown)| shown.unwrap_or(0)).collect());
-                Ok(LeaderReply::MajorityClock(clocks.map_or(0, crate::root::time::median)))
+                Ok(LeaderReply::MajorityClock(clocks.map_or(0, control::root::time::median)))
             }
             LeaderRequest::AgreedClock => Ok(LeaderReply::MajorityClock(self.agreed_clock_ms().unwrap_or(0))),
             LeaderRequest::Tally(request) => self.tally(&request, deadline).await.map(LeaderReply::Tally),
@@ -176,7 +176,7 @@ impl RootLeader {
     async fn volumes(&self, class: ClassName, avoid: &[DriveId], from: NodeId, deadline: Instant) -> Result<Vec<Volume>, Error> {
         self.prepare(deadline).await?;
         let class = self.cluster()?.live.stored_as(class);
-        let avoid: BTreeSet<DriveId> = avoid.iter().take(crate::root::map::DRIVES_MAX).copied().collect();
+        let avoid: BTreeSet<DriveId> = avoid.iter().take(control::root::map::DRIVES_MAX).copied().collect();
         self.state().liveness.avoided(&avoid);
         let _turn = match self.offer(class, &avoid)? {
             Some(offer) => match offer.is_decision_due.then(|| self.entering.try_lock()) {

@@ -6,11 +6,11 @@
 use super::RootLeader;
 use super::following::StoredCluster;
 use super::healing::STEP;
-use crate::commands::{Command, Query, Reply};
-use crate::messages::leader;
-use crate::{Error, Group, Membership, Replacement, feature};
 use consensus::ReplicaPlace;
 use consensus::members::Change;
+use control::commands::{Command, Query, Reply};
+use control::messages::leader;
+use control::{Error, Group, Membership, Replacement, feature};
 use protocol::ReplicaId;
 use runtime::time::{now, sleep};
 use std::time::Duration;

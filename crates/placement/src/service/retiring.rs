@@ -7,13 +7,13 @@ use super::healing::STEP;
 use super::slot_moves::SlotCount;
 use super::slot_sizes::SlotSizes;
 use super::{RootLeader, State};
-use crate::Error;
-use crate::commands::{Command, Query, Reply, unexpected};
-use crate::live_map::survived_by;
-use crate::messages::relocation::{Retirement, UsePage, VolumeUse};
-use crate::policy::durability::Domain;
-use crate::policy::scheme_choice::SchemeChoice;
-use crate::policy::stand_in::StandInRules;
+use control::Error;
+use control::commands::{Command, Query, Reply, unexpected};
+use control::live_map::survived_by;
+use control::messages::relocation::{Retirement, UsePage, VolumeUse};
+use control::policy::durability::Domain;
+use control::policy::scheme_choice::SchemeChoice;
+use control::policy::stand_in::StandInRules;
 use protocol::{ClassName, Epoch, Scheme, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, since};
 use std::collections::BTreeMap;
@@ -175,8 +175,8 @@ impl RootLeader {
 mod tests {
     use super::Retirement::*;
     use super::*;
-    use crate::LiveMap;
-    use crate::root::testing::{bootstrap, sealed_volume};
+    use control::LiveMap;
+    use control::testing::{bootstrap, sealed_volume};
 
     #[test]
     fn weak_stand_ins_go_first_and_a_retirement_ends_with_its_reason() {

@@ -3,11 +3,11 @@
 //! Always holds: a scan sees every volume, each no older than the call. That is what a walk over the root group's pages would see.
 
 use super::RootLeader;
-use crate::Error;
-use crate::commands::{Query, Reply, unexpected};
-use crate::messages::tally::{TallyRequest, VolumeCounter, VolumeTally};
-use crate::root::volumes::PAGE_MAX;
-use crate::soft_state::volume_table::{VolumeRow, VolumeTable};
+use control::Error;
+use control::commands::{Query, Reply, unexpected};
+use control::messages::tally::{TallyRequest, VolumeCounter, VolumeTally};
+use control::root::volumes::PAGE_MAX;
+use control::volume_table::{VolumeRow, VolumeTable};
 use protocol::VolumeId;
 use runtime::jobs::{Job, JobPace};
 use runtime::sync::MutexGuard;

@@ -9,17 +9,17 @@ use super::healing::STEP;
 use super::slot_moves::{DriveCount, MoveReason, SlotCount};
 use super::slot_sizes::SlotSizes;
 use super::{RootLeader, State, WORK};
-use crate::commands::{Command, Query, Reply, unexpected};
-use crate::messages::leader::INVENTORY;
-use crate::messages::movement::{DriveFiles, Inventory};
-use crate::messages::relocation::VolumeUse;
-use crate::policy::allocator::mix;
 use crate::policy::domains::{Spread, SpreadLimits, drives};
 use crate::policy::move_choice::{NextMove, Targets};
 use crate::policy::shard_balance::{self, DriveFill, Layouts, SAMPLE_MAX};
-use crate::root::volumes::PAGE_MAX;
-use crate::{Error, MapEdit, Plan, Work};
 use bytes::Bytes;
+use control::commands::{Command, Query, Reply, unexpected};
+use control::messages::leader::INVENTORY;
+use control::messages::movement::{DriveFiles, Inventory};
+use control::messages::relocation::VolumeUse;
+use control::policy::allocator::mix;
+use control::root::volumes::PAGE_MAX;
+use control::{Error, MapEdit, Plan, Work};
 use futures::{StreamExt, stream};
 use protocol::{ClassName, DriveId, NodeId, Scheme, SlotPlace, Volume, VolumeId, VolumeState, wire};
 use runtime::jobs::{Job, JobPace};
@@ -101,7 +101,7 @@ impl RootLeader {
         let mut counted = walk.plan_balance(fills);
         let is_unsettled = is_unsettled || counted.is_plan_deferred;
         let is_draining = cluster.shedding.iter().any(|drive| counted.drives.get(drive).is_some_and(|count| count.slots > 0))
-            || cluster.live.drives.values().any(|drive| drive.state == crate::Membership::Draining);
+            || cluster.live.drives.values().any(|drive| drive.state == control::Membership::Draining);
         let soon = now() + BUSY_PAUSE.max(since(begun) * BUSY_REST);
         let late = now() + IDLE_PAUSE.max(since(begun) * IDLE_REST);
         counted.next = Some((soon, if is_unsettled && cluster.is_reshaped() || is_draining { soon } else { late }));
@@ -325,8 +325,8 @@ fn no_drive(scheme: Scheme) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::LiveMap;
-    use crate::root::testing::{bootstrap, sealed_volume};
+    use control::LiveMap;
+    use control::testing::{bootstrap, sealed_volume};
     use protocol::SlotIndex;
 
     #[test]

@@ -6,13 +6,13 @@
 use super::following::StoredCluster;
 use super::healing::{CHOSEN_MAX, STEP, WorkKind};
 use super::{RootLeader, State};
-use crate::commands::{Command, Reply, unexpected};
-use crate::messages::movement::{BalanceState, DriveFiles, DriveLoad, Movement};
-use crate::messages::relocation::VolumeUse;
 use crate::policy::domains::drives;
 use crate::policy::move_choice::{NextMove, Targets, drain_move, spread_move};
 use crate::policy::shard_balance::BalanceMove;
-use crate::{Error, Group, MapDrive, Membership, Plan, Work};
+use control::commands::{Command, Reply, unexpected};
+use control::messages::movement::{BalanceState, DriveFiles, DriveLoad, Movement};
+use control::messages::relocation::VolumeUse;
+use control::{Error, Group, MapDrive, Membership, Plan, Work};
 use futures::future::try_join_all;
 use protocol::{ClassName, DriveId, Epoch, GroupId, ReplicaId, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
@@ -404,8 +404,8 @@ impl RootLeader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::LiveMap;
-    use crate::root::testing::{bootstrap, sealed_volume};
+    use control::LiveMap;
+    use control::testing::{bootstrap, sealed_volume};
     use protocol::{NodeId, SlotIndex, SlotPlace};
     use std::sync::Arc;
 
@@ -463,7 +463,7 @@ mod tests {
     #[test]
     #[cfg(not(madsim))]
     fn balance_waits_for_a_pause_a_recovery_a_drain_and_a_rebuild() {
-        use crate::messages::movement::Inventory;
+        use control::messages::movement::Inventory;
         let next = |is_paused, keeps_strays, due: &[MoveReason], is_rebuilding| {
             let (mut state, cluster) = leading(&[], is_paused);
             state.slot_moves.counted.take_inventory(

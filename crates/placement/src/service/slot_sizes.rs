@@ -36,7 +36,7 @@ impl SlotSizes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::root::testing::sealed_volume;
+    use control::testing::sealed_volume;
 
     #[test]
     fn a_file_that_a_move_left_behind_does_not_count_but_keeps_its_volume_from_being_empty() {

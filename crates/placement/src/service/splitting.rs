@@ -5,18 +5,18 @@
 
 use super::following::StoredCluster;
 use super::{RootLeader, WORK};
-use crate::commands::{Command, Query, Reply, VERSION_10, unexpected};
-use crate::messages::leader::{LeaderClient, LeaderReply, LeaderRequest, PARTITION_REPORTS, Refusal};
-use crate::partitions::{Border, ChildRow, FollowedTable, PartitionReport, PartitionStatus, PartitionTable};
-use crate::partitions::{
+use crate::policy::load_balance::LoadMap;
+use crate::policy::splits::{SplitCandidate, SplitPlanner, SplitVerdict, pause_after};
+use crate::soft_state::loads::LoadBook;
+use control::commands::{Command, Query, Reply, VERSION_10, unexpected};
+use control::messages::leader::{LeaderClient, LeaderReply, LeaderRequest, PARTITION_REPORTS, Refusal};
+use control::partitions::{Border, ChildRow, FollowedTable, PartitionReport, PartitionStatus, PartitionTable};
+use control::partitions::{
     LoadLimits, PARTITIONS_MAX, PartitionLoad, SplitCause, SplitDesk, SplitLimits, SplitOrders, SplitWait, partitions_max,
 };
-use crate::policy::load_balance::LoadMap;
-use crate::policy::replicas::locations;
-use crate::policy::splits::{SplitCandidate, SplitPlanner, SplitVerdict, pause_after};
-use crate::root::partitions::CHILDREN_MAX;
-use crate::soft_state::loads::LoadBook;
-use crate::{Error, Group, feature};
+use control::policy::replicas::locations;
+use control::root::partitions::CHILDREN_MAX;
+use control::{Error, Group, feature};
 use futures::future::join_all;
 use protocol::{DriveState, GroupId, NodeId, ROOT, wire};
 use runtime::jobs::{Job, JobPace};
@@ -200,7 +200,7 @@ impl RootLeader {
     async fn end_gathering(&self, cluster: &StoredCluster, is_overdue: bool) -> Result<(), Error> {
         let (recovery_number, awaited) = {
             let state = self.state();
-            let number = state.splits.followed.cursor.recovery_number;
+            let number = state.splits.followed.cursor.recovery_number();
             let is_awaited =
                 |node: &NodeId| state.splits.offered.get(node) != Some(&number) && state.liveness.silence(*node) < ABSENT_AFTER;
             (number, cluster.in_service.nodes.iter().map(|node| node.id).filter(is_awaited).collect::<Vec<_>>())
@@ -441,18 +441,15 @@ impl SplitState {
             waiting.map(|partition| (*partition, self.waiting_since.get(partition).copied().unwrap_or_else(now))).collect();
         let statuses = members.iter().zip(back_offs).map(|(row, (abandoned, _))| {
             let (partition, report) = (row.group, self.report(row.group));
-            let status = PartitionStatus {
-                partition,
-                lineage: table.lineage(partition),
-                leader: report.map(|(node, _)| node),
-                bytes: report.map(|(_, report)| report.bytes()),
-                is_measured: report.is_some_and(|(_, report)| report.used_bytes.is_some()),
-                cause: verdicts.get(&partition).map(|(cause, _)| *cause),
-                split: table.open_split(partition).map(|open| (open.child, open.state)),
-                waits_for: wait_of(&partition).cloned(),
-                waited: self.waiting_since.get(&partition).map_or(Duration::ZERO, |at| since(*at)),
-                abandoned,
-            };
+            let mut status = PartitionStatus::new(partition, table.lineage(partition));
+            status.leader = report.map(|(node, _)| node);
+            status.bytes = report.map(|(_, report)| report.bytes());
+            status.is_measured = report.is_some_and(|(_, report)| report.used_bytes.is_some());
+            status.cause = verdicts.get(&partition).map(|(cause, _)| *cause);
+            status.split = table.open_split(partition).map(|open| (open.child, open.state));
+            status.waits_for = wait_of(&partition).cloned();
+            status.waited = self.waiting_since.get(&partition).map_or(Duration::ZERO, |at| since(*at));
+            status.abandoned = abandoned;
             (partition, status)
         });
         (statuses.collect(), verdicts)

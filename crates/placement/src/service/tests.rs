@@ -2,11 +2,11 @@
 
 use super::reopening::ReopenState;
 use super::replacing::GroupQueue;
-use crate::commands::UnsealedVolumes;
-use crate::root::testing::{bootstrap, sealed_volume};
-use crate::soft_state::changes::Change;
 use crate::soft_state::open_volumes::{Decision, OpenVolumes};
-use crate::{Allocator, Changes, DriveRoom, Error, RoomySlot};
+use control::changes::Change;
+use control::commands::UnsealedVolumes;
+use control::testing::{bootstrap, sealed_volume};
+use control::{Allocator, Changes, DriveRoom, Error, RoomySlot};
 use futures::FutureExt;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, Epoch, Generation, GroupId, NodeId, ROOT, Scheme, SlotIndex, Volume, VolumeId, VolumeState, wire};

@@ -1,19 +1,19 @@
-//! The root leader's part in cluster time: it proposes the marks, stores a jump of the clocks, and [hurries](crate::catch_up) after a stop.
+//! The root leader's part in cluster time: it proposes the marks, stores a jump of the clocks, and [hurries](control::catch_up) after a stop.
 //!
 //! Always holds: all of this runs in the leader's tick, one step after the other. So a jump that the watch has seen is stored before any
 //! further mark is proposed.
 
 use super::{MARK_EVERY, RootLeader, State, WORK};
-use crate::catch_up::{CatchUp, HurriedMarks, WatchedClocks};
-use crate::clock::{AHEAD_MS_MAX, FLOOR_MS};
-use crate::commands::{Command, Query, Reply, VERSION_12, decoded};
-use crate::directory::Writes;
-use crate::messages::leader::error_of;
-use crate::root::time::{AGREE_MS, agreed_ms};
-use crate::root_messages::{RootCommand, RootQuery, RootReply};
 use crate::soft_state::clock_watch::Uptime;
-use crate::{Error, feature};
 use consensus::ReplicaPlace;
+use control::catch_up::{CatchUp, HurriedMarks, WatchedClocks};
+use control::clock::{AHEAD_MS_MAX, FLOOR_MS};
+use control::commands::{Command, Query, Reply, VERSION_12, decoded};
+use control::directory::Writes;
+use control::messages::leader::error_of;
+use control::root::time::{AGREE_MS, agreed_ms};
+use control::root_messages::{RootCommand, RootQuery, RootReply};
+use control::{Error, feature};
 use protocol::{NodeId, ROOT, ReplicaId};
 use runtime::time::{Instant, is_wall_clock_synchronised, now, wall_ms};
 use std::time::Duration;
@@ -181,13 +181,13 @@ impl RootLeader {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::Heartbeat;
-    use crate::clock::JUMP_MS_MAX;
+    use control::Heartbeat;
+    use control::clock::JUMP_MS_MAX;
     use protocol::DriveId;
 
     #[test]
     fn voters_that_return_one_by_one_after_days_are_no_jump() {
-        let map = crate::root::testing::map(5, 1, 1);
+        let map = control::testing::map(5, 1, 1);
         let place = |node: NodeId| ReplicaPlace { replica: ReplicaId(node.0), node, drive: DriveId(node.0) };
         let voters = Vec::from_iter(map.nodes.iter().map(|node| place(node.id)));
         let mut state = State::default();

@@ -6,11 +6,11 @@
 use super::healing::work_list::target;
 use super::healing::{CHOSEN_MAX, STEP};
 use super::{RootLeader, State};
-use crate::Error;
-use crate::commands::{Query, Reply, unexpected};
-use crate::messages::leader::{FillFailure, WastefulSlot};
-use crate::policy::scheme_choice::Exclusion;
-use crate::rows::{Plan, Work};
+use control::Error;
+use control::commands::{Query, Reply, unexpected};
+use control::messages::leader::{FillFailure, WastefulSlot};
+use control::policy::scheme_choice::Exclusion;
+use control::rows::{Plan, Work};
 use protocol::{DriveId, Epoch, NodeId, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{Backoff, Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet};
@@ -190,7 +190,7 @@ impl RootLeader {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::root::testing::{map, sealed_volume};
+    use control::testing::{map, sealed_volume};
     use protocol::{Generation, SlotIndex, layout::SlotAddress};
 
     #[test]

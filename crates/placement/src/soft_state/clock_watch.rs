@@ -7,9 +7,9 @@
 //! Always holds: clocks that are set forward while the process runs raise neither [`WatchedClocks::woke_ms`] nor
 //! [`WatchedClocks::steady_ms`], until their jump is stored in the root group.
 
-use crate::catch_up::WatchedClocks;
-use crate::clock::JUMP_MS_MAX;
-use crate::root::time::AGREE_MS;
+use control::catch_up::WatchedClocks;
+use control::clock::JUMP_MS_MAX;
+use control::root::time::AGREE_MS;
 use protocol::limits::SUSPECT_AFTER;
 use runtime::time::Instant;
 use std::time::Duration;

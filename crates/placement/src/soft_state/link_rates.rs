@@ -2,23 +2,14 @@
 //!
 //! Always holds: the grants of a link that have not lapsed add up to its rate at most.
 
+use control::messages::leader::RateClaim;
 use protocol::{BucketId, GroupId};
 use runtime::time::Instant;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A grant lapses after this time.
 const GRANT_AGE_MAX: Duration = Duration::from_secs(4);
-
-/// One partition's request. Rates are in bytes a second.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct RateClaim {
-    pub link: (BucketId, String),
-    pub partition: GroupId,
-    pub link_rate: u64,
-    pub wanted: u64,
-}
 
 struct RateGrant {
     at: Instant,

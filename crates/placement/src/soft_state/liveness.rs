@@ -7,11 +7,11 @@
 
 mod checks;
 
-use crate::policy::scheme_choice::Exclusion;
 use crate::soft_state::reach::Reach;
 use crate::soft_state::rebuild_delays::RebuildDelays;
-use crate::{DriveHealth, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};
 use consensus::ReplicaPlace;
+use control::policy::scheme_choice::Exclusion;
+use control::{DriveHealth, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};
 use protocol::limits::{SUSPECT_AFTER, is_short, left_by_rebuilding, takes_slots};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -429,7 +429,7 @@ impl NodeHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::root::testing::map;
+    use control::testing::map;
 
     fn heartbeat(node: u64, closed: &[u16]) -> Heartbeat {
         let drive = |ordinal: u16| DriveHealth {

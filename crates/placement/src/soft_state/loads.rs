@@ -2,7 +2,7 @@
 //!
 //! Always holds: a split leaves the sum as it is. Until parent and child have measured their own loads, each counts with half.
 
-use crate::partitions::{LoadLimits, PARTITIONS_MAX, PartitionLoad, PartitionTable};
+use control::partitions::{LoadLimits, PARTITIONS_MAX, PartitionLoad, PartitionTable};
 use protocol::{GroupId, NodeId};
 use runtime::time::{Instant, now, since};
 use std::collections::BTreeMap;

@@ -1,8 +1,7 @@
-//! What the root leader knows only in memory: the health of nodes and drives, copies of volume rows, and recent changes.
+//! What the root leader knows only in memory: the health of nodes and drives, their clocks and loads, and which volumes go to writers.
 //!
 //! Always holds: any of it may be stale or lost. The [service](crate::service) acts on it only by commands that are checked again.
 
-pub mod changes;
 pub(crate) mod clock_watch;
 pub(crate) mod copy_hold;
 pub(crate) mod link_rates;
@@ -11,4 +10,3 @@ pub(crate) mod loads;
 pub mod open_volumes;
 pub(crate) mod reach;
 pub(crate) mod rebuild_delays;
-pub(crate) mod volume_table;

@@ -2,11 +2,11 @@
 //!
 //! The view is a copy of rows and may be stale. Every action based on it is checked by the state machine or fenced by the slots.
 
-use crate::commands::UnsealedVolumes;
-use crate::policy::scheme_choice::{Exclusion, SchemeChoice};
-use crate::policy::stand_in::{StandInRules, StandIns, choose_without_stalled};
-use crate::root::volumes::FIRST;
-use crate::{Allocator, Bootstrap, Error};
+use control::commands::UnsealedVolumes;
+use control::policy::scheme_choice::{Exclusion, SchemeChoice};
+use control::policy::stand_in::{StandInRules, StandIns, choose_without_stalled};
+use control::root::volumes::FIRST;
+use control::{Allocator, Bootstrap, Error};
 use protocol::{ClassName, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -372,8 +372,8 @@ fn is_new(volume: &Volume) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::root::testing::bootstrap;
-    use protocol::Generation;
+    use control::testing::bootstrap;
+    use protocol::{Generation, Scheme};
 
     struct Bench {
         bootstrap: Bootstrap,
@@ -524,7 +524,7 @@ mod tests {
         let all: Vec<_> = bench.bootstrap.map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect();
         let mut number = 1u64;
         for _ in 0..500 {
-            number = crate::policy::allocator::mix(number);
+            number = control::policy::allocator::mix(number);
             let avoid: Vec<_> = all.iter().copied().filter(|drive| number >> (drive.0 % 61) & 3 == 0).collect();
             match bench.write(&BTreeMap::new(), &avoid) {
                 Ok(volume) => assert!(volume.slots.iter().all(|slot| !avoid.contains(&slot.drive))),
@@ -621,7 +621,7 @@ mod tests {
 
     #[test]
     fn a_turn_has_each_volume_once() {
-        let volumes: Vec<Volume> = (0..200).map(|id| crate::root::testing::sealed_volume(id, [0; 6])).collect();
+        let volumes: Vec<Volume> = (0..200).map(|id| control::testing::sealed_volume(id, [0; 6])).collect();
         for count in 0..volumes.len() {
             let mut ids: Vec<_> = in_turn(&Vec::from_iter(&volumes[..count]), 77).map(|volume| volume.id.0 as usize).collect();
             ids.sort_unstable();
@@ -641,5 +641,27 @@ mod tests {
             used.extend([handed[0].id, handed[1].id]);
         }
         assert_eq!((used.len(), bench.volumes.open()), (64, 64));
+    }
+
+    #[test]
+    fn a_new_leader_hands_no_volume_to_another_class_of_the_same_scheme() {
+        let scheme = Scheme::Replicas { n: 1 };
+        let cluster = Bootstrap { scheme, ..bootstrap(1, 1, 1) };
+        let node = &cluster.map.nodes[0];
+        let slots = vec![SlotPlace { node: node.id, drive: node.drives[0].id }];
+        let (epoch, generation, state) = (Epoch(1), Generation(0), VolumeState::Open);
+        let built = Volume { id: VolumeId(1), scheme, epoch, generation, state, slots, at_risk: false };
+        let offers = |view: &mut OpenVolumes, class| match view
+            .decide_for(class, &cluster, &Allocator::new(&cluster.map), &[].into(), &[].into(), true)
+            .unwrap()
+        {
+            (Decision::Hand(volumes), _) | (Decision::Create { .. }, volumes) => volumes.len(),
+        };
+        let mut view = OpenVolumes::default();
+        view.update(1, built.clone());
+        assert_eq!(offers(&mut view, ClassName::Standard), 0);
+        let unsealed = UnsealedVolumes { volumes: vec![built], created: 1, sealed: 0, at_risk: 0 };
+        view.refresh_with_classes(2, unsealed, vec![(VolumeId(1), ClassName::Glacier)]);
+        assert_eq!([ClassName::Standard, ClassName::Glacier].map(|class| offers(&mut view, class)), [0, 1]);
     }
 }

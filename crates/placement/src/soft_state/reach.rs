@@ -7,7 +7,6 @@
 //! - Each time that a node is cut off again, it must pass twice as many checks to return.
 
 use protocol::NodeId;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -19,20 +18,6 @@ const DOUBLINGS_MAX: u32 = 4;
 const OUTAGES_REMEMBERED: Duration = Duration::from_secs(600);
 /// Most nodes whose doubt of one node is kept.
 const DOUBTERS_MAX: usize = 4;
-
-/// The connections between nodes that fail in one direction, as the root leader knows them.
-#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Reachability {
-    /// The root leader. `None` if its release does not check connections.
-    pub leader: Option<NodeId>,
-    /// Nodes that send heartbeats, but to which no other node can connect, with the error. They count as away.
-    pub cut_off: BTreeMap<NodeId, String>,
-    /// Nodes whose heartbeats have not reached the leader for 15 s.
-    pub unheard: BTreeSet<NodeId>,
-    /// From which node to which connections fail, and the error. Those to a node that is cut off are left out.
-    pub broken_links: Vec<(NodeId, NodeId, String)>,
-}
 
 /// What each witness that answered found when it dialled one node.
 pub(crate) type Findings = BTreeMap<NodeId, Result<(), String>>;

@@ -1,10 +1,10 @@
 //! Repair in a cluster that is large enough for batches.
 
 use super::*;
+use control::Plan;
+use control::commands::Command;
+use control::messages::tally::{ReadableDrive, TallyRequest};
 use futures::future::join_all;
-use placement::Plan;
-use placement::commands::Command;
-use placement::tally::{ReadableDrive, TallyRequest};
 use protocol::{Epoch, SlotPlace, VolumeId, wire};
 
 #[test]
@@ -45,7 +45,7 @@ fn batches_fill_all_targets_to_their_limits_with_the_most_endangered_volumes_and
         join_all(works.iter().map(async |work| client.filled(work, soon()).await.unwrap())).await;
         let readable = drives.into_iter().chain(slots[1..].iter().map(|slot| slot.drive));
         let drives = readable.map(|drive| (drive, ReadableDrive { domains: None, is_reliable: true })).collect();
-        let retired = [(VolumeId(19), (VolumeId(10), placement::relocation::Retirement::Empty))].into();
+        let retired = [(VolumeId(19), (VolumeId(10), control::messages::relocation::Retirement::Empty))].into();
         let tally = client.tally(TallyRequest { drives, retired, ..TallyRequest::default() }, soon()).await.unwrap().unwrap();
         let counts: Vec<_> = tally.kinds.iter().map(|(kind, count)| (kind.readable_slots, kind.retired.is_some(), count.volumes)).collect();
         assert_eq!(counts, [(5, false, 140), (5, true, 10), (5, false, 42), (6, false, 108)]);
@@ -81,7 +81,7 @@ fn an_urgent_volume_shares_its_target_with_no_less_urgent_one() {
         }
         sleep(Duration::from_secs(3)).await;
         let works = ask().await;
-        let drive_of = |placement::Work { plan: Plan::Move { to, .. }, .. }: &placement::Work| to.drive;
+        let drive_of = |control::Work { plan: Plan::Move { to, .. }, .. }: &control::Work| to.drive;
         let urgent: Vec<DriveId> = works.iter().filter(|work| work.volume.0 <= 3).map(drive_of).collect();
         let on_their_drives = works.iter().filter(|work| urgent.contains(&drive_of(work))).count();
         assert_eq!((works.len(), urgent.len(), on_their_drives), (105, 3, 3), "{works:?}");

@@ -1,7 +1,7 @@
 //! [`Remains`]: what a complete pass has found of ended writers, and which of it is due. Pure.
 
 use crate::bulk_limit::{BulkLimit, FoundOrphan, VolumeTally};
-use placement::CountedOrphans;
+use control::CountedOrphans;
 use protocol::{BlobId, DriveId, Volume, VolumeId, WriterId};
 use std::collections::{BTreeMap, BTreeSet};
 

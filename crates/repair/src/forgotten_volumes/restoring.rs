@@ -2,8 +2,8 @@
 //! the layouts of known volumes.
 
 use super::{fetch_slots, layout};
+use control::{LiveMap, Membership};
 use futures::future::join_all;
-use placement::{LiveMap, Membership};
 use protocol::{DriveId, SlotPlace, Volume, VolumeId};
 use runtime::time::{now, sleep};
 use std::cmp::Reverse;

@@ -6,9 +6,9 @@
 use super::SlotRepairer;
 use super::shard::{FetchedShards, RebuildOutcome, SHARD_WAIT, agreed, listed_shard_bytes};
 use crate::sources::{Holder, ListedBlob, complete_holders};
+use control::feature;
 use futures::future::join_all;
 use futures::stream::{StreamExt, iter};
-use placement::feature;
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, SlotIndex, SlotPlace, Volume};
 use runtime::time::{now, since};

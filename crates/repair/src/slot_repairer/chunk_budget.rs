@@ -5,7 +5,7 @@
 //! Always holds: a target drive has at most a quarter of the node's chunks, or two if that is more. So a slow one cannot take those of
 //! all others.
 
-use placement::service::COMING_TO_DRIVE_MAX;
+use control::messages::leader::COMING_TO_DRIVE_MAX;
 use protocol::DriveId;
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use std::collections::BTreeMap;

@@ -13,8 +13,8 @@ use super::pipeline::{MissingBlobs, Pipeline, next_chunk};
 use super::shard::shard_bytes;
 use crate::loss_survey::{request_searches, uses_rows, uses_short_rows};
 use crate::sources::{ListedBlob, Sources, reported_copies};
+use control::{FillFailure, Plan, Work};
 use metadata::losses::LossCommand;
-use placement::{FillFailure, Plan, Work};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{now, sleep};
@@ -165,7 +165,7 @@ impl SlotRepairer {
         let new_drives = self.placement.new_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
         let from = volume.slots[usize::from(at.slot.0)].drive;
         let filling = self.server.resume_filling(to.drive, at, volume.epoch, volume.scheme).await.map_err(refused)?;
-        if placement::NewDrive::successor(&new_drives, from) == Some(to) {
+        if control::NewDrive::successor(&new_drives, from) == Some(to) {
             return Ok(filling.inherited());
         }
         let bytes = sources.slot_bytes(|header| shard_bytes(volume, header)).await;

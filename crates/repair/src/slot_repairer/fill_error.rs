@@ -1,6 +1,6 @@
 //! How a fill fails, and whether its target is at fault.
 
-use placement::FillFailure;
+use control::FillFailure;
 use protocol::Epoch;
 
 /// Why a slot was not filled.
@@ -20,7 +20,7 @@ pub(super) fn stuck(why: impl ToString) -> FillError {
 /// A failure of the target drive.
 pub(super) fn refused(error: impl Into<storage::Error>) -> FillError {
     let why = match error.into() {
-        storage::Error::Full => placement::NO_ROOM.to_owned(),
+        storage::Error::Full => control::NO_ROOM.to_owned(),
         error => error.to_string(),
     };
     FillError::Stuck(FillFailure { why, target: true, seen: Epoch(0) })

@@ -5,11 +5,11 @@
 
 use super::SlotRepairer;
 use super::comparing::indices;
+use control::messages::movement::{DriveInventory, Inventory};
+use control::trust::Purpose;
+use control::{Error, LiveMap, MapEdit};
 use futures::FutureExt;
 use futures::future::join_all;
-use placement::movement::{DriveInventory, Inventory};
-use placement::trust::Purpose;
-use placement::{Error, LiveMap, MapEdit};
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, GroupId, ReplicaId, Volume, VolumeId, VolumeState};
 use runtime::disk::{self, Disk};

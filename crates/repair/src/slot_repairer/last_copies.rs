@@ -6,7 +6,7 @@
 use super::comparing::indices;
 use super::holders::Holders;
 use super::{ANSWER_WAIT, ASK_EVERY, SlotRepairer};
-use placement::LastCopy;
+use control::LastCopy;
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, Epoch, SlotIndex, Volume, VolumeId};
 use runtime::jobs::JobPace;

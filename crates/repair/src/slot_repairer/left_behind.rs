@@ -6,7 +6,7 @@
 use super::fill_error::{FillError, stuck};
 use super::{ANSWER_WAIT, SlotRepairer};
 use crate::references::trust;
-use placement::trust::{Distrust, Purpose};
+use control::trust::{Distrust, Purpose};
 use protocol::{BlobId, VolumeId};
 use runtime::time::now;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use super::SlotRepairer;
 use super::comparing::indices;
-use placement::trust::Purpose;
+use control::trust::Purpose;
 use protocol::{DriveId, SlotIndex, Volume, VolumeState};
 use storage::{Digest, Slot};
 

@@ -24,12 +24,12 @@ use crate::inventory::slots;
 use crate::loss_survey::{BucketNames, uses_rows, uses_short_rows};
 use crate::losses::{Losses, LostObject};
 use crate::sources::reported_copies;
+use control::feature;
 use futures::StreamExt;
 use futures::future::{join_all, join3};
 use futures::stream::iter;
 use metadata::losses::LossCommand;
 use metadata::{Partitions, StoredEntry, StoredPosition, Walks};
-use placement::feature;
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, BlobRef, DriveId, GroupId, SlotPlace, Volume, VolumeId};
 use runtime::jobs::Job;
@@ -64,7 +64,7 @@ const SEEK_PAUSE: Duration = Duration::from_secs(10);
 /// Walks over the partitions that this node leads.
 #[derive(Clone)]
 struct Prover {
-    placement: placement::Client,
+    placement: control::Client,
     storage: storage::Client,
     walks: Walks,
     /// All partitions of the cluster.
@@ -481,7 +481,7 @@ impl Prover {
     }
 
     async fn is_unknown(&self, id: VolumeId) -> bool {
-        self.placement.volume(id, now() + REPLY_TIMEOUT).await == Err(placement::Error::NoSuchVolume)
+        self.placement.volume(id, now() + REPLY_TIMEOUT).await == Err(control::Error::NoSuchVolume)
     }
 
     /// The volume, if there is no work on it.

@@ -7,7 +7,7 @@ use super::fill_error::{FillError, refused, stuck};
 use super::shard::shard_bytes;
 use super::{ANSWER_WAIT, SlotRepairer};
 use crate::loss_survey::LossSurvey;
-use placement::feature;
+use control::feature;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, DriveId, SlotPlace, Volume};

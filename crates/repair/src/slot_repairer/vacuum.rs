@@ -1,7 +1,7 @@
 //! Reports the slots that need a vacuum. The root leader answers with work that fills them in place.
 
 use super::{ANSWER_WAIT, ASK_EVERY, SlotRepairer};
-use placement::WastefulSlot;
+use control::WastefulSlot;
 use protocol::DriveId;
 use protocol::layout::SlotAddress;
 use runtime::jobs::JobPace;

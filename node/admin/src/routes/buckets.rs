@@ -11,9 +11,9 @@ use crate::schema::{COUNT, Fields};
 use crate::session::Rights;
 use crate::state::{ANSWER_WAIT, BRIEF_WAIT};
 use access::{AccountId, Action, Ask, Caller, CanonicalId, Facts, GivenValues, Resource};
+use control::{BucketView, Directory};
 use futures::future::join_all;
 use node_operator::operator::{BucketSummary, DetailedUsage, Quota, UsageScope, bucket_facts};
-use placement::{BucketView, Directory};
 use runtime::time::now;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -75,7 +75,7 @@ pub async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
             let fetches: Vec<_> = some.iter().map(|bucket| placement.bucket_view(&bucket.name, now() + ANSWER_WAIT)).collect();
             for fetched in join_all(fetches).await {
                 match fetched {
-                    Err(placement::Error::NoSuchBucket) => {}
+                    Err(control::Error::NoSuchBucket) => {}
                     fetched => views.extend(Some(fetched?).filter(|view| viewer.sees(view))),
                 }
             }

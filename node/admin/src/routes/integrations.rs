@@ -2,7 +2,7 @@
 
 use crate::call::{Call, CreatedResource, Done, Outcome, Page, done};
 use crate::state::ANSWER_WAIT;
-use gateway::events::Webhook;
+use keys::event_target::Webhook;
 use node_operator::answers::{ProviderRow, WebhookRow};
 use runtime::time::now;
 

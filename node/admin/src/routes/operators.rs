@@ -11,8 +11,8 @@ use crate::schema::Schema::Text;
 use crate::schema::{COUNT, Fields};
 use crate::session::{Credential, Login, unchecked};
 use crate::state::ANSWER_WAIT;
-use gateway::admin::{OperatorLogin, PasswordHash};
 use http::StatusCode;
+use keys::operators::{OperatorLogin, PasswordHash};
 use node_operator::operator::ListedLogin;
 use runtime::time::{now, wall_ms};
 

@@ -8,10 +8,10 @@ use super::messages::{CopyRequest, LISTED_MARK, Manifests, Order, PIECE_BYTES, S
 use super::{COPY_FOLDER, DriveCopy, aged, is_low, summarise};
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, Error, REPLY_TIMEOUT, Store};
+use control::DeletionDeferral;
 use futures::FutureExt;
 use node_local::drives::{DriveTable, times};
 use node_local::facts::NodeFacts;
-use placement::DeletionDeferral;
 use protocol::{ClusterId, DriveId, wire};
 use runtime::disk::{self, Disk, Open};
 use runtime::rpc::{Reply, Request};

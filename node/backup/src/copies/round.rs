@@ -11,8 +11,9 @@ use super::keeper::CopyKeeper;
 use super::messages::{Work, order};
 use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, NO_ROOM, TIME_PARTS, aged, is_low, says_no_room};
 use crate::{BackupClient, Error, REPLY_TIMEOUT};
+use control::{LiveMap, feature};
 use node_local::report::{self, NodeSurvey, ReportAnswer};
-use placement::{CopyHold, LiveMap, feature};
+use placement::CopyHold;
 use protocol::{DriveId, NodeId};
 use runtime::jobs::{JobPause, pause_by_uptime};
 use runtime::time::{now, since, sleep};
@@ -109,7 +110,7 @@ impl BackupClient {
     }
 
     /// Turns copies on or off, from the next round on.
-    pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), placement::Error> {
+    pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), control::Error> {
         self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
         let setting = self.placement.edit(now() + REPLY_TIMEOUT, |directory, edit| {
             edit.put_unless_default(directory, CopySetting::NAME, &CopySetting { is_off: !is_on });

@@ -11,7 +11,7 @@ use super::messages::{CopyRequest, Manifests, call};
 use crate::name::FileName;
 use crate::{Backup, Error, Store};
 use futures::StreamExt;
-use gateway::secret_keys::SecretKeys;
+use keys::secret_keys::SecretKeys;
 use protocol::{ClusterId, GroupId, NodeId};
 use runtime::rpc::{Rpc, Secret};
 use std::cmp::Reverse;

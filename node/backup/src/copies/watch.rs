@@ -9,7 +9,7 @@ use super::COPY_AHEAD;
 use super::comparison::{CopiedBranches, complete_copies, is_marked, read_failovers};
 use super::keeper::CopyKeeper;
 use crate::{Error, REPLY_TIMEOUT, Store};
-use placement::{Directory, DivergedReplica, Edit};
+use control::{Directory, DivergedReplica, Edit};
 use protocol::{DriveId, ROOT};
 use runtime::disk::{self, Disk};
 use runtime::time::{Instant, now, since, timeout};

@@ -8,7 +8,7 @@ use super::{CopySetting, NO_ROOM, is_low};
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, BackupRanges, Error, GroupFile, Manifest, REPLY_TIMEOUT, Store};
 use consensus::export::{Export, ExportPage};
-use gateway::encryption::keys::StoreKey;
+use keys::object_keys::StoreKey;
 use protocol::{ClusterId, ROOT};
 use runtime::disk::{self, Disk};
 use runtime::time::now;
@@ -144,7 +144,7 @@ async fn has_rows_of(export: &mut Export, copy: &Backup, file: &GroupFile) -> Op
 
 fn without_ticks(mut page: ExportPage) -> Vec<u8> {
     let mut encoded = Vec::new();
-    page.rows.retain(|(key, _)| page.table == 0 && !placement::root::time::is_ticking(key));
+    page.rows.retain(|(key, _)| page.table == 0 && !control::root::time::is_ticking(key));
     page.encode_into(&mut encoded);
     encoded
 }

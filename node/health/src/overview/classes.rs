@@ -1,9 +1,9 @@
 //! What an overview says about classes: what is left to re-encode, and whether another scheme would suit the drives.
 
+use control::messages::relocation::{Reencoding, Relocation, Retirement};
+use control::policy::durability::nines;
+use control::{Error, LiveMap};
 use node_local::units::{lasting, size};
-use placement::durability::nines;
-use placement::relocation::{Reencoding, Relocation, Retirement};
-use placement::{Error, LiveMap};
 use protocol::{Scheme, VolumeId};
 use runtime::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ pub(super) struct ClassSurvey {
 
 impl ClassSurvey {
     #[runtime::boxed]
-    pub async fn fetch(placement: &placement::Client, map: &LiveMap, deadline: Instant) -> Result<ClassSurvey, Error> {
+    pub async fn fetch(placement: &control::Client, map: &LiveMap, deadline: Instant) -> Result<ClassSurvey, Error> {
         if map.head.mark.is_none() {
             return Ok(ClassSurvey::default());
         }
@@ -45,7 +45,7 @@ impl ClassSurvey {
         if self.emptied.contains(&volume) { Some(Retirement::Empty) } else { self.uses.use_of(volume).retired }
     }
 
-    /// As [`placement::tally::TallyRequest::retired`].
+    /// As [`control::messages::tally::TallyRequest::retired`].
     pub fn retired_runs(&self) -> BTreeMap<VolumeId, (VolumeId, Retirement)> {
         let ids: BTreeSet<VolumeId> = self.uses.retired().into_iter().chain(self.emptied.iter().copied()).collect();
         let retired: Vec<_> = ids.into_iter().filter_map(|id| Some((id, self.retirement(id)?))).collect();

@@ -3,8 +3,8 @@
 use super::judging::Finding;
 use super::{Overview, Root};
 use crate::check::Subject;
+use control::clock::ClockDoubt;
 use node_local::units::lasting;
-use placement::clock::ClockDoubt;
 use std::time::Duration;
 
 /// A clock further than this from the median is reported. At 15 minutes, its gateway refuses all clients.

@@ -2,10 +2,10 @@
 
 use super::judging::Finding;
 use super::{Overview, Root};
+use control::feature;
 use node_backup::DriveCopy;
 use node_local::plural::count;
 use node_local::units::{lasting, size};
-use placement::feature;
 use protocol::{DriveId, NodeId};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

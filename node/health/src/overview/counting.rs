@@ -4,9 +4,9 @@
 
 use super::{Availability, ClusterView, Root};
 use crate::tolerance::CountedVolumes;
-use placement::Error;
-use placement::root::volumes::FIRST;
-use placement::tally::{ReadableDrive, TallyRequest, VolumeTally};
+use control::Error;
+use control::messages::tally::{ReadableDrive, TallyRequest, VolumeTally};
+use control::root::volumes::FIRST;
 use protocol::{DriveId, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,8 +3,8 @@
 use super::judging::Finding;
 use super::{Overview, Root, reach};
 use crate::cause::{Cause, CauseKind, ReplicaNeed};
+use control::level::Obstacle;
 use node_local::report::ReportAnswer;
-use placement::level::Obstacle;
 use protocol::{DriveId, GroupId, NodeId};
 
 impl Overview {

@@ -2,9 +2,9 @@
 
 use super::Overview;
 use super::drive_checks::is_full;
+use control::Membership;
 use node_local::drives::ClosedReason;
 use node_local::report::{DriveReport, ReportAnswer};
-use placement::Membership;
 use protocol::{DriveId, Node, NodeId};
 use serde::Serialize;
 use storage::ScrubStatus;

@@ -5,14 +5,14 @@ use super::spares::{self, Spares};
 use super::{Availability, ClusterView, Overview, Root, classes, emptied, growth, reach, starting, stopping};
 use crate::missed_restores::MissedRestore;
 use crate::partition_list::unlisted_owners;
+use control::level::LEVEL;
+use control::{AcknowledgedLoss, Error, KeyObstacle, feature};
 use futures::FutureExt;
 use futures::future::try_join_all;
 use gateway::SpaceOutlook;
-use gateway::oidc::{SessionNames, SignOn};
+use keys::oidc::{SessionNames, SignOn};
 use node_backup::{BackupList, BackupSummary};
 use node_local::report::{self, NodeSurvey, ReportAnswer};
-use placement::level::LEVEL;
-use placement::{AcknowledgedLoss, Error, KeyObstacle, feature};
 use protocol::{ClusterMap, DriveId, DriveState, NodeId, Scheme};
 use repair::GarbageCount;
 use runtime::time::{Instant, now, sleep};
@@ -108,7 +108,7 @@ impl ClusterView {
     }
 
     /// A founder may have its address only in the cluster file.
-    fn in_service(&self, live: &placement::LiveMap) -> ClusterMap {
+    fn in_service(&self, live: &control::LiveMap) -> ClusterMap {
         let mut map = live.in_service();
         for node in map.nodes.iter_mut().filter(|node| live.nodes[&node.id].address.is_none()) {
             node.address = self.map.node(node.id).map_or(node.address, |known| known.address);
@@ -173,9 +173,9 @@ impl ClusterView {
         };
         let mut root = Root {
             clock,
-            diverged: placement::DivergedReplica::all(&directory),
+            diverged: control::DivergedReplica::all(&directory),
             followers: self.survey_followers(&groups, &present, nodes, facts, deadline).await,
-            doubts: placement::Doubt::unconfirmed(&directory),
+            doubts: control::Doubt::unconfirmed(&directory),
             missed_restores: MissedRestore::unconfirmed(&directory),
             recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
             standing,
@@ -243,7 +243,7 @@ impl ClusterView {
     async fn leaving(
         &self,
         drives: Vec<DriveId>,
-        groups: &[placement::Group],
+        groups: &[control::Group],
         deadline: Instant,
     ) -> Result<BTreeMap<DriveId, (Option<u64>, usize)>, Error> {
         let mut volumes = Vec::new();

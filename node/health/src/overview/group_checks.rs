@@ -5,10 +5,10 @@ use super::text::named;
 use super::{Overview, Root};
 use crate::check::Subject;
 use crate::missed_restores::MissedRestore;
+use control::Doubt;
 use node_local::plural::count;
 use node_local::report::{DriveReport, Report, StoppedReplica};
 use node_local::units::size;
-use placement::Doubt;
 use protocol::{DriveId, GroupId, NodeId, ROOT};
 use std::collections::BTreeSet;
 

@@ -3,9 +3,9 @@
 use super::judging::Finding;
 use super::{Overview, Root};
 use crate::check::Subject;
+use control::level::Obstacle;
+use control::{Group, LiveMap, Membership};
 use node_local::plural::count;
-use placement::level::Obstacle;
-use placement::{Group, LiveMap, Membership};
 use protocol::{ClusterMap, DriveId, NodeId};
 use std::collections::BTreeMap;
 

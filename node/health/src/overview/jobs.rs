@@ -3,8 +3,8 @@
 use super::judging::Finding;
 use super::{Overview, Root};
 use crate::mirror;
+use control::level::Obstacle;
 use node_local::units::lasting;
-use placement::level::Obstacle;
 use protocol::NodeId;
 use runtime::jobs::JobStatus;
 use std::collections::BTreeSet;

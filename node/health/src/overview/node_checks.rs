@@ -4,8 +4,8 @@ use super::Overview;
 use super::judging::{Finding, some};
 use super::text::named;
 use crate::check::Subject;
+use control::policy::stand_in::StandIns;
 use node_local::report::{Report, ReportAnswer};
-use placement::stand_in::StandIns;
 use protocol::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,8 +2,8 @@
 
 use super::judging::Finding;
 use super::{Overview, Root};
+use control::feature;
 use node_local::facts::NotedLosses;
-use placement::feature;
 use protocol::{GroupId, NodeId, ROOT};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,10 +3,10 @@
 use super::judging::Finding;
 use super::{ClusterView, Overview, Root};
 use crate::cause::CauseKind;
+use control::level::LEVEL_9;
+use control::{LiveMap, MapNode, Reachability};
 use node_local::facts::NodeFacts;
 use node_local::report::{NodeSurvey, ReportAnswer};
-use placement::level::LEVEL_9;
-use placement::{LiveMap, MapNode, Reachability};
 use protocol::{ClusterMap, Node, NodeId};
 use runtime::rpc::OLDER_PEER;
 use std::collections::BTreeMap;

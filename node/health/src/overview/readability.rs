@@ -6,7 +6,7 @@
 use super::Overview;
 use super::judging::JudgedCheck;
 use crate::check::{CheckResult, Severity};
-use placement::feature;
+use control::feature;
 
 /// The critical checks that concern only writes.
 const OF_WRITES: [&str; 3] = ["mirror-takes-writes", "store-writable", "class-writable"];

@@ -4,11 +4,11 @@ use super::judging::Finding;
 use super::metrics::Gauge;
 use super::{ClusterView, Overview};
 use crate::check::{CheckResult, Subject};
-use gateway::secret_keys::SecretKeys;
+use control::feature;
+use keys::secret_keys::SecretKeys;
 use node_local::plural::count;
 use node_replication::verifier::LinkVerifier;
 use node_replication::{LinkFault, LinkSummary, ReplicationLink, stranded};
-use placement::feature;
 use runtime::time::Instant;
 use std::collections::BTreeMap;
 

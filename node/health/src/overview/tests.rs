@@ -49,7 +49,7 @@ fn well(nodes: u64) -> Overview {
         volumes_sealed: 2,
         volumes_at_risk: 0,
     };
-    let mut clock = placement::clock::ClockStatus::default();
+    let mut clock = control::clock::ClockStatus::default();
     clock.clocks_ms = Some(1);
     let mut root = Root {
         clock: Some(clock),
@@ -76,7 +76,7 @@ fn well(nodes: u64) -> Overview {
         moving_keys: Vec::new(),
         key_obstacles: Vec::new(),
         acknowledged_undecryptable: 0,
-        session_names: vec![("Staff".into(), gateway::oidc::SessionNames::Sub)],
+        session_names: vec![("Staff".into(), keys::oidc::SessionNames::Sub)],
         waits: BTreeMap::new(),
         uncounted: false,
         voters_move: false,
@@ -138,7 +138,7 @@ fn a_held_level_is_well_and_the_way_back_is_promised_only_if_it_is_known_and_saf
             "{text}"
         );
     }
-    root(&mut overview).diverged.push(placement::DivergedReplica::of_copy(GroupId(1), NodeId(1), DriveId(1)));
+    root(&mut overview).diverged.push(control::DivergedReplica::of_copy(GroupId(1), NodeId(1), DriveId(1)));
     assert_eq!(root(&mut overview).can_go_back(), Some(false));
 }
 
@@ -170,7 +170,7 @@ fn a_search_for_lost_objects_is_a_problem_and_none_is_to_be_deleted_before_a_rec
 #[test]
 fn a_split_is_a_problem_only_when_it_lasts_an_hour_or_a_side_is_silent_at_the_handover() {
     use crate::partition_list::PartitionRow;
-    use placement::partitions::{Border, ChildRow, ChildState};
+    use control::partitions::{Border, ChildRow, ChildState};
     let seen = |state, after_s: u64, silent: &[GroupId]| {
         let mut child = ChildRow::new(GroupId(5), GroupId(1), GroupId(1), Border::new(protocol::BucketId(1), "payroll"), Vec::new(), 0);
         (child.state, child.begun_ms) = (state, 1);
@@ -395,7 +395,7 @@ fn shards_of_a_stand_in_with_less_parity_are_not_well_even_before_their_volume_i
         report(&mut overview, 2).drives[0].shard_bytes_by_scheme.insert(stand_in.to_owned(), bytes);
         assert!(overview.is_well(), "below level 5 nothing re-encodes them, and the upgrade must not wait");
         let classes = &mut root(&mut overview).classes;
-        classes.reencoding = Some(placement::relocation::Reencoding { counted: true, ..Default::default() });
+        classes.reencoding = Some(control::messages::relocation::Reencoding { counted: true, ..Default::default() });
         classes.of_classes.insert("rs(4,2)".parse().unwrap());
         classes.add(stand_in.parse().unwrap(), None);
         assert_eq!((overview.is_well(), overview.to_string().contains("less safe than their class")), (is_well, !is_well), "{overview}");
@@ -436,7 +436,8 @@ fn one_machine_says_alike_in_both_lines_how_many_drives_reads_can_lose() {
     let mut machine = map(1);
     machine.nodes[0].drives = map(3).nodes.into_iter().flat_map(|node| node.drives).collect();
     let root = root(&mut seen);
-    root.layout = crate::tolerance::Layout::new(machine, root.layout.class, Some(placement::stand_in::StandIns::Any), BTreeMap::new());
+    root.layout =
+        crate::tolerance::Layout::new(machine, root.layout.class, Some(control::policy::stand_in::StandIns::Any), BTreeMap::new());
     root.groups = Spares::default();
     root.groups.add(5, 3, 5);
     let lines = "the store survives the loss of any 2 drives\n\
@@ -617,7 +618,7 @@ fn the_last_node_of_an_older_release_may_stop() {
 
 #[test]
 fn drives_that_take_no_shards_add_no_room_and_a_moved_node_is_not_well_before_its_check() {
-    use placement::{Bootstrap, Holds, LiveMap, Membership};
+    use control::{Bootstrap, Holds, LiveMap, Membership};
     let (mut overview, scheme) = (well(6), "rs(4,2)".parse().unwrap());
     let founding = Bootstrap { map: map(6), partitions: Vec::new(), scheme, best_effort: true, region: String::new() };
     let (mut live, room) = (LiveMap::founded(&founding, &[], &[]), overview.available_bytes().unwrap());

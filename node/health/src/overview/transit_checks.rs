@@ -4,7 +4,7 @@ use super::judging::Finding;
 use super::text::named;
 use super::{Overview, Root};
 use crate::check::Subject;
-use placement::KeyObstacle;
+use control::KeyObstacle;
 use protocol::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 

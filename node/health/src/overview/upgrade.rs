@@ -1,8 +1,8 @@
 //! What an overview says about the level, and about going back to the earlier release. A store whose level waits is well.
 
 use super::Root;
-use placement::feature;
-use placement::level::HOLD_VARIABLE;
+use control::feature;
+use control::level::HOLD_VARIABLE;
 use std::fmt;
 
 /// What guards data only from a level on.

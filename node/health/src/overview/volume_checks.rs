@@ -4,9 +4,9 @@ use super::drive_checks::is_full;
 use super::judging::Finding;
 use super::{Overview, Root};
 use crate::check::Subject;
+use control::policy::scheme_choice::without_advice_to_delete;
 use node_local::plural::count;
 use node_local::units::{lasting, size};
-use placement::scheme_choice::without_advice_to_delete;
 use protocol::DriveId;
 
 impl Overview {

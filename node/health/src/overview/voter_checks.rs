@@ -6,9 +6,9 @@
 use super::judging::Finding;
 use super::{Availability, ClusterView, Overview, Root};
 use consensus::ReplicaPlace;
+use control::{DivergedReplica, Group};
 use node_local::facts::NodeFacts;
 use node_local::report::{self, ReportAnswer};
-use placement::{DivergedReplica, Group};
 use protocol::{GroupId, NodeId, ReplicaId};
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,8 +7,8 @@ use crate::drives::intake::Intake;
 use crate::map_follower::MapFollower;
 use crate::notes::founding_note;
 use crate::notes::map_note::{MAP, MapNote};
+use control::{Error, Holds, LiveMap, MapEdit, Membership};
 use drive::{Inspection, REQUEST};
-use placement::{Error, Holds, LiveMap, MapEdit, Membership};
 use protocol::DriveId;
 use runtime::disk::{self, Disk};
 use runtime::note::Note;
@@ -86,7 +86,7 @@ pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Dis
         return Err(Error::Unavailable("this node is not in the map yet".to_owned()));
     }
     let founded_here = crate::drives::ids(node).nth(place);
-    let is_here = |drive: &&placement::MapDrive| drive.label == label || Some(drive.id) == founded_here;
+    let is_here = |drive: &&control::MapDrive| drive.label == label || Some(drive.id) == founded_here;
     if let Some(missing) = map.drives_of(node).filter(is_here).find(|drive| !open.contains(&drive.id) && drive.uuid != Some(request.uuid)) {
         let advice = format!("Mount its disk. If it is gone for good, run `keepstone drive replace {label}`");
         return Err(Error::Refused(format!("{missing} should be in this folder. {advice}")));

@@ -2,7 +2,7 @@
 
 use crate::drives::{DriveTable, MountedDrive, RefusedDrive};
 use crate::table_follower::TableFollower;
-use placement::trust::{Basis, Purpose};
+use control::trust::{Basis, Purpose};
 use repair::Inventory;
 use runtime::task::{Task, spawn};
 use runtime::time::{now, sleep};

@@ -4,7 +4,7 @@
 //! Always holds: the rows only raise a suspicion. Nothing is reported or stopped unless the group's own configuration agrees.
 
 use consensus::{Host, ReplicaPlace, ReplicaStatus};
-use placement::Group;
+use control::Group;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use runtime::sync::watch;
 use runtime::time::{now, sleep};
@@ -27,7 +27,7 @@ enum Discrepancy {
 }
 
 /// Ends once the replicas agree with the rows. Drives are exchanged only while a node is stopped, so they then stay so.
-pub async fn compare(node: NodeId, host: Arc<Host>, placement: placement::Client, missing: watch::Sender<MissingVoters>) {
+pub async fn compare(node: NodeId, host: Arc<Host>, placement: control::Client, missing: watch::Sender<MissingVoters>) {
     loop {
         if let Ok(rows) = placement.groups(now() + PAUSE).await {
             // After the rows: each of their voters was created before they were read.

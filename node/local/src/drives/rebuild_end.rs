@@ -6,9 +6,9 @@
 //! there all nodes must answer. If one has started since the drive failed, a check of all records must agree.
 
 use crate::report::{Report, ReportAnswer};
+use control::{LiveMap, feature};
 use futures::FutureExt;
 use futures::future::Shared;
-use placement::{LiveMap, feature};
 use protocol::NodeId;
 use repair::{LossFinding, LossSurvey, SlotRepairer};
 use runtime::task::{Task, spawn};

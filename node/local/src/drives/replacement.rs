@@ -23,8 +23,8 @@ use crate::notes::founding_note;
 use crate::notes::text_notes::{PROGRESS, REPLACES};
 use crate::notes::waiting_note::{Causes, WaitingNote, unusable};
 use crate::report;
+use control::{Bootstrap, Membership, NewDrive};
 use drive::{Inspection, REQUEST};
-use placement::{Bootstrap, Membership, NewDrive};
 use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk, Open};
 use runtime::note::{self, Note, Reading};
@@ -110,7 +110,7 @@ pub struct DriveReplacer {
     pub founding: Bootstrap,
     pub open: OpenFolder,
     pub drive_table: Arc<DriveTable>,
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub storage: Arc<storage::Server>,
     pub host: Arc<consensus::Host>,
     pub rpc: Rpc,
@@ -186,7 +186,7 @@ impl DriveReplacer {
                     tracing::info!(drive = disk.label(), %id, "a drive was added");
                 }
             }
-            Err(placement::Error::Refused(why)) => {
+            Err(control::Error::Refused(why)) => {
                 tracing::error!(drive = disk.label(), why, "the drive was not added");
                 let _ = REQUEST_TEXT.keep(disk, format!("{REFUSED}{why}\n")).await;
             }
@@ -253,8 +253,8 @@ impl DriveReplacer {
         let until = now() + ANSWER_WAIT;
         let Ok(groups) = self.placement.groups(until).await else { return };
         // After a failover the former drive has no voter, and the mirror is still to be restored.
-        let lacks_its_mirror = |group: &placement::Group| group.wanted == 2 && group.is_short();
-        let is_left = |group: &&placement::Group| lacks_its_mirror(group) || group.voters.iter().any(|voter| former.contains(&voter.drive));
+        let lacks_its_mirror = |group: &control::Group| group.wanted == 2 && group.is_short();
+        let is_left = |group: &&control::Group| lacks_its_mirror(group) || group.voters.iter().any(|voter| former.contains(&voter.drive));
         let replicas = groups.iter().filter(is_left).count();
         let mut volumes = 0;
         for drive in &former {
@@ -299,7 +299,7 @@ impl DriveReplacer {
 pub async fn replace(
     node: NodeId,
     founding: &Bootstrap,
-    placement: &placement::Client,
+    placement: &control::Client,
     taken: &BTreeSet<DriveId>,
     asked: Vec<(Arc<dyn Disk>, Request)>,
     causes: &mut Causes,
@@ -394,12 +394,12 @@ pub fn is_pending(text: &str) -> bool {
 async fn make(
     disk: &Arc<dyn Disk>,
     founding: &Bootstrap,
-    placement: &placement::Client,
+    placement: &control::Client,
     former: DriveId,
     known: &[NewDrive],
 ) -> Result<DriveId, ReplacementFailure> {
     let new = placement.replace_drive(former, true, now() + ANSWER_WAIT).await.map_err(|error| match error {
-        placement::Error::Refused(why) => ReplacementFailure::Refused(why),
+        control::Error::Refused(why) => ReplacementFailure::Refused(why),
         error => ReplacementFailure::Passing(error.to_string()),
     })?;
     runtime::probe::waypoint("new-drive-mapped").await;

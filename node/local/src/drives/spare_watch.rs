@@ -18,7 +18,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const WARNING_AGE_MAX: Duration = Duration::from_secs(45);
 
 /// A count under way. It yields a warning if spares are missing.
-type Count = BoxFuture<'static, Result<Option<String>, placement::Error>>;
+type Count = BoxFuture<'static, Result<Option<String>, control::Error>>;
 
 /// The latest warning about missing spares, and the loop that renews it.
 pub struct SpareWatch {

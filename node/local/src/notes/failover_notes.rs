@@ -10,7 +10,7 @@ use crate::drives::{HANGS, times};
 use crate::map_follower::MapFollower;
 use crate::notes::fence_note::Fences;
 use consensus::restore::merge_fences;
-use placement::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
+use control::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::{self, Disk, FileSystem};
 use runtime::note::{self, Note};

@@ -2,7 +2,7 @@
 //!
 //! A damaged copy is rewritten at the start, from the other drives or the root group. It still shows that its drive was used.
 
-use placement::Bootstrap;
+use control::Bootstrap;
 use protocol::{DriveId, ROOT};
 use runtime::disk::{self, Disk};
 use runtime::note::{self, Note};
@@ -19,7 +19,7 @@ pub fn keep(disk: &Arc<dyn Disk>, founding: &Bootstrap) -> disk::Result<()> {
 /// do.
 pub fn stored(disk: &Arc<dyn Disk>, drive: DriveId) -> Option<Bootstrap> {
     let row = |key: &[u8]| consensus::inspect::read_row(disk.as_ref(), drive, ROOT, key);
-    match placement::root::map::founding_in(row) {
+    match control::root::map::founding_in(row) {
         Ok(found) => found,
         Err(reason) => {
             tracing::warn!(drive = disk.label(), reason, "cannot read the bootstrap record from this drive's root group replica");

@@ -4,8 +4,8 @@
 //! those moments, and that gateway would grant what the level denies.
 
 use crate::drives::{DriveTable, MountedDrive, times};
-use placement::feature;
-use placement::level::{LEVEL, LEVEL_2, LevelGate};
+use control::feature;
+use control::level::{LEVEL, LEVEL_2, LevelGate};
 use runtime::disk::{self, Disk};
 use runtime::note::{Note, Reading};
 use runtime::time::sleep;
@@ -33,7 +33,7 @@ pub async fn read(drives: &[MountedDrive]) -> u32 {
 }
 
 /// Writes the note of each level that is reached, also on drives that come later. A drive that fails to take it gets it at the next start.
-pub async fn keep(placement: placement::Client, table: Arc<DriveTable>) {
+pub async fn keep(placement: control::Client, table: Arc<DriveTable>) {
     let mut noted = BTreeMap::new();
     loop {
         let reached = placement.level().min(LEVEL);
@@ -50,7 +50,7 @@ pub async fn keep(placement: placement::Client, table: Arc<DriveTable>) {
 }
 
 /// Tells `gate` each level that is reached. It runs apart from [`keep`], which may wait for a drive.
-pub async fn allow_versions(placement: placement::Client, gate: LevelGate) {
+pub async fn allow_versions(placement: control::Client, gate: LevelGate) {
     while placement.level() < LEVEL {
         gate.learn_level(placement.level());
         sleep(POLL_INTERVAL).await;
@@ -59,7 +59,7 @@ pub async fn allow_versions(placement: placement::Client, gate: LevelGate) {
 }
 
 /// Allows large slots at level 7. Until then an older node may have to rebuild any slot.
-pub async fn allow_large_slots(placement: placement::Client, storage: Weak<storage::Server>) {
+pub async fn allow_large_slots(placement: control::Client, storage: Weak<storage::Server>) {
     while placement.level() < feature::LARGE_SLOTS {
         sleep(POLL_INTERVAL).await;
     }

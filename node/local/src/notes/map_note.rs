@@ -1,8 +1,8 @@
 //! The note `map`: a node's copy of the live map, on each drive and in its state folder. By it the node finds its peers at a start, also
 //! after all founders have left. It has the form of the note `founding`.
 
+use control::{Bootstrap, LiveMap, MapDrive, MapEdit};
 use drive::Identity;
-use placement::{Bootstrap, LiveMap, MapDrive, MapEdit};
 use protocol::NodeId;
 use runtime::disk::{self, Disk};
 use runtime::note::{Note, Reading};

@@ -2,7 +2,7 @@
 //! root group is away. It has the form of the note `founding`, and is absent until the first split.
 
 use crate::drives::MountedDrive;
-use placement::PartitionTable;
+use control::PartitionTable;
 use runtime::disk::{self, Disk};
 use runtime::note::Note;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub(crate) async fn keep(disk: &Arc<dyn Disk>, table: Arc<PartitionTable>) -> di
 mod tests {
     use super::*;
     use consensus::ReplicaPlace;
-    use placement::partitions::{Border, ChildRow};
+    use control::partitions::{Border, ChildRow};
     use protocol::{BucketId, DriveId, GroupId, NodeId, ReplicaId};
 
     #[test]

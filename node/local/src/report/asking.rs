@@ -121,7 +121,7 @@ async fn call(rpc: &Rpc, nodes: &[NodeId], method: Method, meta: Bytes, until: I
             // Its clock was read about half-way.
             Ok(received) => NodeSurvey::decode(node, &received.meta, asked.midpoint(time::wall_ms())),
             // The only release without reports is also the only one without levels.
-            Err(error) if error.reason() == Some(Reason::NoService) => match placement::level::predates_levels(rpc, node, until).await {
+            Err(error) if error.reason() == Some(Reason::NoService) => match control::level::predates_levels(rpc, node, until).await {
                 true => NodeSurvey::of(node, ReportAnswer::Older),
                 false => NodeSurvey::without_report(node, NoReport::Starting),
             },

@@ -5,11 +5,11 @@
 use super::obstacle::{Attempt, ImportObstacle, retry};
 use crate::operator::{Error, Operator};
 use access::AccountId;
+use control::rows::replication::{EXPORT_LABEL_END, SenderKind};
+use control::{BucketView, Holder, feature};
 use futures::TryFutureExt;
 use gateway::replication::{accept, finish_import, withdraw};
 use http::Method;
-use placement::replication::{EXPORT_LABEL_END, SenderKind};
-use placement::{BucketView, Holder, feature};
 use protocol::NodeId;
 use protocol::encryption::DEFAULT_KEY;
 use remote::{Client, Credentials, Endpoint, Request};
@@ -86,7 +86,7 @@ impl<'a> ImportDestination<'a> {
         match self.operator.placement().bucket_view_now(name, now() + REPLY_TIMEOUT).await {
             Ok(view) if view.owner() == self.account => Ok(Some(view)),
             Ok(view) => Err(ImportObstacle::Failed(format!("it exists here in account {}: name that with --account", view.owner()))),
-            Err(placement::Error::NoSuchBucket) => Ok(None),
+            Err(control::Error::NoSuchBucket) => Ok(None),
             Err(error) => Err(ImportObstacle::failed(error)),
         }
     }
@@ -135,9 +135,9 @@ impl<'a> ImportDestination<'a> {
         self.remove_key(&key).await.map_err(stays)
     }
 
-    async fn remove_key(&self, access_key: &str) -> Result<(), placement::Error> {
+    async fn remove_key(&self, access_key: &str) -> Result<(), control::Error> {
         match self.operator.remove_identity(access_key, now() + REPLY_TIMEOUT).await {
-            Err(placement::Error::NoSuchIdentity) => Ok(()),
+            Err(control::Error::NoSuchIdentity) => Ok(()),
             other => other,
         }
     }

@@ -5,7 +5,7 @@
 use super::ImportOptions;
 use super::destination::REPLY_TIMEOUT;
 use super::obstacle::{Attempt, ImportObstacle};
-use placement::{Client, Directory, Edit, Row};
+use control::{Client, Directory, Edit, Row};
 use protocol::BucketId;
 use runtime::time::now;
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ pub(super) async fn is_claimed(placement: &Client, bucket: BucketId) -> Attempt<
 }
 
 /// Call it once the import is finished.
-pub(super) async fn forget(placement: &Client, bucket: BucketId) -> Result<(), placement::Error> {
+pub(super) async fn forget(placement: &Client, bucket: BucketId) -> Result<(), control::Error> {
     let remove = |_: &Directory, edit: &mut Edit| {
         edit.remove::<ImportSource>(&bucket.0.to_string());
         Ok(())
@@ -61,7 +61,7 @@ pub(super) async fn forget(placement: &Client, bucket: BucketId) -> Result<(), p
 }
 
 /// The rows of deleted buckets, if the table is full.
-async fn rows_to_evict(placement: &Client) -> Result<Vec<String>, placement::Error> {
+async fn rows_to_evict(placement: &Client) -> Result<Vec<String>, control::Error> {
     let rows = placement.directory_now(now() + REPLY_TIMEOUT).await?.all::<ImportSource>();
     if rows.len() < ImportSource::ROWS_MAX {
         return Ok(Vec::new());

@@ -2,8 +2,8 @@
 
 use super::{Error, Operator};
 use access::{AccountId, CanonicalId, Ownership, PublicAccessBlock};
-use placement::accounts::{FULL, KeyOwner, User};
-use placement::{Account, Directory};
+use control::directory::accounts::{FULL, KeyOwner, User};
+use control::{Account, Directory};
 use runtime::time::Instant;
 use std::fmt;
 
@@ -48,7 +48,7 @@ impl Operator {
 
     /// Creates an account with a random number and no key. Refused if the name is invalid or taken.
     #[runtime::boxed]
-    pub async fn create_account(&self, name: &str, settings: &AccountChange, deadline: Instant) -> Result<ListedAccount, placement::Error> {
+    pub async fn create_account(&self, name: &str, settings: &AccountChange, deadline: Instant) -> Result<ListedAccount, control::Error> {
         let mut pattern = Account { name: name.to_owned(), ..Account::first() };
         settings.apply(&mut pattern);
         let directory = self.placement.directory_now(deadline).await?;
@@ -58,19 +58,19 @@ impl Operator {
 
     /// All accounts, by number.
     #[runtime::boxed]
-    pub async fn accounts(&self, deadline: Instant) -> Result<Vec<ListedAccount>, placement::Error> {
+    pub async fn accounts(&self, deadline: Instant) -> Result<Vec<ListedAccount>, control::Error> {
         Ok(ListedAccount::all(&*self.placement.directory_now(deadline).await?))
     }
 
     /// Renames an account and returns it. Its number and canonical id stay. Refused if the name is invalid or taken.
     #[runtime::boxed]
-    pub async fn rename_account(&self, id: AccountId, name: &str, deadline: Instant) -> Result<Account, placement::Error> {
+    pub async fn rename_account(&self, id: AccountId, name: &str, deadline: Instant) -> Result<Account, control::Error> {
         self.placement.change_account(id, |account| name.clone_into(&mut account.name), deadline).await
     }
 
     /// Changes the settings of an account and returns it.
     #[runtime::boxed]
-    pub async fn change_account(&self, id: AccountId, change: &AccountChange, deadline: Instant) -> Result<Account, placement::Error> {
+    pub async fn change_account(&self, id: AccountId, change: &AccountChange, deadline: Instant) -> Result<Account, control::Error> {
         self.rename_and_change_account(id, None, change, deadline).await
     }
 
@@ -81,7 +81,7 @@ impl Operator {
         name: Option<&str>,
         change: &AccountChange,
         deadline: Instant,
-    ) -> Result<Account, placement::Error> {
+    ) -> Result<Account, control::Error> {
         let apply = |account: &mut Account| {
             account.name = name.unwrap_or(&account.name).to_owned();
             change.apply(account);
@@ -91,13 +91,13 @@ impl Operator {
 
     /// Removes an account with its users, groups and policies. Refused for the first account, and for one that still owns anything else.
     #[runtime::boxed]
-    pub async fn remove_account(&self, id: AccountId, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn remove_account(&self, id: AccountId, deadline: Instant) -> Result<(), control::Error> {
         self.placement.remove_account(id, deadline).await
     }
 
     /// The owner and policies of an access key; `None` if the root group records no owner.
     #[runtime::boxed]
-    pub async fn key_rights(&self, access_key: &str, deadline: Instant) -> Result<Option<KeyRights>, placement::Error> {
+    pub async fn key_rights(&self, access_key: &str, deadline: Instant) -> Result<Option<KeyRights>, control::Error> {
         let directory = self.placement.directory_now(deadline).await?;
         Ok(directory.get::<KeyOwner>(access_key).map(|owner| KeyRights::of(&directory, &owner)))
     }

@@ -5,12 +5,12 @@
 
 use super::keys::STEP_WAIT;
 use super::{Error, Operator};
-use gateway::encryption::keys::ObjectName;
-use gateway::encryption::masters::MasterKeys;
-use gateway::encryption::transit;
+use control::{AcknowledgedLoss, Bucket, Directory, Edit, RingKey, feature};
+use keys::masters::MasterKeys;
+use keys::object_keys::ObjectName;
+use keys::transit;
 use metadata::losses::RecordedLoss;
 use metadata::{BucketRef, Extra, Partitions, StoredEntry, StoredPosition, Visit, Walks};
-use placement::{AcknowledgedLoss, Bucket, Directory, Edit, RingKey, feature};
 use protocol::{BucketId, GroupId, VersionId, WriterId};
 use runtime::time::{now, wall_ms};
 use std::collections::BTreeSet;

@@ -3,8 +3,9 @@
 use super::Operator;
 use crate::admin_rpc::{AdminQuestion, S3Port};
 use futures::future::join_all;
-use gateway::admin::{AdminScope, TraceFilter, TracePage, Traffic};
-use gateway::secret_keys::SecretKeys;
+use gateway::admin::{TraceFilter, TracePage, Traffic};
+use keys::admin_token::AdminScope;
+use keys::secret_keys::SecretKeys;
 use node_health::overview::ClusterView;
 use node_local::settings::Bootstrap;
 use protocol::NodeId;

@@ -1,12 +1,12 @@
 //! The operator's commands for [metadata backups](node_backup). They need level 6. Each step has a time limit of its own.
 
 use super::Operator;
-use gateway::encryption::keys::StoreKey;
-use gateway::remotes::Remote;
-use gateway::secret_keys::SecretKeys;
+use control::directory::backups::BackupSchedule;
+use keys::object_keys::StoreKey;
+use keys::remotes::Remote;
+use keys::secret_keys::SecretKeys;
 use node_backup::{Backup, BackupClient, BackupId, BackupList, BackupRequest, DriveCopy, Error, GroupFile, Store, TakenBackup};
 use node_recovery::takeover::{TakeoverProgress, TakeoverRequest};
-use placement::backups::BackupSchedule;
 use runtime::rpc::Secret;
 use runtime::time::{Instant, now};
 use std::collections::BTreeSet;
@@ -74,7 +74,7 @@ impl Operator {
 
     /// Ends the schedule, if there is one. Backups keep their files and holds.
     #[runtime::boxed]
-    pub async fn unschedule_backups(&self, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn unschedule_backups(&self, deadline: Instant) -> Result<(), control::Error> {
         let ending = self.placement.edit_backups(deadline, |catalog, _| {
             (catalog.schedule, catalog.failure) = (None, None);
             Ok(())
@@ -84,7 +84,7 @@ impl Operator {
 
     /// The backups that the cluster knows of. It does not look at their files.
     #[runtime::boxed]
-    pub async fn backups(&self, deadline: Instant) -> Result<BackupList, placement::Error> {
+    pub async fn backups(&self, deadline: Instant) -> Result<BackupList, control::Error> {
         BackupList::fetch(&self.placement, &self.groups, &self.inventory(deadline).await?.partitions, deadline).await
     }
 
@@ -104,7 +104,7 @@ impl Operator {
 
     /// Turns the metadata copy on or off for the whole cluster. It needs level 9.
     #[runtime::boxed]
-    pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), placement::Error> {
+    pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), control::Error> {
         self.backup_client().await?.set_metadata_copy(is_on).await
     }
 
@@ -115,7 +115,7 @@ impl Operator {
         Backup::fetch_newest_copy(&self.view.rpc, &self.secret_keys, &mut report).await
     }
 
-    async fn backup_client(&self) -> Result<BackupClient, placement::Error> {
+    async fn backup_client(&self) -> Result<BackupClient, control::Error> {
         // That call learns where all nodes and groups are now.
         let placement = self.inventory(now() + WAIT).await?.placement;
         Ok(BackupClient { rpc: self.view.rpc.clone(), placement, groups: self.groups.clone(), keys: self.secret_keys.clone() })

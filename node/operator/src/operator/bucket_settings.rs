@@ -49,7 +49,7 @@ impl Operator {
                 break;
             }
         }
-        let (support, node) = best.ok_or_else(|| placement::Error::Unavailable("no node serves S3: see `keepstone status`".to_owned()))?;
+        let (support, node) = best.ok_or_else(|| control::Error::Unavailable("no node serves S3: see `keepstone status`".to_owned()))?;
         Ok(SettingsGateway { operator: self, node, support, wait })
     }
 

@@ -6,11 +6,11 @@
 use super::{DetailedUsage, Error, Operator, Quota, UsageScope, bucket_facts};
 use crate::admin_rpc::{AdminQuestion, BucketRequest, S3Refusal};
 use access::{AccountId, Acl, Policy};
+use control::{BucketView, Directory};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use node_local::discovery;
-use placement::{BucketView, Directory};
 use protocol::{NodeId, Versioning};
 use runtime::time::now;
 use serde::Serialize;
@@ -82,7 +82,7 @@ impl Operator {
             let fetches: Vec<_> = some.iter().map(|bucket| self.placement.bucket_view_now(&bucket.name, now() + wait)).collect();
             for (fetched, bucket) in join_all(fetches).await.into_iter().zip(some) {
                 match fetched {
-                    Err(placement::Error::NoSuchBucket) => {}
+                    Err(control::Error::NoSuchBucket) => {}
                     fetched => summaries.push(BucketSummary::of(&fetched?, &directory, bucket.usage.clone())),
                 }
             }
@@ -97,7 +97,7 @@ impl Operator {
         // S3's first region would answer as if it had just been created.
         match self.placement.bucket_now(name, now() + wait).await {
             Ok(_) => Err(Error::Invalid(format!("the bucket {name} exists already: see `keepstone bucket show {name}`"))),
-            Err(placement::Error::NoSuchBucket) => self.request(account, name, BucketRequest::Create { object_lock }, wait).await,
+            Err(control::Error::NoSuchBucket) => self.request(account, name, BucketRequest::Create { object_lock }, wait).await,
             Err(error) => Err(error.into()),
         }
     }
@@ -117,9 +117,7 @@ impl Operator {
 
     pub(super) async fn fetch_owner(&self, name: &str, wait: Duration) -> Result<AccountId, Error> {
         match self.placement.bucket_now(name, now() + wait).await {
-            Err(placement::Error::NoSuchBucket) => {
-                Err(Error::NotFound(format!("there is no bucket {name:?}: see `keepstone bucket list`")))
-            }
+            Err(control::Error::NoSuchBucket) => Err(Error::NotFound(format!("there is no bucket {name:?}: see `keepstone bucket list`"))),
             found => Ok(AccountId::of_bucket_owner(&found?.owner)),
         }
     }
@@ -144,7 +142,7 @@ impl Operator {
                 Err(error) => why = error,
             }
         }
-        Err(placement::Error::Unavailable(format!("no node serves S3 ({why}): see `keepstone status`")).into())
+        Err(control::Error::Unavailable(format!("no node serves S3 ({why}): see `keepstone status`")).into())
     }
 }
 

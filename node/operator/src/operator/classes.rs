@@ -4,12 +4,12 @@
 
 use super::reshaping::{planned, refused};
 use super::{Error, MapChange, Operator};
+use control::live_map::survives_word;
+use control::messages::relocation::Reencoding;
+use control::policy::durability::{Domain, ToleratedLosses, durability, nines};
+use control::{ClassDefinition, LiveMap, MapEdit};
 use node_health::survival::traced_shared_disks;
 use node_local::report;
-use placement::durability::{Domain, ToleratedLosses, durability, nines};
-use placement::live_map::survives_word;
-use placement::relocation::Reencoding;
-use placement::{ClassDefinition, LiveMap, MapEdit};
 use protocol::{ClassName, NodeId, Scheme};
 use runtime::time::Instant;
 use serde::Serialize;

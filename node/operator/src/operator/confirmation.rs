@@ -3,8 +3,8 @@
 
 use super::{ListedAccount, ListedProvider, ListedRole, Operator};
 use access::AccountId;
-use placement::client::takeover::UnfinishedTakeover;
-use placement::{AccessPart, BucketAccess, Error};
+use control::client::takeover::UnfinishedTakeover;
+use control::{AccessPart, BucketAccess, Error};
 use runtime::time::Instant;
 use serde_json::json;
 use std::sync::Arc;

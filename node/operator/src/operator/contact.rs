@@ -1,10 +1,10 @@
 //! How an operator finds a cluster whose nodes change, and invites more.
 
 use super::Operator;
+use control::{Error, Invitation, feature};
 use node_local::discovery::{self, Contacts};
 use node_server::start::founding::{self, FoundingAnswer, FoundingState};
 use node_server::start::joining::Token;
-use placement::{Error, Invitation, feature};
 use protocol::{NodeId, ROOT};
 use runtime::rpc::Rpc;
 use runtime::time::{Instant, now, sleep, wall_ms};

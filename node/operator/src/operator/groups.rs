@@ -3,10 +3,10 @@
 use super::Operator;
 use consensus::client::GroupView;
 use consensus::{Members, ReplicaPlace};
+use control::partitions::ChildRow;
+use control::{Error, Group, Replacement};
 use node_health::partition_list::unlisted_children;
 use node_local::report::{self, ReportAnswer};
-use placement::partitions::ChildRow;
-use placement::{Error, Group, Replacement};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -220,8 +220,8 @@ fn how_far(members: &Members, enters: ReplicaId) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use control::partitions::Border;
     use node_local::raft_groups::presumed;
-    use placement::partitions::Border;
     use protocol::{BucketId, ClusterId, Drive, DriveState, GroupId, Node};
     use std::net::SocketAddr;
 

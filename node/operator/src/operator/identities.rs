@@ -2,9 +2,9 @@
 //! that the operator could not compute.
 
 use super::Operator;
+use control::{Error, Holder, Identity, KeyDescription, SALT_BYTES, feature};
 use gateway::gate::signing::format_iso;
-use gateway::secret_keys;
-use placement::{Error, Holder, Identity, KeyDescription, SALT_BYTES, feature};
+use keys::secret_keys;
 use runtime::time::{Instant, now};
 use std::fmt;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! The operator's import of a key pair from another store. The secret key is encrypted in this process.
 
 use super::{Error, Operator, RequestedOwner};
-use gateway::imported_keys;
-use placement::Holder;
-use placement::accounts::{KeyOwner, User};
-use placement::imported_keys::{ImportedKey, ImportedSecret};
+use control::Holder;
+use control::directory::accounts::{KeyOwner, User};
+use control::directory::imported_keys::{ImportedKey, ImportedSecret};
+use keys::imported_keys;
 use runtime::time::Instant;
 
 /// An identity of another store. It has no `Debug`, because it holds a secret key.
@@ -21,7 +21,7 @@ pub struct ExistingKeys {
 
 impl Operator {
     /// Whether `directory` has `access_key` as an imported key with this secret key.
-    pub fn is_imported(&self, directory: &placement::Directory, access_key: &str, secret_key: &str) -> bool {
+    pub fn is_imported(&self, directory: &control::Directory, access_key: &str, secret_key: &str) -> bool {
         let row = directory.get::<ImportedSecret>(access_key);
         row.and_then(|row| imported_keys::decrypt(&self.secret_keys, access_key, &row)).as_deref() == Some(secret_key)
     }

@@ -2,12 +2,12 @@
 
 use super::Operator;
 use super::undecryptable::UndecryptableTally;
-use gateway::encryption::keys::{ObjectName, StoreKey};
-use gateway::encryption::masters::MasterKeys;
-use gateway::encryption::transit;
+use control::{Directory, Error, RingKey};
+use keys::masters::MasterKeys;
+use keys::object_keys::{ObjectName, StoreKey};
+use keys::transit;
 use metadata::{Partitions, Rewrap, Walks};
 use node_local::transit::KeyQuestion;
-use placement::{Directory, Error, RingKey};
 use protocol::BucketId;
 use protocol::encryption::{Fingerprint, MasterKey};
 use runtime::time::{Instant, now, sleep_until};

@@ -34,7 +34,7 @@ impl Operator {
         // Reads need no session.
         let metadata = metadata::Client::new(self.groups.clone(), WriterId(0));
         let mut count = EndingLocks::default();
-        for placement::Bucket { id, partitions, name, .. } in self.buckets(REPLY_TIMEOUT).await? {
+        for control::Bucket { id, partitions, name, .. } in self.buckets(REPLY_TIMEOUT).await? {
             let unread = |error: metadata::Error| Error::Incomplete(format!("cannot read bucket {name}: {error}"));
             let bucket = BucketRef { id, partitions };
             let mut has_more = self.placement.bucket_view(&name, now() + REPLY_TIMEOUT).await?.access.lock.is_some();

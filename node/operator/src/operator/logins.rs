@@ -1,9 +1,10 @@
 //! The operator's commands for the names and passwords by which operators sign in. All changes need level 8.
 
 use super::{Error, Operator};
-use gateway::admin::{AdminScope, OperatorLogin, PasswordHash, is_vouched};
-use placement::accounts::KeyOwner;
-use placement::{Directory, Edit, Row, feature};
+use control::directory::accounts::KeyOwner;
+use control::{Directory, Edit, Row, feature};
+use keys::admin_token::AdminScope;
+use keys::operators::{OperatorLogin, PasswordHash, is_vouched};
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -35,12 +36,10 @@ impl Operator {
         let login = self.new_login(name, scope, password, deadline).await?;
         let put = |directory: &Directory, edit: &mut Edit| {
             if directory.get::<KeyOwner>(name).is_some() {
-                return Err(placement::Error::Refused(format!("{name} is an access key: choose another name")));
+                return Err(control::Error::Refused(format!("{name} is an access key: choose another name")));
             }
             if directory.get::<OperatorLogin>(name).is_some_and(|present| present.voucher(name) != login.voucher(name)) {
-                return Err(placement::Error::Refused(format!(
-                    "the operator {name} exists: `keepstone operator reset` sets a new password"
-                )));
+                return Err(control::Error::Refused(format!("the operator {name} exists: `keepstone operator reset` sets a new password")));
             }
             edit.put(name, &login);
             Ok(())
@@ -66,7 +65,7 @@ impl Operator {
             }
             Ok(is_trusted)
         };
-        let recovered = || placement::Error::Refused("after a recovery or a takeover, the first password may be a retired one".to_owned());
+        let recovered = || control::Error::Refused("after a recovery or a takeover, the first password may be a retired one".to_owned());
         Ok(self.placement.edit(deadline, put).await?.then_some(()).ok_or_else(recovered)?)
     }
 
@@ -79,7 +78,7 @@ impl Operator {
         let put = |directory: &Directory, edit: &mut Edit| {
             login.scope = directory.get::<OperatorLogin>(name).ok_or_else(|| missing(name))?.scope;
             if shown.is_some_and(|shown| !is_vouched(directory, shown) && !is_vouched(directory, &voucher)) {
-                return Err(placement::Error::Refused("the password was changed meanwhile".to_owned()));
+                return Err(control::Error::Refused("the password was changed meanwhile".to_owned()));
             }
             edit.put(name, &login);
             Ok(())
@@ -90,14 +89,14 @@ impl Operator {
 
     /// All logins, by name.
     #[runtime::boxed]
-    pub async fn logins(&self, deadline: Instant) -> Result<Vec<ListedLogin>, placement::Error> {
+    pub async fn logins(&self, deadline: Instant) -> Result<Vec<ListedLogin>, control::Error> {
         let rows = self.placement.directory_now(deadline).await?.all::<OperatorLogin>();
         Ok(rows.into_iter().map(|(name, login)| ListedLogin { name, scope: login.scope, password_set_ms: login.password_set_ms }).collect())
     }
 
     /// Removes a login, which ends its sessions and the links that they shared. Refused if there is none of this name.
     #[runtime::boxed]
-    pub async fn remove_login(&self, name: &str, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn remove_login(&self, name: &str, deadline: Instant) -> Result<(), control::Error> {
         let remove = |directory: &Directory, edit: &mut Edit| {
             directory.get::<OperatorLogin>(name).ok_or_else(|| missing(name))?;
             edit.remove::<OperatorLogin>(name);
@@ -118,6 +117,6 @@ impl Operator {
     }
 }
 
-fn missing(name: &str) -> placement::Error {
-    placement::Error::Refused(format!("there is no operator {name:?}: see `keepstone operator list`"))
+fn missing(name: &str) -> control::Error {
+    control::Error::Refused(format!("there is no operator {name:?}: see `keepstone operator list`"))
 }

@@ -3,11 +3,11 @@
 //! Always holds: a split is done only when the root group has the child as active, and the child has said that it serves.
 
 use super::{Error, Operator};
+use control::partitions::ChildRow;
+use control::{Group, PartitionTable};
 use metadata::split::{Child, SplitPhase};
 use metadata::{ActiveChild, Position, Walks};
 use node_health::partition_list::PartitionRow;
-use placement::partitions::ChildRow;
-use placement::{Group, PartitionTable};
 use protocol::{GroupId, ROOT};
 use runtime::time::{Instant, now, since, sleep};
 use serde::Serialize;
@@ -41,7 +41,7 @@ pub struct SplitStep {
 impl Operator {
     /// The partitions that own keys, by id, and the table with the borders between them.
     #[runtime::boxed]
-    pub async fn list_partitions(&self, deadline: Instant) -> Result<(Vec<PartitionRow>, Arc<PartitionTable>), placement::Error> {
+    pub async fn list_partitions(&self, deadline: Instant) -> Result<(Vec<PartitionRow>, Arc<PartitionTable>), control::Error> {
         let (groups, table) = self.learn_groups(deadline).await?;
         let mut rows = self.view.partition_rows(&groups, &table, deadline).await?;
         PartitionRow::add_statuses(&mut rows, &self.placement.partition_statuses(deadline).await?);
@@ -50,7 +50,7 @@ impl Operator {
 
     /// Has `partition` split whatever its size, and returns at once. Repeat it with the answer's `last_child` until that has a `child`:
     /// a request that has not begun is forgotten after some minutes. Without `last_child` it asks for a new split, unless one is open.
-    /// [`placement::Error::Refused`] if no waiting would help.
+    /// [`control::Error::Refused`] if no waiting would help.
     #[runtime::boxed]
     pub async fn request_split(&self, partition: GroupId, last_child: Option<GroupId>, deadline: Instant) -> Result<SplitStep, Error> {
         let (last_child, table) = self.check_split(partition, last_child, deadline).await?;
@@ -66,7 +66,7 @@ impl Operator {
         if let Some(wait) = status.waits_for.as_ref().filter(|wait| wait.is_final())
             && self.placement.partition_table_now(deadline).await?.last_active_child(partition).unwrap_or(ROOT) == last_child
         {
-            return Err(placement::Error::Refused(format!("partition {partition} was not split, as {wait}")).into());
+            return Err(control::Error::Refused(format!("partition {partition} was not split, as {wait}")).into());
         }
         let mut row = PartitionRow::new(partition, &table, 0);
         row.add_status(&status);
@@ -84,7 +84,7 @@ impl Operator {
             let (state, text) = match self.advance_split(partition, &mut last_child).await {
                 Ok(step) if step.child.is_some() => return Ok(step),
                 Ok(step) => ((step.state, step.waits_for), step.text),
-                Err(Error::Store(placement::Error::Refused(why))) => return Err(placement::Error::Refused(why).into()),
+                Err(Error::Store(control::Error::Refused(why))) => return Err(control::Error::Refused(why).into()),
                 Err(Error::Store(error)) => (("asking", None), format!("waiting: {error}")),
                 Err(error) => return Err(error),
             };
@@ -136,7 +136,7 @@ impl Operator {
     }
 
     /// All groups, and the partition table. From then on this client asks children at once, and not only when their predecessors name them.
-    pub(super) async fn learn_groups(&self, deadline: Instant) -> Result<(Vec<Group>, Arc<PartitionTable>), placement::Error> {
+    pub(super) async fn learn_groups(&self, deadline: Instant) -> Result<(Vec<Group>, Arc<PartitionTable>), control::Error> {
         let (groups, table) = self.view.learn_groups(true, deadline).await?;
         let route = |row: &ChildRow| {
             let low = Position::new(row.low.bucket, row.low.key.as_str());

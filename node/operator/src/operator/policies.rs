@@ -2,14 +2,14 @@
 
 use super::{Error, Operator};
 use access::AccountId;
-use placement::accounts::StoredPolicy;
-use placement::iam::{AccountPolicy, Entity, EntityKind};
+use control::directory::accounts::StoredPolicy;
+use control::directory::iam::{AccountPolicy, Entity, EntityKind};
 use runtime::time::Instant;
 
 impl Operator {
     /// Creates or replaces a policy. Refused if `text` is not a JSON identity policy, or `name` is that of a ready-made one.
     #[runtime::boxed]
-    pub async fn put_policy(&self, name: &str, text: &str, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn put_policy(&self, name: &str, text: &str, deadline: Instant) -> Result<(), control::Error> {
         self.placement.put_policy(name, text, deadline).await
     }
 
@@ -34,13 +34,13 @@ impl Operator {
 
     /// The names of the stored policies, in order.
     #[runtime::boxed]
-    pub async fn policy_names(&self, deadline: Instant) -> Result<Vec<String>, placement::Error> {
+    pub async fn policy_names(&self, deadline: Instant) -> Result<Vec<String>, control::Error> {
         Ok(self.placement.directory_now(deadline).await?.all::<StoredPolicy>().into_iter().map(|(name, _)| name).collect())
     }
 
-    /// Removes a stored policy. Refused while a role or group has it, or a user with a key. See [`placement::Client::remove_policy`].
+    /// Removes a stored policy. Refused while a role or group has it, or a user with a key. See [`control::Client::remove_policy`].
     #[runtime::boxed]
-    pub async fn remove_policy(&self, name: &str, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn remove_policy(&self, name: &str, deadline: Instant) -> Result<(), control::Error> {
         self.placement.remove_policy(name, deadline).await
     }
 
@@ -53,7 +53,7 @@ impl Operator {
         policy: &str,
         attached: bool,
         deadline: Instant,
-    ) -> Result<(), placement::Error> {
+    ) -> Result<(), control::Error> {
         self.placement.set_attached(account, user, policy, attached, deadline).await
     }
 }

@@ -2,9 +2,9 @@
 
 use super::{Error, Operator};
 use access::AccountId;
-use gateway::oidc::{KeySet, KeySource, Provider, TokenFile};
-use placement::roles::SessionMark;
-use placement::{Directory, Edit};
+use control::directory::roles::SessionMark;
+use control::{Directory, Edit};
+use keys::oidc::{KeySet, KeySource, Provider, TokenFile};
 use runtime::time::Instant;
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ impl Operator {
         audiences: Vec<String>,
         ProviderKeys { keys, source, token_file }: ProviderKeys,
         deadline: Instant,
-    ) -> Result<String, placement::Error> {
+    ) -> Result<String, control::Error> {
         let provider = Provider { issuer: issuer.to_owned(), audiences, keys, source, mark: SessionMark::default() };
         provider.put_with(token_file.as_ref(), &self.placement, account, deadline).await?;
         Ok(Provider::arn(&Provider::row_name(account, issuer)))
@@ -42,17 +42,17 @@ impl Operator {
 
     /// The providers of all accounts.
     #[runtime::boxed]
-    pub async fn providers(&self, deadline: Instant) -> Result<Vec<ListedProvider>, placement::Error> {
+    pub async fn providers(&self, deadline: Instant) -> Result<Vec<ListedProvider>, control::Error> {
         Ok(ListedProvider::all(&*self.placement.directory_now(deadline).await?))
     }
 
     /// Removes a provider, which ends its sessions for good. Refused if the account has none with this issuer.
     #[runtime::boxed]
-    pub async fn remove_provider(&self, account: AccountId, issuer: &str, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn remove_provider(&self, account: AccountId, issuer: &str, deadline: Instant) -> Result<(), control::Error> {
         let row = Provider::row_name(account, issuer);
         let remove = |directory: &Directory, edit: &mut Edit| {
             if directory.get::<Provider>(&row).is_none() {
-                return Err(placement::Error::Refused(format!("the account has no provider {issuer:?}: see `keepstone oidc list`")));
+                return Err(control::Error::Refused(format!("the account has no provider {issuer:?}: see `keepstone oidc list`")));
             }
             Provider::remove(&row, directory, edit);
             Ok(())

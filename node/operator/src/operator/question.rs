@@ -2,8 +2,8 @@
 
 use super::{Error, Operator};
 use access::{AccountId, Acl, Action, Ask, BucketFacts, Caller, Facts, GivenValues, ObjectFacts, Principal, RequestKey, Resource, Values};
-use placement::Directory;
-use placement::Error::{NoSuchBucket, NoSuchIdentity};
+use control::Directory;
+use control::Error::{NoSuchBucket, NoSuchIdentity};
 use runtime::time::{Instant, wall_ms};
 
 /// An imagined S3 request.
@@ -87,7 +87,7 @@ impl Operator {
         let AccessQuestion { action, resource, ref given } = *question;
         let private = Acl::default();
         let object = matches!(resource, Resource::Object(..)).then(|| ObjectFacts { acl: &private, tags: given.tags() });
-        let keeps_versions = view.as_ref().is_some_and(placement::BucketView::keeps_versions);
+        let keeps_versions = view.as_ref().is_some_and(control::BucketView::keeps_versions);
         let decision =
             access::decide_with_versioning(&caller, &Ask { action, resource, values: given }, &Facts { bucket, object }, keeps_versions);
         Ok(AccessAnswer {
@@ -116,7 +116,7 @@ impl Operator {
 }
 
 /// What a decision needs of a bucket, with its account's public access block.
-pub fn bucket_facts<'a>(view: &'a placement::BucketView, directory: &Directory) -> BucketFacts<'a> {
+pub fn bucket_facts<'a>(view: &'a control::BucketView, directory: &Directory) -> BucketFacts<'a> {
     let (owner, access) = (view.owner(), &view.access);
     let block = access.block.unwrap_or_default().stricter(directory.account(owner).map(|owner| owner.block).unwrap_or_default());
     BucketFacts { owner, policy: view.policy.as_deref(), acl: &access.acl, ownership: access.ownership_in_force(), block }

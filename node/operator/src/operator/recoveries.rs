@@ -1,7 +1,7 @@
 //! The operator's commands after a loss: listing unreadable objects, and confirming what is lost.
 
 use super::{Error, Operator};
-use placement::{Directory, DivergedReplica, Doubt, Edit, feature};
+use control::{Directory, DivergedReplica, Doubt, Edit, feature};
 use repair::{Inventory, LossReview, RecoveryReview};
 use runtime::time::{Instant, now};
 
@@ -11,7 +11,7 @@ const CONFIRMED_AT_ONCE: usize = 64;
 impl Operator {
     /// What [lists lost objects](Inventory::list_losses) and [reviews recoveries](Inventory::review). Fails without the root group.
     #[runtime::boxed]
-    pub async fn inventory(&self, deadline: Instant) -> Result<Inventory, placement::Error> {
+    pub async fn inventory(&self, deadline: Instant) -> Result<Inventory, control::Error> {
         // This machine's copy of the map may lack nodes, whose drives would count as away.
         let (map, known) = (self.placement.live_map_now(deadline).await?, self.view.rpc.known_peers());
         for node in map.members().filter(|node| !known.contains(&node.id)) {
@@ -29,14 +29,14 @@ impl Operator {
     /// The replicas that are set aside because they have diverged from their groups, unless an operator has confirmed that. It includes
     /// the [metadata copies](DivergedReplica::is_copy) that are ahead.
     #[runtime::boxed]
-    pub async fn diverged_replicas(&self, deadline: Instant) -> Result<Vec<DivergedReplica>, placement::Error> {
+    pub async fn diverged_replicas(&self, deadline: Instant) -> Result<Vec<DivergedReplica>, control::Error> {
         Ok(DivergedReplica::unconfirmed(&*self.placement.directory_now(deadline).await?))
     }
 
     /// Gives up for good what only these replicas hold. Call [`confirm_recoveries`](Self::confirm_recoveries) first, which saves moved
     /// data from the audit. Safe to repeat.
     #[runtime::boxed]
-    pub async fn confirm_diverged_replicas(&self, diverged: &[DivergedReplica], deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn confirm_diverged_replicas(&self, diverged: &[DivergedReplica], deadline: Instant) -> Result<(), control::Error> {
         for some in diverged.chunks(CONFIRMED_AT_ONCE) {
             let confirm = |directory: &Directory, edit: &mut Edit| {
                 some.iter().for_each(|one| one.confirm(directory, edit));
@@ -49,7 +49,7 @@ impl Operator {
 
     /// The evidence of lost writes that no operator has confirmed.
     #[runtime::boxed]
-    pub async fn doubts(&self, deadline: Instant) -> Result<Vec<Doubt>, placement::Error> {
+    pub async fn doubts(&self, deadline: Instant) -> Result<Vec<Doubt>, control::Error> {
         Ok(Doubt::unconfirmed(&*self.placement.directory_now(deadline).await?))
     }
 
@@ -60,7 +60,7 @@ impl Operator {
     pub async fn confirm_losses(&self, review: &LossReview, deadline: Instant) -> Result<(), Error> {
         let wait = deadline.saturating_duration_since(now());
         let check_current = |directory: &Directory| match Doubt::unconfirmed(directory).iter().find(|one| !review.doubts.contains(one)) {
-            Some(new) => Err(placement::Error::Refused(format!("more is lost than was counted, so repeat the command: {new}"))),
+            Some(new) => Err(control::Error::Refused(format!("more is lost than was counted, so repeat the command: {new}"))),
             None => Ok(()),
         };
         let directory = self.placement.directory_now(deadline).await?;

@@ -4,10 +4,10 @@
 
 use super::{Error, Operator};
 use access::AccountId;
-use gateway::remotes::{Remote, RemoteKind, RemoteOptions};
+use control::Error::Refused;
+use control::{Directory, Edit, feature};
+use keys::remotes::{Remote, RemoteKind, RemoteOptions};
 use node_replication::ReplicationLink;
-use placement::Error::Refused;
-use placement::{Directory, Edit, feature};
 use remote::replica::ProbeAnswer;
 use remote::{Credentials, Endpoint, Location};
 use runtime::time::{Instant, timeout_at};
@@ -183,7 +183,7 @@ impl Operator {
 
     /// The remotes of all accounts, then those for backups.
     #[runtime::boxed]
-    pub async fn remotes(&self, deadline: Instant) -> Result<Vec<ListedRemote>, placement::Error> {
+    pub async fn remotes(&self, deadline: Instant) -> Result<Vec<ListedRemote>, control::Error> {
         let (links, mut listed) = (ReplicationLink::fetch_all(&self.placement, deadline).await?, Vec::new());
         for (row, remote) in self.placement.directory_now(deadline).await?.all::<Remote>() {
             let (owner, name) = row.split_once('/').unwrap_or_default();
@@ -201,7 +201,7 @@ impl Operator {
 
     /// The same with their options.
     #[runtime::boxed]
-    pub async fn remotes_with_options(&self, deadline: Instant) -> Result<Vec<(ListedRemote, RemoteOptions)>, placement::Error> {
+    pub async fn remotes_with_options(&self, deadline: Instant) -> Result<Vec<(ListedRemote, RemoteOptions)>, control::Error> {
         let (remotes, directory) = (self.remotes(deadline).await?, self.placement.directory_now(deadline).await?);
         let with_options = |remote: ListedRemote| {
             let options = RemoteOptions::of(&directory, &format!("{}/{}", remote.owner, remote.name));
@@ -217,7 +217,7 @@ impl Operator {
         self.placement.directory_now(deadline).await?.get::<Remote>(&row).ok_or_else(|| no_remote(name))?;
         // The root group itself refuses to remove one that a rule names.
         let remove = |directory: &Directory, edit: &mut Edit| {
-            if placement::backups::uses_remote(directory, &row) {
+            if control::directory::backups::uses_remote(directory, &row) {
                 return Err(Refused(format!("backups are scheduled to the remote {name}: change `keepstone backup schedule` first")));
             }
             edit.remove::<Remote>(&row);
@@ -228,7 +228,7 @@ impl Operator {
     }
 
     /// An older node's worker would ignore the options.
-    async fn require_level_for(&self, options: &RemoteOptions, deadline: Instant) -> Result<(), placement::Error> {
+    async fn require_level_for(&self, options: &RemoteOptions, deadline: Instant) -> Result<(), control::Error> {
         if *options == RemoteOptions::default() { Ok(()) } else { self.placement.require_level_of(feature::REMOTE_OPTIONS, deadline).await }
     }
 

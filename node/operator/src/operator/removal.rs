@@ -6,11 +6,11 @@
 
 use super::reshaping::{Hardware, refused};
 use super::{Error, Operator};
+use control::messages::movement::DriveLoad;
+use control::{LiveMap, MapDrive, MapEdit, Membership};
 use node_health::partition_list::{unlisted_children, unlisted_owners};
 use node_local::plural::count;
 use node_local::units::size;
-use placement::movement::DriveLoad;
-use placement::{LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{DriveId, NodeId, ROOT, Volume};
 use runtime::time::Instant;
 use std::collections::BTreeSet;
@@ -119,8 +119,8 @@ impl Operator {
             // The version proves that the drives have taken nothing since they were asked.
             match self.placement.edit_map(Some(map.head.version), edit, deadline).await {
                 Ok(_) => return Ok(done),
-                Err(placement::Error::StaleAttempt) => {}
-                Err(placement::Error::Refused(why)) => _ = left.blocked.insert(why),
+                Err(control::Error::StaleAttempt) => {}
+                Err(control::Error::Refused(why)) => _ = left.blocked.insert(why),
                 Err(error) => return Err(error.into()),
             }
         }
@@ -203,7 +203,7 @@ fn needs(volume: &Volume, gone: &BTreeSet<DriveId>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement::movement::DriveFiles;
+    use control::messages::movement::DriveFiles;
 
     #[test]
     fn a_folder_or_an_address_that_is_in_use_again_is_named() {
@@ -212,7 +212,7 @@ mod tests {
         map.nodes.values_mut().for_each(|node| node.address = Some("h:1".into()));
         let reused = |node, address: &str, label: &str| {
             let (mut map, node, first) = (map.clone(), NodeId(node), DriveId(65_536));
-            map.nodes.insert(node, placement::MapNode { id: node, address: Some(address.into()), ..map.nodes[&NodeId(1)].clone() });
+            map.nodes.insert(node, control::MapNode { id: node, address: Some(address.into()), ..map.nodes[&NodeId(1)].clone() });
             let new = MapDrive { id: DriveId(9), node, label: label.into(), state: Membership::In, ..map.drives[&first].clone() };
             map.drives.insert(new.id, new);
             [Hardware::Drive(first), Hardware::Node(NodeId(1))].map(|hardware| hardware.reused_as(&map).is_some())

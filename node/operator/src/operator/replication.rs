@@ -1,6 +1,7 @@
 //! The operator's commands for replication links, and for the keys that a bucket accepts replicas from. All are safe to repeat.
 
 use super::{Error, Operator};
+use control::rows::replication::SenderKind;
 use gateway::replication::SettingError;
 use metadata::replication::LinkStatus;
 use metadata::{Partitions, Visit, Walks};
@@ -8,7 +9,6 @@ use node_local::plural::count;
 use node_replication::link::LinkReview;
 use node_replication::verifier::PassPurpose;
 use node_replication::{Gap, GapKind, LinkSummary, LinkVerdict, ReplicationLink, VerifyOptions, stranded};
-use placement::replication::SenderKind;
 use protocol::{RankedId, VersionId};
 use runtime::time::{Instant, now, sleep, timeout_at};
 use serde::Serialize;
@@ -50,7 +50,7 @@ impl Operator {
 
     /// Each bucket that accepts replicas, with each access key that may write them.
     #[runtime::boxed]
-    pub async fn accepted_keys(&self, deadline: Instant) -> Result<Vec<(String, String)>, placement::Error> {
+    pub async fn accepted_keys(&self, deadline: Instant) -> Result<Vec<(String, String)>, control::Error> {
         let mut accepted = Vec::new();
         for (bucket, replication) in self.placement.replicated_buckets(deadline).await? {
             let senders = replication.senders.into_iter().filter(|sender| sender.kind == SenderKind::Replication);
@@ -62,7 +62,7 @@ impl Operator {
     /// The links of one bucket, or of all, with those that a restore has [stranded](LinkSummary::is_stranded). Fails if there is no such
     /// bucket.
     #[runtime::boxed]
-    pub async fn replication_links(&self, bucket: Option<&str>, deadline: Instant) -> Result<Vec<ReplicationLink>, placement::Error> {
+    pub async fn replication_links(&self, bucket: Option<&str>, deadline: Instant) -> Result<Vec<ReplicationLink>, control::Error> {
         if let Some(bucket) = bucket {
             self.placement.bucket_now(bucket, deadline).await?;
         }
@@ -74,7 +74,7 @@ impl Operator {
 
     /// The progress of each link. A silent partition is no error: see [`LinkSummary::all_counted`].
     #[runtime::boxed]
-    pub async fn link_summaries(&self, links: &[ReplicationLink], deadline: Instant) -> Result<Vec<LinkSummary>, placement::Error> {
+    pub async fn link_summaries(&self, links: &[ReplicationLink], deadline: Instant) -> Result<Vec<LinkSummary>, control::Error> {
         LinkSummary::fetch(&self.placement, &Walks::new(self.groups.clone()), links, deadline).await
     }
 
@@ -109,7 +109,7 @@ impl Operator {
             self.check_not_stranded(link).await?;
             // Recovered rows may have versions that the last search for unsent ones did not see.
             if self.link_parts(link).await.is_ok_and(|parts| LinkSummary::of(link, &parts, None).paused_by_recovery) {
-                let forget = |directory: &placement::Directory, edit: &mut placement::Edit| {
+                let forget = |directory: &control::Directory, edit: &mut control::Edit| {
                     if let Some(review) = directory.get::<LinkReview>(&link.row_name()) {
                         edit.put(&link.row_name(), &LinkReview { unsent_keys: None, ..LinkReview::clone(&review) });
                     }

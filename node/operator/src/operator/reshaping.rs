@@ -4,15 +4,15 @@
 //! class. The checks here add what it does not know or cannot walk: free space, the schemes of stored volumes, and which nodes run.
 
 use super::{Error, Operator};
+use control::live_map::{Resizing, survived_by, survives_word};
+use control::messages::movement::{DriveLoad, Movement};
+use control::policy::durability::Domain;
+use control::{ClassDefinition, LiveMap, MapDrive, MapEdit, Membership, feature};
 use node_health::survival::Survival;
 use node_local::discovery::is_loopback;
 use node_local::plural::count;
 use node_local::units::size;
 use node_local::{look_alikes, report};
-use placement::durability::Domain;
-use placement::live_map::{Resizing, survived_by, survives_word};
-use placement::movement::{DriveLoad, Movement};
-use placement::{ClassDefinition, LiveMap, MapDrive, MapEdit, Membership, feature};
 use protocol::{DriveId, NodeId, Scheme, Volume, VolumeId};
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,7 +139,7 @@ impl Operator {
                 None => self.placement.edit_map(Some(before.head.version), edit.clone(), deadline).await,
             };
             match outcome {
-                Err(placement::Error::StaleAttempt) => sleep(POLL_INTERVAL).await,
+                Err(control::Error::StaleAttempt) => sleep(POLL_INTERVAL).await,
                 Err(error) => return Err(error.into()),
                 Ok(after) => {
                     if !after.defined_classes().eq(before.defined_classes()) {
@@ -240,7 +240,7 @@ impl Operator {
                 _ => sleep(POLL_INTERVAL).await,
             }
         }
-        Err(placement::Error::Unavailable("the root leader is still counting what the drives hold: try again".into()).into())
+        Err(control::Error::Unavailable("the root leader is still counting what the drives hold: try again".into()).into())
     }
 }
 
@@ -346,7 +346,7 @@ mod tests {
         let (map, scheme) =
             (ClusterMap { cluster: ClusterId(1), version: 1, nodes: (1..=4).map(node).collect() }, "rs(2,1)".parse().unwrap());
         let map = LiveMap::founded(
-            &placement::Bootstrap { map, partitions: Vec::new(), scheme, best_effort: true, region: String::new() },
+            &control::Bootstrap { map, partitions: Vec::new(), scheme, best_effort: true, region: String::new() },
             &[],
             &[],
         );

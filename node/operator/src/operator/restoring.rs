@@ -1,14 +1,14 @@
 //! The operator's commands after a loss of all replicas of a group.
 
 use super::{Error, Operator};
+use control::rows::recoveries::RecoveryNumbers;
+use control::{Directory, Edit};
 use metadata::restoring::RestoreMark;
 use metadata::{BucketRef, VersionQuery, Walks};
 use node_backup::Backup;
 use node_health::missed_restores::MissedRestore;
 use node_recovery::restore::diagnosis::{GroupTrouble, RestoreOutline};
 use node_recovery::restore::{self, RestoreRequest};
-use placement::recoveries::RecoveryNumbers;
-use placement::{Directory, Edit};
 use protocol::{GroupId, Home, ROOT, WriterId};
 use repair::OrphanList;
 use runtime::time::{Instant, now, sleep};
@@ -26,7 +26,7 @@ impl Operator {
     }
 
     /// The newest map, and what would bring back the groups that do not answer. Changes nothing.
-    pub(crate) async fn diagnose_groups(&self, backup: Option<&Backup>) -> Result<(placement::LiveMap, Option<GroupTrouble>), String> {
+    pub(crate) async fn diagnose_groups(&self, backup: Option<&Backup>) -> Result<(control::LiveMap, Option<GroupTrouble>), String> {
         restore::diagnosis::run(&self.view, backup).await
     }
 
@@ -91,13 +91,13 @@ impl Operator {
 
     /// The nodes that came back with replicas from before a restore, unless an operator has confirmed that.
     #[runtime::boxed]
-    pub async fn missed_restores(&self, deadline: Instant) -> Result<Vec<MissedRestore>, placement::Error> {
+    pub async fn missed_restores(&self, deadline: Instant) -> Result<Vec<MissedRestore>, control::Error> {
         Ok(MissedRestore::unconfirmed(&*self.placement.directory_now(deadline).await?))
     }
 
     /// Accepts the loss of what the former replicas of `missed` have acknowledged. Safe to repeat.
     #[runtime::boxed]
-    pub async fn confirm_missed_restores(&self, missed: &[MissedRestore], deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn confirm_missed_restores(&self, missed: &[MissedRestore], deadline: Instant) -> Result<(), control::Error> {
         let confirm = |directory: &Directory, edit: &mut Edit| {
             missed.iter().for_each(|missed| missed.confirm(directory, edit));
             Ok(())
@@ -133,7 +133,7 @@ impl Operator {
     pub async fn keys_of(&self, orphans: &OrphanList) -> Result<BTreeMap<Home, String>, Error> {
         // Listings need no session.
         let (metadata, mut keys) = (metadata::Client::new(self.groups.clone(), WriterId(0)), BTreeMap::new());
-        for placement::Bucket { id, partitions, name, .. } in self.buckets(WAIT).await? {
+        for control::Bucket { id, partitions, name, .. } in self.buckets(WAIT).await? {
             let (bucket, mut query) = (BucketRef { id, partitions }, VersionQuery { max: u32::MAX, ..VersionQuery::default() });
             let mut has_more = orphans.by_home.range(Home { bucket: id, key_hash: 0 }..).next().is_some_and(|(home, _)| home.bucket == id);
             while has_more {

@@ -2,8 +2,8 @@
 
 use super::{Error, Operator};
 use access::{AccountId, Resource};
-use placement::Directory;
-use placement::roles::{Role, SessionMark};
+use control::Directory;
+use control::directory::roles::{Role, SessionMark};
 use runtime::time::Instant;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl Operator {
         policies: Vec<String>,
         duration_s_max: u32,
         deadline: Instant,
-    ) -> Result<String, placement::Error> {
+    ) -> Result<String, control::Error> {
         let role = Role { trust, policies, duration_s_max, mark: SessionMark::default() };
         self.placement.put_role(account, name, &role, deadline).await?;
         Ok(Resource::Role(account, name).to_string())
@@ -43,19 +43,19 @@ impl Operator {
 
     /// The roles of all accounts.
     #[runtime::boxed]
-    pub async fn roles(&self, deadline: Instant) -> Result<Vec<ListedRole>, placement::Error> {
+    pub async fn roles(&self, deadline: Instant) -> Result<Vec<ListedRole>, control::Error> {
         Ok(ListedRole::all(&*self.placement.directory_now(deadline).await?))
     }
 
     /// Ends the present sessions of a role; new ones can begin. Refused if there is no such role.
     #[runtime::boxed]
-    pub async fn end_role_sessions(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn end_role_sessions(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), control::Error> {
         self.placement.end_role_sessions(account, name, deadline).await
     }
 
     /// Removes a role, which ends its sessions for good. Refused if there is no such role.
     #[runtime::boxed]
-    pub async fn remove_role(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn remove_role(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), control::Error> {
         self.placement.remove_role(account, name, deadline).await
     }
 }

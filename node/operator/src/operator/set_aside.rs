@@ -4,13 +4,13 @@
 
 use super::{Error, Operator};
 use consensus::ReplicaPlace;
+use control::rows::recoveries::RecoveryNumbers;
+use control::{Bucket, DivergedReplica, Membership};
 use futures::{StreamExt, TryStreamExt};
 use metadata::{BucketRef, ListedVersion, VersionQuery};
 use node_health::missed_restores::MissedRestore;
 use node_local::plural::count;
 use node_recovery::set_aside::{KeptVersion, fetch_newest_versions, fetch_replicas};
-use placement::recoveries::RecoveryNumbers;
-use placement::{Bucket, DivergedReplica, Membership};
 use protocol::{GroupId, ROOT, WriterId};
 use runtime::time::now;
 use std::cmp::Reverse;

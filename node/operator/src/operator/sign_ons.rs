@@ -2,8 +2,8 @@
 
 use super::{Error, Operator};
 use access::AccountId;
-use gateway::oidc::{OperatorRule, Provider, ProviderEndpoints, SessionNames, SignOn};
-use placement::{Directory, Edit, feature};
+use control::{Directory, Edit, feature};
+use keys::oidc::{OperatorRule, Provider, ProviderEndpoints, SessionNames, SignOn};
 use runtime::fetch::Url;
 use runtime::time::Instant;
 use serde::Serialize;
@@ -89,15 +89,15 @@ impl Operator {
 
     /// All sign-ons, by name.
     #[runtime::boxed]
-    pub async fn sign_ons(&self, deadline: Instant) -> Result<Vec<ListedSignOn>, placement::Error> {
+    pub async fn sign_ons(&self, deadline: Instant) -> Result<Vec<ListedSignOn>, control::Error> {
         let directory = self.placement.directory_now(deadline).await?;
         Ok(directory.all::<SignOn>().iter().map(|(name, sign_on)| ListedSignOn::of(name, sign_on, &directory)).collect())
     }
 
     /// Removes a sign-on, which ends its sessions. Refused if there is none of this name.
     #[runtime::boxed]
-    pub async fn remove_sign_on(&self, name: &str, deadline: Instant) -> Result<(), placement::Error> {
-        let missing = || placement::Error::Refused(format!("there is no sign-on {name:?}: see `keepstone sign-on list`"));
+    pub async fn remove_sign_on(&self, name: &str, deadline: Instant) -> Result<(), control::Error> {
+        let missing = || control::Error::Refused(format!("there is no sign-on {name:?}: see `keepstone sign-on list`"));
         let remove = |directory: &Directory, edit: &mut Edit| {
             directory.get::<SignOn>(name).ok_or_else(missing)?;
             edit.remove::<SignOn>(name);

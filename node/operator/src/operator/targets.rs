@@ -2,8 +2,8 @@
 
 use super::{Error, Operator};
 use access::AccountId;
-use gateway::events::{Target, Webhook};
-use placement::{Directory, Edit};
+use control::{Directory, Edit};
+use keys::event_target::{Target, Webhook};
 use runtime::time::Instant;
 
 /// What may be shown of a target. Its path and token are secret.
@@ -35,10 +35,10 @@ impl Operator {
         let (row, region) = (Target::row_name(account, name), self.founding(deadline).await?.region);
         let put = |directory: &Directory, edit: &mut Edit| {
             if directory.account(account).is_none() {
-                return Err(placement::Error::Refused(format!("there is no account {account}")));
+                return Err(control::Error::Refused(format!("there is no account {account}")));
             }
             if !replace && directory.get::<Target>(&row).is_some_and(|present| *present != target) {
-                return Err(placement::Error::Refused(format!("the webhook {name} exists: give --replace to change it")));
+                return Err(control::Error::Refused(format!("the webhook {name} exists: give --replace to change it")));
             }
             edit.put(&row, &target);
             Ok(())
@@ -49,7 +49,7 @@ impl Operator {
 
     /// The targets of all accounts.
     #[runtime::boxed]
-    pub async fn targets(&self, deadline: Instant) -> Result<Vec<ListedTarget>, placement::Error> {
+    pub async fn targets(&self, deadline: Instant) -> Result<Vec<ListedTarget>, control::Error> {
         let region = self.founding(deadline).await?.region;
         let rows = self.placement.directory_now(deadline).await?.all::<Target>();
         Ok(rows.iter().map(|(row, target)| ListedTarget { arn: Target::arn("sqs", &region, row), host: target.host.clone() }).collect())
@@ -57,11 +57,11 @@ impl Operator {
 
     /// Removes a target, which discards the events that wait for it. Refused if the account has none of this name.
     #[runtime::boxed]
-    pub async fn remove_target(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), placement::Error> {
+    pub async fn remove_target(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), control::Error> {
         let row = Target::row_name(account, name);
         let remove = |directory: &Directory, edit: &mut Edit| {
             if directory.get::<Target>(&row).is_none() {
-                return Err(placement::Error::Refused(format!("the account has no webhook {name:?}: see `keepstone webhook list`")));
+                return Err(control::Error::Refused(format!("the account has no webhook {name:?}: see `keepstone webhook list`")));
             }
             edit.remove::<Target>(&row);
             Ok(())

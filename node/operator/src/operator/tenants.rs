@@ -2,9 +2,9 @@
 
 use super::{Error, Operator};
 use access::AccountId;
+use control::directory::tenants::{Quota, RateLimit};
+use control::{Directory, Edit, Row, feature};
 use node_health::usage::{DetailedUsage, UsageReport, UsageScope};
-use placement::tenants::{Quota, RateLimit};
-use placement::{Directory, Edit, Row, feature};
 use protocol::BucketId;
 use runtime::time::Instant;
 use std::collections::BTreeSet;
@@ -52,7 +52,7 @@ impl Operator {
         // Rows first: the bucket of each one is then listed, unless it was deleted.
         let mut stale = self.placement.directory_now(deadline).await?.all::<Quota>();
         let buckets = self.placement.all_buckets(deadline).await?;
-        let id = buckets.iter().find(|bucket| bucket.name == *name).ok_or_else(|| of_lookup(placement::Error::NoSuchBucket))?.id;
+        let id = buckets.iter().find(|bucket| bucket.name == *name).ok_or_else(|| of_lookup(control::Error::NoSuchBucket))?.id;
         let present: BTreeSet<BucketId> = buckets.iter().map(|bucket| bucket.id).collect();
         stale.retain(|(row, _)| Quota::bucket_of(row).is_some_and(|bucket| !present.contains(&bucket)));
         let put = |directory: &Directory, edit: &mut Edit| {
@@ -109,9 +109,9 @@ fn checked(limit: RateLimit) -> Result<RateLimit, Error> {
     Ok(limit)
 }
 
-fn of_lookup(error: placement::Error) -> Error {
+fn of_lookup(error: control::Error) -> Error {
     match error {
-        placement::Error::NoSuchBucket => Error::NotFound("there is no such bucket: see `keepstone bucket list`".to_owned()),
+        control::Error::NoSuchBucket => Error::NotFound("there is no such bucket: see `keepstone bucket list`".to_owned()),
         other => other.into(),
     }
 }

@@ -1,8 +1,8 @@
 //! The operator's commands for the tokens of the admin API.
 
 use super::{Error, Operator};
-use gateway::admin::{AdminScope, AdminToken};
-use placement::{Directory, Edit, feature};
+use control::{Directory, Edit, feature};
+use keys::admin_token::{AdminScope, AdminToken};
 use runtime::time::{Instant, wall_ms};
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Operator {
         let (row, token) = (AdminToken::row_name(&secret), AdminToken { name: name.to_owned(), scope, created_ms, expires_ms });
         let put = |directory: &Directory, edit: &mut Edit| {
             if row_of(directory, name).is_some_and(|present| present != row) {
-                return Err(placement::Error::Refused(format!("the token {name} exists: remove it, or choose another name")));
+                return Err(control::Error::Refused(format!("the token {name} exists: remove it, or choose another name")));
             }
             edit.put(&row, &token);
             Ok(())
@@ -39,7 +39,7 @@ impl Operator {
 
     /// All tokens by name, expired ones too.
     #[runtime::boxed]
-    pub async fn tokens(&self, deadline: Instant) -> Result<Vec<AdminToken>, placement::Error> {
+    pub async fn tokens(&self, deadline: Instant) -> Result<Vec<AdminToken>, control::Error> {
         let rows = self.placement.directory_now(deadline).await?.all::<AdminToken>();
         let mut tokens: Vec<AdminToken> = rows.iter().map(|(_, token)| AdminToken::clone(token)).collect();
         tokens.sort_by(|one, other| one.name.cmp(&other.name));
@@ -48,8 +48,8 @@ impl Operator {
 
     /// Removes a token, which also ends the links that it shared. Refused if there is none of this name.
     #[runtime::boxed]
-    pub async fn remove_token(&self, name: &str, deadline: Instant) -> Result<(), placement::Error> {
-        let missing = || placement::Error::Refused(format!("there is no token {name:?}: see `keepstone token list`"));
+    pub async fn remove_token(&self, name: &str, deadline: Instant) -> Result<(), control::Error> {
+        let missing = || control::Error::Refused(format!("there is no token {name:?}: see `keepstone token list`"));
         let remove = |directory: &Directory, edit: &mut Edit| {
             edit.remove::<AdminToken>(&row_of(directory, name).ok_or_else(missing)?);
             Ok(())

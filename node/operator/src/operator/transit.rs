@@ -6,10 +6,10 @@
 
 use super::Operator;
 use super::keys::{STEP_WAIT, refused};
-use gateway::encryption::transit::{self, TransitKeys};
+use control::{Error, RingKey, TransitEngine};
+use keys::transit::{self, TransitKeys};
 use metadata::{Partitions, Walks};
 use node_local::transit::{KeyObjections, KeyQuestion, ask};
-use placement::{Error, RingKey, TransitEngine};
 use protocol::encryption::{DEFAULT_KEY, Fingerprint, MasterKey, WrappedKey};
 use runtime::rpc::flow::{COMMIT_RESERVE, WORK_MAX};
 use runtime::time::{Instant, now, timeout};

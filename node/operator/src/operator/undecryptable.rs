@@ -6,8 +6,8 @@
 //! Always holds: the obstacle is stored when the first such version is met, so an interrupted walk hides nothing. Only a walk that has
 //! tried every version removes it.
 
-use gateway::encryption::transit;
-use placement::{AcknowledgedLoss, Directory, Edit, Error, KeyObstacle};
+use control::{AcknowledgedLoss, Directory, Edit, Error, KeyObstacle};
+use keys::transit;
 use protocol::encryption::MasterKey;
 use runtime::time::now;
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ const FORGOTTEN_AT_ONCE: usize = 1000;
 
 /// The undecryptable versions and uploads that one walk has met.
 pub(super) struct UndecryptableTally<'a> {
-    placement: &'a placement::Client,
+    placement: &'a control::Client,
     /// As it was when the walk began.
     directory: &'a Directory,
     current: &'a MasterKey,
@@ -29,7 +29,7 @@ pub(super) struct UndecryptableTally<'a> {
 }
 
 impl<'a> UndecryptableTally<'a> {
-    pub fn new(placement: &'a placement::Client, directory: &'a Directory, current: &'a MasterKey) -> UndecryptableTally<'a> {
+    pub fn new(placement: &'a control::Client, directory: &'a Directory, current: &'a MasterKey) -> UndecryptableTally<'a> {
         UndecryptableTally { placement, directory, current, has_unacknowledged: false, acknowledged: BTreeSet::new() }
     }
 

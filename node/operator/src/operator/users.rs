@@ -2,8 +2,8 @@
 
 use super::{KeyRights, Operator};
 use access::AccountId;
-use placement::Error;
-use placement::accounts::{KeyOwner, User};
+use control::Error;
+use control::directory::accounts::{KeyOwner, User};
 use runtime::time::Instant;
 
 /// A user and its keys.

@@ -345,7 +345,7 @@ mod tests {
     #[test]
     fn a_copy_that_is_ahead_can_be_exported_restored_or_given_up_and_the_operator_chooses() {
         let mut found = Findings::new(ClusterId(5), NodeId(1));
-        found.ahead.push(placement::MapDrive { label: "/disks/1".into(), ..crate::tests::note().map.drives[&DRIVE].clone() });
+        found.ahead.push(control::MapDrive { label: "/disks/1".into(), ..crate::tests::note().map.drives[&DRIVE].clone() });
         found.problems.push(("copy-not-ahead", String::new()));
         let plan = plan(&found);
         assert_eq!(Vec::from_iter(plan.steps.iter().map(|step| step.kind)), [Export, Import, OtherSource, Finish]);

@@ -1,6 +1,7 @@
 //! Asks the nodes, the root group and this machine for all that a plan depends on. It changes nothing.
 
 use super::{ANSWER_WAIT, FolderState, Recovery};
+use control::{LiveMap, MapDrive, MapEdit, Membership};
 use node_backup::Backup;
 use node_health::cause::{Cause, CauseKind};
 use node_health::check::{CheckResult, Subject};
@@ -9,7 +10,6 @@ use node_local::drives::replacement::is_pending;
 use node_local::facts::NotedLosses;
 use node_local::store_folders::layout::is_drive;
 use node_recovery::restore::diagnosis::{self, GroupTrouble};
-use placement::{LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{ClusterId, DriveId, NodeId};
 use runtime::time::now;
 use std::collections::{BTreeMap, BTreeSet};

@@ -83,7 +83,7 @@ impl Recovery<'_> {
         let identities = operator.identities(now() + ANSWER_WAIT).await?.0;
         hash.update(protocol::wire::encode(&identities));
         let read =
-            |bucket: placement::Bucket| async move { (operator.bucket_permissions(&bucket.name, now() + ANSWER_WAIT).await, bucket.name) };
+            |bucket: control::Bucket| async move { (operator.bucket_permissions(&bucket.name, now() + ANSWER_WAIT).await, bucket.name) };
         let mut buckets = futures::stream::iter(operator.buckets(ANSWER_WAIT).await?).map(read).buffered(READ_AT_ONCE);
         while let Some((permissions, name)) = buckets.next().await {
             let permissions = permissions?;
@@ -123,7 +123,7 @@ impl Recovery<'_> {
         offer_back(&set_aside, plan);
         let save = "See what is lost, and save the data that has no name any more. Set lost object ACLs, locks and lifecycle rules again.";
         plan.advise(StepKind::Review, save, &["lost-objects list", "lost-objects salvage DIR"]);
-        if !diverged.is_empty() && operator.placement().level() < placement::feature::SHORT_ROWS {
+        if !diverged.is_empty() && operator.placement().level() < control::feature::SHORT_ROWS {
             let text = "See which objects lack shards because their deletion was undone. Upload them again, or delete them.";
             plan.advise(StepKind::Review, text, &["metadata-group confirm"]);
         }

@@ -3,13 +3,13 @@
 //! Always holds: a plan has at most one step for the command itself, so a digest stands for one decision. It has a digest exactly if
 //! that step has losses.
 
+use control::DivergedReplica;
 use node_health::cause::Cause;
 use node_health::missed_restores::MissedRestore;
 use node_local::facts::NotedLosses;
 use node_local::plural::count;
 use node_local::units::size;
 use node_recovery::restore::diagnosis::RestoreOutline;
-use placement::DivergedReplica;
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ROOT};
 use repair::LossReview;
 use serde::Serialize;

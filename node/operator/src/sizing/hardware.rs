@@ -1,11 +1,11 @@
 //! A planned cluster of equal zones, racks, nodes and drives, and the losses that a scheme survives on it.
 
 use super::{PARTITION_BYTES, require};
+use control::policy::durability::{Domain, ToleratedLosses};
+use control::policy::stand_in::StandIns;
+use control::{Bootstrap, durability};
 use node_health::survival::{Survival, settled_map};
 use node_health::tolerance::{Layout, Tolerance};
-use placement::durability::{Domain, ToleratedLosses};
-use placement::stand_in::StandIns;
-use placement::{Bootstrap, durability};
 use protocol::limits::SLOTS_MAX;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
 use serde::Serialize;

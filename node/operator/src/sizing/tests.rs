@@ -111,7 +111,7 @@ fn exceeded_limits_are_named() {
 #[test]
 fn the_nines_agree_with_class_list_and_the_markov_chain() {
     for scheme in (1..=16).flat_map(|k| (1..=16).map(move |m| Scheme::ReedSolomon { k, m })) {
-        assert_eq!(nines(ASSUMED.losses_per_year(scheme.total(), scheme.parity(), 86_400.0)), placement::durability::nines(scheme));
+        assert_eq!(nines(ASSUMED.losses_per_year(scheme.total(), scheme.parity(), 86_400.0)), control::policy::durability::nines(scheme));
     }
     // With constant rebuild times the chain gives twice the textbook's L³ / (n (n-1) (n-2) R²).
     let lasts_years = 2.0 * 125_000.0 / (120.0 * 1e-6);

@@ -4,14 +4,14 @@ use super::{
     ClusterPlan, DRIVE_SLOTS_MAX, DriveKind, ExceededLimit, FURTHER_BLOB_BYTES, Hardware, MAP_DRIVES_MAX, RECORD_BYTES, SchemeEstimate,
     Sizing, Speeds,
 };
+use control::changes::WATCHERS_MAX;
+use control::partitions::SPLIT_BYTES;
+use control::policy::durability::ToleratedLosses;
+use control::root::buckets::{PARTITIONS_PER_BUCKET, PARTITIONS_PER_WIDE_BUCKET, WIDE_FROM_NODES};
+use control::root::map::{DRIVES_MAX, PARTITIONS_MAX};
 use node_local::plural::count;
 use node_local::settings::REBUILD_AFTER;
 use node_local::units::size;
-use placement::changes::WATCHERS_MAX;
-use placement::durability::ToleratedLosses;
-use placement::partitions::SPLIT_BYTES;
-use placement::root::buckets::{PARTITIONS_PER_BUCKET, PARTITIONS_PER_WIDE_BUCKET, WIDE_FROM_NODES};
-use placement::root::map::{DRIVES_MAX, PARTITIONS_MAX};
 use protocol::limits::INLINE_BYTES_MAX;
 use runtime::rpc::CONNECTIONS_MAX;
 use std::fmt;

@@ -3,11 +3,11 @@
 use super::shards::Shards;
 use super::{Destination, ExportProgress, ExportedVersion, OpenRows};
 use bytes::Bytes;
-use gateway::encryption::keys::{ObjectName, StoreKey};
-use gateway::encryption::plain::{BlobKey, VersionKey};
-use gateway::encryption::transit::TransitKeys;
+use control::TransitEngine;
+use keys::object_keys::{ObjectName, StoreKey};
+use keys::plain::{BlobKey, VersionKey};
+use keys::transit::TransitKeys;
 use metadata::contents::{self, StoredVersion};
-use placement::TransitEngine;
 use protocol::encryption::{Envelope, Form, MasterKey, Salt};
 use protocol::{Body, Home};
 use runtime::task::{self, Task};

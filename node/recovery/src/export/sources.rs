@@ -8,6 +8,7 @@ use crate::survey::Survey;
 use consensus::inspect::LogView;
 use consensus::stopped_rows::StoppedReplica;
 use consensus::{Rows, StateMachine};
+use control::commands::{Answer, Query, Reply};
 use metadata::Range;
 use metadata::contents::Holdings;
 use metadata::staging::SurvivingRange;
@@ -15,7 +16,6 @@ use node_backup::{Backup, COPY_AHEAD, Store};
 use node_local::notes::reached_note::ReachedNote;
 use node_local::notes::state_memory::StateMemory;
 use node_local::raft_groups::machine;
-use placement::commands::{Answer, Query, Reply};
 use protocol::{BucketId, GroupId, ROOT, wire};
 use runtime::disk::{self, Disk, Lane, Open};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ pub(super) struct Sources {
     /// The operator has asked for the state of a backup, so later changes are not missed.
     only_backup: bool,
     /// The partition table of the newest copy or backup.
-    backed_up: Option<placement::PartitionTable>,
+    backed_up: Option<control::PartitionTable>,
     /// The log of the drive that was read last.
     log: Option<(usize, LogView)>,
     scratch: Arc<dyn Disk>,
@@ -60,7 +60,7 @@ impl Sources {
         if request.only_copy || request.only_backup {
             // Replicas and notes may be of another branch, which has overtaken the copy.
             drives.replicas.clear();
-            drives.table = placement::PartitionTable::default();
+            drives.table = control::PartitionTable::default();
         } else if let Some(label) = ahead.first().map(|disk| disk.label()).filter(|_| request.replica.is_none()) {
             progress.doubt(format!(
                 "the metadata copy on {label} has changes that the store has lost. Export it to another folder with --copy"
@@ -143,7 +143,7 @@ impl Sources {
         let mut failed = Vec::new();
         while let Some(source) = self.choose(ROOT, &failed) {
             self.progress.begin(format!("reading {}", self.label(source)));
-            let look = |rows: &Rows<'_>| Ok((ask(rows, &Query::Bootstrap), placement::root::partitions::table(rows), bucket_names(rows)));
+            let look = |rows: &Rows<'_>| Ok((ask(rows, &Query::Bootstrap), control::root::partitions::table(rows), bucket_names(rows)));
             let read = async { self.open(source).await?.read(look).await }.await;
             match read {
                 Ok((founding, table, names)) => {
@@ -346,5 +346,5 @@ fn bucket_names(root: &Rows<'_>) -> BTreeMap<BucketId, String> {
 }
 
 fn ask(root: &Rows<'_>, query: &Query) -> Option<Reply> {
-    wire::decode::<Answer>(&placement::Root.query(root, &wire::encode(query))).ok()?.result.ok()
+    wire::decode::<Answer>(&control::Root.query(root, &wire::encode(query))).ok()?.result.ok()
 }

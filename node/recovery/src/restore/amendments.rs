@@ -5,15 +5,15 @@ use super::plan::{GroupPlan, RowSource};
 use super::{ANSWER_WAIT, RestoreRun, splits};
 use crate::messages::Step;
 use access::AccountId;
+use control::commands::{Answer, Query, Reply};
+use control::partitions::TableCursor;
+use control::root::restoring::{FoundBucket, RootAmendment};
+use control::{Bucket, PartitionTable};
 use metadata::Range;
 use metadata::catalog::CatalogEntry;
 use metadata::rows::BucketState;
 use metadata::split::SplitQuery;
 use metadata::staging::PartitionAmendment;
-use placement::commands::{Answer, Query, Reply};
-use placement::partitions::TableCursor;
-use placement::root::restoring::{FoundBucket, RootAmendment};
-use placement::{Bucket, PartitionTable};
 use protocol::{BucketId, GroupId, ROOT, Volume, VolumeId, wire};
 use repair::FoundVolumes;
 use runtime::time::now;
@@ -116,7 +116,7 @@ impl RestoreRun<'_> {
             let keys = Range::of_bucket(bucket.id);
             let own: Vec<_> =
                 ranges.iter().filter(|(_, lineage, range)| bucket.partitions.contains(lineage) && range.overlaps(&keys)).collect();
-            if own.is_empty() || bucket.state == placement::BucketState::Creating || is_removed(&bucket.id) {
+            if own.is_empty() || bucket.state == control::BucketState::Creating || is_removed(&bucket.id) {
                 continue;
             }
             let view = placement.bucket_view_now(&bucket.name, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;

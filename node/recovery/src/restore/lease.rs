@@ -2,10 +2,10 @@
 
 use crate::messages::{CALL, LEASE, LeaseAction, LeaseCall, LeaseReply, MirrorStep, NOT_UNDERSTOOD, Step};
 use bytes::Bytes;
+use control::LiveMap;
 use futures::future::join_all;
 use node_local::discovery;
 use node_local::notes::map_note::MapNote;
-use placement::LiveMap;
 use protocol::{NodeId, wire};
 use runtime::rpc::{self, Class, Rpc};
 use runtime::time::{now, since, sleep};

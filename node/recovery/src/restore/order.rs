@@ -5,7 +5,7 @@
 
 use super::plan::GroupPlan;
 use super::splits::SplitVerdict;
-use placement::partitions::ChildRow;
+use control::partitions::ChildRow;
 
 /// Each group before the one whose rows it takes, and otherwise as they come.
 pub(super) fn starts(plans: &[GroupPlan]) -> Vec<&GroupPlan> {
@@ -26,8 +26,8 @@ mod tests {
     use super::*;
     use crate::restore::plan::RowSource;
     use crate::restore::testing::{CHILD, PARENT, copy, row};
+    use control::partitions::ChildState;
     use metadata::Range;
-    use placement::partitions::ChildState;
     use protocol::{GroupId, ReplicaId};
 
     fn plan(group: GroupId, of: GroupId) -> GroupPlan {

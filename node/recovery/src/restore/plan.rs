@@ -6,12 +6,12 @@ use crate::messages::NodeSurvey;
 use crate::recovery_number::{self, OPERATOR_WAIT_S};
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
+use control::partitions::ChildState;
+use control::{MapDrive, Membership, PartitionTable, feature};
 use metadata::staging::SurvivingRange;
 use node_health::cause::ReplicaNeed;
 use node_local::notes::map_note::MapNote;
 use node_local::report::ReportAnswer;
-use placement::partitions::ChildState;
-use placement::{MapDrive, Membership, PartitionTable, feature};
 use protocol::{DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,7 +155,7 @@ impl ClusterSurvey {
         let saved = usable.iter().find(|copy| copy.group == group && copy.place.is_none()).map_or(lost, |file| &file.members);
         // The source may predate the cluster's level, and the chosen node may have lost its notes of it. Amendments need that of backups.
         let level = self.nodes.values().map(|node| node.level).fold(feature::BACKUPS, u32::max);
-        let needed = placement::level::command_version(group, level);
+        let needed = control::level::command_version(group, level);
         let machine = best.map_or(0, |best| best.members.machine).max(lost.machine).max(saved.machine).max(needed);
         let newest = Members { last: lost.last.max(saved.last), machine, ..lost.clone() };
         let members = newest.recovered(node, drive, at_s, random).ok_or("ids or versions are exhausted")?;
@@ -501,12 +501,12 @@ mod tests {
     #[test]
     fn a_partition_awaits_its_range_only_if_it_may_have_split() {
         let mut survey = after_split(ChildState::Abandoned);
-        survey.nodes.values_mut().for_each(|node| node.level = placement::level::LEVEL_8);
+        survey.nodes.values_mut().for_each(|node| node.level = control::level::LEVEL_8);
         assert_eq!([PARENT, GroupId(2)].map(|group| survey.needs_range(group)), [true, false]);
         survey.table = PartitionTable::default();
         survey.nodes.values_mut().for_each(|node| node.drives.clear());
         assert!(survey.needs_range(PARENT));
-        survey.nodes.values_mut().for_each(|node| node.level = placement::level::LEVEL_7);
+        survey.nodes.values_mut().for_each(|node| node.level = control::level::LEVEL_7);
         assert!(!survey.needs_range(PARENT));
     }
 
@@ -535,7 +535,7 @@ mod tests {
     #[test]
     fn a_restore_counts_past_one_of_clocks_that_were_ahead_and_the_later_of_two_wins() {
         const FUTURE_S: u64 = NOW_MS / 1000 + 300_000_000;
-        let [unset, first, second] = [placement::clock::FLOOR_MS - 1, NOW_MS, NOW_MS + 60_000].map(|clock_ms| {
+        let [unset, first, second] = [control::clock::FLOOR_MS - 1, NOW_MS, NOW_MS + 60_000].map(|clock_ms| {
             let node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms, last_restore: FUTURE_S, ..NodeSurvey::default() };
             let survey = ClusterSurvey::new(crate::tests::note(), [(NodeId(1), node)].into());
             let plans = survey.plan(&[members()], &RestoreRequest { empty: [ROOT].into(), ..RestoreRequest::default() }, clock_ms, 7);

@@ -4,10 +4,10 @@
 //! that range, which stopped changing at the split.
 
 use consensus::{Members, ReplicaPlace};
+use control::PartitionTable;
+use control::partitions::{ChildRow, ChildState};
 use metadata::Range;
 use metadata::staging::SurvivingRange;
-use placement::PartitionTable;
-use placement::partitions::{ChildRow, ChildState};
 use protocol::GroupId;
 
 /// A surviving replica, or a file of the backup.
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
     use crate::restore::splits::ownership;
     use crate::restore::testing::{CHILD, PARENT, above, below, copy, row};
-    use placement::partitions::ChildState::Active;
+    use control::partitions::ChildState::Active;
 
     const GRANDCHILD: GroupId = GroupId(9);
 

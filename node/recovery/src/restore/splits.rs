@@ -5,10 +5,10 @@
 //! - While the parent runs under the recovery number of the split, only its log abandons the child.
 
 use super::sources::RowCopy;
+use control::PartitionTable;
+use control::partitions::{Border, ChildRow, ChildState};
 use metadata::split::{Child, Ownership, SplitPhase, SplitState};
 use metadata::{Position, Range};
-use placement::PartitionTable;
-use placement::partitions::{Border, ChildRow, ChildState};
 use protocol::GroupId;
 use std::collections::BTreeMap;
 

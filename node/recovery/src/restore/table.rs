@@ -9,12 +9,12 @@ use super::splits::{self, RunningRanges, SplitVerdict};
 use super::{ANSWER_WAIT, PROBE_WAIT, RestoreRequest, RestoreRun, order};
 use crate::messages::Step;
 use consensus::{Members, ReplicaPlace};
+use control::PartitionTable;
+use control::partitions::{ChildRow, ChildState};
 use futures::future::try_join_all;
 use metadata::Walks;
 use metadata::split::SplitOutcome;
 use metadata::staging::SurvivingRange;
-use placement::PartitionTable;
-use placement::partitions::{ChildRow, ChildState};
 use protocol::{GroupId, ROOT};
 use runtime::time::{now, sleep};
 

@@ -2,9 +2,9 @@
 
 use super::sources::RowCopy;
 use consensus::{GroupSpec, Members, ReplicaPlace};
+use control::partitions::{Border, ChildRow, ChildState};
 use metadata::staging::SurvivingRange;
 use metadata::{Position, Range};
-use placement::partitions::{Border, ChildRow, ChildState};
 use protocol::{BucketId, DriveId, GroupId, NodeId, ReplicaId};
 
 pub const PARENT: GroupId = GroupId(1);

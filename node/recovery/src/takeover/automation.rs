@@ -3,14 +3,14 @@
 use super::buckets::BucketPair;
 use super::plan::{NO_ACCOUNT, Planner, RowWrite, Step, UNREADABLE};
 use super::{Automation, ItemState};
-use gateway::events::Target;
-use gateway::remotes::{Remote, RemoteOptions};
+use control::directory::backups::{BackupCatalog, BackupSchedule};
+use control::{AccessPart, BucketAccess};
 use gateway::takeover::{BucketChange, LinkRules};
+use keys::event_target::Target;
+use keys::remotes::{Remote, RemoteOptions};
 use metadata::events::EventRules;
 use node_local::plural::count;
 use node_local::units::lasting;
-use placement::backups::{BackupCatalog, BackupSchedule};
-use placement::{AccessPart, BucketAccess};
 use protocol::lifecycle::{Expiration, Rule, VARIES_ID};
 use protocol::{Lifecycle, wire};
 use std::time::Duration;

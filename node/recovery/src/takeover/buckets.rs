@@ -2,11 +2,11 @@
 
 use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step};
 use access::{AccountId, Acl, Grantee, PublicAccessBlock};
-use gateway::remotes::Remote;
+use control::client::takeover::BucketSettings;
+use control::directory::tenants::Quota;
+use control::{AccessPart, BucketAccess, Directory, Row};
 use gateway::takeover::{BucketChange, LogSetting};
-use placement::client::takeover::BucketSettings;
-use placement::tenants::Quota;
-use placement::{AccessPart, BucketAccess, Directory, Row};
+use keys::remotes::Remote;
 use protocol::{Versioning, wire};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -217,7 +217,7 @@ impl<'a> Planner<'a> {
 }
 
 /// The text of a bucket's policy with its mark, and the policy.
-fn marked_policy(view: &placement::BucketView) -> Option<(String, &access::Policy)> {
+fn marked_policy(view: &control::BucketView) -> Option<(String, &access::Policy)> {
     let (text, policy) = view.access.policy.as_ref().zip(view.policy.as_deref())?;
     Some((access::marked_if(policy.is_marked(), text), policy))
 }

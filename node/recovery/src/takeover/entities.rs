@@ -1,8 +1,8 @@
 //! Plans what tenants made through the IAM API: their policies and groups, and the profiles of all entities.
 
 use super::plan::{NO_ACCOUNT, Planner, RowWrite, Step};
-use placement::accounts::StoredPolicy;
-use placement::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile, UserGroup};
+use control::directory::accounts::StoredPolicy;
+use control::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile, UserGroup};
 use protocol::wire;
 
 impl Planner<'_> {

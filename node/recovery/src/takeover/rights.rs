@@ -2,16 +2,16 @@
 
 use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step, UNREADABLE};
 use access::AccountId;
-use gateway::imported_keys;
-use gateway::oidc::{Provider, SessionNames, SignOn, TokenFile};
-use gateway::secret_keys::SecretKeys;
+use control::directory::accounts::{KeyOwner, StoredPolicy, User};
+use control::directory::iam::{EntityKind, KeyExpiry};
+use control::directory::imported_keys::{GENERATION, ImportedKey, ImportedSecret};
+use control::directory::roles::{Role, SessionMark};
+use control::directory::tenants::{Quota, RateLimit};
+use control::{Account, Directory, Holder, Identity, KeyDescription, RingKey, Row};
+use keys::imported_keys;
+use keys::oidc::{Provider, SessionNames, SignOn, TokenFile};
+use keys::secret_keys::SecretKeys;
 use node_local::plural::count;
-use placement::accounts::{KeyOwner, StoredPolicy, User};
-use placement::iam::{EntityKind, KeyExpiry};
-use placement::imported_keys::{GENERATION, ImportedKey, ImportedSecret};
-use placement::roles::{Role, SessionMark};
-use placement::tenants::{Quota, RateLimit};
-use placement::{Account, Directory, Holder, Identity, KeyDescription, RingKey, Row};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The tables that are taken over, and those that mean something only in their own cluster, as do all that begin with `link-`.
@@ -299,11 +299,11 @@ impl Planner<'_> {
                 "a policy in conflict has the same text here, but only one was put at level 9, and can give rights by paths and tags";
             self.note(format!("{cause}. Remove the one here, or the user, group or role that contains it"));
         }
-        let tokens = saved.directory.all::<gateway::admin::AdminToken>().len() as u64;
+        let tokens = saved.directory.all::<keys::admin_token::AdminToken>().len() as u64;
         if tokens > 0 {
             self.note(format!("not taken over: {}. `keepstone token create` makes new ones", count(tokens, "admin token")));
         }
-        let logins = saved.directory.all::<gateway::admin::OperatorLogin>().len() as u64;
+        let logins = saved.directory.all::<keys::operators::OperatorLogin>().len() as u64;
         if logins > 0 {
             self.note(format!("not taken over: {}. `keepstone operator create` makes new ones", count(logins, "operator login")));
         }

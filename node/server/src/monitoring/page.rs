@@ -2,12 +2,12 @@
 
 use super::{Source, buckets};
 use crate::start::serving::HeldBytes;
+use control::directory::tenants::Quota;
 use gateway::{BucketTraffic, TrafficByBucket};
 use node_health::overview::Labels;
 use node_health::usage::{AccountUsage, BucketUsage, DetailedUsage, UsageReport};
 use node_local::report::{DriveReport, Report};
 use node_local::split_figures::SplitCounts;
-use placement::tenants::Quota;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;

@@ -4,10 +4,10 @@
 
 use super::findings::LeaderFindings;
 use super::step::PartitionFacts;
+use control::partitions::{SplitDesk, SplitObstacle};
 use metadata::split::Median;
 use metadata::{Position, Walks};
 use node_local::table_follower::border;
-use placement::partitions::{SplitDesk, SplitObstacle};
 use protocol::{BucketId, GroupId};
 use runtime::jobs::RoundFailure;
 use runtime::probe;
@@ -25,7 +25,7 @@ const MEDIAN_AGE_MAX: Duration = Duration::from_secs(300);
 
 pub(super) struct SplitStarter {
     walks: Walks,
-    placement: placement::Client,
+    placement: control::Client,
     partition: GroupId,
     median: Option<(Median, Instant)>,
     /// The median is that of the load, and not of the bytes.
@@ -41,7 +41,7 @@ struct FoundObstacle {
 }
 
 impl SplitStarter {
-    pub fn new(walks: Walks, placement: placement::Client, partition: GroupId) -> SplitStarter {
+    pub fn new(walks: Walks, placement: control::Client, partition: GroupId) -> SplitStarter {
         SplitStarter { walks, placement, partition, median: None, is_for_load: false, obstacle: None }
     }
 
@@ -75,7 +75,7 @@ impl SplitStarter {
         };
         match self.placement.begin_split(partition, facts.recovery_number, low, now() + WAIT).await {
             Ok(row) => tracing::info!(%partition, child = %row.child, "a partition begins to split"),
-            Err(placement::Error::Refused(why)) => {
+            Err(control::Error::Refused(why)) => {
                 probe!("split-put-off-by-the-root");
                 tracing::debug!(%partition, why, "a split must wait");
                 return Ok(false);

@@ -3,7 +3,7 @@
 //! Always holds: a parent freezes only when every learner has caught up, and its drive has noted that the child is forking.
 
 use consensus::{ChildPhase, LearnerCondition, LearnerReport, Members};
-use placement::partitions::ChildState;
+use control::partitions::ChildState;
 use protocol::GroupId;
 use runtime::time::Instant;
 use std::time::Duration;

@@ -3,8 +3,8 @@
 //! Always holds: a finding counts only in the term in which it was made.
 
 use super::load::MeasuredLoad;
+use control::partitions::{PartitionLoad, PartitionReport, SplitObstacle};
 use metadata::Position;
-use placement::partitions::{PartitionLoad, PartitionReport, SplitObstacle};
 use protocol::GroupId;
 use runtime::time::Instant;
 use std::collections::BTreeMap;

@@ -7,12 +7,12 @@ use super::copying::{CopyProgress, LearnerWatch, has_no_quorum};
 use super::findings::{LeaderFindings, LedPartitions};
 use super::step::{PartitionFacts, SplitStep, UrgentStep, concerning, freeze_time, next_step, urgent_step, was_activated};
 use consensus::GroupSpec;
+use control::partitions::{ChildRow, ChildState, SplitDesk, SplitEvidence, SplitObstacle};
+use control::{PartitionTable, feature};
 use metadata::split::{Child, Median, Ownership, SplitOutcome, SplitPhase, SplitState};
 use metadata::{Partitions, Visit, Walks};
 use node_local::split_figures::SplitFigures;
 use node_local::table_follower::{TableFollower, border, child, child_group, position};
-use placement::partitions::{ChildRow, ChildState, SplitDesk, SplitEvidence, SplitObstacle};
-use placement::{PartitionTable, feature};
 use protocol::GroupId;
 use runtime::jobs::RoundFailure;
 use runtime::probe;
@@ -38,7 +38,7 @@ const PRUNE_REST: u32 = 4;
 pub(super) struct LeaderTools {
     pub host: Arc<consensus::Host>,
     pub groups: consensus::Client,
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub desk: SplitDesk,
     pub follower: Arc<TableFollower>,
     pub figures: Arc<SplitFigures>,

@@ -2,8 +2,8 @@
 //!
 //! Always holds: a position counts only if it has divided every window. Ascending keys have no such position, nor has one hot key.
 
+use control::partitions::{LoadLimits, PartitionLoad};
 use metadata::Position;
-use placement::partitions::{LoadLimits, PartitionLoad};
 use protocol::GroupId;
 use std::cell::LazyCell;
 use std::collections::VecDeque;

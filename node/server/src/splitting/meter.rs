@@ -6,9 +6,9 @@
 
 use super::load::{LoadHistory, LoadWindow, MeasuredLoad};
 use consensus::{Election, Rows, RowsMut, StateMachine};
+use control::PartitionTable;
+use control::partitions::LoadLimits;
 use metadata::split::{position_of_command, position_of_query};
-use placement::PartitionTable;
-use placement::partitions::LoadLimits;
 use protocol::GroupId;
 use runtime::time::{Instant, now, since};
 use std::collections::BTreeMap;

@@ -5,8 +5,8 @@
 
 use super::findings::{LeaderFindings, LedPartitions, MeasuredSize};
 use consensus::ReplicaStatus;
+use control::partitions::measured_from_bytes;
 use futures::future::join_all;
-use placement::partitions::measured_from_bytes;
 use protocol::GroupId;
 use runtime::time::{Instant, now, since, sleep, timeout};
 use std::time::Duration;

@@ -7,11 +7,11 @@
 
 use consensus::members::ID_STEP_MAX;
 use consensus::{Members, ReplicaPlace};
+use control::PartitionTable;
+use control::partitions::{ChildRow, ChildState, SplitEvidence};
 use metadata::Range;
 use metadata::split::{Child, Ownership, SplitOutcome, SplitPhase, SplitState};
 use node_local::table_follower::{child, position};
-use placement::PartitionTable;
-use placement::partitions::{ChildRow, ChildState, SplitEvidence};
 use protocol::GroupId;
 use std::time::Duration;
 

@@ -2,15 +2,16 @@
 
 use super::*;
 use consensus::{Host, HostDrive, LearnerReport, ReplicaPlace, Rows, RowsMut, StateMachine};
-use gateway::secret_keys::SecretKeys;
+use control::partitions::{ChildRow, ChildState};
+use control::{Changes, DriveHealth, Heartbeat, PartitionTable, Root};
+use keys::secret_keys::SecretKeys;
 use metadata::split::{Median, Ownership, SplitOutcome, SplitState};
 use metadata::staging::MaybeSplitPartition;
 use metadata::{BucketRef, Partition, Position, Range, Walks};
 use node_backup::{BackupClient, BackupRequest, GroupFile, Store};
 use node_local::drives::DriveTable;
 use node_local::table_follower::{border, child, child_group};
-use placement::partitions::{ChildRow, ChildState};
-use placement::{Changes, DriveHealth, Heartbeat, PartitionTable, Root, Service};
+use placement::Service;
 use protocol::{BucketId, ClusterId, DriveId, NodeId, ROOT, ReplicaId, WriterId};
 use runtime::process::block_on;
 use runtime::rpc::{Rpc, Secret};
@@ -57,7 +58,7 @@ impl StateMachine for RecoverablePartition {
 struct OnlyNode {
     rpc: Rpc,
     host: Arc<Host>,
-    placement: placement::Client,
+    placement: control::Client,
     walks: Walks,
     drive: DriveId,
     service: Service,
@@ -105,12 +106,12 @@ impl OnlyNode {
         assert!(failed.is_empty(), "{failed:?}");
         let host = Arc::new(host);
         let service = Service::start(rpc.clone(), host.clone(), bootstrap, changes, Duration::from_secs(600));
-        let (placement, walks) = (placement::Client::new(rpc.clone(), host.client()), Walks::new(host.client()));
+        let (placement, walks) = (control::Client::new(rpc.clone(), host.client()), Walks::new(host.client()));
         let heartbeats = placement.heartbeat(move || {
             let drives = vec![DriveHealth { drive, closed: None, without_replicas: false, free_bytes: 1 << 40, total_bytes: 1 << 41 }];
             Heartbeat { node: NODE, incarnation: 1, drives, clock_ms: wall_ms(), to_be_replaced: Vec::new(), refounded: Vec::new() }
         });
-        until("the level rises", async || placement.require_level_of(placement::level::LEVEL_8, soon()).await.is_ok()).await;
+        until("the level rises", async || placement.require_level_of(control::level::LEVEL_8, soon()).await.is_ok()).await;
         placement.seeded_map(soon()).await.unwrap();
         until("it leads the partition", async || host.leads(PARENT).is_some()).await;
         OnlyNode { rpc, host, placement, walks, drive, service, _tasks: [listening, heartbeats], _folder: folder }

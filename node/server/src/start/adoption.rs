@@ -6,15 +6,15 @@ use crate::start::joining::{self, Token, Welcome};
 use crate::start::returning::{check_member, still_answers};
 use consensus::inspect::{LogView, stored_replicas};
 use consensus::stopped_rows::{StoppedReplica, StoppedRows};
+use control::{Bootstrap, LiveMap, MapDrive};
 use drive::{Identity, Inspection};
-use gateway::encryption::keys::StoreKey;
-use gateway::secret_keys::SecretKeys;
+use keys::object_keys::StoreKey;
+use keys::secret_keys::SecretKeys;
 use node_local::discovery::{AddressBook, Contacts};
 use node_local::notes::founding_note::FOUNDING;
 use node_local::notes::map_note::{MAP, MapNote};
 use node_local::report::{self, ReportAnswer};
 use node_local::secrets::Secrets;
-use placement::{Bootstrap, LiveMap, MapDrive};
 use protocol::encryption::Fingerprint;
 use protocol::{DriveId, NodeId, ROOT};
 use runtime::disk::{self, Disk};
@@ -173,8 +173,8 @@ impl FoundDrive {
         let (age, root) = read_root(identity.drive, disk).unzip();
         let row = |key: &[u8]| Some(root.as_ref()?.read(|rows| rows.get(key)).ok()??.to_vec());
         // The first release kept the record only in the root group.
-        let founding = FOUNDING.read_blocking(disk).intact().or_else(|| placement::root::map::founding_in(|key| Ok(row(key))).ok()?);
-        let fingerprint = age.zip(placement::root::fingerprint_in(row));
+        let founding = FOUNDING.read_blocking(disk).intact().or_else(|| control::root::map::founding_in(|key| Ok(row(key))).ok()?);
+        let fingerprint = age.zip(control::root::fingerprint_in(row));
         Ok(FoundDrive { label, identity, founding, note: MAP.read_blocking(disk).intact(), fingerprint })
     }
 

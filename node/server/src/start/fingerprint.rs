@@ -3,8 +3,8 @@
 //! Always holds: a node that starts with another secret serves no S3, and says so in its log and its report. Its drives and replicas keep
 //! working, because they need no store secret.
 
+use control::{Directory, Error};
 use node_local::report::Reporter;
-use placement::{Directory, Error};
 use protocol::encryption::Fingerprint;
 use runtime::time::{self, Instant};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REPEAT_EVERY: Duration = Duration::from_secs(600);
 
 pub(crate) struct FingerprintCheck {
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub reporter: Arc<Reporter>,
     /// Of this node's store secret.
     pub held: Fingerprint,

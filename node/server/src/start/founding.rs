@@ -11,7 +11,7 @@ mod asking;
 
 pub use asking::{FoundingAnswer, FoundingState, SERVICE, ask, correct, permit, settle};
 
-use placement::Bootstrap;
+use control::Bootstrap;
 use protocol::NodeId;
 use std::collections::BTreeMap;
 

@@ -9,10 +9,10 @@ mod token;
 pub(crate) use admission::Admissions;
 pub use token::Token;
 
+use control::policy::stand_in::StandIns;
 use node_local::config::{Credentials, Encryption, Repair};
 use node_local::notes::map_note::MapNote;
 use node_local::secrets::Secrets;
-use placement::stand_in::StandIns;
 use protocol::{DriveId, NodeId, wire};
 use runtime::disk::Disk;
 use runtime::io::{AsyncReadExt, AsyncWriteExt};

@@ -14,7 +14,9 @@ use super::skipping::SkippedDrive;
 use super::stores::Stores;
 use crate::monitoring::{self, ListenerState};
 use crate::splitting::Splitter;
-use gateway::secret_keys::SecretKeys;
+use control::partitions::SplitDesk;
+use control::{DeletionDeferral, Heartbeat};
+use keys::secret_keys::SecretKeys;
 use metadata::Walks;
 use node_backup::{BackupClient, CopyKeeper};
 use node_health::overview::ClusterView;
@@ -32,8 +34,6 @@ use node_local::report::Reporter;
 use node_local::settings::{Bootstrap, LocalSettings, Settings};
 use node_local::state_folder::StateFolder;
 use node_local::table_follower::TableFollower;
-use placement::partitions::SplitDesk;
-use placement::{DeletionDeferral, Heartbeat};
 use protocol::{GroupId, NodeId};
 use runtime::jobs::Job;
 use runtime::sync::watch;
@@ -70,7 +70,7 @@ impl<'a> Launch<'a> {
         mirror: MirrorNote,
     ) -> Launch<'a> {
         let Stores { host, storage, without_replicas, noted, .. } = stores;
-        let placement = placement::Client::new(member.rpc.clone(), host.client());
+        let placement = control::Client::new(member.rpc.clone(), host.client());
         placement.learn_level(member.level);
         let job = |name| member.rpc.jobs().job(name);
         let drive_table = DriveTable::new(take(&mut member.places), &member.mounted, &member.refused, without_replicas);
@@ -363,7 +363,7 @@ impl<'a> Launch<'a> {
         self.follower.rpc.jobs().job(name)
     }
 
-    fn placement(&self) -> placement::Client {
+    fn placement(&self) -> control::Client {
         self.follower.placement.clone()
     }
 
@@ -398,7 +398,7 @@ async fn report_edits(follower: Arc<MapFollower>, reporter: Arc<Reporter>, confi
 }
 
 /// Compares this node's bootstrap record with the root group's, and corrects it.
-async fn confirm(placement: placement::Client, founded: Bootstrap, mut drives: Vec<MountedDrive>) {
+async fn confirm(placement: control::Client, founded: Bootstrap, mut drives: Vec<MountedDrive>) {
     let stored = loop {
         match placement.founding(time::now() + WRITER_TRY).await {
             Ok(stored) => break stored,
@@ -423,9 +423,9 @@ fn pulse(
     let incarnation = runtime::entropy::u64();
     move || {
         let drives = drive_table.last_health(&host.failed_drives());
-        let mut to_be_replaced = host.to_be_replaced(placement::TO_BE_REPLACED_MAX);
-        to_be_replaced.extend(missing.borrow().iter().take(placement::TO_BE_REPLACED_MAX - to_be_replaced.len()));
-        let refounded = host.recovered_groups(placement::REFOUNDED_MAX);
+        let mut to_be_replaced = host.to_be_replaced(control::TO_BE_REPLACED_MAX);
+        to_be_replaced.extend(missing.borrow().iter().take(control::TO_BE_REPLACED_MAX - to_be_replaced.len()));
+        let refounded = host.recovered_groups(control::REFOUNDED_MAX);
         Heartbeat { node, incarnation, drives, clock_ms: time::wall_ms(), to_be_replaced, refounded }
     }
 }

@@ -52,7 +52,7 @@ pub(super) async fn renew(settings: &Settings, local: &LocalSettings, contacts: 
             Ok(founded) => {
                 port = None;
                 let groups = consensus::Client::new(rpc.clone(), raft_groups::groups(&founded));
-                let placement = placement::Client::new(rpc.clone(), groups);
+                let placement = control::Client::new(rpc.clone(), groups);
                 let (asked, taken) = (replacement::requests(drives).await, replacement::formatted(drives).await);
                 replacement::replace(node, &founded, &placement, &taken, asked, &mut causes).await;
             }

@@ -3,10 +3,10 @@
 //! Always holds: a roll call succeeds only if every member names its writers, has all its drives open, and has compared their notes and
 //! metadata copies with the metadata. Any drive may hold the only note that shows a loss.
 
+use control::Membership;
 use futures::FutureExt;
 use node_local::drives::DriveTable;
 use node_local::report::{NodeSurvey, ReportAnswer, survey};
-use placement::Membership;
 use protocol::limits::takes_slots;
 use protocol::{DriveId, NodeId};
 use repair::{NodeAccess, RollCall};
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// How long the root group, and then all nodes together, may take to answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) fn node_access(rpc: Rpc, placement: placement::Client, drive_table: Arc<DriveTable>) -> NodeAccess {
+pub(super) fn node_access(rpc: Rpc, placement: control::Client, drive_table: Arc<DriveTable>) -> NodeAccess {
     let table = drive_table.clone();
     let full_drives = move || {
         let health = table.last_health(&BTreeSet::new());
@@ -29,7 +29,7 @@ pub(super) fn node_access(rpc: Rpc, placement: placement::Client, drive_table: A
     NodeAccess::new(move || call_roll(rpc.clone(), placement.clone()).boxed(), full_drives, move || drive_table.disks_for_notes())
 }
 
-async fn call_roll(rpc: Rpc, placement: placement::Client) -> Result<RollCall, String> {
+async fn call_roll(rpc: Rpc, placement: control::Client) -> Result<RollCall, String> {
     // A large cluster nearly always has a silent node. One request finds that out, and spares the others.
     if let Some(node) = placement.health(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?.suspected_nodes.first() {
         return Err(format!("node {node} is silent"));

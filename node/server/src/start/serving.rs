@@ -82,10 +82,10 @@ impl HeldBytes {
 /// Get a writer id, then serve S3 for as long as the node lives.
 pub(crate) async fn serve_s3(
     mut settings: gateway::Settings,
-    placement: placement::Client,
+    placement: control::Client,
     groups: consensus::Client,
     storage: storage::Client,
-    secret_keys: gateway::secret_keys::SecretKeys,
+    secret_keys: keys::secret_keys::SecretKeys,
     Local { pace, drive_table, state, led, leads_root, expiries, options, identity, reporter, view }: Local,
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
@@ -98,7 +98,7 @@ pub(crate) async fn serve_s3(
     };
     reporter.note_writer(writer);
     // Every gateway serves the region of the bootstrap record, whatever its configuration says.
-    let placement::Bootstrap { region, partitions, .. } = loop {
+    let control::Bootstrap { region, partitions, .. } = loop {
         match placement.founding(time::now() + WRITER_TRY).await {
             Ok(founding) => break founding,
             Err(error) => tracing::warn!(%error, "waiting for the bootstrap record"),

@@ -2,7 +2,8 @@
 
 use super::membership::Membership;
 use crate::splitting::LoadMeters;
-use gateway::secret_keys::SecretKeys;
+use control::level::LevelGate;
+use keys::secret_keys::SecretKeys;
 use node_local::drives::{self, MountedDrive, RefusedDrive};
 use node_local::notes::mirror_note::MirrorRecord;
 use node_local::notes::reached_note::ReachedNote;
@@ -10,7 +11,6 @@ use node_local::notes::table_note;
 use node_local::raft_groups;
 use node_local::settings::Settings;
 use node_local::table_follower::child_groups;
-use placement::level::LevelGate;
 use protocol::{DriveId, GroupId, ROOT};
 use runtime::disk::Space;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) struct Stores {
     pub host: Arc<consensus::Host>,
     pub storage: Arc<storage::Server>,
     /// Fed by this node's replica of the root group.
-    pub changes: placement::Changes,
+    pub changes: control::Changes,
     /// Fed by its replicas of partitions.
     pub meters: LoadMeters,
     /// Limits the command versions of `host`.
@@ -30,7 +30,7 @@ pub(super) struct Stores {
     /// The space of each drive that tells it.
     pub spaces: Vec<(DriveId, Space)>,
     /// The partition table as the drives have noted it.
-    pub noted: placement::PartitionTable,
+    pub noted: control::PartitionTable,
 }
 
 impl Stores {
@@ -46,7 +46,7 @@ impl Stores {
         let Membership { rpc, founded, fences, mounted, refused, .. } = member;
         let groups = raft_groups::groups(founded);
         let host_drives = mounted.iter().map(host_drive).collect();
-        let changes = placement::Changes::default();
+        let changes = control::Changes::default();
         let meters = LoadMeters::default();
         let machine = fed(settings.machine, changes.clone(), meters.clone());
         let noted = table_note::read_all(mounted).await;
@@ -96,11 +96,11 @@ impl Stores {
 async fn newer_sources(settings: &Settings, member: &Membership) -> consensus::NewerSources {
     let mut sources = consensus::NewerSources::default();
     let Some(map) = member.note.as_ref().map(|note| &note.map) else { return sources };
-    for drive in map.drives.values().filter(|drive| drive.state != placement::Membership::Removed && !drive.lost) {
+    for drive in map.drives.values().filter(|drive| drive.state != control::Membership::Removed && !drive.lost) {
         if drive.node == settings.node {
             // A drive for shards may have a metadata copy.
             sources.has_absent_drive |= member.mounted.iter().all(|mounted| mounted.identity.drive != drive.id);
-        } else if drive.holds != placement::Holds::Shards && !sources.peers.contains(&drive.node) {
+        } else if drive.holds != control::Holds::Shards && !sources.peers.contains(&drive.node) {
             sources.peers.push(drive.node);
         }
     }
@@ -113,7 +113,7 @@ async fn newer_sources(settings: &Settings, member: &Membership) -> consensus::N
 /// The machines of a node, of which the root group's feeds `changes`, and the others `meters`.
 fn fed(
     machine: fn(GroupId) -> Arc<dyn consensus::StateMachine>,
-    changes: placement::Changes,
+    changes: control::Changes,
     meters: LoadMeters,
 ) -> impl Fn(GroupId) -> Arc<dyn consensus::StateMachine> {
     move |group| if group == ROOT { changes.fed_by(machine(group)) } else { meters.attach(group, machine(group)) }

@@ -5,9 +5,9 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use access::{AccountId, Ownership, PublicAccessBlock};
 use clap::{Args, Subcommand};
+use control::Account;
 use node::answers::AccountRow;
 use node::operator::{AccountChange, ListedAccount, Operator};
-use placement::Account;
 use runtime::time::now;
 use std::collections::BTreeMap;
 

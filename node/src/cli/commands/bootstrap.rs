@@ -1,12 +1,12 @@
 //! `keepstone bootstrap`: formats a node's drives for a new cluster.
 
 use crate::cli::{Failure, files, startup};
+use control::root::buckets::{PARTITIONS_PER_WIDE_BUCKET, WIDE_FROM_NODES};
 use node::discovery::Contacts;
 use node::plural::count;
 use node::survival::Survival;
 use node::tolerance::Tolerance;
 use node::{drives, founding, settings};
-use placement::root::buckets::{PARTITIONS_PER_WIDE_BUCKET, WIDE_FROM_NODES};
 use protocol::NodeId;
 use std::path::Path;
 

@@ -7,11 +7,11 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::output::json;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{ArgGroup, Args, Subcommand};
+use control::LiveMap;
+use control::policy::durability::Domain;
 use node::operator::{ClassChange, ClassRequest, Error, ListedClass, Operator};
 use node::overview::{reencoding_line, size};
 use node::survival::Survival;
-use placement::LiveMap;
-use placement::durability::Domain;
 use protocol::{ClassName, Scheme};
 use runtime::time::{now, since, sleep};
 use serde::Serialize;
@@ -147,7 +147,7 @@ impl SetFlags {
 
 /// Prints what is left whenever that changes, until nothing is.
 async fn follow(operator: &Operator, wait: Duration) -> Result<(), Failure> {
-    use placement::Error::{Busy, Unavailable, Unknown};
+    use control::Error::{Busy, Unavailable, Unknown};
     let (begun, mut last) = (now(), String::new());
     loop {
         let line = match operator.reencoding(now() + ANSWER_WAIT).await {

@@ -2,7 +2,7 @@
 
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, author};
-use gateway::admin::AdminScope;
+use keys::admin_token::AdminScope;
 use node::operator::Operator;
 use runtime::time::now;
 

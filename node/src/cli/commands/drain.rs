@@ -5,10 +5,10 @@ use crate::cli::flags::duration;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::output::json;
 use clap::Args;
+use control::MapDrive;
 use node::answers::DrainEffect;
 use node::operator::{Error, Hardware, MapChange, Remainder, Removal};
 use node::overview::{lasting, size};
-use placement::MapDrive;
 use protocol::DriveId;
 use runtime::time::{Instant, now, since, sleep};
 use serde::Serialize;
@@ -203,7 +203,7 @@ impl DrainProgress<'_> {
 
     /// Prints, and pauses. Fails once the time is up, or on an error that will not pass.
     async fn show(&mut self, left: Result<Remainder, Error>) -> Result<(), Failure> {
-        use placement::Error::{Busy, Unavailable, Unknown};
+        use control::Error::{Busy, Unavailable, Unknown};
         let (line, estimate, reasons) = match left {
             Ok(left) => (left.to_string(), self.estimate(left.slots), self.reasons(left)),
             Err(Error::Store(error @ (Busy | Unavailable(_) | Unknown(_)))) => (format!("no answer: {error}"), None, BTreeSet::new()),

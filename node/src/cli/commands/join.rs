@@ -8,10 +8,10 @@ use crate::cli::startup::node_folders::NodeFolders;
 use crate::cli::startup::setup::{self, CLUSTER_FILE, CREDENTIALS, SetupFlags};
 use crate::cli::{Failure, files};
 use clap::value_parser;
+use control::LiveMap;
 use node::joining::{self, Applicant, Token, Welcome};
 use node::overview::lasting;
 use node::plural::count;
-use placement::LiveMap;
 use protocol::NodeId;
 use runtime::time::now;
 use serde::Serialize;
@@ -171,7 +171,7 @@ impl Join {
         for disk in &disks {
             let mut request = self.drives.request(None);
             if self.witness {
-                request.holds = placement::Holds::Metadata;
+                request.holds = control::Holds::Metadata;
             }
             map = map.edited(&request.edit(node, disk.label().to_owned(), disk.space()?.total))?;
             node::addition::request(disk, &request)?;

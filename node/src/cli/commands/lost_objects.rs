@@ -99,7 +99,7 @@ pub async fn run(command: LostObjectsCommand) -> Result<(), Failure> {
         LostObjectsCommand::Acknowledge { bucket, key, version_id, store } => {
             let loss = store.connect()?.acknowledge_loss(&bucket, &key, &version_id).await?;
             outln!("the loss of {bucket} {key:?} version {version_id} is acknowledged. Delete the version once its lock has ended");
-            if let placement::AcknowledgedLoss::Key(name) = loss {
+            if let control::AcknowledgedLoss::Key(name) = loss {
                 outln!("After the last such version, run `keepstone encryption-key retire {name}` again: only that ends the alarm.");
             }
             Ok(())

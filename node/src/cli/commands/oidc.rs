@@ -5,7 +5,7 @@ use crate::cli::flags::list::{ListFlags, Listed};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files};
 use clap::{Args, Subcommand};
-use gateway::oidc::{KEY_SET_BYTES_MAX, KeySet, KeySource, Provider, TokenFile};
+use keys::oidc::{KEY_SET_BYTES_MAX, KeySet, KeySource, Provider, TokenFile};
 use node::answers::ProviderRow;
 use node::operator::{ListedProvider, Operator, ProviderKeys};
 use runtime::time::now;

@@ -5,8 +5,9 @@
 use crate::cli::flags::list::{ListFlags, Listed};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files};
-use gateway::admin::{AdminScope, PasswordHash};
 use gateway::gate::signing::format_iso;
+use keys::admin_token::AdminScope;
+use keys::operators::PasswordHash;
 use node::operator::ListedLogin;
 use runtime::time::now;
 use std::path::PathBuf;

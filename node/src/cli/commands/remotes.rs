@@ -6,7 +6,7 @@ use crate::cli::flags::remote_flags::RemoteFlags;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S};
 use clap::{ArgGroup, Args, Subcommand};
-use gateway::remotes::RemoteKind;
+use keys::remotes::RemoteKind;
 use node::operator::{ListedRemote, Operator, RemoteOptionsChange, RemoteOwner, RemoteSettings};
 use node::overview::size;
 use runtime::fetch::Url;

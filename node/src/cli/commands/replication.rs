@@ -5,7 +5,7 @@ use crate::cli::flags::duration;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, output};
 use clap::{Args, Subcommand};
-use gateway::admin::AdminScope;
+use keys::admin_token::AdminScope;
 use node::operator::{FailedVersion, Operator};
 use node::overview::{lasting, size};
 use node::plural::count;

@@ -162,7 +162,7 @@ impl Server {
         if self.json {
             tracing::warn!("ignoring --json: the log stays text");
         }
-        let region = |text: &str| placement::root::map::check_region(text).map(|()| text.to_owned());
+        let region = |text: &str| control::root::map::check_region(text).map(|()| text.to_owned());
         environment.fill(&mut flags.region, &["MINIO_SITE_REGION", "MINIO_REGION", "MINIO_REGION_NAME"], region)?;
         environment.fill(&mut flags.public_url, &["MINIO_SERVER_URL"], config::origin)?;
         environment.fill(&mut self.listen, &["MINIO_ADDRESS"], listen_address)?;

@@ -3,8 +3,8 @@
 use crate::cli::flags::list::{ListFlags, Listed};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files};
-use gateway::admin::AdminScope;
-use gateway::oidc::{OperatorRule, Provider, SessionNames};
+use keys::admin_token::AdminScope;
+use keys::oidc::{OperatorRule, Provider, SessionNames};
 use node::operator::{ListedSignOn, SignOnSettings};
 use runtime::time::now;
 use std::path::PathBuf;

@@ -4,8 +4,8 @@ use crate::cli::flags::duration;
 use crate::cli::flags::list::{ListFlags, Listed};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S};
-use gateway::admin::{AdminScope, AdminToken};
 use gateway::gate::signing::format_iso;
+use keys::admin_token::{AdminScope, AdminToken};
 use runtime::time::now;
 use std::time::Duration;
 

@@ -26,8 +26,8 @@ use crate::cli::startup::{gateway_settings, open_folders};
 use crate::cli::{Failure, author, files, output};
 use banner::{Circumstances, Endpoint, banner};
 use clap::Args;
-use gateway::admin::AdminScope;
 use key_flags::KeyFlags;
+use keys::admin_token::AdminScope;
 use node::Node;
 use node::config::{AdminSection, Credentials, MetricsAddress, Website};
 use node::discovery::AddressBook;
@@ -180,7 +180,7 @@ pub struct RunningCluster {
     stop: StopFlags,
     pub node: Node,
     /// The record that the store is founded with.
-    pub bootstrap: placement::Bootstrap,
+    pub bootstrap: control::Bootstrap,
     /// Where a client on this machine reaches S3.
     pub url: String,
     /// For people: endpoint, keys, protection, snippets.
@@ -323,7 +323,7 @@ impl Store {
         }
         // The node reports any scheme but the stored one as an edit that is not in force.
         let stored_scheme = if first_start { None } else { folders.founding_scheme(cluster, note.as_ref()) };
-        let may_be_wide = hold_level.is_none_or(|level| level >= placement::feature::WIDE_DEFAULT_SCHEME);
+        let may_be_wide = hold_level.is_none_or(|level| level >= control::feature::WIDE_DEFAULT_SCHEME);
         let wide = || wide_scheme::for_folders(&paths).filter(|_| may_be_wide);
         bootstrap.scheme = stored_scheme.or(self.scheme).or_else(wide).unwrap_or(bootstrap.scheme);
         if !first_start && self.scheme.is_none() {
@@ -489,7 +489,7 @@ impl Store {
             runtime::entropy::fill(&mut secret);
             let region = self.flags.region.clone().unwrap_or_else(node::config::default_region);
             // The region is permanent, so check it before it is written.
-            placement::root::map::check_region(&region).map_err(Error::Region)?;
+            control::root::map::check_region(&region).map_err(Error::Region)?;
             files::create_folder(&found.home)?;
             if !layout::read(&found.home).is_ok_and(|listed| listed == found.drives) {
                 write_list(&found.home, IDENTITY, &found.drives)?;

@@ -4,7 +4,7 @@ use crate::cli::flags::duration;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, output};
 use clap::Args;
-use placement::UploadExpiry;
+use control::UploadExpiry;
 use protocol::lifecycle::DAY_MS;
 use runtime::time::now;
 use serde::Serialize;

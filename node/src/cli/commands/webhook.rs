@@ -4,7 +4,7 @@ use crate::cli::flags::list::{ListFlags, Listed};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, files};
 use clap::{Args, Subcommand};
-use gateway::events::Webhook;
+use keys::event_target::Webhook;
 use node::answers::WebhookRow;
 use runtime::time::now;
 use std::path::PathBuf;

@@ -9,7 +9,7 @@ use crate::cli::audit;
 use crate::cli::command_table::{CommandRow, Reach, SentFile, UNLISTED};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
-use gateway::admin::AdminScope;
+use keys::admin_token::AdminScope;
 use std::any::TypeId;
 use std::path::PathBuf;
 

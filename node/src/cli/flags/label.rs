@@ -2,5 +2,5 @@
 
 /// Parses the name of a zone, a rack or a kind of media.
 pub fn parse(text: &str) -> Result<String, String> {
-    placement::live_map::check_name("zone, rack or kind of media", text).map(|()| text.to_owned())
+    control::live_map::check_name("zone, rack or kind of media", text).map(|()| text.to_owned())
 }

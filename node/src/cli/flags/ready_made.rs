@@ -11,7 +11,7 @@ pub async fn warn_of_missing_buckets(operator: &Operator, policies: &[String]) {
         let Some(bucket) = access::bucket_of_ready_made(policy) else { continue };
         match operator.placement().bucket_now(bucket, deadline).await {
             Ok(_) => {}
-            Err(placement::Error::NoSuchBucket) => {
+            Err(control::Error::NoSuchBucket) => {
                 errln!("warning: there is no bucket {bucket}. Check the name in {policy}, or create the bucket");
             }
             Err(error) => errln!("warning: cannot check whether the bucket {bucket} exists: {error}"),

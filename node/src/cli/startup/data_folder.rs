@@ -85,7 +85,7 @@ pub fn find(data: &Path) -> PathBuf {
 }
 
 /// The address and secret needed to reach the `keepstone up` that runs on `data`.
-pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secrets), Error> {
+pub fn running_on(data: &Path) -> Result<(control::Bootstrap, Secrets), Error> {
     let not_running = |why| Error::NotRunning { data: data.to_path_buf(), why };
     let folder = find(data);
     let identity = identity_of(&folder)?.ok_or(not_running("the folder has no cluster.toml"))?;
@@ -124,8 +124,8 @@ pub fn write_list(data: &Path, identity_name: &str, drives: &[PathBuf]) -> Resul
 }
 
 /// The bootstrap record of a store on the drives at `paths`.
-pub fn bootstrap(cluster: ClusterId, address: SocketAddr, paths: &[PathBuf], region: &str) -> placement::Bootstrap {
-    placement::Bootstrap {
+pub fn bootstrap(cluster: ClusterId, address: SocketAddr, paths: &[PathBuf], region: &str) -> control::Bootstrap {
+    control::Bootstrap {
         map: map(cluster, address, paths),
         partitions: (1..=PARTITIONS).map(GroupId).collect(),
         scheme: default_scheme(paths.len()),

@@ -3,7 +3,7 @@
 //! Always holds: the password is never printed, because the output of a server often goes to a log.
 
 use crate::cli::files;
-use gateway::admin::PasswordHash;
+use keys::operators::PasswordHash;
 use node::admin::Settings;
 use serde::Deserialize;
 use std::path::Path;

@@ -2,7 +2,7 @@
 //! would refuse those when the operator goes back.
 
 use crate::cli::flags::variables;
-use placement::level::{HOLD_LEVELS, HOLD_VARIABLE};
+use control::level::{HOLD_LEVELS, HOLD_VARIABLE};
 
 /// The level that this node holds, if any. A bad value is an error: to ignore it would end the trial for good.
 pub fn read() -> Result<Option<u32>, String> {

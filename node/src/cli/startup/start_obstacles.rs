@@ -48,7 +48,7 @@ pub fn of_folders(folders: &NodeFolders) -> Vec<Cause> {
 }
 
 fn look_into(folder: &Path) -> Option<(CauseKind, String)> {
-    if folder.join(format!("level-{}", placement::level::LEVEL + 1)).exists() {
+    if folder.join(format!("level-{}", control::level::LEVEL + 1)).exists() {
         return Some((CauseKind::OlderCommand, "was last used by a newer release than this one".to_owned()));
     }
     let error = OpenOptions::new().write(true).open(folder.join("superblock-a")).err()?;

@@ -5,8 +5,8 @@
 //! Always holds: an existing store keeps its scheme, and gets only a notice.
 
 use crate::cli::files;
+use control::policy::durability::{WIDE_DRIVES_MIN, WIDE_SCHEME, nines};
 use node::map_note::MapNote;
-use placement::durability::{WIDE_DRIVES_MIN, WIDE_SCHEME, nines};
 use protocol::Scheme;
 use runtime::disk::{Backing, unless_blocked};
 use std::collections::BTreeSet;

@@ -23,7 +23,7 @@ mod slow {
         let site = Site::start();
         eventually(|| {
             let status = said(&["status", "--data", site.folder.path().join("data").to_str().unwrap()]).stdout;
-            if status.contains(&format!("\nlevel {}\n", placement::level::LEVEL)) { Ok(()) } else { Err(status) }
+            if status.contains(&format!("\nlevel {}\n", control::level::LEVEL)) { Ok(()) } else { Err(status) }
         });
         crate::accounts::await_newest_commands(&site.up.client());
         site

@@ -26,7 +26,7 @@ pub fn assert_no_doubt(ask: impl Fn() -> String) {
         let passes = |code: &str| status["checks"].as_array().unwrap().iter().any(|row| row["code"] == code && row["result"] == "passed");
         // A doubt stays until it is confirmed, so the wait hides none.
         let is_trusted = ["notes-compared", "metadata-trusted"].into_iter().all(passes);
-        if status["level"] == placement::level::LEVEL && is_trusted { Ok(()) } else { Err(status.to_string()) }
+        if status["level"] == control::level::LEVEL && is_trusted { Ok(()) } else { Err(status.to_string()) }
     });
 }
 

@@ -191,10 +191,10 @@ mod slow {
         let old = earlier_binary(scheme)?;
         let mut machines = found(&old, &FOUNDERS, drives, scheme);
         let ledger = start_load(&machines);
-        let level = format!("\nlevel {}\n", placement::level::LEVEL);
+        let level = format!("\nlevel {}\n", control::level::LEVEL);
         let version = machines.run("a1", &format!("{old} --version"));
         // `None` below level 8, which brought splits.
-        let old_level = (8..=placement::level::LEVEL).find(|level| version.contains(&format!("level {level}")));
+        let old_level = (8..=control::level::LEVEL).find(|level| version.contains(&format!("level {level}")));
         for (name, id) in FOUNDERS.iter().zip(1..) {
             await_pairs(&ledger, 9);
             machines.until(name, &format!("{old} status {CONFIG}"), "all is well");
@@ -202,7 +202,7 @@ mod slow {
             machines.until(
                 name,
                 "keepstone status",
-                if old_level < Some(placement::level::LEVEL) { "runs an older release" } else { &level },
+                if old_level < Some(control::level::LEVEL) { "runs an older release" } else { &level },
             );
             if old_level.is_none() {
                 machines.refuses(name, "keepstone partition split 1 --wait 10s", "runs an older release");
@@ -290,14 +290,14 @@ mod slow {
         assert_kept(&machines.client("c2"), &ledger);
 
         (1..=6).for_each(|id| restart(&mut machines, id, "keepstone"));
-        machines.until("a1", "keepstone status", &format!("\nlevel {}\n", placement::level::LEVEL));
+        machines.until("a1", "keepstone status", &format!("\nlevel {}\n", control::level::LEVEL));
         assert_kept(&machines.client("a1"), &ledger);
     }
 
     #[test]
     fn one_node_goes_back_from_a_rolling_upgrade_even_after_a_restore() {
         let Some((old, old_level)) = binary_to_go_back_to("one node") else { return };
-        let highest = format!("\nlevel {}\n", placement::level::LEVEL);
+        let highest = format!("\nlevel {}\n", control::level::LEVEL);
         let old_status = format!("\nlevel {old_level}\n");
         let earlier = (old.as_str(), old_status.as_str());
         let upgraded = ("keepstone", highest.as_str());
@@ -356,7 +356,7 @@ mod slow {
         archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
         let data = folder.path().join("data");
         let (up, commands) = (Up::start(&data), Commands(&data));
-        until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
+        until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", control::level::LEVEL)));
         prepare(&up.client());
         check(&up.client());
         partitions.iter().for_each(|partition| _ = commands.ok(&format!("partition split {partition} --wait 3m")));

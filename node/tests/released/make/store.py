@@ -24,7 +24,7 @@ import boto3
 KEYS = ("released", "released-secret")
 PASSWORD = "the-password-of-ann"
 ENABLED = {"Status": "Enabled"}
-OIDC_KEYS = Path(__file__).resolve().parents[4] / "crates/gateway/tests/oidc/sizes.json"
+OIDC_KEYS = Path(__file__).resolve().parents[4] / "crates/keys/tests/oidc/sizes.json"
 processes = ExitStack()
 
 

@@ -3,11 +3,11 @@
 use super::{Ids, Outcome, ask, malformed, refused, same, shows};
 use access::AccountId;
 use consensus::rows::MemoryRows;
-use placement::commands::{Command, Query, Reply};
-use placement::directory::ClusterStanding;
-use placement::replication::{BucketReplication, ReplicationChange};
-use placement::root::Counters;
-use placement::{AccessPart, Bootstrap, Bucket, BucketAccess, BucketLifecycle, BucketState, Error, Tags, refusals};
+use control::commands::{Command, Query, Reply};
+use control::directory::ClusterStanding;
+use control::root::Counters;
+use control::rows::replication::{BucketReplication, ReplicationChange};
+use control::{AccessPart, Bootstrap, Bucket, BucketAccess, BucketLifecycle, BucketState, Error, Tags, refusals};
 use protocol::{BucketId, Lifecycle, Versioning, wire};
 use std::collections::BTreeMap;
 

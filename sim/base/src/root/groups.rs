@@ -4,9 +4,9 @@
 use super::{Ids, Outcome, ask, refused, shows, spread};
 use consensus::rows::MemoryRows;
 use consensus::{Members, ReplicaPlace};
-use placement::commands::{Command, Query, Reply};
-use placement::partitions::{ChildRow, ChildState};
-use placement::{Bootstrap, Error, Group, Holds, LiveMap, MapDrive, Membership, NewDrive, PartitionTable, Replacement};
+use control::commands::{Command, Query, Reply};
+use control::partitions::{ChildRow, ChildState};
+use control::{Bootstrap, Error, Group, Holds, LiveMap, MapDrive, Membership, NewDrive, PartitionTable, Replacement};
 use protocol::{Drive, DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 

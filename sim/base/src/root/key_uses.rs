@@ -3,9 +3,9 @@
 use super::ask;
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
-use placement::commands::{Query, Reply};
-use placement::root_messages::{RootAnswer, RootQuery, RootReply};
-use placement::{KeyUse, Root};
+use control::commands::{Query, Reply};
+use control::root_messages::{RootAnswer, RootQuery, RootReply};
+use control::{KeyUse, Root};
 use protocol::wire;
 use std::collections::BTreeMap;
 

@@ -12,10 +12,10 @@ use crate::violation::Violation;
 use buckets::BucketRows;
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
+use control::commands::{Answer, Command, Query, Reply};
+use control::root_messages::{RootAnswer, RootCommand};
+use control::{Bootstrap, Error, Root};
 use groups::GroupRows;
-use placement::commands::{Answer, Command, Query, Reply};
-use placement::root_messages::{RootAnswer, RootCommand};
-use placement::{Bootstrap, Error, Root};
 use protocol::{ReplicaId, WriterId, wire};
 use std::collections::BTreeSet;
 use std::mem::discriminant;
@@ -101,7 +101,7 @@ fn shows(rows: &MemoryRows, query: &Query, due: &Outcome) -> Result<(), String> 
 }
 
 /// The map after an edit that succeeded. A reply leaves a large map out, and else must have the stored one.
-fn edited_map(said: &Outcome, rows: &MemoryRows) -> Result<Option<placement::LiveMap>, String> {
+fn edited_map(said: &Outcome, rows: &MemoryRows) -> Result<Option<control::LiveMap>, String> {
     if let Ok(Reply::Map(_)) = said {
         shows(rows, &Query::Map, said)?;
     }
@@ -272,7 +272,7 @@ impl RootModel {
                 Command::BeginSplit { .. } | Command::AdvanceSplit { .. } | Command::MergePartitions(_) | Command::ClaimRange { .. },
                 Some(_),
             ) => {
-                self.groups.follow_table(command, placement::root::partitions::table(&rows.rows()))?;
+                self.groups.follow_table(command, control::root::partitions::table(&rows.rows()))?;
                 self.groups.shows(rows)?;
                 None
             }

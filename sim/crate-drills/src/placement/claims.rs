@@ -2,8 +2,8 @@
 
 use super::spread;
 use crate::{Verdict, demand, same};
-use placement::durability::Domain;
-use placement::{Allocator, default_scheme, describe, durability, place_replicas};
+use control::policy::durability::Domain;
+use control::{Allocator, default_scheme, describe, durability, place_replicas};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, Scheme};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

@@ -1,8 +1,8 @@
 //! What the drills `caches` and `leader` look up, and what was true of it when.
 
-use placement::accounts::{Account, KeyOwner, StoredPolicy, User};
-use placement::roles::{KeyMark, Role};
-use placement::{Client, Error};
+use control::directory::accounts::{Account, KeyOwner, StoredPolicy, User};
+use control::directory::roles::{KeyMark, Role};
+use control::{Client, Error};
 use protocol::VolumeId;
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;

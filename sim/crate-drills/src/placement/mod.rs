@@ -1,4 +1,4 @@
-//! The drills of `crates/placement`.
+//! The drills of `crates/control` and `crates/placement`.
 
 pub(crate) mod claims;
 pub(crate) mod leader;

@@ -1,8 +1,8 @@
 //! Asks for the scheme and the drives of new volumes, on drawn maps with drawn drives missing.
 
 use crate::{Verdict, demand, same};
-use placement::scheme_choice::{Exclusion, choose_scheme, says_full};
-use placement::{Allocator, Error};
+use control::policy::scheme_choice::{Exclusion, choose_scheme, says_full};
+use control::{Allocator, Error};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme, SlotPlace};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

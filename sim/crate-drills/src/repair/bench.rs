@@ -8,10 +8,10 @@ use crate::{Verdict, demand, played_rpc};
 use bytes::Bytes;
 use consensus::members::VERSIONS_PER_RECOVERY;
 use consensus::{GroupSpec, Members, ReplicaPlace};
+use control::{Plan, Work};
 use drive::Slot;
 use futures::FutureExt;
 use metadata::Walks;
-use placement::{Plan, Work};
 use protocol::layout::{ShardHeader, SlotAddress};
 use protocol::{
     BlobId, ClusterId, DriveId, Epoch, Generation, GroupId, NodeId, ROOT, ReplicaId, Scheme, SlotIndex, SlotPlace, Volume, VolumeId,
@@ -68,7 +68,7 @@ pub struct Bench {
     pub slot: SlotIndex,
     pub others: Vec<File>,
     pub blobs: BTreeMap<BlobId, EncodedBlob>,
-    pub placement: placement::Client,
+    pub placement: control::Client,
     pub storage: storage::Client,
     pub walks: Walks,
     pub keeper: Arc<Keeper>,
@@ -118,7 +118,7 @@ impl Bench {
         }
         let spec = |group| GroupSpec { group, voters: vec![ReplicaPlace { replica: ReplicaId(1), node: NODE, drive: HOME }] };
         let groups = consensus::Client::new(rpc.clone(), [ROOT].into_iter().chain(PARTITIONS).map(spec).collect());
-        let placement = placement::Client::new(rpc.clone(), groups.clone());
+        let placement = control::Client::new(rpc.clone(), groups.clone());
         let (storage, walks) = (storage::Client::new(rpc.clone()), Walks::new(groups.clone()));
         let reading = || Duration::from_millis(READING_MS);
         let keeper = Keeper::new(NODE, placement.clone(), storage.clone(), servers[0].clone(), walks.clone(), PARTITIONS.to_vec(), reading);

@@ -3,8 +3,8 @@
 use super::bench::{Bench, EPOCH, HOME, NEVER, NODE, READING_MS, SPARE, place, secs};
 use super::script::{Call, NodeReport};
 use crate::{Verdict, demand, done, same};
-use placement::root::volumes::FIRST;
-use placement::{DriveRoom, RoomySlot};
+use control::root::volumes::FIRST;
+use control::{DriveRoom, RoomySlot};
 use protocol::VolumeState;
 use protocol::layout::ShardAddress;
 use repair::ComparisonProgress;

@@ -2,8 +2,8 @@
 
 use super::bench::{Bench, File, NEVER, NODE, PARTITIONS, SPARE, secs};
 use crate::{Verdict, demand, same};
+use control::{CountedOrphans, Doubt, feature};
 use futures::FutureExt;
-use placement::{CountedOrphans, Doubt, feature};
 use protocol::{BlobId, VolumeId, VolumeState, WriterId};
 use repair::{Auditor, Losses, NodeAccess, RollCall};
 use runtime::disk::Disk;

@@ -4,7 +4,7 @@ use super::bench::{Bench, DRIVE_BYTES, EPOCH, File, HOME, NEVER, SPARE, place, s
 use super::script::Call;
 use crate::drive::shards::blocks;
 use crate::{Verdict, demand, done, same};
-use placement::{FillFailure, NO_ROOM};
+use control::{FillFailure, NO_ROOM};
 use protocol::{BlobId, DriveId, Epoch, VolumeState};
 use rand::Rng;
 use runtime::time::{now, sleep};
@@ -68,7 +68,7 @@ impl Bench {
         };
         let slot = done("the filled slot", self.drive(HOME).await.slot(self.address(self.slot)))?;
         same("its epoch and fence", slot.fence_state(), (EPOCH, true))?;
-        let may_batch = self.placement.level() >= placement::feature::BATCHED_FILLS;
+        let may_batch = self.placement.level() >= control::feature::BATCHED_FILLS;
         demand(may_batch || self.state().count(Call::Batch) == 0, || "a batch is asked for below its level".to_owned())?;
         let (mut shards, mut bytes) = (0, 0);
         for (blob, encoded) in &self.blobs {
@@ -443,7 +443,7 @@ impl Bench {
         self.hold(Call::Headers).await?;
         // The fill needs no group from here on, and the script cannot answer the other jobs of this level.
         self.state().are_groups_silent = true;
-        self.placement.learn_level(placement::feature::BATCHED_FILLS);
+        self.placement.learn_level(control::feature::BATCHED_FILLS);
         self.release();
         self.ends(Filled(&[])).await?;
         let state = self.state();

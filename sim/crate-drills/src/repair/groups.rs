@@ -3,12 +3,13 @@
 
 use super::script::{Call, NodeReport, Script, State};
 use crate::methods::{COMMAND, QUERY};
+use control::commands as root;
+use control::commands::{Reply as RootReply, UnsealedVolumes};
+use control::directory::ClusterStanding;
+use control::messages::relocation::{Retirement, UsePage, UseSummary, VolumeUse};
+use control::{Bootstrap, Bucket, BucketState, DriveRoom, Error, FillFailure, LastCopy, Plan, Work};
 use metadata::commands as partition;
 use metadata::{Cursor, ExpiryStep, Garbage, Lookahead, StoredPage};
-use placement::commands::{self as root, Reply as RootReply, UnsealedVolumes};
-use placement::directory::ClusterStanding;
-use placement::relocation::{Retirement, UsePage, UseSummary, VolumeUse};
-use placement::{Bootstrap, Bucket, BucketState, DriveRoom, Error, FillFailure, LastCopy, Plan, Work};
 use protocol::{
     BlobId, BucketId, ClusterId, ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId, Revision, Scheme, SlotIndex, Versioning, VolumeId,
     VolumeState, WriterId, wire,

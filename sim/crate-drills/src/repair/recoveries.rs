@@ -58,7 +58,7 @@ impl Bench {
         }
         let deleted = |bench: &Bench| orphans.iter().filter(|blob| bench.state().is_buried(bench.volume, **blob)).count();
         // A confirmation of as many other orphans does not cover these.
-        let mut counted = placement::CountedOrphans::default();
+        let mut counted = control::CountedOrphans::default();
         (0..120).for_each(|counter| counted.add(BlobId { writer: WriterId(9), counter }));
         self.store_row(&counted);
         self.audit(10, 4);

@@ -1,7 +1,7 @@
 //! [`Script`]: what the root group and the partitions answer, which faults the slots show, and what all of them were told.
 
+use control::{DriveRoom, FillFailure, LastCopy, Work};
 use metadata::{Cursor, Garbage, StoredEntry, StoredPosition};
-use placement::{DriveRoom, FillFailure, LastCopy, Work};
 use protocol::{BlobId, BucketId, DriveId, GroupId, NodeId, Revision, SlotIndex, SlotPlace, Volume, VolumeId, WriterId};
 use runtime::time::{Instant, sleep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,9 +72,9 @@ pub struct State {
     pub works: Vec<Work>,
     pub retired: BTreeSet<VolumeId>,
     pub removed: Vec<VolumeId>,
-    pub confirmed: placement::recoveries::ConfirmedRecoveries,
+    pub confirmed: control::rows::recoveries::ConfirmedRecoveries,
     /// Its rows by key. `None`: the root group is too old to have any.
-    pub directory: Option<BTreeMap<String, placement::directory::StoredRow>>,
+    pub directory: Option<BTreeMap<String, control::directory::StoredRow>>,
     pub partitions: Vec<GroupId>,
     pub lost: Vec<DriveId>,
     pub gone: BTreeSet<DriveId>,

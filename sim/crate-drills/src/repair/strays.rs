@@ -3,8 +3,8 @@
 use super::bench::{Bench, EPOCH, HOME, NEVER, SPARE, place};
 use super::script::Call;
 use crate::{Verdict, demand};
-use placement::LastCopy;
-use placement::root::volumes::FIRST;
+use control::LastCopy;
+use control::root::volumes::FIRST;
 use protocol::{Epoch, VolumeId, VolumeState};
 use sim_base::log;
 

@@ -3,9 +3,9 @@
 use super::bench::{Bench, HOME, NEVER, NODE, PARTITIONS, secs};
 use super::script::{Call, Lifecycle};
 use crate::{Verdict, done, same};
-use placement::directory::StoredRow;
-use placement::trust::{Basis, Distrust, Purpose};
-use placement::{DivergedReplica, Doubt, MissedRestoreRow, Row};
+use control::directory::StoredRow;
+use control::trust::{Basis, Distrust, Purpose};
+use control::{DivergedReplica, Doubt, MissedRestoreRow, Row};
 use protocol::{BucketId, ROOT, wire};
 use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
@@ -78,7 +78,7 @@ impl Bench {
     /// A drive that cannot be compared defers deletions, also after the deferral of the start has ended.
     pub async fn defers_until_compared(&mut self) -> Verdict {
         self.state().are_groups_silent = true;
-        self.placement.learn_level(placement::feature::SHORT_ROWS);
+        self.placement.learn_level(control::feature::SHORT_ROWS);
         self.keep(NEVER, NEVER).await;
         sleep(secs(5)).await;
         let trust = self.placement.trust(Purpose::Unreferenced, Basis::default(), now() + secs(1)).await;

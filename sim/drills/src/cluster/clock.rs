@@ -6,8 +6,8 @@ mod stops;
 
 use super::{BUCKET, PATIENCE, served};
 use crate::{Verdict, demand, same};
+use control::clock::{ClockDoubt, ClockStatus, FLOOR_MS};
 use jepsen_like::s3::{Checksum, Client, Request, iso_date};
-use placement::clock::{ClockDoubt, ClockStatus, FLOOR_MS};
 use protocol::Scheme;
 use protocol::lifecycle::DAY_MS;
 use rand::Rng;
@@ -115,7 +115,7 @@ impl Trial {
 
     async fn create_buckets(&mut self) -> Verdict {
         create_buckets(self.client(), vec![BUCKET.to_owned()], time::now() + PATIENCE).await?;
-        let level = self.cluster.operator().placement().require_level_of(placement::level::LEVEL, time::now() + PATIENCE).await;
+        let level = self.cluster.operator().placement().require_level_of(control::level::LEVEL, time::now() + PATIENCE).await;
         level.map_err(|error| error.to_string())?;
         self.send(Request::bucket("PUT", VAULT).header("x-amz-bucket-object-lock-enabled", "true")).await?;
         for (bucket, setting, body) in [(VAULT, "object-lock", DEFAULT), (VAULT, "lifecycle", RULES), (BUCKET, "lifecycle", RULES)] {

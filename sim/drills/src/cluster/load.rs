@@ -6,9 +6,9 @@
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
 use crate::{Verdict, demand};
 use access::AccountId;
+use control::directory::tenants::Quota;
 use jepsen_like::s3::Content;
 use node::operator::QuotaTarget;
-use placement::tenants::Quota;
 use protocol::{GroupId, ROOT, Scheme};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

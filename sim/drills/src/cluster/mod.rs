@@ -100,7 +100,7 @@ impl Store {
         self.cluster
             .operator()
             .placement()
-            .require_level_of(placement::level::LEVEL, time::now() + PATIENCE)
+            .require_level_of(control::level::LEVEL, time::now() + PATIENCE)
             .await
             .map_err(|error| error.to_string())
     }

@@ -5,7 +5,7 @@
 use super::{BUCKET, PATIENCE, Store, on_own_machine};
 use crate::{Verdict, demand, done, same};
 use consensus::{Change, ReplicaPlace};
-use placement::{Directory, DivergedReplica, Doubt, Edit};
+use control::{Directory, DivergedReplica, Doubt, Edit};
 use protocol::{GroupId, ReplicaId, Scheme};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

@@ -4,10 +4,10 @@
 
 use super::PATIENCE;
 use crate::{methods, rights};
+use control::level::{LEVEL, LEVEL_8};
 use jepsen_like::history::History;
 use jepsen_like::s3::Client;
 use jepsen_like::violation::Violation;
-use placement::level::{LEVEL, LEVEL_8};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine};

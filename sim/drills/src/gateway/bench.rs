@@ -4,9 +4,9 @@ use crate::cluster::{PATIENCE, served};
 use crate::{Verdict, demand, same};
 use bytes::Bytes;
 use futures::FutureExt;
-use gateway::secret_keys::SecretKeys;
 use gateway::{Gateway, Settings};
 use jepsen_like::s3::{Client, Content, Credentials, Element, Payload, REPLY_BYTES_MAX, Request};
+use keys::secret_keys::SecretKeys;
 use metadata::{BucketRef, Extra};
 use node::operator::Operator;
 use prometheus_client::registry::Registry;
@@ -81,7 +81,7 @@ pub fn settings(number: u8) -> Settings {
 
 /// Clients of all services, as a new writer.
 pub async fn connect((rpc, groups): (Rpc, consensus::Client), secret_keys: SecretKeys) -> Result<gateway::Cluster, String> {
-    let placement = placement::Client::new(rpc.clone(), groups.clone());
+    let placement = control::Client::new(rpc.clone(), groups.clone());
     let writer = placement.open_writer(soon()).await.map_err(text)?;
     let partitions = placement.founding(soon()).await.map_err(text)?.partitions;
     let (metadata, storage) = (metadata::Client::new(groups, writer), storage::Client::new(rpc));

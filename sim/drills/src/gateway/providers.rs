@@ -4,11 +4,11 @@ use super::bench::{Bench, certificate, pause, soon, text};
 use super::server::Server;
 use crate::{Verdict, demand, same};
 use access::AccountId;
+use control::directory::roles::{Role, SessionMark};
 use futures::future::{try_join, try_join_all};
 use gateway::inspect::{Jwt, Rejection};
-use gateway::oidc::{KeySet, KeySource, Provider};
 use jepsen_like::s3::{Auth, Request};
-use placement::roles::{Role, SessionMark};
+use keys::oidc::{KeySet, KeySource, Provider};
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 

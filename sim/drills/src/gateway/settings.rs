@@ -7,12 +7,12 @@ use crate::{Verdict, demand, same};
 use access::AccountId;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use gateway::events::{Target, Webhook};
 use gateway::gate::target::Hosts;
-use gateway::oidc::{KeySet, Provider};
-use gateway::secret_keys::{SecretKeys, access_key};
 use gateway::{Gateway, Settings};
 use jepsen_like::s3::{Auth, Request};
+use keys::event_target::{Target, Webhook};
+use keys::oidc::{KeySet, Provider};
+use keys::secret_keys::{SecretKeys, access_key};
 use protocol::{ClusterId, wire};
 use rand::Rng;
 use runtime::rpc::Secret;
@@ -78,7 +78,7 @@ fn secret_keys(cluster: u128, generation: u64, salt: [u8; 16]) -> Verdict {
     let labelled = |label: &str| mac(&salt, &[label.as_bytes(), &cluster.to_be_bytes()].concat());
     same("a derived key", keys.derive(b"label").to_vec(), labelled("label"))?;
     let secret = mac(&labelled("keepstone s3 secret keys 1"), &[&generation.to_be_bytes(), &salt[..], name.as_bytes()].concat());
-    let identity = placement::Identity { access_key: name, name: String::new(), generation, salt, enabled: true, created_ms: 0 };
+    let identity = control::Identity { access_key: name, name: String::new(), generation, salt, enabled: true, created_ms: 0 };
     same("a secret key", keys.of(&identity), base32(&secret[..25]))?;
     let shown = format!("{:?}", gateway::identity::Identities::from(gateway::identity::Identity::new("name", "hidden")));
     demand(!shown.contains("hidden"), || format!("{shown} shows a secret key"))
@@ -139,7 +139,7 @@ async fn providers(bench: &Bench) -> Verdict {
     ] {
         let provider = Provider { issuer, audiences, ..provider("rsa", None) };
         let put = provider.put(bench.operator.placement(), account, soon()).await;
-        let is_right = if is_taken { put.is_ok() } else { matches!(put, Err(placement::Error::Refused(_))) };
+        let is_right = if is_taken { put.is_ok() } else { matches!(put, Err(control::Error::Refused(_))) };
         demand(is_right, || format!("{} for {:?} in {account} gives {put:?}", provider.issuer, provider.audiences))?;
     }
     let arn = Provider::arn(&Provider::row_name(first, "http://plain.test/realm"));

@@ -73,7 +73,7 @@ impl JudgedSite {
     }
 
     pub async fn create_bucket(&self) -> Finding {
-        let level = placement::level::LEVEL;
+        let level = control::level::LEVEL;
         self.operate("the level", move |operator| async move { operator.placement().require_level_of(level, now() + PATIENCE).await })
             .await?;
         let created = create_buckets(self.clients[0].clone(), vec![BUCKET.to_owned()], now() + PATIENCE).await;

@@ -1,9 +1,9 @@
 //! The operator's commands for accounts, users and policies: the rules that they keep, and the rights that follow.
 
 use access::{AccountId, Ownership};
+use control::Holder;
 use futures::future::join;
 use jepsen_like::s3::Request;
-use placement::Holder;
 use serde_json::json;
 use sim::rights::asker::{Asker, DENIED, DONE, OK, Signer, UNKNOWN_KEY, soon};
 use sim::rights::tenant::{Tenant, key, names, policy, role, statement, tagging, with};

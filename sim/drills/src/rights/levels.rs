@@ -1,7 +1,7 @@
 //! The rise from level 8 to 9. It gives no right by a path or a tag; putting the policy again does. What older nodes would misread waits.
 
+use control::directory::roles::Role;
 use jepsen_like::s3::{Request, Tamper};
-use placement::roles::Role;
 use serde_json::{Value, json};
 use sim::rights::asker::{Asker, DENIED, DONE, OK, Signer, UNSUPPORTED, soon};
 use sim::rights::tenant::{Tenant, call, policy, session, statement, with};

@@ -1,7 +1,7 @@
 //! Temporary credentials: which callers get them, for how long, and what ends them.
 
+use control::{KeyUse, SignedApi};
 use jepsen_like::s3::{Auth, Request, Tamper, iso_date};
-use placement::{KeyUse, SignedApi};
 use runtime::side::{Clock, Machine};
 use runtime::time;
 use serde_json::json;

@@ -2,9 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use gateway::events::Target;
+use control::{Directory, Edit};
 use jepsen_like::s3::{Request, iso_date};
-use placement::{Directory, Edit};
+use keys::event_target::Target;
 use runtime::time;
 use sim::receiver::Receiver;
 use sim::rights::asker::{Asker, DENIED, DONE, INVALID, MALFORMED_XML, OK, Outcome, UNSUPPORTED, soon};

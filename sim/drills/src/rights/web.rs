@@ -1,8 +1,8 @@
 //! Sessions that the token of an OpenID Connect provider begins. `web/make.py` has signed the tokens.
 
-use gateway::oidc::{KeySet, Provider};
+use control::directory::roles::SessionMark;
 use jepsen_like::s3::Request;
-use placement::roles::SessionMark;
+use keys::oidc::{KeySet, Provider};
 use serde_json::{Value, json};
 use sim::rights::asker::{Asker, DENIED, OK, Outcome, Signer, UNKNOWN_KEY, soon};
 use sim::rights::tenant::{Tenant, call, credentials, names, policy, result, statement, with};
@@ -85,7 +85,7 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     let (audience, removes, outcome) = asker.one(&[("store", false, OK), ("vault", false, UNKNOWN_KEY), ("store", true, UNKNOWN_KEY)]);
     if removes {
         let row = Provider::row_name(home.id, ISSUER);
-        let remove = |_: &placement::Directory, edit: &mut placement::Edit| {
+        let remove = |_: &control::Directory, edit: &mut control::Edit| {
             edit.remove::<Provider>(&row);
             Ok(())
         };

@@ -188,7 +188,7 @@ async fn fail(world: Arc<World>, place: DriveAddress) {
 async fn make_volumes(cluster: &Cluster, count: usize) -> Result<(), String> {
     let line = cluster.line();
     let groups = consensus::Client::new(line.clone(), node::inspect::groups(&cluster.bootstrap));
-    let (placement, storage) = (placement::Client::new(line.clone(), groups), storage::Client::new(line));
+    let (placement, storage) = (control::Client::new(line.clone(), groups), storage::Client::new(line));
     let until = time::now() + run::START_MAX * 2;
     let mut made: BTreeSet<VolumeId> = BTreeSet::new();
     while made.len() < count {
@@ -203,7 +203,7 @@ async fn make_volumes(cluster: &Cluster, count: usize) -> Result<(), String> {
     Ok(())
 }
 
-async fn make_volume(placement: &placement::Client, storage: &storage::Client, until: Instant) -> Result<VolumeId, String> {
+async fn make_volume(placement: &control::Client, storage: &storage::Client, until: Instant) -> Result<VolumeId, String> {
     let volume = placement.volume_for_writing(&[], until).await.map_err(|error| error.to_string())?;
     if volume.state == VolumeState::Building {
         for (place, slot) in volume.slots.iter().zip(0..) {

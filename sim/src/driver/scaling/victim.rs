@@ -5,11 +5,11 @@
 use crate::cluster::Cluster;
 use crate::driver::study::text;
 use crate::judge::slots;
+use control::MapEdit;
+use control::commands::{Answer, Command, Reply};
 use erasure::Code;
 use futures::future::try_join_all;
 use jepsen_like::s3::Content;
-use placement::MapEdit;
-use placement::commands::{Answer, Command, Reply};
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::{BlobId, BucketId, ClusterMap, Home, ROOT, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, WriterId, wire};
 use runtime::side::{Machine, SimDrive};
@@ -23,7 +23,7 @@ const REBUILD_MAX: Duration = Duration::from_secs(4 * 3600);
 const APPENDING_BYTES_MAX: usize = 256 << 10;
 
 pub struct Victim {
-    placement: placement::Client,
+    placement: control::Client,
     volumes: Vec<Volume>,
     content: VolumeContent,
 }
@@ -45,7 +45,7 @@ impl Victim {
     /// Writes a volume for each of the `layouts`, which all include [`Victim::place`].
     pub async fn write(cluster: &Cluster, layouts: Vec<Vec<SlotPlace>>, content: VolumeContent) -> Result<Victim, String> {
         let (line, groups) = cluster.root_clients()();
-        let placement = placement::Client::new(line.clone(), groups.clone());
+        let placement = control::Client::new(line.clone(), groups.clone());
         let storage = storage::Client::new(line);
         // The victim is by far the fullest drive. Balance would take slots off it, whose bytes would still count as rebuilt.
         placement.edit_map(None, MapEdit::PauseBalance(true), soon()).await.map_err(text)?;
@@ -110,7 +110,7 @@ impl Victim {
 
 impl VolumeContent {
     /// Builds a new volume, appends its blobs and seals it.
-    async fn write(self, placement: &placement::Client, storage: &storage::Client, volume: Volume) -> Result<Volume, String> {
+    async fn write(self, placement: &control::Client, storage: &storage::Client, volume: Volume) -> Result<Volume, String> {
         let blob = Content::repeating(volume.id.0, self.blob_bytes as u64).bytes();
         let blob_checksum = erasure::checksum(&blob);
         let shards = erasure::encode(self.code(), &[blob]);

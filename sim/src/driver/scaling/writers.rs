@@ -3,10 +3,10 @@
 use crate::cluster::Cluster;
 use crate::driver::study::text;
 use clap::ValueEnum;
+use control::Bucket;
 use futures::future::try_join_all;
 use jepsen_like::s3::{Client, Content, Error, List, ListKind};
 use jepsen_like::workload::Draws;
-use placement::Bucket;
 use protocol::Home;
 use runtime::time;
 use std::collections::BTreeSet;

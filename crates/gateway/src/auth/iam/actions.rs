@@ -1,8 +1,8 @@
 //! The table of actions: what each is about, and which function does it. Permission is judged here, once, before that function runs.
 
 use access::{IamAction, IamAsk, Principal, Values, decide_iam};
-use placement::KeyChange;
-use placement::iam::{Entity, EntityKind};
+use control::KeyChange;
+use control::directory::iam::{Entity, EntityKind};
 
 use super::call::{Answer, Call, OPERATOR, arn, is_change, missing, path, policy_at};
 use super::{attachments, entities, keys, policies, providers, tags};

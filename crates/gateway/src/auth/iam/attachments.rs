@@ -1,7 +1,7 @@
 //! What gives a user, group or role its rights: attached policies, inline policies, and the groups of a user.
 
 use access::unmarked;
-use placement::iam::{Attachment, Entity, EntityKind, Profile};
+use control::directory::iam::{Attachment, Entity, EntityKind, Profile};
 
 use super::call::{Answer, Call, OPERATOR, arn, encoded, entry_of, missing, over_limit, policy_at};
 use super::parameters::title;
@@ -103,7 +103,7 @@ fn remove(call: &mut Call<'_>, holder: &Entity, entry: &str, otherwise: &str) ->
 fn set(call: &mut Call<'_>, holder: &Entity, entries: Vec<String>) -> Answer {
     match call.edit.set_attachments(call.directory, holder, entries) {
         Ok(()) => Ok(String::new()),
-        Err(placement::Error::Refused(why)) => Err(over_limit(&why)),
+        Err(control::Error::Refused(why)) => Err(over_limit(&why)),
         Err(other) => Err(over_limit(&other.to_string())),
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use access::{AccountId, Caller, DocumentError, IamAction, Kind, Policy};
+use control::directory::accounts::StoredPolicy;
+use control::directory::iam::{Attachment, Entity, EntityKind, Profile};
+use control::{Directory, Edit, Identity, KeyChange};
 use http::StatusCode;
 use percent_encoding::utf8_percent_encode;
-use placement::accounts::StoredPolicy;
-use placement::iam::{Attachment, Entity, EntityKind, Profile};
-use placement::{Directory, Edit, Identity, KeyChange};
 
 use super::parameters::Parameters;
 use crate::auth::sts::answer::{Fault, elements};

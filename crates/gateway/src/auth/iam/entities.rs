@@ -1,9 +1,9 @@
 //! Users, groups and roles themselves. Those that the operator made are among them.
 
 use access::{Kind, Policy};
+use control::directory::iam::{Attachment, Entity, EntityKind};
+use control::directory::roles::{ROLE_DURATIONS_S, Role, SessionMark};
 use http::StatusCode;
-use placement::iam::{Attachment, Entity, EntityKind};
-use placement::roles::{ROLE_DURATIONS_S, Role, SessionMark};
 
 use super::call::{Answer, Call, encoded, in_use, malformed, members, over_limit, path, unreadable, within};
 use super::parameters::title;
@@ -134,7 +134,7 @@ fn put_trust(call: &mut Call<'_>, entity: &Entity, role: Role, parameter: &str) 
         return Err(Fault::bad("MalformedPolicyDocument", open.to_string()));
     }
     call.edit.put_trusting_role(call.directory, &entity.row(), &Role { trust: stored, ..role }, &trust).map_err(|error| match error {
-        placement::Error::Refused(why) => Fault::bad("MalformedPolicyDocument", why),
+        control::Error::Refused(why) => Fault::bad("MalformedPolicyDocument", why),
         _ => unreadable(entity),
     })
 }

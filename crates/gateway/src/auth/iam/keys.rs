@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use placement::accounts::KeyOwner;
-use placement::iam::{Entity, KeyExpiry};
-use placement::{Identity, KeyChange, KeyDescription, KeyUse, SALT_BYTES};
+use control::directory::accounts::KeyOwner;
+use control::directory::iam::{Entity, KeyExpiry};
+use control::{Identity, KeyChange, KeyDescription, KeyUse, SALT_BYTES};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::call::{Answer, Call, missing, over_limit, within};
-use crate::auth::secret_keys::{self, ACCESS_KEY_BYTES};
 use crate::auth::sts::answer::{Fault, elements};
 use crate::gate::signing::format_iso;
+use ::keys::secret_keys::{self, ACCESS_KEY_BYTES};
 
 /// As in AWS: one in use, and its successor.
 const KEYS_MAX: usize = 2;

@@ -20,8 +20,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use access::{AccountId, Caller, IamAction, Principal, RequestKey, Values};
+use control::{Directory, Edit, Identity, KeyChange, SignedApi, feature};
 use http::{HeaderMap, StatusCode, header, request};
-use placement::{Directory, Edit, Identity, KeyChange, SignedApi, feature};
 use runtime::sync::Mutex;
 use runtime::time::{now, timeout_at, wall_ms};
 use s3s::{Body, HttpResponse};
@@ -146,7 +146,7 @@ impl Iam {
         if !call::is_change(received.action) {
             return Ok(result);
         }
-        let _turn = timeout_at(deadline, self.turn.lock()).await.map_err(|_| of_change(placement::Error::Busy))?;
+        let _turn = timeout_at(deadline, self.turn.lock()).await.map_err(|_| of_change(control::Error::Busy))?;
         let mut audited = received.audited(format!("access key {} of {arn}{}", signature.access_key, signer.origin()));
         let change = |directory: &Directory, edit: &mut Edit| {
             let changed = run(directory, edit, &[]);
@@ -239,21 +239,21 @@ fn no_root_group() -> Fault {
     Fault::not_implemented("This gateway has no accounts.")
 }
 
-fn of_level(error: placement::Error) -> Fault {
+fn of_level(error: control::Error) -> Fault {
     match error {
-        placement::Error::Refused(why) => {
+        control::Error::Refused(why) => {
             Fault::not_implemented(format!("The IAM API needs cluster level 8, but {why}. Ask the operator to upgrade every node."))
         }
         other => unavailable(format!("The IAM API needs cluster level 8, which is not confirmed ({other}). Please try again.")),
     }
 }
 
-fn of_change(error: placement::Error) -> Fault {
+fn of_change(error: control::Error) -> Fault {
     tracing::debug!(%error, "an IAM change failed");
     match error {
-        placement::Error::Refused(why) => call::over_limit(&why),
-        placement::Error::TooManyIdentities { .. } => call::over_limit(&error.to_string()),
-        placement::Error::Unavailable(_) | placement::Error::Busy => unavailable("Nothing was changed. Please try again.".into()),
+        control::Error::Refused(why) => call::over_limit(&why),
+        control::Error::TooManyIdentities { .. } => call::over_limit(&error.to_string()),
+        control::Error::Unavailable(_) | control::Error::Busy => unavailable("Nothing was changed. Please try again.".into()),
         _ => unavailable("The change may or may not have been made. Look at the result before you repeat it.".into()),
     }
 }

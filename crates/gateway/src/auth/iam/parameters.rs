@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use access::IamAction;
-use placement::iam::EntityKind;
+use control::directory::iam::EntityKind;
 
 use crate::auth::sts::answer::Fault;
 use crate::gate::query::Query;

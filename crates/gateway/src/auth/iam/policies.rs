@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use placement::accounts::StoredPolicy;
-use placement::iam::{AccountPolicy, Entity, EntityKind};
+use control::directory::accounts::StoredPolicy;
+use control::directory::iam::{AccountPolicy, Entity, EntityKind};
 
 use super::call::{
     Answer, Call, Holders, OPERATOR, arn, encoded, entry_of, in_use, members, missing, over_limit, path, unreadable, within,

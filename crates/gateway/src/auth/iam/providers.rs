@@ -1,10 +1,10 @@
 //! The OIDC providers of an account, read-only. Only the operator makes one, because nodes fetch its URL.
 
-use placement::iam::Entity;
+use control::directory::iam::Entity;
 
 use super::call::{Answer, Call, members, missing, within};
-use crate::auth::oidc::Provider;
 use crate::auth::sts::answer::{Fault, elements};
+use keys::oidc::Provider;
 
 const PARAMETER: &str = "OpenIDConnectProviderArn";
 const ARN_BYTES_MAX: usize = 2048;

@@ -1,6 +1,6 @@
 //! The tags of users, roles and policies. Those of a caller are the values of `aws:PrincipalTag`.
 
-use placement::iam::{Entity, EntityKind, Profile};
+use control::directory::iam::{Entity, EntityKind, Profile};
 
 use super::call::{Answer, Call, members, over_limit};
 use crate::auth::sts::answer::{Fault, elements};

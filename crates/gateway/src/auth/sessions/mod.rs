@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use access::{AccountId, Caller, Kind, Policy, Principal, Session};
-use placement::Directory;
+use control::Directory;
 use s3s::{S3Result, s3_error};
 
-use crate::auth::oidc::Provider;
-use crate::auth::operators::is_vouched;
-use crate::auth::secret_keys::SecretKeys;
-pub(crate) use token::{AssumedRole, Origin, Parent, SessionGrant, SessionKeys, is_temporary};
+use keys::oidc::Provider;
+use keys::operators::is_vouched;
+use keys::secret_keys::SecretKeys;
+pub(crate) use keys::secret_keys::is_temporary;
+pub(crate) use token::{AssumedRole, Origin, Parent, SessionGrant, SessionKeys};
 
 /// The header, and in any case of letters the parameter and form field, that carries a token.
 pub(crate) const TOKEN_HEADER: &str = "x-amz-security-token";

@@ -15,14 +15,13 @@ use std::fmt;
 use access::{AccountId, WebIdentity};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use placement::roles::SessionMark;
+use control::directory::roles::SessionMark;
 use protocol::wire;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 
-use crate::auth::secret_keys::{ACCESS_KEY_BYTES, SECRET_BYTES, SecretKeys, letters, mac};
+use keys::secret_keys::{ACCESS_KEY_BYTES, SECRET_BYTES, SecretKeys, TEMPORARY_PREFIX, letters, mac};
 
-const ACCESS_KEY_PREFIX: &str = "KT";
 const FORMAT_VERSION: u8 = 1;
 const SALT_BYTES: usize = 16;
 /// Above the longest token that is issued.
@@ -100,7 +99,7 @@ impl SessionKeys {
     }
 
     fn seal(&self, grant: &SessionGrant, random: [u8; ACCESS_KEY_BYTES], salt: [u8; SALT_BYTES]) -> TemporaryCredentials {
-        let (access_key, mut sealed) = (format!("{ACCESS_KEY_PREFIX}{}", letters(&random)), wire::encode(grant));
+        let (access_key, mut sealed) = (format!("{TEMPORARY_PREFIX}{}", letters(&random)), wire::encode(grant));
         self.token_key(&salt, &access_key).seal_in_place_append_tag(only_nonce(), Aad::empty(), &mut sealed).expect("it is short");
         let token = URL_SAFE_NO_PAD.encode([&[FORMAT_VERSION], &salt[..], &sealed].concat());
         TemporaryCredentials { secret_key: self.secret_key(&access_key), access_key, token }
@@ -128,11 +127,6 @@ impl SessionKeys {
     }
 }
 
-/// Whether `access_key` has the form of a temporary one.
-pub(crate) fn is_temporary(access_key: &str) -> bool {
-    access_key.strip_prefix(ACCESS_KEY_PREFIX).is_some_and(|rest| rest.len() == ACCESS_KEY_BYTES / 5 * 8)
-}
-
 fn only_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; 12])
 }
@@ -140,6 +134,7 @@ fn only_nonce() -> Nonce {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use keys::secret_keys::is_temporary;
     use protocol::ClusterId;
     use runtime::rpc::Secret;
 
@@ -188,7 +183,7 @@ mod tests {
 
     #[test]
     fn the_longest_token_opens() {
-        let long = "x".repeat(crate::auth::oidc::CLAIM_BYTES_MAX);
+        let long = "x".repeat(keys::oidc::CLAIM_BYTES_MAX);
         let web = WebIdentity { provider: long.clone(), subject: long.clone(), audience: long };
         let origin = Origin::Web(web, SessionMark::default(), role(&"x".repeat(64)));
         let policy = Some("x".repeat(access::SESSION_POLICY_BYTES_MAX));

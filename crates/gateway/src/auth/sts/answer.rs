@@ -3,8 +3,8 @@
 use http::{HeaderValue, StatusCode, header};
 use s3s::{Body, HttpResponse, S3Error, S3ErrorCode};
 
-use crate::auth::oidc::Rejection;
 use crate::gate::refusal::{Refusal, push_element};
+use keys::oidc::Rejection;
 
 const NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
 /// A longer message is cut, because it repeats input.

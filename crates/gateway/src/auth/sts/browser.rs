@@ -3,15 +3,15 @@
 //! Always holds: a role is given exactly if AssumeRoleWithWebIdentity would give it for these claims, with the role's longest duration.
 
 use access::{Action, Caller, Resource, Session, WebIdentity};
+use control::directory::roles::Role;
+use control::{Client, Directory};
 use http::HeaderMap;
-use placement::roles::Role;
-use placement::{Client, Directory};
 
 use super::Sts;
 use super::call::Terms;
 use super::trust::{Application, Circumstances};
-use crate::auth::oidc::{Jwt, Provider, Rejection, SignOn, SignOnError};
 use crate::auth::sessions::{AssumedRole, Origin, SessionGrant};
+use keys::oidc::{Jwt, Provider, Rejection, SignOn, SignOnError};
 
 /// A user is offered the first roles by name.
 const ROLES_MAX: usize = 100;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use access::{AccountId, Kind, Policy, Resource};
-use placement::roles::ROLE_DURATIONS_S;
+use control::directory::roles::ROLE_DURATIONS_S;
 
 use super::answer::Fault;
 use crate::gate::query::Query;

@@ -13,17 +13,16 @@ mod trust;
 use std::sync::{Arc, OnceLock};
 
 use access::{Action, Caller, Kind, Policy, Resource, Session, WebIdentity};
+use control::directory::iam::{Entity, EntityKind};
+use control::directory::roles::{Role, SessionMark};
+use control::{Directory, feature};
 use futures::StreamExt;
 use http::{Method, header, request};
-use placement::iam::{Entity, EntityKind};
-use placement::roles::{Role, SessionMark};
-use placement::{Directory, feature};
 use runtime::time::now;
 use s3s::path::S3Path;
 use s3s::{Body, HttpResponse};
 
 use crate::auth::identity::{Identities, Identity, rights_unknown};
-use crate::auth::oidc::{Jwt, Provider, Refresher, Rejection};
 use crate::auth::sessions::{self, AssumedRole, Origin, Parent, SessionGrant, Sessions};
 use crate::buckets::REPLY_TIMEOUT;
 use crate::connection::table::ConnectionHandle;
@@ -33,6 +32,7 @@ use crate::gate::signing::format_iso;
 use crate::gate::target::{Hosts, read_target};
 use answer::{Fault, elements, group};
 use call::{Call, ROLE_DURATION_S, RoleWish, Terms};
+use keys::oidc::{Jwt, Provider, Refresher, Rejection};
 use signature::CallSignature;
 use trust::Application;
 pub(crate) use trust::Circumstances;
@@ -196,7 +196,7 @@ impl Sts {
         let signer = self.identities.signer(signature.access_key).await?;
         signature.verify(signer.secret_key())?;
         let caller =
-            self.identities.caller(signature.access_key, sessions::token_of(&received.head.headers), placement::SignedApi::Sts).await?;
+            self.identities.caller(signature.access_key, sessions::token_of(&received.head.headers), control::SignedApi::Sts).await?;
         received.notes.requester.get_or_init(|| caller.principal.arn());
         Ok((signer, caller))
     }
@@ -223,7 +223,7 @@ impl Sts {
         if let Some(text) = &mut grant.policy {
             let policy = Policy::parse(Kind::Session, text).expect("the call has checked it");
             *text = self.root()?.0.policy_to_store(&policy, text, now() + REPLY_TIMEOUT).await.map_err(|error| match error {
-                placement::Error::Refused(why) => Fault::bad("MalformedPolicyDocument", why),
+                control::Error::Refused(why) => Fault::bad("MalformedPolicyDocument", why),
                 other => Fault::from(rights_unknown(other)),
             })?;
         }
@@ -242,7 +242,7 @@ impl Sts {
         Ok(directory)
     }
 
-    fn root(&self) -> Result<(&placement::Client, &Sessions), Fault> {
+    fn root(&self) -> Result<(&control::Client, &Sessions), Fault> {
         let root = self.identities.placement().zip(self.identities.sessions());
         root.ok_or_else(|| Fault::not_implemented("This gateway issues no temporary credentials."))
     }

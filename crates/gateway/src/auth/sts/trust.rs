@@ -6,12 +6,12 @@
 use std::borrow::Cow;
 
 use access::{Action, Ask, Caller, Facts, Kind, Policy, RequestKey, Resource, Values};
+use control::directory::roles::Role;
 use http::HeaderMap;
-use placement::roles::Role;
 
 use super::call::Terms;
-use crate::auth::oidc::Jwt;
 use crate::http::proxies::Source;
+use keys::oidc::Jwt;
 
 /// How a call arrived.
 #[derive(Clone, Copy)]

@@ -15,8 +15,8 @@ use protocol::Revision;
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use runtime::time;
 
-use crate::events::target::Poster;
 use crate::metrics::EventFigures;
+use keys::event_target::Poster;
 
 /// Posts of one queue at once: at first, and at most.
 const WIDTH_FIRST: usize = 4;

@@ -6,10 +6,10 @@
 
 use super::fault::SendFault;
 use crate::encryption::headers::METHOD;
-use crate::replication::remotes::{Remote, RemoteKind, RemoteOptions};
-use crate::secret_keys::SecretKeys;
 use crate::values::lock;
 use http::{HeaderMap, Method};
+use keys::remotes::{Remote, RemoteKind, RemoteOptions};
+use keys::secret_keys::SecretKeys;
 use metadata::{Extra, Lock, LockMode, Retention};
 use protocol::encryption::Form;
 use remote::replica::{self, ReplicaHeader};

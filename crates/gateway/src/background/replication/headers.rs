@@ -3,12 +3,12 @@
 use super::fault::SendFault;
 use crate::body::digest;
 use crate::encryption::headers::{AES256, BUCKET_KEY, CONTEXT, KEY_ID, KMS, METHOD};
-use crate::replication::remotes::RemoteOptions;
 use crate::values::lock;
 use crate::values::text;
 use crate::website::object_redirect;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use keys::remotes::RemoteOptions;
 use metadata::Lock;
 use metadata::replication::Assignment;
 use protocol::encryption::{DEFAULT_KEY, Form};

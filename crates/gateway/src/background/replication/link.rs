@@ -3,7 +3,7 @@
 //! Always holds:
 //! - A key has one transfer at a time, and that ends only after its report is committed.
 //! - It holds about one page of each queue, however long the queues are.
-//! - Nothing is sent while the link is paused, or while the partition or the root group is not [trusted](placement::trust).
+//! - Nothing is sent while the link is paused, or while the partition or the root group is not [trusted](control::trust).
 
 use super::destination::Destination;
 use super::fault::SendFault;
@@ -11,12 +11,12 @@ use super::queue::{QueueReader, has_due};
 use super::sender::{LOCAL_PAUSE, LinkSender, REPLY_TIMEOUT, Resources};
 use super::transfer::{self, TaskProgress};
 use crate::buckets::reference;
-use crate::replication::remotes::{Remote, RemoteOptions};
+use control::Bucket;
+use control::trust::{Basis, Purpose, Trust};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use keys::remotes::{Remote, RemoteOptions};
 use metadata::replication::{LinkStatus, LinkUpdate, Queue, QueuedTask};
-use placement::Bucket;
-use placement::trust::{Basis, Purpose, Trust};
 use protocol::GroupId;
 use runtime::sync::watch;
 use runtime::task::{Task, spawn};

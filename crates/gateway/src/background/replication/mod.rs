@@ -22,10 +22,10 @@ mod transfer;
 pub(crate) use sender::Resources;
 
 use crate::buckets::reference;
+use control::{Bucket, feature};
 use link::LinkWorker;
 use metadata::replication::{LinkId, LinkStatus};
 use metadata::{BucketRef, Partitions, Walks};
-use placement::{Bucket, feature};
 use protocol::{BucketId, GroupId};
 use runtime::sync::watch;
 use runtime::task::Task;

@@ -5,11 +5,11 @@ use super::fault::SendFault;
 use super::rate::RateShare;
 use crate::Cluster;
 use crate::blobs::read::ReadPath;
-use crate::encryption::masters::MasterKeys;
 use crate::memory::admission::Admission;
+use control::Bucket;
+use keys::masters::MasterKeys;
 use metadata::Walks;
 use metadata::replication::{BATCH_MAX, LinkRef, TaskReport};
-use placement::Bucket;
 use protocol::{BucketId, GroupId};
 use runtime::sync::{Receiver, Semaphore, Sender, channel, oneshot};
 use runtime::task::Task;
@@ -79,7 +79,7 @@ impl LinkSender {
     }
 }
 
-async fn renew_rate(rate: Arc<RateShare>, placement: placement::Client, link: (BucketId, String), partition: GroupId) {
+async fn renew_rate(rate: Arc<RateShare>, placement: control::Client, link: (BucketId, String), partition: GroupId) {
     let (placement, link) = (&placement, &link);
     rate.renew(
         |whole, wanted, deadline| async move { placement.claim_link_rate(link.clone(), partition, whole, wanted, deadline).await.ok() },

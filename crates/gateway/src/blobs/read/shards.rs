@@ -369,7 +369,7 @@ impl BlobFetch<'_> {
             }
             Drive { .. } => {
                 self.path.suspects.suspect_drive(place.drive, SUSPICION);
-                placement.report_slot(self.layout.id, slot_index(slot), placement::service::DRIVE_AWAY);
+                placement.report_slot(self.layout.id, slot_index(slot), control::messages::leader::DRIVE_AWAY);
             }
             Unreachable { .. } => {
                 self.path.suspects.suspect_node(place.node, SUSPICION);

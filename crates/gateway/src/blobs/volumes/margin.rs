@@ -21,7 +21,7 @@ impl Destination<'_> {
         deadline: Instant,
     ) -> Result<Arc<Volume>, Error> {
         let picked = self.pick(blob_bytes as usize, failed.clone(), deadline).await;
-        if !matches!(&picked, Err(Error::CannotPlace { missing, .. }) if placement::scheme_choice::names_a_full_drive(missing)) {
+        if !matches!(&picked, Err(Error::CannotPlace { missing, .. }) if control::policy::scheme_choice::names_a_full_drive(missing)) {
             return picked;
         }
         // Boxed, because every small write would otherwise carry the state of a build that it hardly ever needs.
@@ -37,7 +37,7 @@ impl Volumes {
         refused: &[(VolumeId, Epoch)],
         deadline: Instant,
     ) -> Result<Option<Arc<Volume>>, Error> {
-        let _asking = timeout_at(deadline, self.asking.lock()).await.map_err(|_| placement::Error::Busy)?;
+        let _asking = timeout_at(deadline, self.asking.lock()).await.map_err(|_| control::Error::Busy)?;
         let offered = self.cluster.placement.volume_in_margin(self.class, &failed.drives, blob_bytes, refused, deadline).await?;
         let Some(volume) = offered else { return Ok(None) };
         match volume.state {

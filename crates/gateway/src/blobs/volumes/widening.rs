@@ -63,7 +63,7 @@ impl Volumes {
         while offered.len() <= OPEN_MAX {
             let deadline = now() + WORK_MAX;
             // Taken anew for each volume, so that a blob without any gets its turn.
-            let _asking = timeout_at(deadline, self.asking.lock()).await.map_err(|_| placement::Error::Busy)?;
+            let _asking = timeout_at(deadline, self.asking.lock()).await.map_err(|_| control::Error::Busy)?;
             if !self.state().lacks_volumes() {
                 return Ok(true);
             }

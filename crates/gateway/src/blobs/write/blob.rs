@@ -337,7 +337,7 @@ impl BlobWrite<'_> {
         // the root leader allows a stand-in scheme without it. A client's write waits for that. The mover, which alone has `limits`,
         // tries again in a later round.
         let may_wait = self.failed.drives.is_empty() && self.to.limits.is_none();
-        let awaits_a_stand_in = |missing: &str| may_wait && placement::scheme_choice::names_an_avoided_drive(missing);
+        let awaits_a_stand_in = |missing: &str| may_wait && control::policy::scheme_choice::names_an_avoided_drive(missing);
         let is_permanent =
             matches!(&error, volumes::Error::CannotPlace { missing, .. } if !awaits_a_stand_in(missing)) && !self.has_transient_failure;
         if self.has_live_attempt() {

@@ -17,7 +17,9 @@ impl Error {
     /// The root leader's description of the full drives, if the write has failed only for lack of space.
     pub(super) fn lack_of_space(&self) -> Option<&str> {
         match self {
-            Error::Volumes(volumes::Error::CannotPlace { missing, .. }) if placement::scheme_choice::says_full(missing) => Some(missing),
+            Error::Volumes(volumes::Error::CannotPlace { missing, .. }) if control::policy::scheme_choice::says_full(missing) => {
+                Some(missing)
+            }
             _ => None,
         }
     }

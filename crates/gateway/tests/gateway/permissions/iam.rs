@@ -6,10 +6,10 @@ mod every_action;
 use super::sessions::{assume, call};
 use super::*;
 use consensus::{Rows, RowsMut, StateMachine};
+use control::directory::iam::{EntityKind, KeyExpiry};
 use gateway::gate::signing::format_iso;
 use jepsen_like::s3::Tamper;
 use metadata::Partition;
-use placement::iam::{EntityKind, KeyExpiry};
 use runtime::process::block_on;
 
 const GET: &str = "GET /bucket/key";
@@ -218,7 +218,8 @@ async fn the_operator_sees_and_overrides_what_a_tenant_made(site: &Site) {
     ann.does("AddUserToGroup GroupName=team UserName=seen").await;
     ann.does(&format!("PutUserPolicy UserName=seen PolicyName=own PolicyDocument={READ}")).await;
     let (seen, id) = ann.key_of("seen").await;
-    let user = placement.directory_now(later()).await.unwrap().get::<placement::accounts::User>(&format!("{account}/seen")).unwrap();
+    let user =
+        placement.directory_now(later()).await.unwrap().get::<control::directory::accounts::User>(&format!("{account}/seen")).unwrap();
     assert_eq!(user.policies, ["group:team", "inline:own"]);
     placement.restrict_key(&id, None, &[], later()).await.unwrap();
     seen.may_not(ask(GET)).await;
@@ -301,7 +302,7 @@ async fn nothing_is_left_for_a_namesake(site: &Site) {
     placement.remove_account(account, later()).await.unwrap();
     let directory = placement.directory_now(later()).await.unwrap();
     assert!([EntityKind::User, EntityKind::Group, EntityKind::Policy].iter().all(|kind| directory.entities(account, *kind).is_empty()));
-    assert!(directory.all::<placement::iam::Profile>().iter().all(|(row, _)| !row.starts_with(&account.to_string())));
+    assert!(directory.all::<control::directory::iam::Profile>().iter().all(|(row, _)| !row.starts_with(&account.to_string())));
 }
 
 async fn bad_input_changes_nothing(site: &Site) {

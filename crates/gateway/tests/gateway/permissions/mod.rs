@@ -14,12 +14,12 @@ mod sessions;
 
 use crate::cluster::{Cluster, secret_keys};
 use access::{AccountId, CanonicalId};
+use control::Holder;
 use gateway::gate::Gate;
 use gateway::gate::target::Hosts;
 use gateway::http::{Edge, Limits};
 use gateway::identity::{Identities, Identity};
 use jepsen_like::s3::{Auth, Client, Credentials, Request};
-use placement::Holder;
 use runtime::net::TcpListener;
 use runtime::task::Task;
 use runtime::time::{Instant, now};
@@ -31,7 +31,7 @@ struct Site {
     ann: Person,
     bob: Person,
     nobody: Person,
-    placement: placement::Client,
+    placement: control::Client,
     metadata: metadata::Client,
     clock_lag_ms: Arc<std::sync::atomic::AtomicU64>,
     _server: Task<()>,
@@ -97,7 +97,7 @@ impl Site {
 }
 
 impl Person {
-    async fn new(placement: &placement::Client, client: &Client, name: &str, account: AccountId, holder: Holder) -> Person {
+    async fn new(placement: &control::Client, client: &Client, name: &str, account: AccountId, holder: Holder) -> Person {
         let identity = placement.issue_key(&format!("{name:0>20}"), name, Default::default(), &holder, later()).await.unwrap();
         let client = client.with_credentials(Credentials::new(&identity.access_key, secret_keys().of(&identity)));
         let canonical_id = CanonicalId::of(placement.directory(later()).await.unwrap().cluster(), account).to_string();

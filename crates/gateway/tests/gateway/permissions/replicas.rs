@@ -1,10 +1,10 @@
 //! Requests with the replica header: which keys may send them, and what they keep.
 
 use super::*;
+use control::directory::tenants::Quota;
+use control::rows::replication::SenderKind;
 use gateway::replication::{accept, finish_import, withdraw};
 use jepsen_like::s3::{Rewording, Tamper};
-use placement::replication::SenderKind;
-use placement::tenants::Quota;
 use protocol::RankedId;
 use protocol::lifecycle::DAY_MS;
 use remote::replica::{FOREIGN_ID, HEADER, ReplicaHeader, codes};
@@ -118,7 +118,7 @@ fn a_replica_keeps_id_time_and_etag_and_is_otherwise_an_ordinary_write() {
         sender.may_not(ask(&format!("DELETE /copy/key?versionId={}", replica(2).version_id()))).await;
 
         let (id, quota) = (site.placement.bucket("copy", later()).await.unwrap().id, Quota { bytes: Some(1), ..Default::default() });
-        let limit = |_: &placement::Directory, edit: &mut placement::Edit| {
+        let limit = |_: &control::Directory, edit: &mut control::Edit| {
             edit.put(&Quota::row_name(id), &quota);
             Ok(())
         };

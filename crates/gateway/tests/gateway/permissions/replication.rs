@@ -1,9 +1,9 @@
 //! Replication configurations. Each remote is another bucket of the same store, and no worker runs.
 
 use super::*;
-use gateway::remotes::{Remote, RemoteKind};
-use placement::replication::{ReplicationChange, SenderKind};
-use placement::{AccessPart, Directory, Edit};
+use control::rows::replication::{ReplicationChange, SenderKind};
+use control::{AccessPart, Directory, Edit};
+use keys::remotes::{Remote, RemoteKind};
 use runtime::process::block_on;
 
 const ANN: &str = "00000000000000000ann";

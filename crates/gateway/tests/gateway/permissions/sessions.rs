@@ -3,20 +3,20 @@
 use super::*;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use gateway::oidc::{KeySet, KeySource, Provider};
+use control::directory::roles::{Role, SessionMark};
 use hmac::{Hmac, KeyInit, Mac};
 use jepsen_like::s3::Tamper;
+use keys::oidc::{KeySet, KeySource, Provider};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use placement::roles::{Role, SessionMark};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use runtime::io::{AsyncReadExt, AsyncWriteExt};
 use runtime::process::block_on;
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-const KEYS: &str = include_str!("../../oidc/keys.json");
-const RS256: &str = include_str!("../../oidc/rs256.jwt");
-const ES256: &str = include_str!("../../oidc/es256.jwt");
+const KEYS: &str = include_str!("../../../../keys/tests/oidc/keys.json");
+const RS256: &str = include_str!("../../../../keys/tests/oidc/rs256.jwt");
+const ES256: &str = include_str!("../../../../keys/tests/oidc/es256.jwt");
 const SUBJECT: &str = "system:serviceaccount:shop:backup";
 const GET: &str = "GET /bucket/key";
 
@@ -342,8 +342,8 @@ async fn a_new_key_of_a_provider_is_fetched_once(site: &Site) {
 }
 
 async fn a_trust_policy_sees_every_claim(site: &Site) {
-    site.provider("keepstone", include_str!("../../oidc/sizes.json"), None).await;
-    let token = include_str!("../../oidc/sizes.txt").lines().nth(1).unwrap();
+    site.provider("keepstone", include_str!("../../../../keys/tests/oidc/sizes.json"), None).await;
+    let token = include_str!("../../../../keys/tests/oidc/sizes.txt").lines().nth(1).unwrap();
     let web = |token: &str| assume(site.ann.account, "claims", &[("WebIdentityToken", token)]);
     for (operator, claim, value, status) in [
         ("StringEquals", "aud", "keepstone", 200),

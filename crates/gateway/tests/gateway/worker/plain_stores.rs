@@ -1,7 +1,7 @@
 //! Plain remotes that answer in their own ways: no version is sent without end, and options adapt what is sent.
 
 use super::*;
-use gateway::remotes::RemoteOptions;
+use keys::remotes::RemoteOptions;
 use md5::{Digest, Md5};
 
 const PART: &str = "PUT /b/k?partNumber=3&uploadId=u";
@@ -44,7 +44,7 @@ impl Link {
     }
 
     async fn set_options(&self, options: RemoteOptions) {
-        let set = |_: &placement::Directory, edit: &mut placement::Edit| {
+        let set = |_: &control::Directory, edit: &mut control::Edit| {
             edit.put(&Remote::row_name(access::AccountId::FIRST, "dr"), &options);
             Ok(())
         };

@@ -1,11 +1,11 @@
 //! Bytes of the rows, commands and envelopes of a split. If a test here fails, the format changed.
 
 use super::*;
-use crate::command_versions::VERSION_5;
-use crate::keys;
-use crate::ownership::PruneStage;
-use crate::rows::{GarbageRow, decode};
-use crate::split::{Ownership, await_range};
+use crate::format::command_versions::VERSION_5;
+use crate::format::keys;
+use crate::format::rows::{GarbageRow, decode};
+use crate::machine::ownership::PruneStage;
+use crate::machine::split::{Ownership, await_range};
 use crate::tests::golden::hex;
 
 fn row(machine: &Machine, key: &[u8]) -> String {

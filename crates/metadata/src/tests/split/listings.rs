@@ -1,10 +1,11 @@
 //! Listings of lineages that have split, pruned or not, against the reference and against a lineage that is whole.
 
 use super::*;
-use crate::borders::ListedKeys;
-use crate::commands::{Line, Page, UploadLine};
+use crate::client::borders::ListedKeys;
+use crate::client::merge;
+use crate::format::commands::{Line, Page, UploadLine};
 use crate::tests::listings::{Question, Text, keys_of, names, reference};
-use crate::{ListEntry, ListQuery, ListedVersion, UploadQuery, VersionQuery, merge};
+use crate::{ListEntry, ListQuery, ListedVersion, UploadQuery, VersionQuery};
 use futures::FutureExt;
 use protocol::{Versioning, key_hash};
 use quickcheck::QuickCheck;

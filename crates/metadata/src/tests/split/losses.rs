@@ -1,14 +1,15 @@
 //! The rows of lost objects and of their search, also across splits and restores.
 
 use super::*;
-use crate::command_versions::{VERSION_7, VERSION_8};
-use crate::losses::LossCommand::{AdvanceSearch, BeginSearch, Clear, Explain, RequestSearch};
-use crate::losses::{self, LossCommand, LossPage};
-use crate::queued;
-use crate::short::{self, ShortCommand};
-use crate::staging::PartitionAmendment;
+use crate::format::command_versions::{VERSION_7, VERSION_8};
+use crate::format::{keys, partition_messages};
+use crate::machine::losses::LossCommand::{AdvanceSearch, BeginSearch, Clear, Explain, RequestSearch};
+use crate::machine::losses::{self, LossCommand, LossPage};
+use crate::machine::queued;
+use crate::machine::short::{self, ShortCommand};
+use crate::machine::staging::PartitionAmendment;
 use crate::tests::golden::hex;
-use crate::{PartitionCommand, PartitionQuery, PartitionReply, StoredPage, StoredPosition, keys, partition_messages};
+use crate::{PartitionCommand, PartitionQuery, PartitionReply, StoredPage, StoredPosition};
 
 /// With an object of one blob under each key.
 fn holding(keys: &[&str]) -> Machine {

@@ -9,12 +9,12 @@ mod restores;
 mod routing;
 
 use super::*;
-use crate::command_versions::VERSION_6;
-use crate::commands::encode_named;
-use crate::envelope::{self, ReplyHead, RequestHead};
-use crate::extra::Naming;
-use crate::split::median::MedianSearch;
-use crate::split::{Child, FreezeStamp, Median, SplitCommand, SplitOutcome, SplitQuery, SplitState, convert};
+use crate::format::command_versions::VERSION_6;
+use crate::format::commands::encode_named;
+use crate::format::envelope::{self, ReplyHead, RequestHead};
+use crate::format::extra::Naming;
+use crate::machine::split::median::MedianSearch;
+use crate::machine::split::{Child, FreezeStamp, Median, SplitCommand, SplitOutcome, SplitQuery, SplitState, convert};
 use crate::{Position, Range, Terms};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 
@@ -45,7 +45,7 @@ fn opened(reply: &[u8]) -> Result<&[u8], ReplyHead> {
 }
 
 fn decoded<T: DeserializeOwned>(reply: &[u8]) -> Answer<T> {
-    Ok(crate::prefixed::decode::<Vec<crate::Extra>, Reply<T>>(opened(reply)?).unwrap().1.result)
+    Ok(crate::format::prefixed::decode::<Vec<crate::Extra>, Reply<T>>(opened(reply)?).unwrap().1.result)
 }
 
 impl Machine {

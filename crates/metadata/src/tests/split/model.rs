@@ -4,21 +4,22 @@
 //! byte by byte.
 
 use super::*;
-use crate::command_versions::VERSION_7;
-use crate::commands::Page;
-use crate::events::{Backlog, EventRule, EventRules, Origin};
-use crate::families::{self, FamilyRule};
-use crate::hold::HoldChange;
-use crate::replication::rows::{Link, Task};
-use crate::replication::{
+use crate::format::command_versions::VERSION_7;
+use crate::format::commands::Page;
+use crate::format::keys;
+use crate::format::rows::{Counters, Read, decode, write};
+use crate::machine::events::{Backlog, EventRule, EventRules, Origin};
+use crate::machine::families::{self, FamilyRule};
+use crate::machine::hold::HoldChange;
+use crate::machine::replication::rows::{Link, Task};
+use crate::machine::replication::{
     Assignment, LinkPage, Queue, ReplicationCommand, ReplicationQuery, ReplicationRule, ReplicationRules, TaskReport, TaskResult,
     VersionPlace,
 };
-use crate::rows::{Counters, Read, decode, write};
+use crate::machine::tiers::{ColdAmounts, TierClock, TierRules};
+use crate::machine::usage::UsageCounts;
 use crate::tests::pieces::patterned;
-use crate::tiers::{ColdAmounts, TierClock, TierRules};
-use crate::usage::UsageCounts;
-use crate::{Extra, Garbage, ListedVersion, Replica, StoredPage, StoredPosition, Time, VersionQuery, keys};
+use crate::{Extra, Garbage, ListedVersion, Replica, StoredPage, StoredPosition, Time, VersionQuery};
 use protocol::{ClassName, RankedId, Versioning};
 use quickcheck::{Arbitrary, Gen, QuickCheck};
 use std::collections::{BTreeMap, BTreeSet};
@@ -187,7 +188,7 @@ impl World {
             Action::Prune(choice) => {
                 let index = self.lineage.owner(at);
                 let (range, rows) = (self.lineage.0[index].range(), &mut self.lineage.0[index].rows);
-                crate::split::prune::step_of(&mut rows.rows_mut(), &range, 1 + usize::from(choice % 32)).unwrap();
+                crate::machine::split::prune::step_of(&mut rows.rows_mut(), &range, 1 + usize::from(choice % 32)).unwrap();
             }
         }
     }
@@ -386,7 +387,7 @@ fn the_walk_for_the_median_counts_the_lower_part_exactly_and_pruning_keeps_it() 
         for machine in &mut world.lineage.0 {
             let (estimate, range) = (counts(machine), machine.range());
             assert!(machine.query::<Vec<UsageCounts>>(&Query::UsageCounts { buckets: buckets() })[0].is_partial);
-            while !crate::split::prune::step_of(&mut machine.rows.rows_mut(), &range, 20).unwrap() {
+            while !crate::machine::split::prune::step_of(&mut machine.rows.rows_mut(), &range, 20).unwrap() {
                 assert_eq!(counts(machine), estimate);
             }
             assert_eq!(counts(machine), estimate);

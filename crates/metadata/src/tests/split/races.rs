@@ -1,18 +1,19 @@
 //! The fences of a split. Each test is a race that loses, doubles or hides data without its fence.
 
 use super::*;
-use crate::catalog::CatalogEntry;
-use crate::command_versions::VERSION_5;
-use crate::commands::Page;
 use crate::error::{UNKNOWN_COMMAND, malformed};
-use crate::hold::{HoldChange, Holds};
-use crate::replication::{
+use crate::format::command_versions::VERSION_5;
+use crate::format::commands::Page;
+use crate::format::keys;
+use crate::machine::catalog::CatalogEntry;
+use crate::machine::hold::{HoldChange, Holds};
+use crate::machine::replication::{
     Assignment, LinkPage, Queue, QueuedTask, ReplicationCommand, ReplicationQuery, ReplicationRule, ReplicationRules, TaskReport,
     TaskResult,
 };
-use crate::split::{Ownership, SplitPhase, await_range};
-use crate::staging::PartitionAmendment;
-use crate::{AppliedWrite, Cutoff, ExpiredItem, ExpiryStep, Garbage, OverduePage, Rebind, StoredPosition, keys};
+use crate::machine::split::{Ownership, SplitPhase, await_range};
+use crate::machine::staging::PartitionAmendment;
+use crate::{AppliedWrite, Cutoff, ExpiredItem, ExpiryStep, Garbage, OverduePage, Rebind, StoredPosition};
 use protocol::lifecycle::{Expiration, Rule};
 use protocol::{ClassName, Home, Versioning};
 
@@ -127,7 +128,7 @@ fn an_older_release_cannot_take_a_narrowed_partition_for_its_whole_lineage() {
     parent.prune();
     let reply = Partition.query(&parent.rows.rows(), &wire::encode(&Query::Named { asked: vec![blob_id(2)] }));
     assert_eq!(opened(&reply), Err(ReplyHead::Moved(lower())));
-    assert!(matches!(crate::replies::reply_of::<Vec<BlobId>>(&reply, wire::decode), Err(Error::Unavailable(_))));
+    assert!(matches!(crate::client::replies::reply_of::<Vec<BlobId>>(&reply, wire::decode), Err(Error::Unavailable(_))));
 }
 
 #[test]
@@ -302,7 +303,7 @@ fn a_queue_does_not_wait_for_the_outcomes_of_foreign_keys_and_pruning_leaves_non
     parent.split_at("m");
 
     let range = parent.range();
-    crate::split::prune::step_of(&mut parent.rows.rows_mut(), &range, 1).unwrap();
+    crate::machine::split::prune::step_of(&mut parent.rows.rows_mut(), &range, 1).unwrap();
     let queued = Query::Replication(ReplicationQuery::Queued { link, queue: Queue::Pending, after: 0 });
     assert_eq!(parent.query::<Vec<QueuedTask>>(&queued).len(), 1);
     for machine in [&mut parent, &mut without_links] {
@@ -426,7 +427,7 @@ fn a_range_widens_only_after_a_recovery_and_only_over_complete_rows() {
     parent.split_at("m");
     assert_eq!(parent.set_range(0, Ownership::WHOLE), Err(Error::StaleAttempt));
     let mut pruning = parent.clone();
-    crate::split::prune::step_of(&mut pruning.rows.rows_mut(), &lower().range, 1).unwrap();
+    crate::machine::split::prune::step_of(&mut pruning.rows.rows_mut(), &lower().range, 1).unwrap();
     [&mut parent, &mut pruning].into_iter().for_each(|machine| machine.recover(5));
     assert_eq!(parent.step::<bool>(SplitCommand::Prune { range: lower().range }), Err(Error::StaleAttempt));
     assert!(pruning.set_range(5, Ownership::WHOLE).is_err());

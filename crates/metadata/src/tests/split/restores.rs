@@ -1,10 +1,10 @@
 //! Recoveries and restores of partitions that have split, or may have.
 
 use super::*;
-use crate::command_versions::VERSION_5;
-use crate::keys;
-use crate::split::Ownership;
-use crate::staging::{MaybeSplitPartition, PartitionAmendment, SurvivingRange};
+use crate::format::command_versions::VERSION_5;
+use crate::format::keys;
+use crate::machine::split::Ownership;
+use crate::machine::staging::{MaybeSplitPartition, PartitionAmendment, SurvivingRange};
 
 fn above(key: &str) -> Ownership {
     Ownership::new(Range::new(Some(at(key)), None), None)

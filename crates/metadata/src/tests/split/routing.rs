@@ -2,8 +2,9 @@
 #![cfg(not(madsim))]
 
 use super::*;
-use crate::replication::{ReplicationRule, ReplicationRules, VersionState};
-use crate::split::{Ownership, follow_table};
+use crate::client::router::follow_table;
+use crate::machine::replication::{ReplicationRule, ReplicationRules, VersionState};
+use crate::machine::split::Ownership;
 use crate::{ActiveChild, BucketRef, Client, Deletion, ListQuery, Partitions, UploadQuery, VersionQuery, Walks};
 use consensus::{Bootstrap, GroupSpec, Host, HostDrive, Rows, RowsMut, Settings};
 use futures::future::{join, join_all};
@@ -43,7 +44,7 @@ impl StateMachine for CopiedPartition {
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
         let Some((&COPY, copied)) = command.split_first() else {
             let reply = self.note(command, Partition.apply(rows, command));
-            let is_lost = matches!(crate::commands::decode(command), Some((_, Command::Put { key, .. })) if key == UNANSWERED);
+            let is_lost = matches!(crate::format::commands::decode(command), Some((_, Command::Put { key, .. })) if key == UNANSWERED);
             return if is_lost && opened(&reply).is_ok() { vec![3, 99] } else { reply };
         };
         wire::decode::<Vec<(Vec<u8>, Vec<u8>)>>(copied).unwrap().iter().for_each(|(key, value)| rows.put(key, value));
@@ -319,7 +320,7 @@ fn jobs_can_tell_that_a_partition_is_unpruned_and_that_a_child_has_recovered_row
         let all = Partitions::new(walks, &[PARENT]);
         assert_eq!((all.are_pruned(wait).await, walks.last_recovery(PARENT, soon()).await), (Ok(true), Ok(None)));
         cluster.finish(PARENT, child, cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await).await;
-        let mark = vec![(vec![crate::keys::RECOVERY], wire::encode(&(5_u64, WriterId(0))))];
+        let mark = vec![(vec![crate::format::keys::RECOVERY], wire::encode(&(5_u64, WriterId(0))))];
         cluster.host.client().propose(child, None, [vec![COPY], wire::encode(&mark)].concat().into(), soon()).await.unwrap();
         all.references(&[], wait).await.unwrap();
         for partition in [PARENT, child] {

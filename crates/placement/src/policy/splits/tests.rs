@@ -1,7 +1,7 @@
 use super::*;
-use crate::partitions::PartitionLoad;
-use crate::policy::replicas::place_replicas;
-use crate::root::testing::map;
+use control::partitions::PartitionLoad;
+use control::policy::replicas::place_replicas;
+use control::testing::map;
 
 const GIB: u64 = 1 << 30;
 
@@ -16,7 +16,11 @@ impl Cluster {
     /// Partitions of these sizes.
     fn new(map: ClusterMap, sizes: &[u64]) -> Cluster {
         let ids: Vec<GroupId> = (1..=sizes.len() as u64).map(GroupId).collect();
-        let report = |(id, bytes): (&GroupId, &u64)| PartitionReport { used_bytes: Some(*bytes), ..PartitionReport::new(*id, 99 * GIB) };
+        let report = |(id, bytes): (&GroupId, &u64)| {
+            let mut report = PartitionReport::new(*id, 99 * GIB);
+            report.used_bytes = Some(*bytes);
+            report
+        };
         let reports = ids.iter().zip(sizes).map(report).collect();
         Cluster { rows: place_replicas(&map, &ids).into_iter().map(Group::founded).collect(), map, reports, loads: Vec::new() }
     }
@@ -48,7 +52,12 @@ impl Cluster {
 
     /// Small partitions with these loads.
     fn loaded(map: ClusterMap, loads: &[u64], is_divisible: bool) -> Cluster {
-        let load = |(load, id): (&u64, u64)| PartitionLoad { is_steady: true, is_divisible, ..PartitionLoad::new(GroupId(id), *load) };
+        let load = |(load, id): (&u64, u64)| {
+            let mut load = PartitionLoad::new(GroupId(id), *load);
+            load.is_steady = true;
+            load.is_divisible = is_divisible;
+            load
+        };
         Cluster { loads: loads.iter().zip(1..).map(load).collect(), ..Cluster::new(map, &vec![1; loads.len()]) }
     }
 
@@ -100,7 +109,8 @@ fn new_machines_get_the_child_and_three_single_drives_are_shared_with_the_parent
 #[test]
 fn a_split_says_what_it_waits_for() {
     let cluster = Cluster::new(map(3, 1, 4), &[5 * GIB]);
-    let unpruned = PartitionReport { obstacle: Some(SplitObstacle::Unpruned), ..cluster.reports[0].clone() };
+    let mut unpruned = cluster.reports[0].clone();
+    unpruned.obstacle = Some(SplitObstacle::Unpruned);
     let of_node: Vec<DriveId> = cluster.map.nodes[0].drives.iter().map(|drive| drive.id).collect();
     let waits = [
         SplitWait::SwitchedOff,

@@ -3,12 +3,12 @@
 //! Always holds: a batch counts its own choices, so no target exceeds its limits. Targets are chosen outside the leader's lock.
 
 use super::CHOSEN_MAX;
-use crate::Error;
 use crate::policy::move_choice::{LargeSlot, NextMove, many_nodes};
-use crate::root::volumes::works::works_max;
-use crate::rows::Plan;
 use crate::service::following::StoredCluster;
 use crate::service::{RootLeader, State};
+use control::Error;
+use control::root::volumes::works::works_max;
+use control::rows::Plan;
 use futures::future::{join_all, try_join_all};
 use protocol::limits::SLOT_BYTES_MAX;
 use protocol::{DriveId, Volume, VolumeId, VolumeState};

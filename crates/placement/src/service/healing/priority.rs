@@ -4,11 +4,12 @@
 //! later. So a volume never joins one that has fewer spare slots. Equally urgent volumes do share, because their total time is what counts.
 
 use super::work_list::target;
-use super::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX, PASS_INTERVAL, RebuildState};
+use super::{COMING_TO_NODE_MAX, PASS_INTERVAL, RebuildState};
 use crate::policy::move_choice::{NextMove, Targets};
-use crate::policy::move_map::MoveMap;
-use crate::rows::{Plan, Work};
 use crate::service::State;
+use control::messages::leader::COMING_TO_DRIVE_MAX;
+use control::policy::move_map::MoveMap;
+use control::rows::{Plan, Work};
 use protocol::{ClusterMap, DriveId, Node, NodeId, Volume, VolumeId};
 use runtime::time::{now, since};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,13 +3,13 @@
 //! Always holds: the queue has the most urgent volumes of the whole cluster, as of the last scan. Each is in it once.
 
 use super::{CHOSEN_MAX, RebuildState};
-use crate::Error;
 use crate::policy::domains::drives;
-use crate::policy::scheme_choice::Exclusion;
-use crate::root::volumes::works::LEVEL_7_WORKS_MAX;
 use crate::service::RootLeader;
 use crate::service::scanning::scan;
-use crate::soft_state::volume_table::VolumeTable;
+use control::Error;
+use control::policy::scheme_choice::Exclusion;
+use control::root::volumes::works::LEVEL_7_WORKS_MAX;
+use control::volume_table::VolumeTable;
 use protocol::{DriveId, Scheme, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -200,7 +200,7 @@ impl RebuildState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::root::testing::sealed_volume;
+    use control::testing::sealed_volume;
 
     #[test]
     fn a_volume_is_due_as_long_as_enough_of_its_drives_can_be_read_also_lost_ones() {

@@ -1,6 +1,6 @@
 //! The works under way, by volume and by target node. Pure.
 
-use crate::rows::{Plan, Work};
+use control::rows::{Plan, Work};
 use protocol::{NodeId, SlotPlace, VolumeId};
 use std::collections::BTreeMap;
 

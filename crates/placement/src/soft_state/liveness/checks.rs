@@ -1,7 +1,8 @@
 //! Chooses the nodes whose [reach](crate::soft_state::reach) is checked, and their witnesses.
 
 use super::{CONFIRMED_AFTER, Liveness};
-use crate::soft_state::reach::{Findings, Reachability};
+use crate::soft_state::reach::Findings;
+use control::Reachability;
 use protocol::NodeId;
 use protocol::limits::SUSPECT_AFTER;
 use std::cmp::Reverse;
@@ -59,11 +60,11 @@ impl Liveness {
     pub(crate) fn reachability(&self, leader: NodeId) -> Reachability {
         let running = || self.nodes.iter().filter(|(_, seen)| seen.silence < 2 * CONFIRMED_AFTER);
         let links = running().flat_map(|(to, seen)| seen.reach.broken_links().map(|(from, why)| (from, *to, why.to_owned())));
-        Reachability {
-            leader: Some(leader),
-            cut_off: running().filter_map(|(node, seen)| Some((*node, seen.reach.cut_off()?.1.to_owned()))).collect(),
-            unheard: self.nodes.iter().filter(|(_, seen)| seen.silence >= SUSPECT_AFTER).map(|(node, _)| *node).collect(),
-            broken_links: links.take(LINKS_MAX).collect(),
-        }
+        let mut found = Reachability::default();
+        found.leader = Some(leader);
+        found.cut_off = running().filter_map(|(node, seen)| Some((*node, seen.reach.cut_off()?.1.to_owned()))).collect();
+        found.unheard = self.nodes.iter().filter(|(_, seen)| seen.silence >= SUSPECT_AFTER).map(|(node, _)| *node).collect();
+        found.broken_links = links.take(LINKS_MAX).collect();
+        found
     }
 }

@@ -7,8 +7,8 @@
 //! The status is then well, with a notice.
 
 use super::{BLOBS, CheckDepth, Prover, REPLY_TIMEOUT, REST, SlotRepairer};
+use control::feature;
 use metadata::{StoredEntry, StoredPosition, Visit};
-use placement::feature;
 use protocol::GroupId;
 use runtime::sync::Semaphore;
 use runtime::task::{Task, spawn};

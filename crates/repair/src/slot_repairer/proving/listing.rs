@@ -94,7 +94,7 @@ impl Inventory {
     }
 
     /// The drives that do not answer, and were not declared lost.
-    async fn silent_drives(&self) -> Result<Vec<DriveId>, placement::Error> {
+    async fn silent_drives(&self) -> Result<Vec<DriveId>, control::Error> {
         let (map, lost) = (self.placement.map(now() + REPLY_TIMEOUT).await?, self.placement.lost_drives(now() + REPLY_TIMEOUT).await?);
         let mut calls = Vec::new();
         for node in &map.nodes {
@@ -201,7 +201,7 @@ impl Prover {
         let mut seen = BlobFindings::default();
         for _ in 0..TRIES {
             let volume = match self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
-                Err(placement::Error::NoSuchVolume) => {
+                Err(control::Error::NoSuchVolume) => {
                     let is_final = self.placement.are_confirmed(self.walks.recoveries(&[]), now() + REPLY_TIMEOUT).await?;
                     let missed = if is_final { &mut seen.lost } else { &mut seen.away };
                     missed.extend(blobs.iter().map(|named| (named.blob, BTreeSet::new())));

@@ -9,8 +9,8 @@
 
 use super::{BlobFindings, CheckDepth, Prover, REPLY_TIMEOUT};
 use crate::loss_survey::{fetch_cause, uses_short_rows};
+use control::{DivergedReplica, Doubt};
 use metadata::{StoredEntry, StoredPosition, Visit};
-use placement::{DivergedReplica, Doubt};
 use protocol::GroupId;
 use runtime::time::{now, sleep};
 use std::time::Duration;

@@ -53,7 +53,7 @@ fn a_failed_state_folder_stands_below_the_dead_drive_only_if_it_lies_beside_it()
 fn a_rollback_of_all_groups_is_one_item() {
     let mut seen = well(6);
     for node in [1, 2] {
-        root(&mut seen).doubts.extend((0..5).map(|group| placement::Doubt::went_back(GroupId(group), NodeId(node), 0, 7)));
+        root(&mut seen).doubts.extend((0..5).map(|group| control::Doubt::went_back(GroupId(group), NodeId(node), 0, 7)));
     }
     let text = seen.brief_text();
     assert!(text.matches("\n* ").count() == 1 && text.contains("metadata groups 0, 1, 2, 3, 4 have gone back"), "{text}");

@@ -4,9 +4,9 @@ use super::*;
 use crate::check::CheckResult;
 use crate::overview::table::CHECKS;
 use crate::partition_list::PartitionRow;
+use control::partitions::{Border, ChildRow};
 use node_local::report::{DriveComparison, LostObjects, NodeSurvey};
 use node_replication::LinkSummary;
-use placement::partitions::{Border, ChildRow};
 use protocol::ClassName;
 use runtime::jobs::JobStatus;
 
@@ -27,13 +27,13 @@ const FAULTS: &[(&str, Change)] = &[
         seen.losses.as_mut().unwrap().short.push(repair::PartitionLosses { partition: GroupId(1), objects: 1, some: Vec::new() })
     }),
     ("recovery-confirmed", |seen| root(seen).recovered.push(GroupId(1))),
-    ("metadata-trusted", |seen| root(seen).doubts.push(placement::Doubt::missing_shards(GroupId(1)))),
+    ("metadata-trusted", |seen| root(seen).doubts.push(control::Doubt::missing_shards(GroupId(1)))),
     ("orphans-small", |seen| seen.facts.entry(NODE).or_default().kept_orphan_bytes = Some(11 << 30)),
     ("orphans-few", |seen| report(seen, 2).held_orphans = 1),
     ("restore-reached-all", |seen| root(seen).missed_restores.push(MissedRestore { node: NODE, fences: Default::default() })),
-    ("replicas-agree", |seen| root(seen).diverged.push(placement::DivergedReplica::new(GroupId(1), VOTER))),
+    ("replicas-agree", |seen| root(seen).diverged.push(control::DivergedReplica::new(GroupId(1), VOTER))),
     ("replicas-agree", |seen| seen.facts.entry(NODE).or_default().diverged_replicas = Some(vec![(GroupId(1), VOTER)])),
-    ("copy-not-ahead", |seen| root(seen).diverged.push(placement::DivergedReplica::of_copy(GroupId(1), NODE, VOTER.drive))),
+    ("copy-not-ahead", |seen| root(seen).diverged.push(control::DivergedReplica::of_copy(GroupId(1), NODE, VOTER.drive))),
     ("copy-compared", |seen| seen.facts.entry(NODE).or_default().uncleared_copies = Some(vec![VOTER.drive])),
     ("notes-compared", |seen| seen.facts.entry(NODE).or_default().are_notes_compared = Some(false)),
     ("notes-compared", |seen| seen.facts.entry(NODE).or_default().groups_gone_back = Some(vec![GroupId(1)])),
@@ -50,8 +50,8 @@ const FAULTS: &[(&str, Change)] = &[
     ("state-folder-writes", |seen| (state(seen).path, state(seen).failure) = (Some(why()), Some(why()))),
     ("state-folder-present", |seen| state(seen).path = None),
     ("keys-usable", |seen| root(seen).keys_of_lost_secrets.push(why())),
-    ("keys-usable", |seen| root(seen).key_obstacles.push((why(), placement::KeyObstacle::Undecryptable(why())))),
-    ("keys-usable", |seen| root(seen).key_obstacles.push((why(), placement::KeyObstacle::Outage(why())))),
+    ("keys-usable", |seen| root(seen).key_obstacles.push((why(), control::KeyObstacle::Undecryptable(why())))),
+    ("keys-usable", |seen| root(seen).key_obstacles.push((why(), control::KeyObstacle::Outage(why())))),
     ("locked-objects-readable", |seen| seen.losses.as_mut().unwrap().acknowledged = [(GroupId(1), 1)].into()),
     ("locked-objects-readable", |seen| root(seen).acknowledged_undecryptable = 1),
     ("transit-keys-usable", |seen| seen.facts.entry(NODE).or_default().untried_transit_keys = Some(vec![why()])),
@@ -229,8 +229,8 @@ fn link(seen: &mut Overview) -> &mut LinkSummary {
 
 fn leave_no_target(seen: &mut Overview) {
     let scheme = root(seen).layout.class;
-    let founding = placement::Bootstrap { map: map(6), partitions: Vec::new(), scheme, best_effort: true, region: String::new() };
-    let mut live = placement::LiveMap::founded(&founding, &[], &[]);
+    let founding = control::Bootstrap { map: map(6), partitions: Vec::new(), scheme, best_effort: true, region: String::new() };
+    let mut live = control::LiveMap::founded(&founding, &[], &[]);
     live.head.classes.insert(ClassName::Glacier, live.class(ClassName::Standard));
     root(seen).layout = Availability::default().layout(&seen.map, scheme, &seen.nodes, &[]).writing_to(&live);
 }

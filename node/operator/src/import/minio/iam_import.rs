@@ -10,9 +10,9 @@ use super::rule::{AccessRule, allow_nothing, identity_policies};
 use crate::import::destination::REPLY_TIMEOUT;
 use crate::operator::{Error, ExistingKeys, Operator, RequestedOwner};
 use access::{AccountId, Kind, Policy};
-use placement::accounts::KeyOwner;
-use placement::iam::{Attachment, Entity, EntityKind, KeyExpiry, Profile};
-use placement::{Directory, Edit, KeyDescription, feature};
+use control::directory::accounts::KeyOwner;
+use control::directory::iam::{Attachment, Entity, EntityKind, KeyExpiry, Profile};
+use control::{Directory, Edit, KeyDescription, feature};
 use runtime::time::now;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,7 +118,7 @@ impl IamImport<'_> {
                 let warning = if has_no_rights { ". It has NO RIGHTS in S3" } else { "" };
                 IamOutcome { line: format!("{kind} {name} is imported{remark}{losses}{warning}"), is_whole, access_key, has_no_rights }
             }
-            Err(Error::Store(error @ (placement::Error::Unknown(_) | placement::Error::Unavailable(_) | placement::Error::Busy))) => {
+            Err(Error::Store(error @ (control::Error::Unknown(_) | control::Error::Unavailable(_) | control::Error::Busy))) => {
                 return Err(Error::Incomplete(format!("{error}. The import stopped at the {kind} {name:?}: run the command again")));
             }
             Err(error) => {
@@ -245,7 +245,7 @@ impl IamImport<'_> {
 
     /// Checks a key pair before its user is created.
     fn keys(&self, access_key: &str, secret_key: &str, user: &str, enabled: bool) -> Result<ExistingKeys, Error> {
-        gateway::imported_keys::check(access_key, secret_key).map_err(invalid)?;
+        keys::imported_keys::check(access_key, secret_key).map_err(invalid)?;
         if self.node_key == Some(access_key) {
             return Err(invalid("the node's credentials file has this access key"));
         }
@@ -276,7 +276,7 @@ impl IamImport<'_> {
             }
             if let Some(present) = directory.entities(self.account, kind).iter().find(|other| other.name.eq_ignore_ascii_case(name)) {
                 let why = format!("the {present} exists here and differs, and stays so. At MinIO it has [{}]", attachments.join(", "));
-                return Err(placement::Error::Refused(why));
+                return Err(control::Error::Refused(why));
             }
             let mut profile = Profile::default();
             profile.inline.clone_from(inline);

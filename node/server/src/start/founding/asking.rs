@@ -2,9 +2,9 @@
 
 use super::{Step, step};
 use bytes::Bytes;
+use control::Bootstrap;
 use node_local::drives::{MountedDrive, RefusedDrive};
 use node_local::notes::founding_note;
-use placement::Bootstrap;
 use protocol::{NodeId, wire};
 use runtime::probe::waypoint;
 use runtime::rpc::{Class, Method, Reason, Reply, Request, Rpc};
@@ -180,7 +180,7 @@ async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, Fou
         return None;
     }
     let groups = consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(file));
-    placement::Client::new(rpc.clone(), groups).founding(time::now() + ATTEMPT).await.ok()
+    control::Client::new(rpc.clone(), groups).founding(time::now() + ATTEMPT).await.ok()
 }
 
 /// Overwrites records that differ from the root group's. That happens if the cluster file was edited before an upgrade from a release that

@@ -6,6 +6,8 @@
 use super::JoinFailure::{Passing, Refused};
 use super::{Applicant, JoinFailure, JoinReply, JoinRequest, RejoinRequest, Token, Welcome, dial_back_proof, token};
 use crate::start::returning;
+use control::policy::stand_in::StandIns;
+use control::{Error, LiveMap, Newcomer};
 use futures::FutureExt;
 use node_local::config::{Credentials, Repair};
 use node_local::discovery::is_loopback;
@@ -14,8 +16,6 @@ use node_local::notes::map_note::MapNote;
 use node_local::secrets::Secrets;
 use node_local::settings::Settings;
 use node_local::{look_alikes, report};
-use placement::stand_in::StandIns;
-use placement::{Error, LiveMap, Newcomer};
 use protocol::encryption::Fingerprint;
 use protocol::{NodeId, wire};
 use runtime::io::AsyncReadExt;

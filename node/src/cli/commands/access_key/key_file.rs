@@ -71,7 +71,7 @@ impl KeyEntry {
         let get = |field| self.fields.get(&field).cloned();
         let access_key = get(KeyField::AccessKey).ok_or("it has no access key")?;
         let secret_key = get(KeyField::SecretKey).ok_or("it has no secret key")?;
-        gateway::imported_keys::check(&access_key, &secret_key)?;
+        keys::imported_keys::check(&access_key, &secret_key)?;
         if self.has_unknown_field {
             return Err("it has a field other than access_key, secret_key, account, user, policy, name and status: rename or remove it");
         }

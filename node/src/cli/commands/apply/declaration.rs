@@ -166,10 +166,10 @@ impl DeclaredUser {
 impl DeclaredKey {
     fn resolve(&mut self, inputs: &mut Inputs<'_>) -> Result<(), Failure> {
         require(self.root == self.user.is_none(), "give either `user` or `root = true`")?;
-        placement::KeyDescription::new(self.description.as_deref().unwrap_or_default())?;
+        control::KeyDescription::new(self.description.as_deref().unwrap_or_default())?;
         let secret = inputs.secret_text("secret_key", self.secret_key_file.as_deref(), self.secret_key_variable.as_deref())?;
         self.secret_key = secret.ok_or("give either `secret_key_file` or `secret_key_variable`")?;
-        Ok(gateway::imported_keys::check(&self.access_key, &self.secret_key)?)
+        Ok(keys::imported_keys::check(&self.access_key, &self.secret_key)?)
     }
 }
 

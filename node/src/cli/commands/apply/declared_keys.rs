@@ -6,8 +6,8 @@
 
 use super::declaration::DeclaredKey;
 use crate::cli::ANSWER_WAIT;
-use placement::accounts::KeyOwner;
-use placement::{Directory, Edit, Row};
+use control::directory::accounts::KeyOwner;
+use control::{Directory, Edit, Row};
 use runtime::time::{now, wall_ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ pub(super) fn is_noted(directory: &Directory, access_key: &str) -> bool {
 }
 
 /// Notes those of `keys` that exist. It writes nothing if all are noted.
-pub(super) async fn note(root: &placement::Client, keys: &[DeclaredKey]) -> Result<(), String> {
+pub(super) async fn note(root: &control::Client, keys: &[DeclaredKey]) -> Result<(), String> {
     let declared = BTreeSet::from_iter(keys.iter().map(|key| key.access_key.as_str()));
     for some in keys.chunks(NOTED_AT_ONCE) {
         let change = |directory: &Directory, edit: &mut Edit| {

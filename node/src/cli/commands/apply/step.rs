@@ -6,9 +6,9 @@ use super::document::{element, leaves};
 use super::events::{self, DeclaredEventRule, DeclaredWebhook};
 use crate::cli::endpoint::served;
 use crate::cli::{ANSWER_WAIT, Failure};
+use control::{Directory, Edit, KeyChange};
 use node::operator::{AccountChange, ExistingKeys, Operator, QuotaTarget, RequestedOwner};
 use node_operator::operator::{SettingSupport, SettingsGateway};
-use placement::{Directory, Edit, KeyChange};
 use runtime::time::now;
 
 pub(super) enum Step<'a> {

@@ -4,8 +4,8 @@ use crate::cli::commands::lost_objects::BucketNames;
 use crate::cli::flags::preview::{PreviewFlags, apply_help, preview_help};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
+use control::feature;
 use node::plural::count;
-use placement::feature;
 use repair::{Inventory, LossReview};
 use runtime::time::now;
 

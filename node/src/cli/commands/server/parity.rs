@@ -30,7 +30,7 @@ pub fn scheme(parity: u8, folders: usize) -> Result<Scheme, String> {
 }
 
 /// What to say if a new store survives less than MinIO would on as many `folders`, with the parity that is `asked` for.
-pub fn judge_new(founded: &placement::Bootstrap, asked: Option<u8>, folders: usize) -> Option<String> {
+pub fn judge_new(founded: &control::Bootstrap, asked: Option<u8>, folders: usize) -> Option<String> {
     let theirs = asked.map_or_else(|| minio_default(folders), usize::from);
     let ours = Survival::at_bootstrap(founded).losses.drives;
     let parity = founded.scheme.parity();

@@ -50,7 +50,7 @@ pub fn banner(
     data: &Path,
     endpoint: &Endpoint<'_>,
     credentials: &Credentials,
-    bootstrap: &placement::Bootstrap,
+    bootstrap: &control::Bootstrap,
     node: &Node,
     console: Option<String>,
     &Circumstances { is_new, is_on_one_disk, is_brief, data_folders, leniency, mirror, hidden_secret }: &Circumstances<'_>,
@@ -77,7 +77,7 @@ pub fn banner(
             format!("{} over two folders{place}: {}", bootstrap.scheme, node::survival::Survival::at_bootstrap(bootstrap))
         }
         None if is_brief && is_on_one_disk => format!("none against a disk failure: {} over folders on one disk", bootstrap.scheme),
-        None => placement::describe(&bootstrap.map, bootstrap.scheme, is_on_one_disk),
+        None => control::describe(&bootstrap.map, bootstrap.scheme, is_on_one_disk),
     };
     let Endpoint { scheme, address, self_signed, websites } = endpoint;
     let mut text = format!(

@@ -3,7 +3,7 @@
 use super::nodes::ROOM_FOR_MOVES;
 use super::stage::{FAILURE, NOTICED_S, Setup, Stage, address, done, soon, wait};
 use crate::{Verdict, demand, same};
-use placement::{Error, FillFailure, LastCopy, Plan, Work};
+use control::{Error, FillFailure, LastCopy, Plan, Work};
 use protocol::{Epoch, SlotIndex, VolumeId};
 use rand::Rng;
 use rand::seq::SliceRandom;

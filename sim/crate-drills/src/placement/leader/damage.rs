@@ -3,7 +3,7 @@
 use super::nodes::ROOM_FOR_MOVES;
 use super::stage::{NOTICED_S, SCHEME, Stage, address, done, soon, wait};
 use crate::{Verdict, demand, same};
-use placement::{LastCopy, Plan};
+use control::{LastCopy, Plan};
 use protocol::layout::SlotAddress;
 use protocol::{Epoch, Generation, SlotIndex, Volume, VolumeId, VolumeState};
 use rand::Rng;

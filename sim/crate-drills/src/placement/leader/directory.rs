@@ -4,10 +4,10 @@
 use super::stage::{Stage, done, soon, wait};
 use crate::{Verdict, demand, same};
 use access::{AccountId, CanonicalId, Principal};
-use placement::accounts::{KeyOwner, StoredPolicy, User};
-use placement::commands::Command;
-use placement::roles::{KeyMark, Role, SessionMark};
-use placement::{Account, BucketAccess, Client, Error, Holder, Identity};
+use control::commands::Command;
+use control::directory::accounts::{KeyOwner, StoredPolicy, User};
+use control::directory::roles::{KeyMark, Role, SessionMark};
+use control::{Account, BucketAccess, Client, Error, Holder, Identity};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -300,7 +300,7 @@ impl DirectoryModel {
 
     /// A change reaches a watching gateway within a few round trips.
     async fn is_seen_by(&self, gateway: &Client) -> Verdict {
-        fn table<R: placement::Row + Clone>(directory: &placement::Directory) -> BTreeMap<String, R> {
+        fn table<R: control::Row + Clone>(directory: &control::Directory) -> BTreeMap<String, R> {
             directory.all::<R>().into_iter().map(|(name, row)| (name, R::clone(&row))).collect()
         }
         wait(0.2).await;

@@ -3,7 +3,7 @@
 use super::nodes::ROOM_FOR_MOVES;
 use super::stage::{SCHEME, Setup, Stage, done, soon, wait};
 use crate::{Verdict, demand, same};
-use placement::{Allocator, Plan, Work};
+use control::{Allocator, Plan, Work};
 use protocol::{ClusterMap, DriveId, SlotPlace, Volume, VolumeState};
 use rand::Rng;
 use rand::seq::IndexedRandom;

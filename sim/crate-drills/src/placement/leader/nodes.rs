@@ -1,6 +1,6 @@
 //! The nodes that the drill plays. They report what stands in [`Reports`], as often as real nodes do, and do no work.
 
-use placement::{Client, DriveHealth, DriveRoom, Error, Heartbeat, LastCopy, RoomySlot};
+use control::{Client, DriveHealth, DriveRoom, Error, Heartbeat, LastCopy, RoomySlot};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, SlotPlace, VolumeId};
 use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};

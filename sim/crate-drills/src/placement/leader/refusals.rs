@@ -3,7 +3,7 @@
 
 use super::stage::{SCHEME, Stage, address, done, soon, wait};
 use crate::{Verdict, demand, same};
-use placement::{Error, Heartbeat, LastCopy, Plan};
+use control::{Error, Heartbeat, LastCopy, Plan};
 use protocol::{Epoch, NodeId, SlotIndex, VolumeId, VolumeState};
 use rand::Rng;
 use rand::seq::IndexedRandom;

@@ -2,9 +2,9 @@
 
 use super::stage::{OPERATOR, SCHEME, Stage, done, soon, wait};
 use crate::{Verdict, demand, same};
-use placement::commands::Command;
-use placement::service::{DRIVE_AWAY, FULL};
-use placement::{Error, Plan};
+use control::commands::Command;
+use control::messages::leader::{DRIVE_AWAY, FULL};
+use control::{Error, Plan};
 use protocol::{Epoch, Generation, NodeId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
 use rand::Rng;
 use rand::seq::SliceRandom;

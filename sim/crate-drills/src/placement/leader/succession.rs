@@ -2,8 +2,8 @@
 
 use super::stage::{Setup, Stage, done, soon, wait};
 use crate::{Verdict, demand, same};
+use control::{Error, Plan};
 use futures::future::try_join;
-use placement::{Error, Plan};
 use protocol::{DriveId, DriveState, Epoch, NodeId, ROOT, SlotIndex, SlotPlace};
 use rand::Rng;
 use runtime::time;

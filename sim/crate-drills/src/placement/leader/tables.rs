@@ -2,8 +2,8 @@
 
 use super::stage::{Stage, done, soon, wait};
 use crate::{Verdict, demand, same};
+use control::{Client, Directory, Edit, Error, RingKey, Row};
 use futures::future::try_join_all;
-use placement::{Client, Directory, Edit, Error, RingKey, Row};
 use protocol::NodeId;
 use protocol::encryption::{Fingerprint, MasterKey, WrappedKey};
 use serde::{Deserialize, Serialize};

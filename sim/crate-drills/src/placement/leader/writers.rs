@@ -2,10 +2,10 @@
 
 use super::stage::{SCHEME, Stage, address, done, soon, wait};
 use crate::{Verdict, demand, same};
+use control::messages::leader::{DRIVE_AWAY, FULL};
+use control::policy::scheme_choice::says_full;
+use control::{Error, Health};
 use futures::future::try_join_all;
-use placement::scheme_choice::says_full;
-use placement::service::{DRIVE_AWAY, FULL};
-use placement::{Error, Health};
 use protocol::{DriveId, Epoch, NodeId, SlotIndex, Volume, VolumeId, VolumeState};
 use rand::Rng;
 use rand::seq::SliceRandom;

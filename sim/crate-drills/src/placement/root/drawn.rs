@@ -5,8 +5,8 @@ use super::spread;
 use access::AccountId;
 use consensus::rows::MemoryRows;
 use consensus::{Members, ReplicaPlace, StateMachine};
-use placement::commands::Command;
-use placement::{AccessPart, Bootstrap, BucketAccess, Root, current_map};
+use control::commands::Command;
+use control::{AccessPart, Bootstrap, BucketAccess, Root, current_map};
 use protocol::lifecycle::{Filter, Rule};
 use protocol::{BucketId, DriveId, DriveState, GroupId, Lifecycle, NodeId, ReplicaId, Versioning, wire};
 use rand::Rng;
@@ -224,7 +224,7 @@ fn of_group(random: &mut ChaCha12Rng, model: &RootModel, founded: &Bootstrap) ->
 }
 
 /// The group of `row` as a node may report it: recovered again, or somewhere in its replacement.
-fn report(random: &mut ChaCha12Rng, row: &placement::Group, voter: ReplicaPlace) -> Members {
+fn report(random: &mut ChaCha12Rng, row: &control::Group, voter: ReplicaPlace) -> Members {
     let era = one(random, &[row.era, row.era, row.era, row.era + 1, row.era.saturating_sub(1)]);
     let (mut voters, mut learners, mut parting) = (row.voters.clone(), Vec::new(), Vec::new());
     match (row.replacing, random.random_range(0..5)) {

@@ -4,8 +4,9 @@
 use super::drawn::one;
 use super::spread;
 use consensus::ReplicaPlace;
+use control::{DriveHealth, Heartbeat};
+use placement::RebuildDelays;
 use placement::watch::Liveness;
-use placement::{DriveHealth, Heartbeat, RebuildDelays};
 use protocol::{ClusterMap, DriveId, GroupId, Node, NodeId, ReplicaId};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

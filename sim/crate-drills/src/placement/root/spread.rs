@@ -1,8 +1,8 @@
 //! Where replicas must go on drawn maps: at the bootstrap, in the place of another, and when they are spread badly.
 
 use consensus::ReplicaPlace;
-use placement::replicas::misplaced;
-use placement::{place_replicas, replacement};
+use control::policy::replicas::misplaced;
+use control::{place_replicas, replacement};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, ReplicaId};
 use rand::Rng;
 use rand::seq::IndexedRandom;

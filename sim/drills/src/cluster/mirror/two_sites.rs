@@ -7,13 +7,13 @@
 
 use super::{BUCKET, MirrorTrial, PATIENCE, PAUSE, Store, on_own_machine, until, write};
 use crate::{Verdict, demand, done};
+use control::Holds;
+use control::policy::durability::Domain;
 use jepsen_like::s3::Content;
 use node::addition::{self, AdditionRequest};
 use node::operator::ClassRequest;
 use node::overview::Overview;
 use node::settings::NodeOptions;
-use placement::Holds;
-use placement::durability::Domain;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;

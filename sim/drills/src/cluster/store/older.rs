@@ -60,7 +60,7 @@ impl Store {
         older.restart();
         operator
             .placement()
-            .require_level_of(placement::level::LEVEL, deadline)
+            .require_level_of(control::level::LEVEL, deadline)
             .await
             .map_err(|error| format!("after the upgrade: {error}"))?;
         served("a bucket with locks after the upgrade", || client.call_whole(&locked)).await?;

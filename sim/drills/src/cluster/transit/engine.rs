@@ -70,8 +70,8 @@ impl Engine {
         engine
     }
 
-    pub fn settings() -> placement::TransitEngine {
-        placement::TransitEngine::new(&format!("http://{}", address()), TOKEN_FILE)
+    pub fn settings() -> control::TransitEngine {
+        control::TransitEngine::new(&format!("http://{}", address()), TOKEN_FILE)
     }
 
     /// An expired token never works again: the end of that fault brings a new one.

@@ -1,9 +1,9 @@
 //! A client of the root group that looks things up through drawn phases of trouble.
 
 use super::lookup::Lookup;
+use control::{Client, Error};
 use futures::FutureExt;
 use futures::future::join_all;
-use placement::{Client, Error};
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;

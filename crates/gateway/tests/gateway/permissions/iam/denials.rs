@@ -1,8 +1,8 @@
 //! A Deny holds by a path or a tag, and through the operator's commands.
 
 use super::*;
-use placement::accounts::User;
-use placement::roles::Role;
+use control::directory::accounts::User;
+use control::directory::roles::Role;
 use serde_json::json;
 
 const ALL: &str = r#"{"Effect":"Allow","Action":"*","Resource":"*"}"#;

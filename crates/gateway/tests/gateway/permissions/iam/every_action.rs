@@ -114,7 +114,7 @@ mod slow {
             let walked: BTreeSet<_> =
                 steps(account).iter().map(|(line, _)| IamAction::parse(line.split(' ').next().unwrap()).unwrap()).collect();
             assert_eq!(Vec::from_iter(walked), IamAction::ALL);
-            site.provider("keepstone", include_str!("../../../oidc/keys.json"), None).await;
+            site.provider("keepstone", include_str!("../../../../../keys/tests/oidc/keys.json"), None).await;
 
             let admin = site.holder_of(account, "admin", "iam-admin").await;
             let restricted = Person::new(placement, &site.ann.client, "restricted", account, Holder::Root(account)).await;

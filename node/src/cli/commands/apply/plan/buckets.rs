@@ -7,10 +7,10 @@ use crate::cli::commands::apply::document::{element, is_same, leaves};
 use crate::cli::commands::apply::events::{self, DeclaredEventRule};
 use crate::cli::commands::apply::step::Step;
 use crate::cli::{ANSWER_WAIT, Failure};
-use gateway::events::Target;
+use control::BucketView;
+use keys::event_target::Target;
 use node::operator::BucketSummary;
 use node_operator::operator::SettingSupport;
-use placement::BucketView;
 use runtime::time::now;
 use std::collections::BTreeSet;
 
@@ -25,13 +25,13 @@ impl<'a> Plan<'a> {
                 Ok(())
             }
             Ok(view) => self.add_settings(declared, Some(view)).await,
-            Err(placement::Error::NoSuchBucket) => self.add_settings(declared, None).await,
+            Err(control::Error::NoSuchBucket) => self.add_settings(declared, None).await,
             Err(error) => Err(error.to_string().into()),
         };
         let Err(why) = planned else { return Ok(()) };
         let policy = match &view {
             Ok(view) => Some(policy_of(view).unwrap_or_default()),
-            Err(placement::Error::NoSuchBucket) => Some(""),
+            Err(control::Error::NoSuchBucket) => Some(""),
             Err(_) => None,
         };
         if declared.may_lack_protection(view.as_ref().ok()) || declared.may_stay_too_public(policy) {

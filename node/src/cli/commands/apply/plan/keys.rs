@@ -8,9 +8,9 @@ use crate::cli::commands::apply::declaration::{DeclaredKey, in_account};
 use crate::cli::commands::apply::declared_keys;
 use crate::cli::commands::apply::inputs::require;
 use crate::cli::commands::apply::step::Step;
-use placement::accounts::KeyOwner;
-use placement::imported_keys::GENERATION;
-use placement::{Identity, KeyDescription};
+use control::directory::accounts::KeyOwner;
+use control::directory::imported_keys::GENERATION;
+use control::{Identity, KeyDescription};
 
 const AT_START: &str = "and a start does not undo that. Take it out of the file, or give it a new secret there and run `keepstone apply`";
 const DIFFERS: &str = "it exists with another secret key or owner. Declare a new access key, or run `keepstone access-key remove` and then \

@@ -2,9 +2,9 @@
 
 use super::Plan;
 use crate::cli::commands::apply::step::Step;
-use gateway::events::Target;
-use placement::Row;
-use placement::accounts::{Account, KeyOwner, StoredPolicy, User};
+use control::Row;
+use control::directory::accounts::{Account, KeyOwner, StoredPolicy, User};
+use keys::event_target::Target;
 
 impl Plan<'_> {
     /// Adds a conflict for each kind of thing of which the store would have too many.
@@ -25,7 +25,7 @@ impl Plan<'_> {
     }
 
     fn check_limit<R: Row>(&mut self, things: &str, added: usize) {
-        let limit = if self.directory.level() >= placement::feature::MANY_ACCESS_KEYS { R::ROWS_MAX } else { R::LEVEL_8_ROWS_MAX };
+        let limit = if self.directory.level() >= control::feature::MANY_ACCESS_KEYS { R::ROWS_MAX } else { R::LEVEL_8_ROWS_MAX };
         let present = self.directory.all::<R>().len();
         if added > 0 && present + added > limit {
             self.conflicts.push(format!(

@@ -11,13 +11,13 @@ use crate::cli::commands::apply::declaration::{DeclaredUser, in_account};
 use crate::cli::commands::apply::step::Step;
 use crate::cli::{ANSWER_WAIT, Failure};
 use access::{AccountId, Policy};
+use control::directory::accounts::{KeyOwner, User};
+use control::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind};
+use control::directory::roles::Role;
+use control::{BucketLifecycle, BucketView};
 use futures::future::join_all;
 use node::operator::BucketSummary;
 use node::plural::count;
-use placement::accounts::{KeyOwner, User};
-use placement::iam::{AccountPolicy, Attachment, Entity, EntityKind};
-use placement::roles::Role;
-use placement::{BucketLifecycle, BucketView};
 use runtime::time::now;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -141,7 +141,7 @@ impl<'a> Plan<'a> {
             });
             for fetched in join_all(fetches).await {
                 let (view, lifecycle, tags) = match fetched {
-                    Err(placement::Error::NoSuchBucket) => continue,
+                    Err(control::Error::NoSuchBucket) => continue,
                     fetched => fetched?,
                 };
                 let bucket = declared.get(view.bucket.name.as_str()).copied();

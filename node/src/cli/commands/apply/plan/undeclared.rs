@@ -12,12 +12,12 @@ use crate::cli::commands::apply::quota::DeclaredQuota;
 use crate::cli::commands::apply::step::Step;
 use crate::cli::commands::quota;
 use access::AccountId;
-use gateway::events::Target;
+use control::directory::accounts::{Account, StoredPolicy};
+use control::{BucketView, KeyDescription};
+use keys::event_target::Target;
 use metadata::{BucketLock, DefaultRetention, LockMode, Period};
 use node::operator::Quota;
 use node::plural::count;
-use placement::accounts::{Account, StoredPolicy};
-use placement::{BucketView, KeyDescription};
 use protocol::Versioning;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,0 @@
-//! What nodes and the root leader tell each other outside the Raft log. [`leader`] has the requests and replies, and the rest their parts.
-
-pub(crate) mod heartbeat;
-pub(crate) mod leader;
-pub mod movement;
-pub mod relocation;
-pub mod tally;
