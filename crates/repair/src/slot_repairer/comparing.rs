@@ -173,7 +173,7 @@ impl SlotRepairer {
         for volume in &page {
             let slots = indices(volume).map(|slot| SlotAddress { volume: volume.id, generation: volume.generation, slot });
             for at in slots.filter(|at| is_at(volume, *at, here)) {
-                if matches!(drive.slot(at), Err(storage::Refusal::NotFound)) {
+                if !has_slot(drive, at) {
                     absent.insert(at);
                 }
             }
@@ -196,7 +196,7 @@ impl SlotRepairer {
         never_made.retain(|_, until| now() < *until);
         let asked = drive.take_absent().into_iter().take(ABSENT_MAX.saturating_sub(absent.len()));
         for at in std::mem::take(absent).into_iter().chain(asked).collect::<BTreeSet<_>>() {
-            if !matches!(drive.slot(at), Err(storage::Refusal::NotFound)) {
+            if has_slot(drive, at) {
                 looked.note_missed(at);
                 continue;
             }
@@ -216,6 +216,10 @@ impl SlotRepairer {
                                 absent.insert(at);
                             }
                         }
+                        continue;
+                    }
+                    // The volume may have been built, and written to, while the layout and the digests were on their way.
+                    if has_slot(drive, at) {
                         continue;
                     }
                     probe!("repair: the file of a slot was missed");
@@ -241,6 +245,12 @@ impl SlotRepairer {
         }
     }
 
+    /// Whether the root group says that the slot is no longer here. False if the root group does not answer.
+    async fn has_moved(&self, at: SlotAddress, here: SlotPlace) -> bool {
+        let layout = self.placement.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await;
+        layout.is_ok_and(|(volume, _)| !is_at(&volume, at, here))
+    }
+
     /// Clears `is_placed` if the layout does not have the slot here.
     async fn look_at(
         &self,
@@ -252,7 +262,7 @@ impl SlotRepairer {
         is_placed: &mut bool,
         suspects: &mut SuspectBlobs,
     ) -> Result<SlotFinding, String> {
-        // A cached layout is enough for comparing: the leader ignores damage reports about a slot that has moved.
+        // A cached layout is enough for comparing, which asks the root group before it calls a slot damaged.
         let known = self.placement.volume(at.volume, now() + REPLY_TIMEOUT).await.ok().filter(|volume| is_at(volume, at, here));
         let (volume, work) = match known {
             Some(volume) => ((*volume).clone(), None),
@@ -346,6 +356,10 @@ impl SlotRepairer {
             let mut lost = slot.lacks(named).await.map_err(|error| error.to_string())?;
             is_in_doubt |= lost.extract_if(.., |blob| !is_restorable(blob, 0)).count() > 0;
             if !lost.is_empty() {
+                // `volume` may come from the cache. A slot that has moved away lacks every blob that was written since, and that is no damage.
+                if self.has_moved(at, place(volume, at.slot)).await {
+                    return Err("its volume is being changed".to_owned());
+                }
                 probe!("repair: a shard was missed");
                 let (label, blobs) = (drive.disk().label(), lost.len());
                 tracing::error!(drive = label, slot = %at, blobs, "a slot lacks referenced blobs: rebuilding it from the other slots");
@@ -377,7 +391,7 @@ impl SlotRepairer {
         at: SlotAddress,
         slot: Option<Arc<Slot>>,
     ) -> Result<SlotFinding, String> {
-        let has = |at| !matches!(drive.slot(at), Err(storage::Refusal::NotFound));
+        let has = |at| has_slot(drive, at);
         let horizon = self.placement.built_up_to(here.drive, has, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         if horizon < at.volume {
             return Err(format!("volume {} is being built, and may still need a slot on this drive", horizon.0 + 1));
@@ -462,6 +476,11 @@ fn partly_compared(volume: &Volume, own: SlotIndex, others: &[Result<Digest, sto
 /// Only such a volume may lack a slot's file. One that is being reopened is Building too, but it holds blobs.
 fn is_in_first_build(volume: &Volume) -> bool {
     volume.state == VolumeState::Building && volume.epoch == FIRST
+}
+
+/// Whether the drive knows the slot, even as one that is damaged or not read yet.
+fn has_slot(drive: &Drive, at: SlotAddress) -> bool {
+    !matches!(drive.slot(at), Err(storage::Refusal::NotFound))
 }
 
 fn is_at(volume: &Volume, at: SlotAddress, here: SlotPlace) -> bool {
