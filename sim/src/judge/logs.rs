@@ -233,7 +233,7 @@ impl Logs {
     }
 
     fn advance_drive(&mut self, drive: DriveId, drives: &Drives) -> Option<Violation> {
-        // A log may name a new drive before the judge has read of it in the root group's. The next look takes it in.
+        // A log may name a new drive before the judge has read of it in the root group's. The judge then advances again.
         drives.get(drive)?;
         let disk = drives.returned(drive).unwrap_or_else(|| drives.durable(drive));
         let error = self.views.entry(drive).or_default().advance(disk.as_ref()).err()?;

@@ -574,20 +574,8 @@ impl Judge {
         Ledger::take(&self.drives(), &Harm::now(&self.drives(), &self.cluster), logs, slots)
     }
 
-    fn advanced(&self) -> std::sync::MutexGuard<'_, State> {
-        let status = self.status();
-        let mut committed: BTreeMap<GroupId, u64> = BTreeMap::new();
-        for replica in &status {
-            let known = committed.entry(replica.group).or_default();
-            *known = (*known).max(replica.committed);
-        }
-        let mut guard = self.state.lock().expect("nothing panics under this lock");
-        let State { logs, slots, spoiled, claims, volumes, time, found, missing, too_old, map, .. } = &mut *guard;
-        let applied = logs.root().applied();
-        found.extend(logs.advance(&self.drives(), &committed, time.follow_clocks(&self.cluster)));
-        if logs.take_root_restored() {
-            *time = time::ClusterTime::default();
-        }
+    /// Takes in the drives that the root group has added, replaced or removed since it had applied `applied`.
+    fn follow_drives(&self, logs: &Logs, applied: u64, map: &mut Option<control::LiveMap>) {
         if let Some(more) = self.drives().with(&node::inspect::new_drives(logs.root().rows())) {
             *self.drives.lock().expect("nothing panics under this lock") = Arc::new(more);
         }
@@ -597,6 +585,30 @@ impl Judge {
         {
             let followed = self.drives().following(map.insert(newer), &self.cluster);
             *self.drives.lock().expect("nothing panics under this lock") = Arc::new(followed);
+        }
+    }
+
+    fn advanced(&self) -> std::sync::MutexGuard<'_, State> {
+        let status = self.status();
+        let mut committed: BTreeMap<GroupId, u64> = BTreeMap::new();
+        for replica in &status {
+            let known = committed.entry(replica.group).or_default();
+            *known = (*known).max(replica.committed);
+        }
+        let mut guard = self.state.lock().expect("nothing panics under this lock");
+        let State { logs, slots, spoiled, claims, volumes, time, found, missing, too_old, map, .. } = &mut *guard;
+        // A replica on a new drive can hold entries by the time that the root group's log tells of that drive. So its log is read in the
+        // same look, before the replica's claims are compared with it.
+        loop {
+            let (applied, known) = (logs.root().applied(), self.drives());
+            found.extend(logs.advance(&known, &committed, time.follow_clocks(&self.cluster)));
+            if logs.take_root_restored() {
+                *time = time::ClusterTime::default();
+            }
+            self.follow_drives(logs, applied, map);
+            if self.drives().iter().all(|(id, _)| known.get(id).is_some()) {
+                break;
+            }
         }
         claims.note(side::elapsed_ns(), &status);
         claims.judge(&status, logs);
