@@ -376,9 +376,11 @@ async fn steady_leaders(mut small_limits: BTreeSet<String>, splits: Option<Split
     side::shrink_limits(steady(&small_limits));
 }
 
-/// The limits that stay small after the faults.
+/// The limits that stay small after the faults. The scarce queues of a Raft leader do not: they overload it on purpose, and the phases
+/// that follow demand an answer to every request.
 fn steady(small_limits: &BTreeSet<String>) -> BTreeSet<String> {
-    small_limits.iter().filter(|name| !["large-state", SPLIT_LIMIT, LOAD_LIMIT].contains(&name.as_str())).cloned().collect()
+    let lifted = ["large-state", SPLIT_LIMIT, LOAD_LIMIT, "scarce-proposals", "scarce-reads"];
+    small_limits.iter().filter(|name| !lifted.contains(&name.as_str())).cloned().collect()
 }
 
 /// If faults have left a run without the split that it must make, splits may begin again until one is made.
