@@ -10,6 +10,7 @@ use super::oracle::{DrawnRule, KeyVerdict, SeenLink, versions};
 use super::site::{BUCKET, Finding, require, with_body};
 use super::stage::{RemoteKind, Stage};
 use crate::cluster::backup::wipe;
+use control::DivergedReplica;
 use jepsen_like::s3::{Request, iso_date};
 use jepsen_like::violation::Violation;
 use node::backup::{self, Backup, BackupRequest};
@@ -262,7 +263,10 @@ impl History {
         let confirm = |operator: Operator| async move {
             operator.placement().confirm_permissions(soon()).await?;
             let review = operator.inventory(soon()).await?.review_losses().await?;
-            Ok::<(), Failure>(operator.confirm_losses(&review, soon()).await?)
+            operator.confirm_losses(&review, soon()).await?;
+            // A metadata copy that is newer than the backup holds changes that the restore has given up.
+            let copies = Vec::from_iter(operator.diverged_replicas(soon()).await?.into_iter().filter(DivergedReplica::is_copy));
+            Ok::<(), Failure>(operator.confirm_diverged_replicas(&copies, soon()).await?)
         };
         source.operate("`group confirm`", confirm).await?;
         match lost {
