@@ -91,14 +91,20 @@ impl LifeTrial {
         if status.to_string().contains("keepstone clock accept") {
             let accepted = placement.accept_clock(&clocks, now() + ANSWER_WAIT).await;
             tracing::info!(?accepted, "the owner accepts the clock");
+            // An acceptance that fails may have taken effect. If it has not, the status advises it again.
+            self.has_accepted = true;
         } else if let (Some(shown_ms), None) = (clocks.clocks_ms, clocks.doubt) {
             let lag = Duration::from_millis(shown_ms.saturating_sub(clocks.reached_ms));
-            self.catching_up = Some(Due::of_lag(self.true_ms(), lag));
+            // A store without locks and lifecycle rules asks for no acceptance yet, and crosses so long a gap only by running.
+            if self.has_accepted || lag <= STOP_MAX {
+                self.catching_up = Some(Due::of_lag(self.true_ms(), lag));
+            }
         }
     }
 
     pub(super) fn upset_time(&mut self) {
         self.is_time_upset = true;
+        self.has_accepted = false;
         self.catching_up = None;
     }
 
