@@ -357,7 +357,7 @@ impl SlotRepairer {
             is_in_doubt |= lost.extract_if(.., |blob| !is_restorable(blob, 0)).count() > 0;
             if !lost.is_empty() {
                 // `volume` may come from the cache. A slot that has moved away lacks every blob that was written since, and that is no damage.
-                if self.has_moved(at, place(volume, at.slot)).await {
+                if !is_damaged && self.has_moved(at, place(volume, at.slot)).await {
                     return Err("its volume is being changed".to_owned());
                 }
                 probe!("repair: a shard was missed");
