@@ -75,8 +75,6 @@ struct LifeTrial {
     fast_reading_ms: u64,
     /// The clock was wrong or a stop was too long, and cluster time has not had to catch up yet.
     is_time_upset: bool,
-    /// The owner has accepted the clock since the upset.
-    has_accepted: bool,
     /// Since the upset, the status has shown no doubt about the right clock. The owner accepts nothing from then on.
     catching_up: Option<Due>,
     /// A drive fails now.
@@ -133,7 +131,6 @@ impl LifeTrial {
             early_ms: 0,
             fast_reading_ms: 0,
             is_time_upset: false,
-            has_accepted: false,
             catching_up: None,
             is_drive_failing: false,
             healing: None,

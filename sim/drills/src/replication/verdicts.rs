@@ -9,6 +9,7 @@ use super::link::{self, FULL_RULE, link_of, soon};
 use super::oracle::{DrawnRule, KeyVerdict, SeenLink, versions};
 use super::site::{BUCKET, Finding, require, with_body};
 use super::stage::{RemoteKind, Stage};
+use crate::COPY_AHEAD_PROBE;
 use crate::cluster::backup::wipe;
 use control::DivergedReplica;
 use jepsen_like::s3::{Request, iso_date};
@@ -47,6 +48,7 @@ struct History {
     erased: [BTreeSet<(String, String)>; 2],
     /// The source was restored, or has been without a link.
     has_forgotten: bool,
+    has_restored: bool,
     is_paused: bool,
     is_in_outage: bool,
     /// The furthest that the source's clocks have been ahead of the operator's.
@@ -80,8 +82,9 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
         is_in_outage: false,
         ahead_ms_max: 0,
         importer: None,
+        has_restored: false,
     };
-    Vec::from_iter(history.go_through().await.err())
+    Vec::from_iter(history.go_through().await.and_then(|()| history.demand_no_copy_ahead()).err())
 }
 
 impl History {
@@ -229,11 +232,19 @@ impl History {
         self.stage.sites[SOURCE].operate("`backup create`", create).await
     }
 
+    /// Only a restore sets the metadata back behind its copy.
+    fn demand_no_copy_ahead(&self) -> Finding {
+        let is_fair = self.has_restored || !side::probes().contains_key(COPY_AHEAD_PROBE);
+        require("set-aside-for-a-reason", is_fair, || "a metadata copy counts as ahead, and nothing was restored".to_owned())
+    }
+
     /// Of the group `lost`, or of all.
     async fn restore(&mut self, lost: Option<GroupId>) -> Finding {
         let (Some((medium, rule)), source) = (self.backup.clone(), &self.stage.sites[SOURCE]) else { return Ok(()) };
         // One partition would take the rules of a stranded link from the root group, and the other would not.
         let lost = lost.filter(|_| self.shown == self.obeyed);
+        self.demand_no_copy_ahead()?;
+        self.has_restored = true;
         tracing::info!(?lost, "restore");
         let cluster = source.cluster.clone();
         let lose = move |_: Operator| {

@@ -43,6 +43,8 @@ impl LifeTrial {
             }
             Chore::Delete { percent } => self.delete_large(percent).await,
             Chore::Prune { percent } => self.prune(percent).await,
+            // A store that is over 30 days behind asks for its acceptance only once it has a rule.
+            Chore::Logs if self.is_time_upset && self.catching_up.is_none() && self.clock_offset_ms == 0 => self.create_bucket(LOGS).await,
             // While cluster time is ahead, new retentions and ages rightly last longer than the ledger would know.
             Chore::Logs | Chore::Lock { .. } if self.is_time_upset => Ok(()),
             Chore::Logs => self.write_logs().await,

@@ -1,5 +1,6 @@
 //! What goes wrong in some lives: rot, a failing drive or a wrong clock. The owner mends the cause, and leaves the rest to the store.
 
+use super::chores::{LOGS, VAULT};
 use super::due::Due;
 use super::life::{DAY, MINUTE, Run, Trouble};
 use super::{HONEST, Judged, LifeTrial, STOP_MAX, is_passing, require};
@@ -91,12 +92,10 @@ impl LifeTrial {
         if status.to_string().contains("keepstone clock accept") {
             let accepted = placement.accept_clock(&clocks, now() + ANSWER_WAIT).await;
             tracing::info!(?accepted, "the owner accepts the clock");
-            // An acceptance that fails may have taken effect. If it has not, the status advises it again.
-            self.has_accepted = true;
         } else if let (Some(shown_ms), None) = (clocks.clocks_ms, clocks.doubt) {
             let lag = Duration::from_millis(shown_ms.saturating_sub(clocks.reached_ms));
             // A store without locks and lifecycle rules asks for no acceptance yet, and crosses so long a gap only by running.
-            if self.has_accepted || lag <= STOP_MAX {
+            if self.buckets.contains(LOGS) || self.buckets.contains(VAULT) || lag <= STOP_MAX {
                 self.catching_up = Some(Due::of_lag(self.true_ms(), lag));
             }
         }
@@ -104,7 +103,6 @@ impl LifeTrial {
 
     pub(super) fn upset_time(&mut self) {
         self.is_time_upset = true;
-        self.has_accepted = false;
         self.catching_up = None;
     }
 
