@@ -124,7 +124,7 @@ spec:
             - {name: ZONE, value: "a"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: S3_SETTINGS, value: ""}
-          image: "registry.example.com/keepstone:0.4.0"
+          image: "registry.example.com/keepstone:0.5.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -143,7 +143,7 @@ spec:
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, timeoutSeconds: 5}
-          image: "registry.example.com/keepstone:0.4.0"
+          image: "registry.example.com/keepstone:0.5.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -202,7 +202,7 @@ spec:
             - {name: ZONE, value: "b"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: S3_SETTINGS, value: ""}
-          image: "registry.example.com/keepstone:0.4.0"
+          image: "registry.example.com/keepstone:0.5.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -221,7 +221,7 @@ spec:
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, timeoutSeconds: 5}
-          image: "registry.example.com/keepstone:0.4.0"
+          image: "registry.example.com/keepstone:0.5.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -280,7 +280,7 @@ spec:
             - {name: ZONE, value: "c"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: S3_SETTINGS, value: ""}
-          image: "registry.example.com/keepstone:0.4.0"
+          image: "registry.example.com/keepstone:0.5.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -299,7 +299,7 @@ spec:
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, timeoutSeconds: 5}
-          image: "registry.example.com/keepstone:0.4.0"
+          image: "registry.example.com/keepstone:0.5.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}

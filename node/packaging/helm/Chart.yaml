@@ -2,4 +2,4 @@ apiVersion: v2
 name: keepstone
 description: An S3-compatible object store, on one node or over three or more zones
 type: application
-version: 0.4.0
+version: 0.5.0

@@ -3,7 +3,7 @@
 #   helm template keepstone helm > kubernetes.yaml
 
 # The default target of node/packaging/Containerfile, not `server`.
-image: registry.example.com/keepstone:0.4.0
+image: registry.example.com/keepstone:0.5.0
 # Names of Secrets.
 imagePullSecrets: []
 
