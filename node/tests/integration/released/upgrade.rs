@@ -175,14 +175,23 @@ mod slow {
         Some((binary, level?))
     }
 
-    fn start_load(machines: &Machines) -> Arc<Mutex<Ledger>> {
+    /// The load goes on while the ledger lives.
+    fn start_load(clients: [Client; 3]) -> Arc<Mutex<Ledger>> {
         let ledger = Arc::<Mutex<Ledger>>::default();
         let loaded = Arc::downgrade(&ledger);
-        let clients = FOUNDERS.map(|name| machines.client(name));
         block_on(clients[0].create_bucket(BUCKET)).unwrap();
         clients.iter().for_each(|client| eventually(|| block_on(put(client, client, 0)).map_err(|error| error.to_string())));
         std::thread::spawn(move || block_on(load(clients, loaded)));
         ledger
+    }
+
+    /// Restarts node `id` of `SIX` with `binary`, once the cluster can do without it.
+    fn restart(machines: &mut Machines, ledger: &Mutex<Ledger>, id: usize, binary: &str) {
+        let name = SIX[id - 1];
+        machines.until(name, &format!("keepstone node ok-to-stop {id}"), "ok to stop");
+        machines.stop(name, "TERM");
+        machines.serve(name, &format!("{binary} node {CONFIG}"));
+        await_pairs(ledger, 9);
     }
 
     /// Founds a cluster with the earlier binary, and upgrades it as `docs/operating/upgrade.md` says. The load goes on while the ledger
@@ -190,7 +199,7 @@ mod slow {
     fn upgrade_under_load(drives: u16, scheme: &str) -> Option<(Machines, Arc<Mutex<Ledger>>)> {
         let old = earlier_binary(scheme)?;
         let mut machines = found(&old, &FOUNDERS, drives, scheme);
-        let ledger = start_load(&machines);
+        let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
         let level = format!("\nlevel {}\n", control::level::LEVEL);
         let version = machines.run("a1", &format!("{old} --version"));
         // `None` below level 8, which brought splits.
@@ -248,18 +257,24 @@ mod slow {
     }
 
     #[test]
+    fn three_nodes_go_back_from_a_rolling_upgrade() {
+        let Some((old, old_level)) = binary_to_go_back_to("three nodes") else { return };
+        let mut machines = found(&old, &FOUNDERS, 2, "rs(4,2)");
+        let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
+        for binary in [if old_level == 9 { HELD } else { "keepstone" }, &old] {
+            (1..=3).for_each(|id| restart(&mut machines, &ledger, id, binary));
+            machines.until("a1", &format!("{binary} status {CONFIG}"), "all is well");
+            assert_kept(&machines.client("b1"), &ledger);
+        }
+        await_pairs(&ledger, 9);
+    }
+
+    #[test]
     fn six_nodes_go_back_from_a_rolling_upgrade() {
         let Some((old, old_level)) = binary_to_go_back_to("six nodes") else { return };
         let must_hold = old_level == 9;
         let mut machines = found(&old, &SIX, 1, "replicas(3)");
-        let ledger = start_load(&machines);
-        let restart = |machines: &mut Machines, id: usize, binary: &str| {
-            let name = SIX[id - 1];
-            machines.until(name, &format!("keepstone node ok-to-stop {id}"), "ok to stop");
-            machines.stop(name, "TERM");
-            machines.serve(name, &format!("{binary} node {CONFIG}"));
-            await_pairs(&ledger, 9);
-        };
+        let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
         let webhook = Webhook::start(200);
         std::fs::write(machines.path("a1", "etc/keepstone/store.toml"), DECLARATION.replace("URL", &webhook.url)).unwrap();
         let apply = format!("env APP_SECRET=a-long-enough-secret keepstone apply /etc/keepstone/store.toml {CONFIG}");
@@ -267,11 +282,11 @@ mod slow {
         if must_hold {
             machines.refuses("a1", &apply, "upgrade one first");
         }
-        restart(&mut machines, 6, if must_hold { HELD } else { "keepstone" });
+        restart(&mut machines, &ledger, 6, if must_hold { HELD } else { "keepstone" });
         // The refusal has made none of them, and the one new node is found.
         machines.until("a1", &format!("{apply} --dry-run"), "this makes 4 changes");
         machines.run("a1", &apply);
-        (1..=5).for_each(|id| restart(&mut machines, id, "keepstone"));
+        (1..=5).for_each(|id| restart(&mut machines, &ledger, id, "keepstone"));
         machines.run("a1", "keepstone partition split 1 --wait 3m");
 
         if must_hold {
@@ -285,11 +300,11 @@ mod slow {
             }
         }
 
-        (1..=6).for_each(|id| restart(&mut machines, id, &old));
+        (1..=6).for_each(|id| restart(&mut machines, &ledger, id, &old));
         machines.until("a1", &format!("{old} status {CONFIG}"), "all is well");
         assert_kept(&machines.client("c2"), &ledger);
 
-        (1..=6).for_each(|id| restart(&mut machines, id, "keepstone"));
+        (1..=6).for_each(|id| restart(&mut machines, &ledger, id, "keepstone"));
         machines.until("a1", "keepstone status", &format!("\nlevel {}\n", control::level::LEVEL));
         assert_kept(&machines.client("a1"), &ledger);
     }
@@ -306,7 +321,7 @@ mod slow {
         for (lives, is_restored) in [(vec![earlier, trial, earlier, upgraded], false), (vec![trial, earlier], true)] {
             let mut machines = Machines::new();
             let port = machines.port("a1") + 1;
-            let ledger = Mutex::<Ledger>::default();
+            let mut ledger = Arc::<Mutex<Ledger>>::default();
             for ((binary, status), life) in lives.into_iter().zip(0_u64..) {
                 // `Machines` adds the ports only to a line that begins with today's binary.
                 let ports = if binary == "keepstone" { String::new() } else { format!("--listen {port} --metrics off") };
@@ -315,8 +330,11 @@ mod slow {
                 std::thread::sleep(SEVERAL_TRIES);
                 machines.until("a1", &format!("{binary} status --data /data"), status);
                 let client = Client::new(([127, 0, 0, 1], port).into(), Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1");
-                if life == 0 {
-                    block_on(client.create_bucket(BUCKET)).unwrap();
+                // A restore would lose what a load writes after the backup, so only the first store has one.
+                match (life, is_restored) {
+                    (0, true) => block_on(client.create_bucket(BUCKET)).unwrap(),
+                    (0, false) => ledger = start_load([(); 3].map(|()| client.clone())),
+                    _ => {}
                 }
                 for number in 4 * life..4 * (life + 1) {
                     eventually(|| block_on(put(&client, &client, number)).map_err(|error| error.to_string()));
@@ -333,6 +351,9 @@ mod slow {
                         lose_metadata_and_restore(&mut machines, &up);
                         machines.until("a1", "keepstone status --data /data", status);
                     }
+                }
+                if !is_restored {
+                    await_pairs(&ledger, 9);
                 }
                 machines.stop("a1", "KILL");
             }
