@@ -225,8 +225,8 @@ async fn due_search(bench: &mut Bench) -> Verdict {
         if fails || restarts {
             (drive, slot) = bench.restart().await?;
         }
-        // Six passes stand for an hour.
-        let _ = timeout(Duration::from_secs(6 * 30), drive.keep_indexes()).await;
+        // Six pauses between passes stand for an hour, and the pass after them is the hourly one.
+        let _ = timeout(Duration::from_secs(7 * 30), drive.keep_indexes()).await;
         same("whether the hourly pass reclaims them", is_reclaimed(bench), true)?;
     }
     bench.compare(&slot).await
