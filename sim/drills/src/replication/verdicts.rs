@@ -245,6 +245,8 @@ impl History {
         let lost = lost.filter(|_| self.shown == self.obeyed);
         self.demand_no_copy_ahead()?;
         self.has_restored = true;
+        let copies_found_ahead = || side::probes().get(COPY_AHEAD_PROBE).copied();
+        let mut copies_known = copies_found_ahead();
         tracing::info!(?lost, "restore");
         let cluster = source.cluster.clone();
         let lose = move |_: Operator| {
@@ -279,7 +281,15 @@ impl History {
             let copies = Vec::from_iter(operator.diverged_replicas(soon()).await?.into_iter().filter(DivergedReplica::is_copy));
             Ok::<(), Failure>(operator.confirm_diverged_replicas(&copies, soon()).await?)
         };
-        source.operate("`group confirm`", confirm).await?;
+        loop {
+            source.operate("`group confirm`", confirm).await?;
+            // Gateways hear of the confirmation.
+            sleep(Duration::from_secs(20)).await;
+            // A node may compare its copy only after the confirmation. Replication then waits until that copy is given up too.
+            if std::mem::replace(&mut copies_known, copies_found_ahead()) == copies_known {
+                break;
+            }
+        }
         match lost {
             None => (self.shown, self.obeyed) = (rule, rule),
             Some(ROOT) => self.shown = rule,
@@ -287,8 +297,6 @@ impl History {
         }
         self.is_paused |= lost != Some(ROOT);
         self.has_forgotten |= lost != Some(ROOT);
-        // Gateways hear of the confirmation.
-        sleep(Duration::from_secs(20)).await;
         if self.random.random() { self.set_paused(false).await } else { Ok(()) }
     }
 
