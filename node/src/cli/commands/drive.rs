@@ -8,6 +8,9 @@ use crate::cli::startup::data_folder::layout::is_on_empty_disk;
 use crate::cli::startup::node_folders::{NodeFolders, resolved};
 use crate::cli::waiting::RequestWatch;
 use clap::Subcommand;
+use control::Membership;
+use drive::Inspection;
+use node::map_note::{MAP, MapNote};
 use node::replacement::{LEFT, LOST, REFUSED, is_begun, print};
 use node_local::drives::REPLICAS_CREATED_FILE;
 use protocol::DriveId;
@@ -23,6 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A node that has begun a replacement waits 10 s for the root group, and then formats the folder.
 const BEGUN_WAIT: Duration = Duration::from_secs(15);
 const CONTINUES: &str = "the drive is replaced, but the rebuild is not complete; it continues in the background";
+const REMOVED: &str =
+    "the new drive was removed from the cluster before its rebuild ended. `keepstone status` shows what is left to rebuild";
 /// What [`awaits_use`] means for a command that has waited long enough.
 pub const AWAITS_USE: &str = "the drive is formatted and in the map, but its node does not use it yet. If its file system is full, free space there; the node's log shows other causes";
 /// Created by the file system; it does not count as content.
@@ -129,7 +134,19 @@ fn left_to_rebuild(folder: &Path, device: u64) -> Result<Option<String>, String>
         let folder = folder.display();
         return Err(format!("{folder} holds neither the request nor the new drive. Is its disk still mounted? See `keepstone status`"));
     }
+    // No node updates the note of a removed drive, so the wait would never end.
+    if left.as_ref().is_some_and(|left| !left.starts_with(LOST)) && is_removed(folder) {
+        return Err(format!("{}: {REMOVED}", folder.display()));
+    }
     Ok(left)
+}
+
+/// Whether the drive in `folder` has left the cluster. Its node notes that on the drive before it lets go of it.
+fn is_removed(folder: &Path) -> bool {
+    let inspection = runtime::disk::read_only::open_folder(folder).and_then(|disk| drive::inspect(&disk));
+    let Ok(Inspection::Formatted(identity)) = inspection else { return false };
+    let note = fs::read(folder.join(MAP.name())).ok().and_then(|content| MapNote::decode(&content));
+    note.is_some_and(|note| note.map.drives.get(&identity.drive).is_some_and(|drive| drive.state == Membership::Removed))
 }
 
 pub fn has_superblock(folder: &Path) -> bool {
@@ -247,6 +264,8 @@ fn told(path: &Path, error: &std::io::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use control::{Bootstrap, LiveMap};
+    use protocol::{ClusterId, ClusterMap, DriveState, NodeId, Scheme};
 
     #[test]
     fn progress_and_its_warning_are_printed_when_they_change() {
@@ -285,5 +304,27 @@ mod tests {
         assert_eq!(left_to_rebuild(folder, device), Ok(Some("3 volumes".to_owned())));
         fs::write(folder.join(LEFT), [0xff]).unwrap();
         assert!(left_to_rebuild(folder, device).is_err(), "an unreadable note");
+    }
+
+    #[test]
+    fn the_wait_for_a_rebuild_ends_when_the_new_drive_is_removed() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
+        let (cluster, id) = (ClusterId(5), DriveId(65_536));
+        drive::format(&runtime::disk::open_folder(folder).unwrap(), cluster, id).unwrap();
+        fs::write(folder.join(LEFT), "3 volumes").unwrap();
+        let drives = [id, DriveId(65_537)].map(|id| protocol::Drive { id, state: DriveState::In, weight: 100, label: "d".into() });
+        let address = ([127, 0, 0, 1], 1).into();
+        let node = protocol::Node { id: NodeId(1), zone: "a".into(), rack: "r".into(), address, drives: drives.into() };
+        let (map, scheme) = (ClusterMap { cluster, version: 1, nodes: vec![node] }, Scheme::Replicas { n: 1 });
+        let founding = Bootstrap { map, partitions: Vec::new(), scheme, best_effort: true, region: "r".into() };
+        let mut note = MapNote { map: LiveMap::founded(&founding, &[], &[]), founding };
+        let mut left_after_removing = |drive: DriveId| {
+            note.map.drives.get_mut(&drive).unwrap().state = Membership::Removed;
+            MAP.keep_blocking(&runtime::disk::open_folder(folder).unwrap(), &note).unwrap();
+            left_to_rebuild(folder, fs::metadata(folder).unwrap().dev())
+        };
+        assert_eq!(left_after_removing(DriveId(65_537)), Ok(Some("3 volumes".to_owned())));
+        assert!(left_after_removing(id).is_err_and(|error| error.contains(REMOVED)));
     }
 }
