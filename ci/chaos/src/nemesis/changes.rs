@@ -121,7 +121,10 @@ impl Administrator<'_> {
         let staying: Vec<usize> = cluster.members().keys().copied().filter(|node| !leaving.contains(node)).collect();
         let line = self.line("remove", hardware)?;
         let removed = self.repeat(&staying, &line, |node| self.note_remainder(node, &line))?;
-        if removed["safe_to_wipe"] != true {
+        // A drive that was given up is never called safe, nor is its machine. All other drives of that machine must be.
+        let given_up = self.nemesis.log().given_up.iter().filter(|place| leaving.contains(&place.node)).count();
+        let not_safe = removed["drives"].as_array().into_iter().flatten().filter(|drive| drive["safe_to_wipe"] != true).count();
+        if removed["safe_to_wipe"] != true && !(1..=given_up).contains(&not_safe) {
             return Err(format!("it is not called safe to wipe: {removed}").into());
         }
         for (node, drive) in hardware.drives(shape) {

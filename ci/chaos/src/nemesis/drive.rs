@@ -141,12 +141,14 @@ fn replace(strike: &Strike, place: DriveAddress, random: &mut ChaCha12Rng) -> Re
         Ok(())
     })?;
     let folder = strike.cluster.drive_folder(place);
+    strike.nemesis.log().given_up.push(place);
     // Another fault may take the new drive away for good, and no node can use it then.
     command(strike, place.node, &["drive", "replace", &folder.to_string_lossy()], "new-drive-taken", || drive.has_failed())
 }
 
 fn declare_lost(strike: &Strike, place: DriveAddress) -> Result<()> {
     let number = strike.cluster.drive_id(place).ok_or("the drive is not in use")?;
+    strike.nemesis.log().given_up.push(place);
     command(strike, place.node, &["group", "replace", "--config", "node.toml", "--drive", &number.to_string()], "drive-given-up", || false)
 }
 

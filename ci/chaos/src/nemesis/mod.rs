@@ -35,6 +35,8 @@ pub struct FaultLog {
     pub damaged: BTreeSet<DriveAddress>,
     /// Each drive once for every fault that has struck it.
     pub struck: Vec<DriveAddress>,
+    /// Each drive once for every time that the operator has replaced it or declared it lost.
+    pub given_up: Vec<DriveAddress>,
     /// Commands of the operator that did not work.
     pub violations: Vec<Violation>,
 }
