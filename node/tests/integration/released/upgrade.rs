@@ -259,7 +259,7 @@ mod slow {
     #[test]
     fn three_nodes_go_back_from_a_rolling_upgrade() {
         let Some((old, old_level)) = binary_to_go_back_to("three nodes") else { return };
-        let mut machines = found(&old, &FOUNDERS, 2, "rs(4,2)");
+        let mut machines = found(&old, &FOUNDERS, 3, "rs(3,3)");
         let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
         for binary in [if old_level == 9 { HELD } else { "keepstone" }, &old] {
             (1..=3).for_each(|id| restart(&mut machines, &ledger, id, binary));
