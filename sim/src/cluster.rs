@@ -76,6 +76,8 @@ struct MachineState {
     running: Weak<Node>,
     /// How often a node began to start on it.
     starts: u64,
+    /// The number of the last start after which the node began to shut down.
+    shut_down_start: Option<u64>,
     /// Tells it to end in order.
     stop: Arc<Notify>,
     /// For how long it then serves on while it is unready.
@@ -306,6 +308,12 @@ impl Cluster {
         lock(&self.seats[index]).starts
     }
 
+    /// Whether a node is ending in order. It may still answer, although [`Cluster::node`] no longer shows it.
+    pub fn is_shutting_down(&self, index: usize) -> bool {
+        let seat = lock(&self.seats[index]);
+        seat.shut_down_start == Some(seat.starts) && !self.machines[index].is_dead()
+    }
+
     /// Tell a node to end in order. Its machine is dead when it has.
     pub fn stop(&self, index: usize) {
         self.stop_after(index, Duration::ZERO);
@@ -522,6 +530,8 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
             let delay = lock(&seat).stop_delay;
             node.finish_requests(delay, STOP_WAIT).await;
             if let Some(node) = Arc::into_inner(node) {
+                let start = lock(&seat).starts;
+                lock(&seat).shut_down_start = Some(start);
                 node.shut_down().await;
             }
         }

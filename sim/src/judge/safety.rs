@@ -43,11 +43,13 @@ impl<'a> StatusAudit<'a> {
         let judge = self.judge;
         let lives = || (0..judge.cluster.machines.len()).map(|index| judge.cluster.starts(index)).sum::<u64>();
         let lives_before = lives();
+        // The replicas of such a node look as if they did not run, while they still answer.
+        let is_blind = (0..judge.cluster.machines.len()).any(|index| judge.cluster.is_shutting_down(index));
         let earlier = std::mem::replace(&mut self.earlier, judge.missing_parts());
         let cluster = judge.cluster.clone();
         let status = self.machine.spawn(async move { cluster.following_operator().brief_overview(&[], now() + ANSWER).await.json() }).await;
         let problems = problems(&serde_json::from_str(&status).expect("`status --json` prints JSON"));
-        if problems.keys().all(|code| OF_CLOCKS.contains(&code.as_str())) && lives() == lives_before {
+        if problems.keys().all(|code| OF_CLOCKS.contains(&code.as_str())) && lives() == lives_before && !is_blind {
             crate::armed::note("safe-as-said");
             let missing = judge.missing_parts().into_iter().find(|(part, _)| earlier.contains_key(part) && self.earlier.contains_key(part));
             let text = missing.map(|((name, _), why)| format!("the status is well, and {name} lacks its part on {why}"));
