@@ -622,7 +622,10 @@ fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> settings::Gatewa
         bytes_max: knobs.gateway_bytes_max,
         connections_max: knobs.connections_max,
         domains: vec![DOMAIN.to_string()],
-        trusted_proxies: access::Network::parse(&Outsider::Clients.address().to_string()).into_iter().collect(),
+        trusted_proxies: [Outsider::Clients, Outsider::Balancer]
+            .iter()
+            .filter_map(|proxy| access::Network::parse(&proxy.address().to_string()))
+            .collect(),
         inline_bytes_max: knobs.inline_bytes_max,
         // Small, so that small objects have several blobs.
         blob_bytes: knobs.blob_bytes,
