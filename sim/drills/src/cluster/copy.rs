@@ -11,7 +11,7 @@
 mod rollback;
 
 use super::backup::{repeated, soon, wipe};
-use super::{BUCKET, PATIENCE, Store, on_own_machine, until, until_done};
+use super::{BUCKET, PATIENCE, Store, on_own_machine, until, until_done, until_within};
 use crate::{Verdict, demand, done, same};
 use jepsen_like::s3::Content;
 use node::adoption::Adoption;
@@ -40,6 +40,8 @@ const STORES: [(usize, usize, Scheme, Scheme); 3] = [
 /// In one run, spread evenly over the operations of a renewal.
 const POWER_CUTS: u64 = 8;
 const PAUSE: Duration = Duration::from_secs(5);
+/// The root leader's longest pause between two rounds. It follows a round that found no room for a copy.
+const ROUND_PAUSE_MAX: Duration = Duration::from_secs(3600);
 
 struct CopyTrial {
     store: Store,
@@ -232,7 +234,9 @@ impl CopyTrial {
         same("the copies on drives that ran low", self.files(), Vec::new())?;
         self.renew().await?;
         done("turning copies off", operator.set_metadata_copy(false).await)?;
-        until(|| Ok(self.files().pop().map(|file| format!("copies are off, and there is {file}")))).await
+        // The command would now run a round itself. Here the leader's next one must delete them, as on a drive that was away.
+        let left = || Ok(self.files().pop().map(|file| format!("copies are off, and there is {file}")));
+        until_within(ROUND_PAUSE_MAX + PATIENCE, left).await
     }
 
     async fn restore(&self) -> Verdict {

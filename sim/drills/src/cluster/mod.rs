@@ -129,9 +129,14 @@ pub async fn served<T, F: Future<Output = Result<T, Error>>>(what: &str, request
 
 /// Waits until `lacks` names nothing.
 pub async fn until(lacks: impl Fn() -> Result<Option<String>, String>) -> Verdict {
-    let deadline = time::now() + PATIENCE;
+    until_within(PATIENCE, lacks).await
+}
+
+/// [`until`], for work that the product may put off for longer than [`PATIENCE`].
+async fn until_within(limit: Duration, lacks: impl Fn() -> Result<Option<String>, String>) -> Verdict {
+    let deadline = time::now() + limit;
     while let Some(what) = lacks()? {
-        demand(time::now() < deadline, || format!("after {PATIENCE:?}, {what}"))?;
+        demand(time::now() < deadline, || format!("after {limit:?}, {what}"))?;
         time::sleep(LOOK_EVERY).await;
     }
     Ok(())
