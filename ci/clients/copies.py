@@ -12,6 +12,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import time
 import traceback
 from collections import Counter
 from collections.abc import Callable
@@ -22,7 +23,7 @@ from random import Random
 # This folder has a file that is named like the package: it is searched last.
 sys.path.append(sys.path.pop(0))
 
-from ledger import KEYS, Ledger, Reading, listed, read
+from ledger import KEYS, Ledger, Reading, Write, listed, read
 from stores import Ceph, Keepstone, Minio, Store, minio_count, until
 
 ROUNDS = 4
@@ -93,15 +94,21 @@ class Replication(History):
     def run(self) -> None:
         # MinIO renames the first of these keys, and refuses the second.
         self.keys += self.random.sample(["/lead", "p//slashes"], self.random.choices([0, 1], [4, 1])[0])
+        self.prepare(writes=4)
+        self.disturb(
+            [self.write, self.change_rule, self.lose_rule, self.outage, self.step_clock, self.tamper, self.lose_metadata], self.check
+        )
+        self.mend()
+
+    def prepare(self, writes: int) -> None:
+        """Creates both buckets and the rule. Up to `writes` writes come before the rule."""
         self.ledger = Ledger(self.random, self.ours, self.bucket, self.keys, True, self.log.append)
         self.other.s3.create_bucket(Bucket=self.bucket, ObjectLockEnabledForBucket=True)
         # What Keepstone cannot know of, or cannot mend by itself.
         self.accidents: set[str] = set()
-        self.write(4)
+        self.write(writes)
         self.ours.must("remote", "add", "far", f"{self.other.url}/{self.bucket}", "--credentials-file", self.other.keys)
         self.set_rule()
-        self.disturb([self.write, self.change_rule, self.lose_rule, self.outage, self.step_clock, self.tamper, self.lose_metadata], self.check)
-        self.mend()
 
     def set_rule(self, status: str = "Enabled", prefix: str = "") -> None:
         rule = {"Status": status, "Priority": 1, "Filter": {"Prefix": prefix}, "Destination": {"Bucket": "arn:aws:s3:::far"}}
@@ -195,10 +202,18 @@ class Replication(History):
         """Keys that MinIO does not keep as they are. Their older versions may be reported too."""
         return [key for key in ("p/docs/a", "/lead", "p//slashes") if key in self.keys and isinstance(self.other, Minio)]
 
+    def unconfirmed(self) -> list[str]:
+        """Keys whose current version at the remote was deleted here by id, perhaps while its copy was on the way.
+
+        Keepstone then never learns the id of the copy. It cannot tell the copy from a write at the remote, so it reports the difference.
+        """
+        served = {key: there and there.number for key, (_, there) in self.current_differences(self.selected).items()}
+        return [write.key for write in self.ledger.removed if not write.was_replicated and (write.key, write.number) in served.items()]
+
     def verify(self, excuses: tuple[str, ...] = ()) -> int:
         code = self.command("replication", "verify", self.bucket, "--bytes")
         current, hidden, older = self.compare()
-        self.judge("verify", code, current + hidden, [*older, *self.accidents, *self.refused(), *excuses])
+        self.judge("verify", code, current + hidden, [*older, *self.unconfirmed(), *self.accidents, *self.refused(), *excuses])
         return code
 
     def check(self) -> None:
@@ -220,8 +235,36 @@ class Replication(History):
         self.command("replication", "resync", self.bucket)
         waited, verified = self.settle(), self.verify()
         has_released = any(line.startswith("legal hold OFF") for line in self.log)
-        if "restore" not in self.accidents and not self.refused() and not has_released:
+        if "restore" not in self.accidents and not self.refused() and not has_released and not self.unconfirmed():
             assert (waited, verified) == (0, 0), "resync did not mend the link"
+
+
+class Overtaken(Replication):
+    """A version is deleted by id while its copy is on the way. `verify` must name the copy, and pass once it is deleted there too."""
+
+    def run(self) -> None:
+        self.keys = ["overtaken"]
+        self.prepare(writes=0)
+        until("a copy that arrives after its original was deleted", self.overtake)
+        self.settle()
+        assert self.verify() == 1 and "only-at-remote" in self.log[-1], "the copy was not reported"
+        for entry in listed(self.other, self.bucket):
+            self.other.s3.delete_object(Bucket=self.bucket, Key=entry["Key"], VersionId=entry["VersionId"])
+        assert self.verify() == 0, "deleting the copy did not mend the link"
+
+    def overtake(self) -> bool:
+        """Freezes the remote, so that the copy waits in its socket. False if Keepstone had not begun to send it in time."""
+        assert self.other.server
+        self.other.server.send_signal(signal.SIGSTOP)
+        try:
+            version = self.ours.s3.put_object(Bucket=self.bucket, Key="overtaken", Body=self.ledger.body(0))["VersionId"]
+            self.ledger.note("put", Write("overtaken", version, self.ledger.count))
+            time.sleep(2)
+            self.ledger.remove()
+        finally:
+            self.other.server.send_signal(signal.SIGCONT)
+        time.sleep(2)
+        return read(self.other, self.bucket, "overtaken") is not None
 
 
 class Import(History):
@@ -342,7 +385,7 @@ def play(kind: type[Replication | Import | Pages | Hidden], seed: int, other: St
 
 
 def main() -> int:
-    kinds = {kind.__name__.lower(): kind for kind in (Replication, Import, Pages, Hidden)}
+    kinds = {kind.__name__.lower(): kind for kind in (Replication, Overtaken, Import, Pages, Hidden)}
     parser = argparse.ArgumentParser(description=__doc__, epilog="It needs boto3, and Debian's radosgw, ceph-mon, ceph-osd and faketime.")
     parser.add_argument("--binary", default=os.environ.get("KEEPSTONE_BINARY", "keepstone"))
     parser.add_argument("--minio", default=f"{os.environ['KEEPSTONE_CONDA']}/bin/minio" if "KEEPSTONE_CONDA" in os.environ else "minio")
@@ -360,7 +403,8 @@ def main() -> int:
         for store in options.stores:
             with Minio(folder / store, program(options.minio)) if store == "minio" else Ceph(folder / store) as other:
                 for kind in map(kinds.__getitem__, options.kinds):
-                    results += [play(kind, seed, other, binary, folder) for seed in options.seeds[: 1 if kind in (Pages, Hidden) else None]]
+                    seeds = options.seeds if kind in (Replication, Import) else options.seeds[:1]
+                    results += [play(kind, seed, other, binary, folder) for seed in seeds]
     return int(not all(results))
 
 

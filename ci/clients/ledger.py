@@ -36,6 +36,8 @@ class Write:
     # None for a delete marker.
     number: int | None
     was_locked: bool = False
+    # When it was deleted by id, the store knew that its remote had a copy. S3 does not tell this of a delete marker.
+    was_replicated: bool = False
 
 
 def read(store: Store, bucket: str, key: str, version: str | None = None) -> Reading | None:
@@ -130,9 +132,11 @@ class Ledger:
 
     def remove(self) -> None:
         if picked := self.pick("delete by id", [write for write in self.writes if not write.was_locked]):
-            self.store.s3.delete_object(**picked[1])
-            self.writes.remove(picked[0])
-            self.removed.append(picked[0])
+            write, where = picked
+            write.was_replicated = bool(write.number) and self.store.s3.head_object(**where).get("ReplicationStatus") == "COMPLETED"
+            self.store.s3.delete_object(**where)
+            self.writes.remove(write)
+            self.removed.append(write)
 
     def tag(self) -> None:
         if picked := self.pick("tag", self.objects()):
