@@ -90,10 +90,11 @@ mod slow {
         run(&zones, "class set STANDARD rs(2,1) --media hdd --weaken --wait 1", false, "The work goes on");
         let status = until_it_says(&zones, &["status"], "1.7 MiB left; waiting: optional moves are paused").stdout;
         assert!(!status.contains("outages"), "{status}");
-        run(&zones, "balance resume", true, "on");
+        // The crash comes before the moves resume. One that cuts a move leaves an orphan blob, which keeps its volume for a day.
         (1..=3).for_each(|node| zones.kill(node));
         (1..=3).for_each(|node| zones.start(node));
         (1..=3).for_each(|node| zones.serves(node));
+        run(&zones, "balance resume", true, "on");
         run(&zones, "class set STANDARD rs(2,1) --wait 180 --json", true, r#""reencoded":true"#);
         // The old copies are still on the drives, and count no more.
         run(&zones, "class set STANDARD rs(2,1) --dry-run", true, "nothing to re-encode");
