@@ -207,7 +207,10 @@ class Replication(History):
 
         Keepstone then never learns the id of the copy. It cannot tell the copy from a write at the remote, so it reports the difference.
         """
-        served = {key: there and there.number for key, (_, there) in self.current_differences(self.selected).items()}
+        markers = {entry["Key"] for entry in listed(self.other, self.bucket, ("DeleteMarkers",)) if entry["IsLatest"]}
+        pairs = self.current_differences(self.selected)
+        # A key that the remote merely lacks is no copy of a delete marker.
+        served = {key: there and there.number for key, (_, there) in pairs.items() if there or key in markers}
         return [write.key for write in self.ledger.removed if not write.was_replicated and (write.key, write.number) in served.items()]
 
     def verify(self, excuses: tuple[str, ...] = ()) -> int:
@@ -231,7 +234,10 @@ class Replication(History):
         return [key for key, write in {write.key: write for write in self.ledger.writes}.items() if not write.number and key not in markers]
 
     def mend(self) -> None:
-        """The advised command leads to the exit code 0, unless the remote is newer, has a stronger lock, or cannot keep a key."""
+        """The advised command leads to the exit code 0.
+
+        It cannot if the remote is newer, has a stronger lock, cannot keep a key, or serves an unconfirmed copy.
+        """
         self.command("replication", "resync", self.bucket)
         waited, verified = self.settle(), self.verify()
         has_released = any(line.startswith("legal hold OFF") for line in self.log)
