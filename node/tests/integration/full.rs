@@ -104,7 +104,7 @@ fn content(number: u64) -> Content {
 /// Write until it is answered with `status`; `None`: until it succeeds.
 async fn put_until(client: &Client, key: &str, bytes: u64, status: Option<u16>) {
     // A write gets 507 at the latest three minutes after the store last freed something. After a start, collecting the deleted
-    // objects takes two minutes or more, so the two together can exceed five minutes.
+    // objects can take two minutes, so the two together can exceed five minutes.
     let deadline = Instant::now() + if status.is_some() { 10 * PATIENCE } else { PATIENCE };
     loop {
         let answer = client.put(BUCKET, key, Content::new(7, bytes)).await;
