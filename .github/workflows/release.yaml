@@ -45,6 +45,9 @@ jobs:
         run: test "$(df --output=avail --block-size=1G . | tail -n 1)" -ge 35
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends nftables iproute2 nginx dpkg-dev python3-venv
       - run: rustup toolchain install
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - if: matrix.name == 'test'
         run: cargo install --locked cargo-deny@0.22.3
       - if: matrix.name == 'clients' || matrix.name == 'platforms'

@@ -29,6 +29,9 @@ jobs:
       - name: Make room for the builds
         run: sudo rm -rf /usr/share/dotnet /usr/local/lib/android /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
       - run: rustup toolchain install
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: actions/cache@v5
         with:
           key: cargo-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml', '.github/workflows/test.yaml') }}

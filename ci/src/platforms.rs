@@ -51,7 +51,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     lock.try_lock().map_err(|error| format!("another `cargo ci platforms` seems to run in this checkout: {error}"))?;
     let chosen =
         Vec::from_iter(PLATFORMS.into_iter().filter(|name| options.only.is_empty() || options.only.iter().any(|only| only == name)));
-    let venv = tools::python_environment(folder.join("venv"), &["boto3", "pyyaml", "testcontainers[minio]==4.15.0"])?;
+    let venv = tools::python_environment(folder.join("venv"), &["boto3", "pyyaml", "testcontainers[minio]==4.16.0"])?;
     chosen.iter().try_for_each(|name| install(name, &folder))?;
     let binary = options.binary.map_or_else(|| server::build("dist", "keepstone"), Ok)?;
 
@@ -97,7 +97,7 @@ fn install(name: &str, folder: &Path) -> Result<(), String> {
     match name {
         "test_image" => {
             // Debian 12's podman reports a published port without an address, and Rust's Testcontainers ignores such a port.
-            conda(&["nodejs=24", "podman=5"])?;
+            conda(&["nodejs=26", "podman=5"])?;
             let mut build = Command::new("sh");
             build.args(["-ec", BUILD_MODULES]).arg(workspace::root().join("ci/platforms/modules")).current_dir(folder);
             workspace::must("building the Testcontainers modules", &mut build)

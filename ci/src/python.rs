@@ -9,7 +9,7 @@ use crate::workspace::{self, Flavour};
 const FOLDERS: [&str; 4] = ["book", "hardware", "platforms", "../node/tests/released/make"];
 /// The files of `ci/clients` that have types. They are checked apart, or mypy would take the driver `boto3.py` beside them for the library.
 const CLIENT_FILES: [&str; 3] = ["clients/late-failure.py", "clients/report.py", "clients/samtools.py"];
-const LINTERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.8"];
+const LINTERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.9"];
 /// boto3 and PyYAML come without types.
 const LINTS: [&str; 3] =
     ["ruff format --check", "ruff check", "mypy --strict --ignore-missing-imports --disable-error-code import-untyped"];

@@ -56,7 +56,7 @@ async function row(bucket, upload, done) {
 /** @param {string} bucket @param {Entry} upload */
 async function partSizes(bucket, { key, uploadId }) {
   const sizes = [];
-  for (let after = "0"; after; ) {
+  for (let after = "0"; after;) {
     const page = await s3.result(await s3.request("GET", bucket, { key, uploadId, "part-number-marker": after }));
     sizes.push(...xml.all(page, "Part Size").map((bytes) => Number(bytes.textContent)));
     after = xml.text(page, "IsTruncated") === "true" ? xml.text(page, "NextPartNumberMarker") : "";
