@@ -57,7 +57,7 @@ impl Watch {
             side::watch_events(Box::new(move |ns, kind, bytes| lock(&seen).mark(ns, kind, bytes)));
         }
         task::spawn(async move {
-            for number in 0u64.. {
+            for number in 0..=u64::MAX {
                 if let Some(watching) = &watching {
                     look(&mut lock(watching), &cluster, &shape, began, number);
                 }

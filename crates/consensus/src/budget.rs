@@ -196,7 +196,7 @@ impl Inbox {
     /// Room for `bytes`, if there is some. What is larger than all of it is let through alone.
     pub fn queue(&self, bytes: usize) -> Option<InboxPermit> {
         let with = |queued: usize| (bytes == 0 || queued == 0 || queued + bytes <= self.bytes_max).then_some(queued + bytes);
-        self.queued.fetch_update(Ordering::Relaxed, Ordering::Relaxed, with).ok()?;
+        self.queued.try_update(Ordering::Relaxed, Ordering::Relaxed, with).ok()?;
         let before = self.budget.queued.fetch_add(bytes, Ordering::Relaxed);
         self.budget.note(self.budget.entries.load(Ordering::Relaxed) + before + bytes);
         Some(InboxPermit { budget: self.budget.clone(), queued: self.queued.clone(), bytes })

@@ -127,7 +127,7 @@ impl<B: StorageBackend> SummedStorage<B> {
         if let Entry::Vacant(place) = groups.entry(group) {
             let mut bytes = vec![0; BLOCK_BYTES as usize];
             self.inner.read(offset_of(group), &mut bytes)?;
-            let sums = bytes.chunks_exact(4).map(|sum| u32::from_le_bytes(sum.try_into().expect("four bytes")));
+            let sums = bytes.as_chunks().0.iter().copied().map(u32::from_le_bytes);
             place.insert(Group { sums: sums.collect(), dirty: false });
         }
         Ok(groups)

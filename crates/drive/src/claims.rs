@@ -44,7 +44,7 @@ impl BatchClaim {
             let free = self.space.free.saturating_sub(begun - self.ended_before);
             takes(free, self.space.total, bytes).then_some(begun + bytes)
         };
-        let is_claimed = self.claims.begun.fetch_update(Ordering::SeqCst, Ordering::SeqCst, claim).is_ok();
+        let is_claimed = self.claims.begun.try_update(Ordering::SeqCst, Ordering::SeqCst, claim).is_ok();
         self.bytes += if is_claimed { bytes } else { 0 };
         is_claimed
     }

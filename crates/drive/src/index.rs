@@ -138,7 +138,7 @@ impl Index {
         for block in 0..listing {
             let bytes = index.block(file, 1 + blocks + block)?;
             let left = (blocks + 1) as usize - index.borders.len();
-            index.borders.extend(bytes.chunks_exact(ID_BYTES).take(left.min(IDS)).map(|mut id| get_id(&mut id)));
+            index.borders.extend(bytes.as_chunks::<ID_BYTES>().0.iter().take(left.min(IDS)).map(|id| get_id(&mut id.as_slice())));
         }
         Ok(index)
     }
@@ -218,7 +218,7 @@ impl Index {
                 if page.len() >= limit {
                     break;
                 }
-                for row in self.rows(file, block)?.chunks_exact(ROW_BYTES) {
+                for row in self.rows(file, block)?.as_chunks::<ROW_BYTES>().0 {
                     let (blob, state) = self.decode_row(row)?;
                     if Some(blob) > after {
                         page.push((blob, state));

@@ -19,6 +19,10 @@ pub use encode::encode;
 pub use polynomial::Polynomial;
 pub use stripe::{BLOCK_BYTES, Stripes, block_bytes, shard_bytes, stripe_count, stripes_of};
 
+// Only `benches/` uses it. A development dependency cannot be optional, and would be built for every test.
+#[cfg(feature = "bench")]
+use criterion as _;
+
 /// Why shards do not make a blob.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {

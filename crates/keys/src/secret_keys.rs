@@ -98,7 +98,7 @@ pub fn mac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
 /// Base32 of a multiple of five bytes.
 pub fn letters(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() / 5 * 8);
-    for group in bytes.chunks_exact(5) {
+    for group in bytes.as_chunks::<5>().0 {
         let bits = group.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));
         text.extend((0..8).rev().map(|place| char::from(LETTERS[(bits >> (place * 5) & 31) as usize])));
     }

@@ -35,7 +35,7 @@ impl Element {
         loop {
             match reader.read_event().ok()? {
                 Event::Start(start) if ancestors.len() < DEPTH_MAX && count < ELEMENTS_MAX => {
-                    let name = str::from_utf8(start.local_name().as_ref()).ok()?.to_owned();
+                    let name = start.local_name().as_ref().to_owned();
                     ancestors.push(std::mem::replace(&mut open, Element { name, ..Element::default() }));
                     count += 1;
                 }
@@ -43,11 +43,11 @@ impl Element {
                     let closed = std::mem::replace(&mut open, ancestors.pop()?);
                     open.children.push(closed);
                 }
-                Event::Text(text) => open.text.push_str(str::from_utf8(&text).ok()?),
-                Event::CData(text) => open.text.push_str(str::from_utf8(&text).ok()?),
+                Event::Text(text) => open.text.push_str(&text),
+                Event::CData(text) => open.text.push_str(&text),
                 Event::GeneralRef(reference) => match reference.resolve_char_ref().ok()? {
                     Some(character) => open.text.push(character),
-                    None => open.text.push_str(quick_xml::escape::resolve_xml_entity(str::from_utf8(&reference).ok()?)?),
+                    None => open.text.push_str(quick_xml::escape::resolve_xml_entity(&reference)?),
                 },
                 Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
                 Event::Eof if ancestors.is_empty() && open.children.len() == 1 => return open.children.pop(),
@@ -80,7 +80,7 @@ impl Element {
 
 /// `text` as the content of an element.
 pub fn escape(text: &str) -> String {
-    quick_xml::escape::escape(text).replace('\r', "&#13;")
+    quick_xml::escape::escape(text).into_owned()
 }
 
 #[cfg(test)]

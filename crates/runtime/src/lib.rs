@@ -42,3 +42,7 @@ macro_rules! select {
 
 #[doc(hidden)]
 pub use tokio::select as __select;
+
+// Only `benches/` uses it. A development dependency cannot be optional, and would be built for every test.
+#[cfg(feature = "bench")]
+use criterion as _;

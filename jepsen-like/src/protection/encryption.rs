@@ -182,6 +182,6 @@ impl Form {
 fn body(random: &mut ChaCha12Rng, bytes: usize) -> Bytes {
     let mut body = vec![0; bytes];
     random.fill(&mut body[..]);
-    body.chunks_exact_mut(32).for_each(|row| row[..PLAIN_MARK.len()].copy_from_slice(PLAIN_MARK));
+    body.as_chunks_mut::<32>().0.iter_mut().for_each(|row| row[..PLAIN_MARK.len()].copy_from_slice(PLAIN_MARK));
     body.into()
 }

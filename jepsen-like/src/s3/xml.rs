@@ -28,22 +28,22 @@ impl Element {
                     if open.len() > DEPTH_MAX {
                         return Err(format!("XML nested deeper than {DEPTH_MAX}"));
                     }
-                    open.push(Element { name: name(start.local_name().as_ref()), ..Element::default() });
+                    open.push(Element { name: start.local_name().as_ref().to_owned(), ..Element::default() });
                 }
                 Event::Empty(start) => {
-                    let element = Element { name: name(start.local_name().as_ref()), ..Element::default() };
+                    let element = Element { name: start.local_name().as_ref().to_owned(), ..Element::default() };
                     innermost(&mut open).children.push(element);
                 }
                 Event::End(_) => {
                     let closed = open.pop().expect("the reader checks that ends match starts");
                     open.last_mut().ok_or("XML closes more than it opens")?.children.push(closed);
                 }
-                Event::Text(part) => innermost(&mut open).text.push_str(&part.decode().map_err(|error| error.to_string())?),
-                Event::CData(part) => innermost(&mut open).text.push_str(&part.decode().map_err(|error| error.to_string())?),
+                Event::Text(part) => innermost(&mut open).text.push_str(&part),
+                Event::CData(part) => innermost(&mut open).text.push_str(&part),
                 Event::GeneralRef(reference) => {
                     let character = match reference.resolve_char_ref().map_err(|error| error.to_string())? {
                         Some(character) => character,
-                        None => match reference.decode().map_err(|error| error.to_string())?.as_ref() {
+                        None => match &*reference {
                             "amp" => '&',
                             "lt" => '<',
                             "gt" => '>',
@@ -78,10 +78,6 @@ impl Element {
     pub fn text_of(&self, name: &str) -> &str {
         self.child(name).map_or("", |child| child.text.as_str())
     }
-}
-
-fn name(local: &[u8]) -> String {
-    String::from_utf8_lossy(local).into_owned()
 }
 
 fn innermost(open: &mut [Element]) -> &mut Element {

@@ -47,7 +47,7 @@ pub(crate) async fn forward(
     let at = ObjectAddress { bucket, key: given.get("key"), query: &query };
     let account = request.headers().get(ACCOUNT).map(|named| String::from_utf8_lossy(named.as_bytes()).into_owned());
     let creates_bucket = request.method() == Method::PUT && given.iter().next().is_none();
-    let caller = caller(state, &session, Some(bucket).filter(|_| !creates_bucket), account.as_deref()).await;
+    let caller = caller(state, &session, (!creates_bucket).then_some(bucket), account.as_deref()).await;
     let caller = caller.inspect_err(|fault| attempt.log_refusal(state, &session.author(), fault))?;
     // Access logs show an operator as the account's root, so only the audit log can name it.
     let mut audited = audit_text(request.method(), &at, &given, request.headers())

@@ -110,7 +110,7 @@ impl NodeLoops {
     }
 
     async fn tell_room(&self) {
-        for turn in 1u64.. {
+        for turn in 1..=u64::MAX {
             let room = self.state().room();
             let _ = self.placement.tell_room(room, soon()).await;
             if turn.is_multiple_of(10) {

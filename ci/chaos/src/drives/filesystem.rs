@@ -9,13 +9,13 @@ use super::model::Model;
 use super::names::{Ino, Place, ROOT};
 use super::server::{Operation, Server};
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner, OpenFlags, Owner,
-    RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
-    RequestId, TimeOrNow, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig, LockOwner,
+    Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs,
+    ReplyWrite, Request, RequestId, SecurityContext, SetAttr, WriteFlags,
 };
 use std::ffi::OsStr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 const UNCACHED: Duration = Duration::ZERO;
 const DIRECT: FopenFlags = FopenFlags::FOPEN_DIRECT_IO;
@@ -45,8 +45,8 @@ fn place(folder: INodeNo, name: &OsStr) -> Outcome<Place> {
     Ok((folder.0, name.to_str().ok_or(libc::EILSEQ)?.to_string()))
 }
 
-fn permissions(mode: u32) -> u16 {
-    (mode & 0o7777) as u16
+fn permissions(mode: Mode) -> u16 {
+    mode.bits()
 }
 
 fn attributes(image: &mut Image, ino: Ino) -> Outcome<FileAttr> {
@@ -86,6 +86,12 @@ impl Fuse {
 }
 
 impl Filesystem for Fuse {
+    fn init(&mut self, _: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
+        // With this flag, the kernel may turn the short write of a full drive into EIO, and reorder the pieces of a large write.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
+        Ok(())
+    }
+
     fn interrupt(&self, _: &Request, request: RequestId) -> Result<(), Errno> {
         self.0.interrupt(request.0);
         Ok(())
@@ -108,29 +114,11 @@ impl Filesystem for Fuse {
         answer!(reply, self.0.change(|model| attributes(model.readable()?, ino.0)), |found| reply.attr(&UNCACHED, &found));
     }
 
-    fn setattr(
-        &self,
-        _: &Request,
-        ino: INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        length: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
-        _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
-        _: bool,
-        reply: ReplyAttr,
-    ) {
+    fn setattr(&self, _: &Request, ino: INodeNo, changes: SetAttr, _: Option<FileHandle>, _: bool, reply: ReplyAttr) {
         let changed = self.0.change(|model| {
             let inode = model.writable()?.inode(ino.0)?;
-            inode.permissions = mode.map_or(inode.permissions, permissions);
-            if let Some(length) = length {
+            inode.permissions = changes.mode.map_or(inode.permissions, permissions);
+            if let Some(length) = changes.size {
                 inode.content.resize(length);
             }
             attributes(&mut model.image, ino.0)
@@ -138,12 +126,34 @@ impl Filesystem for Fuse {
         answer!(reply, changed, |changed| reply.attr(&UNCACHED, &changed));
     }
 
-    fn mkdir(&self, _: &Request, folder: INodeNo, name: &OsStr, mode: u32, _: u32, _: Owner, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let made = self.entry(|model| model.writable()?.create(place(folder, name)?, true, permissions(mode)));
         answer!(reply, made, |made| reply.entry_with_ttls(&UNCACHED, &entry_lifetime(folder), &made, Generation(0)));
     }
 
-    fn create(&self, _: &Request, folder: INodeNo, name: &OsStr, mode: u32, _: u32, _: i32, _: bool, _: Owner, reply: ReplyCreate) {
+    fn create(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        _: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyCreate,
+    ) {
         let made = self.entry(|model| model.writable()?.create(place(folder, name)?, false, permissions(mode)));
         let lifetime = entry_lifetime(folder);
         answer!(reply, made, |made| reply.created_with_ttls(&UNCACHED, &lifetime, &made, Generation(0), FileHandle(0), DIRECT));
@@ -214,8 +224,8 @@ impl Filesystem for Fuse {
         });
     }
 
-    fn fallocate(&self, _: &Request, ino: INodeNo, _: FileHandle, offset: u64, count: u64, mode: i32, reply: ReplyEmpty) {
-        self.confirm(reply, |model| match mode {
+    fn fallocate(&self, _: &Request, ino: INodeNo, _: FileHandle, offset: u64, count: u64, mode: FallocateFlags, reply: ReplyEmpty) {
+        self.confirm(reply, |model| match mode.bits() {
             0 => model.allocate(ino.0, offset..offset + count),
             PUNCH => model.writable()?.inode(ino.0).map(|inode| inode.content.punch(offset..offset + count)),
             _ => Err(libc::EOPNOTSUPP),

@@ -77,7 +77,7 @@ async fn scenario(seed: u64) {
     let writing = clients.spawn(async {
         let client = &Client::new(rpc(MACHINES, MACHINES), groups(1, NODES));
         let write = |writer: u64| async move {
-            for number in 0.. {
+            for number in 0..=u64::MAX {
                 let _ = client.propose(GROUP, None, append(writer as u8, number, 1000), time::now() + Duration::from_secs(5)).await;
             }
         };

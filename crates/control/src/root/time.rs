@@ -127,8 +127,8 @@ fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64, has_d
         Some(ClockDoubt::Ahead) => Some(step(status.reached_ms)),
         Some(_) => status.accepted_ms,
         // The clocks are back at cluster time. They may be the wrong ones that made it, so locks taken since must not end at once.
-        None if lags => Some(step(status.reached_ms))
-            .filter(|_| status.reached_ms.saturating_add(STEP_MS_MAX) < step(status.cluster_ms).max(status.cluster_ms)),
+        None if lags => (status.reached_ms.saturating_add(STEP_MS_MAX) < step(status.cluster_ms).max(status.cluster_ms))
+            .then(|| step(status.reached_ms)),
         // In steps like cluster time, so that an acceptance covers no later jump. It falls with the clocks, and then covers less.
         None => status.accepted_ms.map(step).filter(|accepted_ms| *accepted_ms > step(status.cluster_ms)),
     };

@@ -40,7 +40,7 @@ fn find_fault(document: &[u8]) -> Option<String> {
     loop {
         match reader.read_event().ok()? {
             Event::Start(start) => {
-                let (name, parent) = (String::from_utf8_lossy(start.name().as_ref()).into_owned(), open.last_mut()?);
+                let (name, parent) = (start.name().as_ref().to_owned(), open.last_mut()?);
                 let count = *parent.children.entry(name.clone()).and_modify(|count| *count += 1).or_insert(1);
                 let is_list = LISTS.split(' ').any(|list| list == name) && parent.name != "Filter";
                 let path = if is_list { format!("{}/{name}[{count}]", parent.path) } else { format!("{}/{name}", parent.path) };
@@ -49,7 +49,7 @@ fn find_fault(document: &[u8]) -> Option<String> {
                 }
                 open.push(OpenElement { name, path, ..OpenElement::default() });
             }
-            Event::Text(text) => open.last_mut()?.text.push_str(&text.decode().ok()?),
+            Event::Text(text) => open.last_mut()?.text.push_str(&text),
             Event::End(_) => {
                 let element = open.pop()?;
                 if let Some(need) = element.missing_child().or_else(|| element.missing_type()) {

@@ -242,14 +242,14 @@ pub(crate) fn restate(document: &[u8], operation: Operation) -> S3Result<Bytes> 
         let mut write = |event: Event<'_>| writer.write_event(event).expect("memory takes what is written");
         match reader.read_event().map_err(|_| malformed())? {
             Event::Start(start) if path.len() < DEPTH_MAX => {
-                let name = utf8(start.local_name().as_ref())?;
+                let name = start.local_name().as_ref().to_owned();
                 // The examples of AWS's reference and minio-js use this name.
                 let name = if name == "SelectRequest" { SELECT_ROOT.to_owned() } else { name };
                 let parent = path.last().map_or("", String::as_str);
                 check_place(operation, parent, &name)?;
                 check_blank(parent, &said)?;
                 check_attributes(&name, &start)?;
-                let attributes = utf8(start.attributes_raw())?;
+                let attributes = start.attributes_raw();
                 write(Event::Start(BytesStart::from_content(format!("{name}{attributes}"), name.len())));
                 path.push(name);
                 said.clear();
@@ -260,11 +260,11 @@ pub(crate) fn restate(document: &[u8], operation: Operation) -> S3Result<Bytes> 
                 write(Event::End(BytesEnd::new(name)));
                 said.clear();
             }
-            Event::Text(text) => said.push_str(&text.decode().map_err(|_| malformed())?),
-            Event::CData(text) => said.push_str(&text.decode().map_err(|_| malformed())?),
+            Event::Text(text) => said.push_str(&text),
+            Event::CData(text) => said.push_str(&text),
             Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(|_| malformed())? {
                 Some(character) => said.push(character),
-                None => said.push_str(resolve_xml_entity(&utf8(&reference)?).ok_or_else(malformed)?),
+                None => said.push_str(resolve_xml_entity(&reference).ok_or_else(malformed)?),
             },
             Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
             Event::Eof if path.is_empty() => return check_blank("", &said).map(|()| writer.into_inner().into()),
@@ -314,20 +314,12 @@ fn check_attributes(element: &str, start: &BytesStart<'_>) -> S3Result<()> {
     // The search for repeated attributes is not needed, and would not be linear.
     for attribute in start.attributes().with_checks(false) {
         let key = attribute.map_err(|_| malformed())?.key;
-        let name = utf8(key.as_ref())?;
-        if key.as_namespace_binding().is_none() && !ATTRIBUTES.contains(&name.as_str()) {
-            return Err(s3_error!(
-                MalformedXML,
-                "The element {element} has no attribute {}. Write each value as an element.",
-                shown(&name)
-            ));
+        let name: &str = key.as_ref();
+        if key.as_namespace_binding().is_none() && !ATTRIBUTES.contains(&name) {
+            return Err(s3_error!(MalformedXML, "The element {element} has no attribute {}. Write each value as an element.", shown(name)));
         }
     }
     Ok(())
-}
-
-fn utf8(bytes: &[u8]) -> S3Result<String> {
-    std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| malformed())
 }
 
 /// A name that the client chose, as an error repeats it.

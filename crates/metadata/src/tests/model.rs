@@ -278,7 +278,7 @@ impl Model {
     }
 
     fn shown(&self, bucket: u64, version: &Version) -> Option<VersionId> {
-        Some(version.id()).filter(|_| self.versioning(bucket) != Versioning::Unversioned)
+        (self.versioning(bucket) != Versioning::Unversioned).then(|| version.id())
     }
 
     fn add(&mut self, bucket: u64, key: &str, version: Version) {
@@ -540,7 +540,7 @@ impl Model {
                 let versions = self.objects.get_mut(&(*bucket, key.clone())).unwrap();
                 let Some(Version::Object(record)) = versions.iter_mut().find(|version| version.id() == id) else { unreachable!() };
                 record.tags.clone_from(tags);
-                let shown = Some(id).filter(|_| self.versioning(*bucket) != Versioning::Unversioned);
+                let shown = (self.versioning(*bucket) != Versioning::Unversioned).then_some(id);
                 Ok(Answer::Tagged(TaggedVersion { revision: Revision(self.revision), version: shown }))
             }
             (Op::Create { bucket, .. }, Command::CreateUpload { key, upload, .. }) => {

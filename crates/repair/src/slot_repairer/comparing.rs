@@ -48,7 +48,7 @@ impl SlotRepairer {
     /// Compare the slots of this node's drives with the others of their volumes, each drive by itself, as long as it is polled.
     /// `at_start` is held until the drives that are open now have deferrals of their own.
     pub(crate) async fn compare_slots(self: Arc<SlotRepairer>, schedule: ComparisonSchedule, at_start: DeletionDeferral) {
-        let mut at_start = Some(at_start).filter(|_| uses_short_rows(&self.placement));
+        let mut at_start = uses_short_rows(&self.placement).then_some(at_start);
         let mut under_way: BTreeMap<DriveId, (Weak<Drive>, Task<()>)> = BTreeMap::new();
         loop {
             let open = self.server.open_drives();

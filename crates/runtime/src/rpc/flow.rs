@@ -153,12 +153,12 @@ impl Budget {
         let seconds = at.saturating_duration_since(*paid_until).as_secs();
         *paid_until += Duration::from_secs(seconds);
         self.save(seconds * REQUESTS_PER_HEDGE);
-        self.saved_requests.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |saved| saved.checked_sub(REQUESTS_PER_HEDGE)).is_ok()
+        self.saved_requests.try_update(Ordering::Relaxed, Ordering::Relaxed, |saved| saved.checked_sub(REQUESTS_PER_HEDGE)).is_ok()
     }
 
     fn save(&self, requests: u64) {
         let add = |saved| (saved < SAVED_REQUESTS_MAX).then(|| SAVED_REQUESTS_MAX.min(saved + requests));
-        let _ = self.saved_requests.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let _ = self.saved_requests.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 }
 

@@ -149,7 +149,7 @@ impl DriveWatch {
     /// Tests whether the drive takes writes, looks at its metadata, and keeps its copy of the store secret.
     async fn probe(&self) {
         let mut had_damaged_metadata = false;
-        for tick in 0u64.. {
+        for tick in 0..=u64::MAX {
             self.table.keep_secret(self.id, &self.disk).await;
             self.table.note_test_write(self.id, self.test_writes().await);
             if tick.is_multiple_of(SUM_TICKS) {

@@ -63,7 +63,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
             sleep(Duration::from_millis(100)).await;
             let read = scrubbed(bench)?;
             demand(read.len() > 2 * SHARDS, || format!("{} shards of {SHARDS} are read in two rounds and a half", read.len()))?;
-            read.chunks_exact(SHARDS).try_for_each(|round| same("the shards of a round", distinct(round), SHARDS))?;
+            read.as_chunks::<SHARDS>().0.iter().try_for_each(|round| same("the shards of a round", distinct(round), SHARDS))?;
             for (number, step) in (0..).zip(&read) {
                 // A step reads its later shards ahead of their time. One that finds none rests.
                 let (due, at) = (round * number / SHARDS as u32, step.when - begun);

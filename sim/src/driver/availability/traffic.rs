@@ -99,7 +99,7 @@ impl Balancer {
 
     async fn send(self: Arc<Self>, rate: u32) {
         let begun = time::now();
-        for number in 0.. {
+        for number in 0..=u64::MAX {
             time::sleep_until(begun + Duration::from_secs(number) / rate).await;
             let request = task::spawn(self.clone().request(number));
             self.state().requests.push((time::now(), request));

@@ -219,7 +219,7 @@ async fn make_volume(placement: &control::Client, storage: &storage::Client, unt
 /// Write an object now and then, whatever comes of it.
 async fn write(clients: Vec<Client>) {
     let _ = create_buckets(clients[0].clone(), vec![BUCKET.to_owned()], time::now() + run::START_MAX).await;
-    for number in 0u64.. {
+    for number in 0..=u64::MAX {
         let client = &clients[number as usize % clients.len()];
         let _ = client.put(BUCKET, &format!("key-{}", number % OBJECTS), vec![number as u8; OBJECT_BYTES]).await;
         time::sleep(WRITE_EVERY).await;

@@ -320,7 +320,7 @@ impl BlobFetch<'_> {
             Ok((blocks, blocked)) => {
                 read.blocked = blocked;
                 // The pause before a repeated call is not the drive's.
-                read.bytes = Some(blocks.bytes.len()).filter(|_| !self.unready.contains(&slot) && !self.busy.contains(&slot));
+                read.bytes = (!self.unready.contains(&slot) && !self.busy.contains(&slot)).then_some(blocks.bytes.len());
                 self.slowest = self.slowest.max(Some(since(read.since)));
                 self.shard_checksums[slot] = blocks.header.shard_checksums;
                 self.blocks[slot] = Some(blocks.bytes);

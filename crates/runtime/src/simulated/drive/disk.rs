@@ -225,7 +225,7 @@ impl Mount {
         let Operation { what, name, offset, bytes, content, .. } = operation;
         let numbers = [checksum(self.drive.label().as_bytes()), checksum(name.as_bytes()), *offset, *bytes, checksum(content)];
         let mut event = [0; 40];
-        for (place, number) in event.chunks_exact_mut(8).zip(numbers) {
+        for (place, number) in event.as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
             place.copy_from_slice(&number.to_le_bytes());
         }
         crate::side::note(what, &event);

@@ -54,7 +54,7 @@ pub fn batches(drive: &SimDrive) -> Result<Vec<Batch>, String> {
     for file in drive.files() {
         let digits = file.name.strip_prefix("raft/log-").and_then(|name| name.strip_suffix(".seg"));
         let Some(generation) = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok()) else { continue };
-        for (at, sector) in read_file(drive, &file.name)?.chunks_exact(SECTOR_BYTES).enumerate() {
+        for (at, sector) in read_file(drive, &file.name)?.as_chunks::<SECTOR_BYTES>().0.iter().enumerate() {
             let field = |bytes: Range<usize>| sector[bytes].iter().rfold(0, |number, byte| number << 8 | usize::from(*byte));
             if field(8..16) as u64 == generation && field(24..27) == 0 {
                 batches.push(Batch { file: file.name.clone(), generation, sectors: at..at + field(27..30), head: field(30..32) });
