@@ -3,6 +3,7 @@
 //! Rustdoc reads the dependencies that clippy has checked. `cargo doc` would check them all again, and show `RUSTC_BOOTSTRAP` to their
 //! build scripts.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
@@ -11,7 +12,7 @@ use serde_json::Value;
 use super::libraries::{list, text};
 use crate::workspace::{self, Flavour};
 
-const FORMAT_VERSION: u64 = 57;
+const FORMAT_VERSION: u64 = 61;
 
 /// The folders whose libraries programs may use.
 const FOLDERS: [&str; 3] = ["crates", "node", "jepsen-like"];
@@ -34,7 +35,7 @@ pub fn describe(checkout: &Path, folder: &Path) -> Result<Vec<Value>, String> {
         let file = folder.join(format!("{name}.json"));
         if !file.exists() {
             let mut rustdoc = command(name, Path::new(text(&library["src_path"])), folder);
-            rustdoc.current_dir(checkout).env("CARGO_PKG_VERSION", text(&package["version"])).arg("-Ldependency=target/debug/deps");
+            rustdoc.current_dir(checkout).env("CARGO_PKG_VERSION", text(&package["version"])).args(search_flags(&artifacts));
             let nodes = list(&metadata["resolve"]["nodes"]).iter().filter(|node| node["id"] == package["id"]);
             rustdoc.args(nodes.flat_map(|node| list(&node["deps"])).filter_map(|dependency| extern_flag(dependency, &artifacts)));
             workspace::must(&format!("rustdoc of {name}"), &mut rustdoc)?;
@@ -60,6 +61,12 @@ pub fn read(file: &Path) -> Result<Value, String> {
         return Err(format!("{} has format {found}, not {FORMAT_VERSION}: adapt ci/src/exports to this rustdoc", file.display()));
     }
     Ok(document)
+}
+
+/// Lets rustdoc find the dependencies of dependencies. Cargo gives each artifact a folder of its own.
+fn search_flags(artifacts: &[Value]) -> BTreeSet<String> {
+    let folders = artifacts.iter().filter_map(|artifact| Path::new(artifact["filenames"][0].as_str()?).parent());
+    folders.map(|folder| format!("-Ldependency={}", folder.display())).collect()
 }
 
 /// Names the file of a macro crate, or of a library that was only checked. A library that was built serves macros and build scripts.

@@ -24,8 +24,12 @@ pub fn update(tree: &Tree, edited: &BTreeMap<String, String>) -> Result<(), Stri
 /// Begins with the simulator's build, so that its dependencies are not built again. Our own crates are, as their sources are written
 /// afterwards. Fingerprints come first: beside a running build, none is newer than what it describes.
 fn copy_build() -> Result<(), String> {
-    const COPY: &str = r#"rm -rf "$1.part"; mkdir -p "$1.part/sim/deps"; cp -pR .fingerprint build "$1.part/sim"
-        cp -p deps/lib* "$1.part/sim/deps"; mv "$1.part" "$1""#;
+    // Cargo keeps each unit in `build/PACKAGE/HASH`. A unit with a folder `run` is the run of a build script.
+    const COPY: &str = r#"rm -rf "$1.part"; mkdir -p "$1.part/sim"
+        cp -pR --parents build/*/*/fingerprint "$1.part/sim"
+        cp -pR --parents build/*/*/out/lib* build/*/*/out/build?script* "$1.part/sim"
+        for run in build/*/*/run; do cp -pR --parents "$run" "${run%run}out" "$1.part/sim"; done
+        mv "$1.part" "$1""#;
     let mut shell = Command::new("sh");
     shell.current_dir(workspace::target(Flavour::Simulation).join("sim")).args(["-ec", COPY, "sh"]).arg(folder().join("build"));
     workspace::must("copying the simulator's dependencies", &mut shell)
