@@ -259,6 +259,8 @@ fn a_drive_that_was_closed_is_let_go_and_mounts_again_with_all_it_held() {
             sleep(Duration::from_millis(20)).await;
         }
         server.add_drive(DRIVE, drive_in(&folder)).await.unwrap();
+        // A read waits only briefly for a slot that is still being loaded. A digest waits until its deadline.
+        client.digest(PLACE, AT, soon()).await.unwrap();
         assert_eq!(client.read(PLACE, address(1), 0, 1, soon()).await.unwrap().bytes, shard(1, 1000).1);
         append(client, 1, 2, 1000).await.unwrap();
 
