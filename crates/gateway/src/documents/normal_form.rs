@@ -232,7 +232,17 @@ fn malformed() -> S3Error {
 /// where S3 has none. Fails with `NotImplemented` for an element of S3 that this store lacks.
 pub(crate) fn restate(document: &[u8], operation: Operation) -> S3Result<Bytes> {
     let document = runtime::text::to_utf8(document.to_vec());
-    let mut reader = Reader::from_reader(&document[..]);
+    // The reader takes only UTF-8. But a comment in another encoding is harmless, because comments are dropped.
+    let text = String::from_utf8_lossy(&document);
+    let restated = restate_text(&text, operation)?;
+    if text.as_bytes() != document && String::from_utf8_lossy(&restated).contains(char::REPLACEMENT_CHARACTER) {
+        return Err(malformed());
+    }
+    Ok(restated)
+}
+
+fn restate_text(document: &str, operation: Operation) -> S3Result<Bytes> {
+    let mut reader = Reader::from_str(document);
     reader.config_mut().expand_empty_elements = true;
     let mut writer = Writer::new(Vec::with_capacity(document.len()));
     let mut path: Vec<String> = Vec::new();
@@ -360,6 +370,15 @@ mod tests {
         for wrong in ["&nbsp;", "&#0;", "&#xD800;", "&#x110000;", "<Part/>"] {
             assert_eq!(key(wrong), Err(S3ErrorCode::MalformedXML), "{wrong}");
         }
+    }
+
+    #[test]
+    fn only_a_comment_may_be_in_another_encoding() {
+        let document = |key: &[u8]| [b"<Delete><Object><Key>", key, b"</Key></Object></Delete>"].concat();
+        let check = |key: &[u8]| restate(&document(key), Operation::DeleteObjects).map_err(|error| error.code().clone());
+        assert_eq!(check(b"a<!-- f\xfcr -->"), Ok(document(b"a").into()));
+        assert_eq!(check(b"f\xfcr"), Err(S3ErrorCode::MalformedXML));
+        assert_eq!(check("\u{fffd}".as_bytes()), Ok(document("\u{fffd}".as_bytes()).into()));
     }
 
     #[test]
