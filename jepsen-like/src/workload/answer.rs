@@ -26,7 +26,7 @@ const OF_A_VERSION: [&str; 7] =
 pub(super) struct FailedRequest {
     pub error: Error,
     pub revision: Option<u64>,
-    pub headers: HeaderMap,
+    pub headers: Box<HeaderMap>,
 }
 
 /// A whole reply, or why there is none, and the revision that it named.
@@ -61,13 +61,13 @@ fn late_revision(body: &Bytes) -> Option<u64> {
 
 /// Send `request` and wait for the head of a good reply; a refusal is read whole.
 pub(super) async fn head(client: &Client, request: &Request) -> Result<(s3::Reply, Option<u64>), FailedRequest> {
-    let unanswered = |error| FailedRequest { error, revision: None, headers: HeaderMap::new() };
+    let unanswered = |error| FailedRequest { error, revision: None, headers: Box::default() };
     let reply = client.send(request).await.map_err(unanswered)?;
     let revision = reply.header(REVISION_HEADER).parse().ok();
     if reply.status < 400 {
         return Ok((reply, revision));
     }
-    let headers = reply.headers.clone();
+    let headers = Box::new(reply.headers.clone());
     // One that is cut is no refusal: nothing is known.
     Err(FailedRequest { error: reply.into_refusal().await.unwrap_or_else(|error| error), revision, headers })
 }

@@ -164,5 +164,5 @@ fn uncached_writes_of_any_place_and_length_are_seen_by_reads_through_the_cache()
     disk.open("b", Open::New).unwrap();
     disk.rename("b", "a").unwrap();
     write(512, 1 << 20);
-    assert_eq!(std::fs::read(folder.path().join("a")).unwrap(), [], "the file that took the name got none of it");
+    assert_eq!(std::fs::read(folder.path().join("a")).unwrap(), b"", "the file that took the name got none of it");
 }
