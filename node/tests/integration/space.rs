@@ -127,7 +127,9 @@ mod slow {
     #[test]
     fn a_store_that_was_filled_to_its_last_inline_object_starts_deletes_and_has_its_space_back() {
         let Some(store) = SmallStore::start("rs(2,1)") else { return };
-        let (deleted, kept): (Vec<u64>, Vec<u64>) = store.fill(20_000).into_iter().partition(|number| number % 3 == 0);
+        // Records reach the drives only at the next checkpoint. Those of ten times as many objects would then take more than the
+        // 1.7 MiB that these small drives keep for inline objects.
+        let (deleted, kept): (Vec<u64>, Vec<u64>) = store.fill(200_000).into_iter().partition(|number| number % 3 == 0);
         let (free, total) = store.least_space();
         assert!(!protocol::limits::takes_large_shard(free, total, 1), "small objects have stopped with {free} bytes free");
         let inline = store.fill_from(1 << 32, 8000);
@@ -149,7 +151,7 @@ mod slow {
         let client = store.zones.clients().remove(0);
         let is_taken = || block_on(client.put("small", "again", Content::new(1, 20_000))).is_ok();
         assert!((0..60).inspect(|_| std::thread::sleep(Duration::from_secs(1))).any(|_| is_taken()));
-        store.verify(&kept, 20_000);
+        store.verify(&kept, 200_000);
     }
 
     #[test]
