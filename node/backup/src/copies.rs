@@ -35,7 +35,7 @@ const DRIVES_MAX: usize = 3;
 const SPACE_PARTS: u64 = 40;
 /// On a drive with less than a tenth free, so much free space does not count for that.
 const RESERVE_BYTES: u64 = 1 << 30;
-/// Copying takes at most one part in so many of the time.
+/// Writing copies takes at most about one part in so many of the time.
 const TIME_PARTS: u32 = 50;
 /// The interval is this long for each MiB of the copy, and at least this long. So a young store is covered soon.
 const EVERY_S_MIN: u64 = 60;

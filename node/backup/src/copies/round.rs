@@ -63,7 +63,8 @@ impl CopyKeeper {
                     Round { client: &self.client, report: &mut report, is_forced: false, spent: Duration::ZERO, hold: &hold, lacked_room };
                 let outcome = round.run().await.map_err(|error| error.to_string());
                 // Garbage from before a start is freed only by the second copy after it. On a machine that runs briefly, that must come soon.
-                let rest = PAUSE_MIN.max(round.spent * (TIME_PARTS - 1));
+                let rest = rest_after(&outcome, round.spent);
+                tracing::debug!(spent = ?round.spent, ?rest, "a round of metadata copies has ended");
                 pause = JobPause::begin(pause_after(&outcome, round.spent)).at_least(rest);
                 let failure = outcome.err();
                 lacked_room = failure.as_deref().is_some_and(says_no_room);
@@ -219,6 +220,15 @@ fn pause_after(outcome: &Result<Vec<DriveCopy>, String>, spent: Duration) -> Dur
     Duration::from_secs(due_s.min(EVERY_S_MAX))
 }
 
+/// The shortest pause after a round that has `spent` so long on copying. It limits the share of time that rounds take.
+///
+/// It ends when the last copy is due, at the latest. A copy's interval allows for the time that writing it took, whereas `spent` also has
+/// the checks before and after. A longer pause would keep deleted objects beyond the time that `status` derives from those intervals.
+fn rest_after(outcome: &Result<Vec<DriveCopy>, String>, spent: Duration) -> Duration {
+    let last_due_s = outcome.iter().flatten().map(|copy| copy.every_s.saturating_sub(copy.age_s)).max();
+    (spent * (TIME_PARTS - 1)).min(last_due_s.map_or(Duration::MAX, Duration::from_secs)).max(PAUSE_MIN)
+}
+
 /// Of copies with these ages, the ages of those that hold garbage.
 fn holding_ages(ages_s: impl Iterator<Item = u64>, lacked_room: bool) -> impl Iterator<Item = Duration> {
     ages_s.map(Duration::from_secs).filter(move |age| !lacked_room || *age <= CopyHold::AGE_MAX)
@@ -253,6 +263,21 @@ mod tests {
     fn a_failed_round_is_repeated_soon_unless_it_wrote_a_copy_that_found_no_room() {
         let pause_s = |failure: &str, spent_ms| pause_after(&Err(format!("drive 1: {failure}")), Duration::from_millis(spent_ms)).as_secs();
         assert_eq!([pause_s(NO_ROOM, 20), pause_s(NO_ROOM, 0), pause_s("the drive is closed", 20)], [3600, 0, 0]);
+    }
+
+    #[test]
+    fn a_slow_round_delays_the_next_one_no_longer_than_its_copies_announce() {
+        let copy = |every_s: &u64| {
+            let mut copy = DriveCopy::default();
+            (copy.every_s, copy.age_s) = (*every_s, 10);
+            copy
+        };
+        let rest_s =
+            |intervals_s: &[u64], spent_s| rest_after(&Ok(intervals_s.iter().map(copy).collect()), Duration::from_secs(spent_s)).as_secs();
+        assert_eq!([rest_s(&[300, 400], 13), rest_s(&[300, 400], 2), rest_s(&[60], 13)], [390, 98, 60]);
+        // Copies that take long to write announce intervals of over an hour, and keep them.
+        assert_eq!(rest_s(&[15_000], 400), 14_990);
+        assert_eq!(rest_after(&Err("the drive is closed".to_owned()), Duration::from_secs(13)).as_secs(), 637);
     }
 
     #[test]
