@@ -428,8 +428,7 @@ impl Judge {
         // The collector waits an hour for the reads of a silent node.
         let has_silent_node = self.cluster.members().any(|index| self.cluster.has_ended_without_drives(index));
         if queues::is_expected(&self.scenario, plan) && !has_silent_node {
-            let delay = queues::fetch_delay(self, machine, plan).await;
-            let mut found = queues::judge(self, machine, runtime::time::now() + delay + SPACE_WITHIN).await;
+            let mut found = queues::judge_after_delay(self, machine, plan, SPACE_WITHIN).await;
             if found.is_empty() {
                 let left = self.without_record();
                 found = orphans::risen(&left, &self.advanced().logs);

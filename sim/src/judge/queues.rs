@@ -10,11 +10,15 @@ use metadata::keys;
 use protocol::GroupId;
 use runtime::side::Machine;
 use runtime::time::{Instant, now, sleep};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Between two looks, and the longest wait for an answer.
 const LOOK: Duration = Duration::from_secs(2);
 const ANSWER: Duration = Duration::from_secs(5);
+
+/// Between two questions for the interval of the metadata copies. An interval lasts at least a minute, so none is missed.
+const INTERVAL_LOOK: Duration = Duration::from_secs(30);
 
 /// These faults can cost a slot its tombstones, and only the audit deletes those shards again.
 const LEAVE_GARBAGE: [Fault; 5] = [Fault::OldDriveCopy, Fault::LostWrite, Fault::MisdirectedWrite, Fault::BitRot, Fault::SectorError];
@@ -25,7 +29,7 @@ pub fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {
 }
 
 /// For how long deleted data rightly stays: its grace period, and with the default one also until the metadata copies are renewed.
-pub async fn fetch_delay(judge: &Judge, machine: &Machine, plan: &Plan) -> Duration {
+async fn fetch_delay(judge: &Judge, machine: &Machine, plan: &Plan) -> Duration {
     let grace_period = Duration::from_millis(plan.knobs.collect_after_ms);
     if grace_period < node::settings::COLLECT_AFTER {
         return grace_period;
@@ -51,6 +55,35 @@ fn entries(logs: &Logs) -> usize {
         });
     }
     entries
+}
+
+/// As [`judge`], with a deadline that is `within` after the time for which deleted data rightly stays.
+///
+/// A copy that begins within the grace period of a deletion does not release it. The deletion then waits for the interval of that new
+/// copy, which may be longer than the one before. So the longest interval that the store announces during the wait counts.
+pub async fn judge_after_delay(judge: &Judge, machine: &Machine, plan: &Plan, within: Duration) -> Vec<Violation> {
+    let fetch_delay_ms = async || fetch_delay(judge, machine, plan).await.as_millis() as u64;
+    let longest_ms = AtomicU64::new(fetch_delay_ms().await);
+    let begun = now();
+    let watching = async {
+        loop {
+            sleep(INTERVAL_LOOK).await;
+            longest_ms.fetch_max(fetch_delay_ms().await, Ordering::Relaxed);
+        }
+    };
+    let judging = async {
+        loop {
+            let delay_ms = longest_ms.load(Ordering::Relaxed);
+            let found = self::judge(judge, machine, begun + Duration::from_millis(delay_ms) + within).await;
+            if found.is_empty() || longest_ms.load(Ordering::Relaxed) == delay_ms {
+                return found;
+            }
+        }
+    };
+    runtime::select! {
+        found = judging => found,
+        never = watching => never,
+    }
 }
 
 /// Wait until the queues of all partitions are empty: until `deadline`, or longer while they shrink. Asks as an operator on `machine`.
