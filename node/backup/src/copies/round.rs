@@ -35,6 +35,8 @@ struct Round<'a> {
     is_forced: bool,
     /// The time that keepers have spent on copying.
     spent: Duration,
+    /// The part of that time which went into attempts that failed.
+    wasted: Duration,
     hold: &'a CopyHold,
     /// The round before it has failed for lack of space.
     lacked_room: bool,
@@ -59,11 +61,18 @@ impl CopyKeeper {
                 }
             } else if pause.is_over() {
                 let mut report = |line: &str| tracing::debug!("{line}");
-                let mut round =
-                    Round { client: &self.client, report: &mut report, is_forced: false, spent: Duration::ZERO, hold: &hold, lacked_room };
+                let mut round = Round {
+                    client: &self.client,
+                    report: &mut report,
+                    is_forced: false,
+                    spent: Duration::ZERO,
+                    wasted: Duration::ZERO,
+                    hold: &hold,
+                    lacked_room,
+                };
                 let outcome = round.run().await.map_err(|error| error.to_string());
                 // Garbage from before a start is freed only by the second copy after it. On a machine that runs briefly, that must come soon.
-                let rest = rest_after(&outcome, round.spent);
+                let rest = rest_after(&outcome, round.spent, round.wasted);
                 tracing::debug!(spent = ?round.spent, ?rest, "a round of metadata copies has ended");
                 pause = JobPause::begin(pause_after(&outcome, round.spent)).at_least(rest);
                 let failure = outcome.err();
@@ -107,7 +116,17 @@ impl BackupClient {
     /// Renews the copies now, and returns them. While they are turned off, it deletes them instead, and returns none.
     pub async fn copy_metadata(&self, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<DriveCopy>, Error> {
         self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
-        Round { client: self, report, is_forced: true, spent: Duration::ZERO, hold: &CopyHold::default(), lacked_room: false }.run().await
+        Round {
+            client: self,
+            report,
+            is_forced: true,
+            spent: Duration::ZERO,
+            wasted: Duration::ZERO,
+            hold: &CopyHold::default(),
+            lacked_room: false,
+        }
+        .run()
+        .await
     }
 
     /// Turns copies on or off, from the next round on.
@@ -181,7 +200,7 @@ impl Round<'_> {
         let (rpc, begun) = (&self.client.rpc, now());
         let outcome = order(rpc, node, drive, Work::Renew { clock_ms }).await;
         self.spent += since(begun);
-        outcome?;
+        outcome.inspect_err(|_| self.wasted += since(begun))?;
         let reported = folders(&report::survey(rpc, &[node], now() + REPLY_TIMEOUT).await).remove(&(node, drive)).flatten();
         Ok(aged(&reported.ok_or("its node does not report the new copy")?, clock_ms))
     }
@@ -220,13 +239,17 @@ fn pause_after(outcome: &Result<Vec<DriveCopy>, String>, spent: Duration) -> Dur
     Duration::from_secs(due_s.min(EVERY_S_MAX))
 }
 
-/// The shortest pause after a round that has `spent` so long on copying. It limits the share of time that rounds take.
+/// The shortest pause after a round that has `spent` so long on copying, and `wasted` so much of that on attempts that failed. It limits
+/// the share of time that rounds take.
 ///
-/// It ends when the last copy is due, at the latest. A copy's interval allows for the time that writing it took, whereas `spent` also has
-/// the checks before and after. A longer pause would keep deleted objects beyond the time that `status` derives from those intervals.
-fn rest_after(outcome: &Result<Vec<DriveCopy>, String>, spent: Duration) -> Duration {
+/// Unless attempts have failed, it ends when the last copy is due, at the latest. A copy's interval allows for the time that writing it
+/// took, whereas `spent` also has the checks before and after. A longer pause would keep deleted objects beyond the time that `status`
+/// derives from those intervals.
+fn rest_after(outcome: &Result<Vec<DriveCopy>, String>, spent: Duration, wasted: Duration) -> Duration {
     let last_due_s = outcome.iter().flatten().map(|copy| copy.every_s.saturating_sub(copy.age_s)).max();
-    (spent * (TIME_PARTS - 1)).min(last_due_s.map_or(Duration::MAX, Duration::from_secs)).max(PAUSE_MIN)
+    let rest = (spent * (TIME_PARTS - 1)).min(last_due_s.map_or(Duration::MAX, Duration::from_secs));
+    // No interval allows for a drive that fails slowly, and each round may try that drive again.
+    rest.max(wasted * (TIME_PARTS - 1)).max(PAUSE_MIN)
 }
 
 /// Of copies with these ages, the ages of those that hold garbage.
@@ -265,19 +288,28 @@ mod tests {
         assert_eq!([pause_s(NO_ROOM, 20), pause_s(NO_ROOM, 0), pause_s("the drive is closed", 20)], [3600, 0, 0]);
     }
 
-    #[test]
-    fn a_slow_round_delays_the_next_one_no_longer_than_its_copies_announce() {
+    /// The rest after a round that has left copies with these intervals, each 10 s old.
+    fn rest_s(intervals_s: &[u64], spent_s: u64, wasted_s: u64) -> u64 {
         let copy = |every_s: &u64| {
             let mut copy = DriveCopy::default();
-            (copy.every_s, copy.age_s) = (*every_s, 10);
+            copy.every_s = *every_s;
+            copy.age_s = 10;
             copy
         };
-        let rest_s =
-            |intervals_s: &[u64], spent_s| rest_after(&Ok(intervals_s.iter().map(copy).collect()), Duration::from_secs(spent_s)).as_secs();
-        assert_eq!([rest_s(&[300, 400], 13), rest_s(&[300, 400], 2), rest_s(&[60], 13)], [390, 98, 60]);
+        rest_after(&Ok(intervals_s.iter().map(copy).collect()), Duration::from_secs(spent_s), Duration::from_secs(wasted_s)).as_secs()
+    }
+
+    #[test]
+    fn a_slow_round_delays_the_next_one_no_longer_than_its_copies_announce() {
+        assert_eq!([rest_s(&[300, 400], 13, 0), rest_s(&[300, 400], 2, 0), rest_s(&[60], 13, 0)], [390, 98, 60]);
         // Copies that take long to write announce intervals of over an hour, and keep them.
-        assert_eq!(rest_s(&[15_000], 400), 14_990);
-        assert_eq!(rest_after(&Err("the drive is closed".to_owned()), Duration::from_secs(13)).as_secs(), 637);
+        assert_eq!(rest_s(&[15_000], 400, 0), 14_990);
+    }
+
+    #[test]
+    fn a_drive_that_fails_slowly_takes_no_more_than_its_share_of_the_time() {
+        assert_eq!(rest_s(&[60, 60, 60], 31, 30), 1470);
+        assert_eq!(rest_after(&Err("the drive is closed".to_owned()), Duration::from_secs(13), Duration::ZERO).as_secs(), 637);
     }
 
     #[test]
