@@ -31,7 +31,7 @@ pub fn until(ask: impl Fn() -> CommandOutput, is_so: impl Fn(&CommandOutput) -> 
 }
 
 /// Has the metadata copy renewed every few seconds, until the result is dropped. Deleted and moved bytes stay on their drives until the
-/// next copy. The store spends at most 2% of its time on copies, so on a busy machine it would put that one off for many minutes.
+/// next copy. Writing copies may take only 2% of the time, so on a busy machine the store would put that one off for many minutes.
 #[must_use]
 pub fn keep_renewing_copies(data: &Path) -> SyncSender<()> {
     let (guard, dropped) = sync_channel(0);
