@@ -38,7 +38,7 @@ const RULES: [Rule; 9] = [
     },
     Rule {
         name: "entropy",
-        words: &["thread_rng", "OsRng", "from_os_rng", "from_entropy", "getrandom", "rand::rng", "rand::random"],
+        words: &["ThreadRng", "SysRng", "make_rng", "from_entropy", "getrandom", "rand::rng", "rand::random"],
         instead: "runtime::entropy",
     },
     Rule {

@@ -7,7 +7,7 @@ use crate::s3::{Client, Content, Error};
 use crate::violation::Violation;
 use futures::future::try_join_all;
 use protocol::limits::INLINE_BYTES_MAX;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::seeded::stream_for;
@@ -91,7 +91,7 @@ impl<W: World> MarginCheck<W> {
                 Err(_) => time::sleep(Duration::from_millis(self.random.random_range(0..PAUSE_MS))).await,
             }
         };
-        let drives: Vec<DriveAddress> = self.shape.drives().choose_multiple(&mut self.random, most_drives(&claims)).copied().collect();
+        let drives: Vec<DriveAddress> = self.shape.drives().sample(&mut self.random, most_drives(&claims)).copied().collect();
         let nodes: Vec<usize> =
             (0..self.shape.nodes()).filter(|node| self.shape.drives_of(*node).all(|own| drives.contains(&own))).collect();
         drives.iter().try_for_each(|drive| self.world.strike(&Loss::Drive(*drive)))?;

@@ -14,7 +14,7 @@ use control::policy::durability::Domain;
 use jepsen_like::calm::{Borders, Calm, Nodes, Site};
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::Fault;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use runtime::side::{self, Link, Machine, stream_for};
 use runtime::time;

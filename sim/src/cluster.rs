@@ -19,7 +19,7 @@ use node::map_note::MapNote;
 use node::operator::Operator;
 use node::{Node, settings};
 use protocol::{DriveId, NodeId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Disk};

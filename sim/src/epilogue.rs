@@ -10,7 +10,7 @@ use crate::read_back::ReadBack;
 use crate::violation::Violation;
 use jepsen_like::s3::Content;
 use jepsen_like::scenario::Fault;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Clock, stream_for};
 use runtime::time;

@@ -4,7 +4,7 @@
 use crate::judge::Judge;
 use crate::plan::Plan;
 use crate::violation::Violation;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::stream_for;
 use runtime::task::{Task, spawn};
 use runtime::time;

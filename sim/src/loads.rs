@@ -8,7 +8,7 @@ use crate::judge::{Judge, LoadOutcome};
 use crate::violation::Violation;
 use jepsen_like::s3::{Client, Content, Error};
 use jepsen_like::scenario::{ColdStart, Load};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive, stream_for};

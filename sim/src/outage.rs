@@ -8,7 +8,7 @@
 use crate::cluster::Cluster;
 use crate::judge::FailureDomains;
 use crate::plan::DriveAddress;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Firewall, Machine, SimDrive};
@@ -57,13 +57,13 @@ pub enum DriveFailure {
 impl Outage {
     /// Any zone, rack, node, drive or link, whether the store survives its loss or not.
     pub fn draw(cluster: &Cluster, domains: &FailureDomains, random: &mut ChaCha12Rng) -> Outage {
-        let mut pair = cluster.members().choose_multiple(random, 2);
+        let mut pair = cluster.members().sample(random, 2);
         pair.shuffle(random);
         let kind = domains.values().filter(|all| all.len() > 1).choose(random);
         match (random.random_range(0..4), kind.and_then(|all| all.choose(random)), &pair[..]) {
             (0 | 1, Some(nodes), _) => Outage::of_nodes(nodes.clone(), random),
             (2, _, [from, to]) => Outage::Link { from: *from, to: *to, is_one_way: random.random() },
-            _ => Outage::of_drives(drives_in_use(cluster).into_iter().choose_multiple(random, 1), random),
+            _ => Outage::of_drives(drives_in_use(cluster).into_iter().sample(random, 1), random),
         }
     }
 

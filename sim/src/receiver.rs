@@ -5,7 +5,7 @@
 use crate::cluster::Outsider;
 use jepsen_like::protection::guarded::Post;
 use keys::event_target::Webhook;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use runtime::net::{TcpListener, TcpStream};

@@ -29,7 +29,7 @@ use jepsen_like::margin::MarginCheck;
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::{Fault, Protection, SlowHardware, SplitSchedule};
 use jepsen_like::workload::{self, Work};
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::{self, Machine, stream_for};
 use runtime::task;
 use runtime::time;

@@ -4,7 +4,7 @@
 //! Always holds: each key only ever gets one content, copies included. So no lost, late or repeated write changes a right answer.
 
 use jepsen_like::s3::{Client, Content, Error, List, ListKind, Request, part_bytes_min};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 
 const PREFIX: &str = "shaped/";

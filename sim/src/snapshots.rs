@@ -16,7 +16,7 @@ use control::feature;
 use jepsen_like::s3::{Content, Request};
 use protocol::limits::takes_slots;
 use protocol::{GroupId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine, SimDrive};

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::judge::{Facts, Judge, space, words};
 use crate::violation::Violation;
 use jepsen_like::s3::{Auth, Client, REPLY_BYTES_MAX, Request};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine};
 use runtime::time::{self, Instant};

@@ -8,7 +8,7 @@ use crate::{gaps, isolation, scenarios};
 use jepsen_like::history::Operation;
 use jepsen_like::workload::PlannedAction;
 use jepsen_like::{report, violation};
-use rand::Rng;
+use rand::RngExt;
 use runtime::seeded::stream_for;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -19,7 +19,7 @@ use crate::network::{End, Network};
 use jepsen_like::plan::{DriveAddress, Shape};
 use jepsen_like::s3::{Client, Credentials};
 use process::Process;
-use rand::Rng;
+use rand::RngExt;
 use runtime::seeded::stream_for;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 use jepsen_like::plan::{Shape, WorldKnobs};
 use jepsen_like::scenario::Scenario;
 use protocol::limits::GATEWAY_BYTES_MAX;
-use rand::Rng;
+use rand::RngExt;
 use runtime::seeded::stream_for;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Encoding of messages and rows: one byte of format version, then postcard.
 
+use std::convert::Infallible;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -12,7 +14,7 @@ pub enum Error {
     #[error("format version {got}, this build reads {FORMAT_VERSION}: a newer node wrote it")]
     Version { got: u8 },
     #[error("malformed: {0}")]
-    Malformed(postcard::Error),
+    Malformed(postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>),
     #[error("{0} bytes too many")]
     Trailing(usize),
     #[error("empty")]
@@ -21,7 +23,14 @@ pub enum Error {
 
 /// Encode `value`.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
-    postcard::to_extend(value, vec![FORMAT_VERSION]).expect("plain data always encodes into memory")
+    encode_as(FORMAT_VERSION, value)
+}
+
+/// Encode `value` for a format that has a version number of its own.
+pub fn encode_as<T: Serialize + ?Sized>(format_version: u8, value: &T) -> Vec<u8> {
+    let mut encoded = vec![format_version];
+    postcard::to_extend(value, &mut encoded).expect("plain data always encodes into memory");
+    encoded
 }
 
 /// Decode all of `encoded`; trailing bytes are an error.

@@ -12,7 +12,7 @@ fn main() {
 mod simulated {
     use bytes::Bytes;
     use protocol::{ClusterId, NodeId};
-    use rand::Rng;
+    use rand::RngExt;
     use runtime::disk::{Disk, Open};
     use runtime::probe::note_event;
     use runtime::rpc::{Class, Error, Method, Reply, Rpc, Secret, Settings};

@@ -3,7 +3,7 @@
 
 use super::{Aim, DriveAddress, Moment, PlannedFault, Shape, micros, pick};
 use crate::scenario::{Fault, Strikes};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

@@ -31,7 +31,7 @@
 
 use super::{Aim, DriveAddress, Moment, PlannedFault, Shape};
 use crate::scenario::{Fault, Protection, Scenario};
-use rand::Rng;
+use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use super::again;
 use super::budget::Budget;
 use super::{Aim, DriveAddress, Error, Moment, PlannedFault, Shape, micros, pick};
 use crate::scenario::{self, Fault, Hardware, Nemesis, Scenario, Side, Strikes, Target, Unit, When};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::probe::WAYPOINTS;

@@ -17,7 +17,7 @@ pub use shape::{DriveAddress, Shape, node_names, sides};
 
 use crate::scenario::{Scenario, Target};
 use crate::workload::{self, Step};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@
 use super::trial::{Answer, Trial, header, with_body};
 use crate::s3::{Client, Error, Request};
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{self, Instant};
 use std::time::Duration;

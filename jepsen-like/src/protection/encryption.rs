@@ -5,7 +5,7 @@ use super::customer_key::with_key;
 use super::trial::{Answer, Trial, header, with_body};
 use crate::s3::{Client, Error, Request, part_bytes_min};
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{self, Instant};
 use std::ops::Range;

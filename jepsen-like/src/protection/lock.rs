@@ -3,7 +3,7 @@
 
 use super::trial::{Answer, Trial, header, with_body};
 use crate::s3::{Client, Element, Error, Request, iso_date};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{self, Instant};
 use std::ops::Range;

@@ -5,7 +5,7 @@ use super::policy::{ASKS, Ask, CALLERS, Caller, Policy, Succession};
 use super::trial::{Answer, Trial, insist, locked, with_body};
 use crate::s3::{Auth, Client, Error, Request};
 use futures::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{self, Instant};
 use std::sync::Mutex;

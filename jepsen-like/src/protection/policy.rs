@@ -1,6 +1,6 @@
 //! The model of bucket policies: what one allows, and which of those that were set a gateway may obey at a given time.
 
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use serde_json::json;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use crate::s3::{Client, Error, Request};
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use protocol::ClassName::{self, GlacierIr, Standard, StandardIa};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{self, Instant};
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! [`Changes`]: what the operator of a mix does to the map. Each step leaves all hardware in use, so any may follow any other.
 
 use protocol::Scheme;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 
 use super::layout::{Layout, Lineup};

@@ -1,7 +1,7 @@
 //! Some features need a certain cluster, length and chore together, so few small mixes would have them by chance. Half of the small mixes
 //! therefore have a *focus*: one of these features, for which the mix is drawn again until it has it.
 
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 
 use super::{Mix, one};

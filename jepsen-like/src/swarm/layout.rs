@@ -1,7 +1,7 @@
 //! [`Layout`]: the hardware and the first scheme of a mix. [`Lineup`]: the part of that hardware which is in use.
 
 use protocol::Scheme;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 
 use super::one;

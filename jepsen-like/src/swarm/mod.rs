@@ -17,7 +17,7 @@ mod waypoints;
 
 pub use feature::{FEATURES, WIDE_DRIVES_MIN, features};
 
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::seeded::stream_for;
 

@@ -1,7 +1,7 @@
 //! The faults of a mix: a few kinds out of all that there are, in bursts that overlap. A new kind joins by itself, with the targets and
 //! times of its family. The plan's budget decides which strikes stay.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 

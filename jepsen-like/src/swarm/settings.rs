@@ -1,6 +1,6 @@
 //! [`Settings`]: the features that a mix switches on, and its workloads. The knobs of the world are left to the plan.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 
@@ -161,7 +161,7 @@ pub(super) fn workloads(mix: &Mix, random: &mut ChaCha12Rng) -> Vec<String> {
     // The read-back cannot tell which version of a key is lost.
     let suits = |kind: &str| (makes_buckets || kind != "buckets") && !(mix.is_beyond && kind == "versions");
     let kinds: Vec<_> = WORKLOADS.into_iter().filter(|(kind, ..)| suits(kind)).collect();
-    let light: Vec<_> = kinds.choose_multiple(random, count).copied().collect();
+    let light: Vec<_> = kinds.sample(random, count).copied().collect();
     // The clients of real processes are slowed down by their pace.
     let pauses_ms = if mix.world == RunsOn::Sim { [1500, 3000] } else { [200, 400] };
     let mut tables: Vec<String> =

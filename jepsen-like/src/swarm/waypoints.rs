@@ -1,6 +1,6 @@
 //! Strikes at waypoints. A mix aims only at those that its features can reach, and mostly at those that few other mixes have.
 
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::probe::WAYPOINTS;
 

@@ -14,7 +14,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use jepsen_like::scenario::{ANY_DISK_CHANGE, ANY_JOB_CALL};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::rpc::Leg;
 use runtime::side::{self, ArmedWaypoint, ReachedWaypoint, Step};

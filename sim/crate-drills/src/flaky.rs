@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate, Interception, Machine};

@@ -15,7 +15,7 @@ mod repair;
 use jepsen_like::violation::Violation;
 use metadata::rows::{self, Focus};
 use protocol::{ClusterId, NodeId};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::rpc::{self, Rpc, Secret};
 use runtime::side::{self, Link, Machine, stream_for};

@@ -9,7 +9,7 @@ use crate::judge::Judge;
 use crate::plan::{DRIVE_BYTES, Plan, restarts_groups};
 use crate::violation::Violation;
 use proposer::Proposal;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::{Machine, stream_for};
 use runtime::task::{Task, spawn};
 use runtime::time::{self, Instant};

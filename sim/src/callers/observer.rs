@@ -12,7 +12,7 @@ use jepsen_like::s3::{Client, Request};
 use node::inspect;
 use node::operator::Operator;
 use protocol::VolumeId;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Link, Machine};
 use runtime::time::{self, Instant};

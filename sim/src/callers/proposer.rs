@@ -8,7 +8,7 @@ use bytes::Bytes;
 use consensus::client::{Error, Session};
 use control::commands::{Command, Query};
 use protocol::{CommandId, ROOT, WriterId, wire};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine};
 use runtime::time::{self, Instant};

@@ -17,7 +17,7 @@ use jepsen_like::protection::Findings;
 use jepsen_like::s3::{Client, Content, Credentials};
 use jepsen_like::scenario::Chores;
 use node::operator::QuotaTarget;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;
 use runtime::time::{Instant, now, sleep};

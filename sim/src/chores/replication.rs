@@ -15,7 +15,7 @@ use jepsen_like::protection::Findings;
 use jepsen_like::s3::{Checksum, Client, Content, Element, Request};
 use node::operator::{Error, RemoteOwner, RemoteSettings};
 use protocol::Scheme;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use remote::Credentials;

@@ -2,7 +2,7 @@
 
 use jepsen_like::scenario::{Fault, Scenario};
 use jepsen_like::swarm;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::stream_for;
 
 use crate::plan::Plan;

@@ -6,7 +6,7 @@ use drive::file_name;
 use jepsen_like::deadline::ProgressDeadline;
 use node::inspect;
 use protocol::{BlobRef, DriveId, Home, VolumeId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IteratorRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::SimDrive;
@@ -76,7 +76,7 @@ impl Judge {
         let volume = inspect::volume(state.logs.root().rows(), blob.volume)?;
         let count = volume.scheme.parity() + usize::from(random.random_ratio(2, 3));
         *state.aimed_at.entry(blob.blob).or_default() += count;
-        let shards = (0..volume.slots.len()).choose_multiple(random, count).into_iter().filter_map(|slot| {
+        let shards = (0..volume.slots.len()).sample(random, count).into_iter().filter_map(|slot| {
             let view = acknowledged::shard(&volume, slot, &blob, home, &drives, &mut state.slots).ok()?.view;
             // Repair may carry the remains of a lost blob into a new file before the judge has seen the mark.
             state.struck.insert((volume.slots[slot].drive, file_name(view.address.at)));

@@ -10,7 +10,7 @@ use crate::violation::Violation;
 use jepsen_like::s3::{Client, Content, Error, Request};
 use protocol::Versioning;
 use protocol::lifecycle::Rule;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;

@@ -2,7 +2,7 @@
 //! never. They are drawn as data, and written as the document that S3 wants.
 
 use protocol::lifecycle::{Expiration, Filter, NoncurrentExpiration, Rule};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use std::fmt::Write;

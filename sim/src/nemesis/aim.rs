@@ -4,7 +4,7 @@ use super::World;
 use crate::plan::{Aim, DriveAddress, PlannedFault, node_names, sides};
 use jepsen_like::scenario::{Fault, Strikes};
 use protocol::{DriveId, GroupId, ROOT, VolumeId};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{ReachedWaypoint, SimDrive};
 use std::collections::BTreeSet;

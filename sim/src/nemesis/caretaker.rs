@@ -12,7 +12,7 @@ use futures::future::join_all;
 use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::scenario::Fault;
 use protocol::DriveId;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;

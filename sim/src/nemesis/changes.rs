@@ -15,7 +15,7 @@ use control::{Holds, MapEdit};
 use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::scenario::{ChangeKind, Hardware, Scenario};
 use protocol::{NodeId, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive, stream_for};
 use runtime::time::{Instant, now, sleep, sleep_until, timeout};

@@ -3,7 +3,7 @@
 
 use super::{FaultStrike, World};
 use jepsen_like::scenario::Fault;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Clock, DRIFT_PPM_MAX};
 

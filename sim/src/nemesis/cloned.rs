@@ -3,7 +3,7 @@
 //! The judge knows only the original's drives. So it finds every write that the copy acknowledges with a shard or a vote of its own.
 
 use super::FaultStrike;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side;
 use runtime::time;

@@ -11,7 +11,7 @@ use crate::shaped_reads::{RequestFailure, RequestShape, ShapedObjects};
 use control::policy::stand_in::StandIns;
 use jepsen_like::s3::{Client, Content};
 use jepsen_like::scenario::{Fault, Scenario, WorkloadKind};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;

@@ -5,7 +5,7 @@ use super::aim::SHARDS;
 use super::{FaultStrike, Stage, World};
 use crate::plan::{DriveAddress, PlannedFault};
 use jepsen_like::scenario::Fault;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{Entry, Open};
 use runtime::side::SimDrive;

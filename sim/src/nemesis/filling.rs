@@ -5,7 +5,7 @@ use super::World;
 use super::demands::Call;
 use crate::plan::DRIVE_BYTES;
 use protocol::limits::takes_small_shard;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;
 use runtime::time::{now, sleep, sleep_until};

@@ -1,7 +1,7 @@
 //! A drive is declared lost, through some node, as an operator would: its replicas are replaced by others elsewhere.
 
 use super::{FaultStrike, Stage};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::{side::Machine, time};
 use std::time::Duration;

@@ -6,7 +6,7 @@
 use super::standing::End;
 use super::{FaultStrike, World};
 use jepsen_like::scenario::{Fault, Side};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Firewall, Link, Machine};

@@ -18,7 +18,7 @@ use control::Membership;
 use control::level::{HOLD_LEVELS, LEVEL};
 use jepsen_like::scenario::{Chores, Fault, LostGroups, Restore, Upgrade};
 use protocol::{GroupId, ROOT};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::disk;

@@ -3,7 +3,7 @@
 use super::{FaultStrike, NumberedCut, World, hold};
 use crate::strike::SECOND_STRIKE;
 use jepsen_like::scenario::Fault;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time;
 use std::sync::atomic::Ordering;

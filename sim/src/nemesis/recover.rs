@@ -21,7 +21,7 @@ use consensus::ReplicaStatus;
 use consensus::group_recovery::{RecoveredGroup, RecoveryDecision};
 use jepsen_like::scenario::Fault;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::Disk;
 use runtime::side::Machine;

@@ -6,7 +6,7 @@ use crate::plan::{DRIVE_BYTES, DriveAddress};
 use ::drive::{Inspection, REQUEST};
 use ::node::replacement::{REFUSED, print};
 use protocol::DriveId;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Open};
 use runtime::side::{Machine, SimDrive};

@@ -6,7 +6,7 @@ use crate::plan::DriveAddress;
 use consensus::inspect::{EntrySector, LogView, entry_sectors};
 use jepsen_like::scenario::Fault;
 use protocol::GroupId;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::Open;
 use runtime::time;

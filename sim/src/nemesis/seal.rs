@@ -1,7 +1,7 @@
 //! A volume is sealed, through some node, as repair will: what its slots then list must have every acknowledged blob.
 
 use super::{FaultStrike, Stage};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::{side::Machine, time};
 use std::time::Duration;

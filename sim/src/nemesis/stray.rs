@@ -8,7 +8,7 @@ use jepsen_like::scenario::Fault;
 use metadata::{BucketRef, Client, Preconditions};
 use protocol::record::Headers;
 use protocol::{BlobId, Body, BucketId, CommandId, GroupId, Home, Record, Revision, WriterId, key_hash};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{self, Instant};
@@ -113,7 +113,7 @@ fn duplicates(world: &World, partitions: &[GroupId], random: &mut ChaCha12Rng) -
     let mut sent = Vec::new();
     for to in partitions {
         let accepted = world.judge.accepted(*to);
-        sent.extend(accepted.choose_multiple(random, DUPLICATES).map(|AcceptedCommand { session, command }| {
+        sent.extend(accepted.sample(random, DUPLICATES).map(|AcceptedCommand { session, command }| {
             let id = CommandId { writer: WriterId(session.writer), counter: session.counter };
             let session = Session { id, lowest_unfinished: session.lowest_unfinished };
             StrayBatch::Again { to: *to, session, command: command.clone() }

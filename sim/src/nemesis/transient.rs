@@ -21,7 +21,7 @@ use futures::future::{BoxFuture, join, poll_fn};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, SimDrive};
 use runtime::time::sleep;

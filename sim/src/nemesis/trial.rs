@@ -20,7 +20,7 @@ use crate::read_back::ReadBack;
 use control::policy::durability::Domain;
 use jepsen_like::s3::{Client, Content};
 use last_writes::LastWrite;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Link};
@@ -107,7 +107,7 @@ impl Trial {
             self.worsen_links();
         }
         let writes_max = [0, 1, 1, 2, 5][self.random.random_range(0..5_usize)];
-        let mut writes = LastWrite::before_claim(self.content).into_iter().choose_multiple(&mut self.random, writes_max);
+        let mut writes = LastWrite::before_claim(self.content).into_iter().sample(&mut self.random, writes_max);
         let during_outage = writes.split_off(self.random.random_range(0..=writes.len()));
         self.try_writes(writes).await;
         let survival = self.fetch_status().await["survival"].take();
@@ -201,7 +201,7 @@ impl Trial {
         let nodes = match self.random.random_range(0..4_usize) {
             0 => self.draw_domain(Domain::Zone),
             1 => self.draw_domain(Domain::Rack),
-            more => self.cluster.members().choose_multiple(&mut self.random, more - 1),
+            more => self.cluster.members().sample(&mut self.random, more - 1),
         };
         let ids = Vec::from_iter(nodes.iter().filter_map(|node| self.cluster.id(*node)));
         let overview = self.cluster.following_operator().brief_overview(&ids, now() + WAIT).await;
@@ -235,7 +235,7 @@ impl Trial {
             return self.fail_over(&status).await;
         }
         let (loss, tried) = if kind == Domain::Drive {
-            let drives = drives_in_use(&self.cluster).into_iter().choose_multiple(&mut self.random, count(kind));
+            let drives = drives_in_use(&self.cluster).into_iter().sample(&mut self.random, count(kind));
             (Outage::of_drives(drives, &mut self.random), "trials of lost drives")
         } else {
             (Outage::of_nodes(self.draw_domain(kind), &mut self.random), "trials of a lost domain")
@@ -255,7 +255,7 @@ impl Trial {
         let mut warnings = status["summary"]["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let is_unchecked = warnings.any(|warning| warning.contains("--unchecked"));
         self.errors.expect_rollback();
-        let drive = drives_in_use(&self.cluster).into_iter().choose_multiple(&mut self.random, 1);
+        let drive = drives_in_use(&self.cluster).into_iter().sample(&mut self.random, 1);
         self.begin(Outage::Drives(drive, DriveFailure::Pulled)).await;
         sleep(WAIT).await;
         let cluster = &*self.cluster;

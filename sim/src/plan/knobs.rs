@@ -8,7 +8,7 @@ use jepsen_like::scenario::{Chores, Fault, FileSystem, Protection, Scenario, Whe
 use jepsen_like::swarm::WIDE_DRIVES_MIN;
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, DefaultMemory, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{CopyOnWrite, Habits, Link, WriteBack, stream_for};
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use jepsen_like::scenario::Fault;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::stream_for;
 
 use super::passages::Passage;

@@ -1,6 +1,6 @@
 //! How a clock is wrong, and what the preloaded library is told about it. Pure. Ranges and bounds are those of the simulator.
 
-use rand::Rng;
+use rand::RngExt;
 
 /// Keeps signatures within S3's window of 15 minutes.
 const OFFSET_MS_MAX: i64 = 13 * 60 * 1000;
@@ -23,13 +23,13 @@ impl Clock {
     pub const FROZEN: Clock = Clock { offset_ms: 0, drift_ppm: 0, frozen: true };
 
     /// Draws a `clock-skew` or `clock-jump`: from 1 ms to 10 minutes either way, uniform in the logarithm.
-    pub fn skew(random: &mut impl Rng) -> Clock {
+    pub fn skew(random: &mut impl RngExt) -> Clock {
         let ms = 600_000f64.powf(random.random()) as i64;
         Clock { offset_ms: if random.random() { ms } else { -ms }, ..Clock::default() }
     }
 
     /// Draws a `clock-drift`.
-    pub fn drift(random: &mut impl Rng) -> Clock {
+    pub fn drift(random: &mut impl RngExt) -> Clock {
         let ppm = random.random_range(1..=DRIFT_PPM_MAX);
         Clock { drift_ppm: if random.random() { ppm } else { -ppm }, ..Clock::default() }
     }

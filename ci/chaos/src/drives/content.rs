@@ -1,6 +1,6 @@
 //! The bytes of one file, twice: as written, and as last synced. Both share the pages that did not change.
 
-use rand::Rng;
+use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -167,7 +167,7 @@ impl Content {
     }
 
     /// Keep each unsynced sector, and the unsynced length, with the probability `share`. Then all is durable.
-    pub fn tear(&mut self, share: f64, random: &mut impl Rng) {
+    pub fn tear(&mut self, share: f64, random: &mut impl RngExt) {
         if share >= 1.0 || !self.is_dirty() {
             return self.sync();
         }

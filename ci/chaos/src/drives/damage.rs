@@ -3,7 +3,7 @@
 use super::content::{Content, SECTOR_BYTES};
 use super::faults::Damage;
 use super::image::Image;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 /// A drive without any superblock is lost, which the rot of a sector is not to mean.
@@ -12,7 +12,7 @@ const SPARED: &str = "superblock-b";
 const STATE_SECTORS: usize = 24;
 
 /// Damage files whose path starts with `prefix`. Returns what was hit, or `None` if no such file has content.
-pub fn at_rest(image: &mut Image, damage: Damage, prefix: &str, random: &mut impl Rng) -> Option<String> {
+pub fn at_rest(image: &mut Image, damage: Damage, prefix: &str, random: &mut impl RngExt) -> Option<String> {
     let (suffix, files_max, sectors_max) = match damage {
         Damage::StateRot => (".redb", 1, STATE_SECTORS),
         Damage::Ruin => ("", usize::MAX, usize::MAX),
@@ -24,7 +24,7 @@ pub fn at_rest(image: &mut Image, damage: Damage, prefix: &str, random: &mut imp
     let hits = files.into_iter().filter_map(|(path, ino)| {
         let content = &mut image.inode(ino).ok()?.content;
         let used: Vec<u64> = content.used_sectors().filter(|_| content.length() >= SECTOR_BYTES).collect();
-        let sectors: Vec<u64> = used.choose_multiple(random, sectors_max).copied().collect();
+        let sectors: Vec<u64> = used.sample(random, sectors_max).copied().collect();
         for sector in &sectors {
             match damage {
                 Damage::SectorError => content.spoil(*sector),
@@ -40,7 +40,7 @@ pub fn at_rest(image: &mut Image, damage: Damage, prefix: &str, random: &mut imp
     hits.take(files_max).reduce(|all, hit| format!("{all}, {hit}"))
 }
 
-fn rot(content: &mut Content, sector: u64, random: &mut impl Rng) {
+fn rot(content: &mut Content, sector: u64, random: &mut impl RngExt) {
     let end = content.length().min(sector + SECTOR_BYTES);
     let start = random.random_range(sector..end);
     for offset in start..end.min(start + random.random_range(1..=4)) {
@@ -49,7 +49,7 @@ fn rot(content: &mut Content, sector: u64, random: &mut impl Rng) {
 }
 
 /// Another place in the file for the `count` bytes at `offset`, if it has one. It lies alike within its sector.
-pub fn elsewhere(content: &Content, offset: u64, count: u64, random: &mut impl Rng) -> Option<u64> {
+pub fn elsewhere(content: &Content, offset: u64, count: u64, random: &mut impl RngExt) -> Option<u64> {
     let places = content.used_sectors().map(|sector| sector + offset % SECTOR_BYTES);
     let places: Vec<u64> = places.filter(|place| *place != offset && place + count <= content.length()).collect();
     places.choose(random).copied()

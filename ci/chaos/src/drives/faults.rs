@@ -1,6 +1,6 @@
 //! The faults that a drive takes. Their sizes are those of the simulator.
 
-use rand::Rng;
+use rand::RngExt;
 
 /// What a power cut does to all that was not synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub enum Condition {
 
 impl Condition {
     /// Full at once, in the middle of a later write, or so far that the drive takes everything but shards.
-    pub fn full(random: &mut impl Rng) -> Self {
+    pub fn full(random: &mut impl RngExt) -> Self {
         let free = match random.random_range(0..3) {
             0 => 0,
             1 => random.random_range(0..256 << 10),
@@ -46,7 +46,7 @@ impl Condition {
     }
 
     /// From 20 to 200 times slower.
-    pub fn slow(random: &mut impl Rng) -> Self {
+    pub fn slow(random: &mut impl RngExt) -> Self {
         Self::Slow { factor: random.random_range(20..200) }
     }
 }

@@ -3,7 +3,7 @@
 use super::content::Content;
 use super::faults::CutEffect;
 use super::names::{Change, Ino, Names, Place, ROOT};
-use rand::Rng;
+use rand::RngExt;
 use std::collections::BTreeMap;
 
 /// The error is an `errno`.
@@ -102,7 +102,7 @@ impl Image {
     }
 
     /// Returns how many files and changes of names were not synced.
-    pub(super) fn cut_power(&mut self, unsynced: CutEffect, random: &mut impl Rng) -> usize {
+    pub(super) fn cut_power(&mut self, unsynced: CutEffect, random: &mut impl RngExt) -> usize {
         let mut count = 0;
         let of_names = share_kept(unsynced, random);
         self.names.sync(|_| {
@@ -135,7 +135,7 @@ impl Image {
     }
 }
 
-fn share_kept(unsynced: CutEffect, random: &mut impl Rng) -> f64 {
+fn share_kept(unsynced: CutEffect, random: &mut impl RngExt) -> f64 {
     match (unsynced, random.random_range(0..4)) {
         (CutEffect::Dropped, _) | (CutEffect::Torn, 0) => 0.0,
         (CutEffect::Kept, _) | (CutEffect::Torn, 1) => 1.0,

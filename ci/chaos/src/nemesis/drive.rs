@@ -9,7 +9,7 @@ use jepsen_like::plan::DriveAddress;
 use jepsen_like::scenario::Fault;
 use jepsen_like::timeline::Stage;
 use jepsen_like::violation::Violation;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::collections::BTreeMap;
 use std::thread::sleep;

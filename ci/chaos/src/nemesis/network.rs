@@ -4,7 +4,7 @@ use super::Strike;
 use crate::error::Result;
 use crate::network::{Cut, End, Link};
 use jepsen_like::scenario::{Fault, Side};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use std::thread::sleep;

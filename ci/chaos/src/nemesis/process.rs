@@ -8,7 +8,7 @@ use crate::wait;
 use jepsen_like::scenario::Fault;
 use jepsen_like::timeline::Stage;
 use jepsen_like::violation::Violation;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! The nature of one direction: delay, jitter, loss and bandwidth. Faults draw them from the same ranges as in simulation.
 
-use rand::Rng;
+use rand::RngExt;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -19,14 +19,14 @@ pub struct Link {
 
 impl Link {
     /// Draws the link of the fault `bad-network`.
-    pub fn bad_network(random: &mut impl Rng) -> Link {
+    pub fn bad_network(random: &mut impl RngExt) -> Link {
         let base = Duration::from_micros(random.random_range(500..20_000));
         let tail = Some((random.random_range(0.001..0.05), base * 10..base * 100));
         Link { latency: base..base * 4, tail, bytes_per_second: None, loss: random.random_range(0.005..0.15) }
     }
 
     /// Draws the link of the fault `slow-link`.
-    pub fn slow_link(random: &mut impl Rng) -> Link {
+    pub fn slow_link(random: &mut impl RngExt) -> Link {
         let base = Duration::from_millis(random.random_range(5..150));
         Link { latency: base..base * 2, bytes_per_second: Some(random.random_range(64 << 10..2 << 20)), ..Link::default() }
     }
@@ -44,7 +44,7 @@ impl Link {
     }
 
     /// Draws the delay of one burst.
-    pub(super) fn delay(&self, random: &mut impl Rng) -> Duration {
+    pub(super) fn delay(&self, random: &mut impl RngExt) -> Duration {
         let tail = self.tail.as_ref().filter(|(probability, _)| random.random_bool(*probability)).map(|(_, tail)| tail);
         let ranges = [&self.latency].into_iter().chain(tail);
         ranges.map(|range| if range.is_empty() { range.start } else { random.random_range(range.clone()) }).sum()

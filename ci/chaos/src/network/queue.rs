@@ -1,7 +1,7 @@
 //! Decides when each relayed frame arrives, or that it is lost. Pure: times are counted from any start.
 
 use super::link::Link;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

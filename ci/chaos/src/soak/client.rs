@@ -3,7 +3,7 @@
 use crate::run::GRACE;
 use jepsen_like::s3::{Checksum, Client, Content, Error, Request};
 use jepsen_like::violation::Violation;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::seeded::stream_for;
 use runtime::time::{self, Instant};

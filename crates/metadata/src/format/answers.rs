@@ -34,7 +34,7 @@ pub(crate) fn decode<T: DeserializeOwned + WithExtra>(encoded: &[u8]) -> Result<
         && !extras.is_empty()
     {
         if answer.extras().count() != extras.len() {
-            return Err(wire::Error::Malformed(postcard::Error::DeserializeBadEncoding));
+            return Err(wire::Error::Malformed(serde::de::Error::custom("the extra facts do not match the entries")));
         }
         answer.extras().zip(extras).for_each(|(place, extra)| *place = extra);
     }

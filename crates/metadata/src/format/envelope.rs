@@ -38,7 +38,7 @@ pub(crate) enum ReplyHead {
 
 /// Put `content` behind `head`.
 pub(crate) fn wrap(head: &impl Serialize, content: &[u8]) -> Vec<u8> {
-    let mut wrapped = postcard::to_extend(head, vec![FORMAT_VERSION]).expect("plain data always encodes into memory");
+    let mut wrapped = protocol::wire::encode_as(FORMAT_VERSION, head);
     wrapped.extend_from_slice(content);
     wrapped
 }

@@ -83,7 +83,7 @@ impl PartitionCommand {
 }
 
 pub(crate) fn encode(request: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(request, vec![FORMAT_VERSION]).expect("plain data always encodes into memory")
+    protocol::wire::encode_as(FORMAT_VERSION, request)
 }
 
 /// `None` if `encoded` is in another format, or unknown to this release.

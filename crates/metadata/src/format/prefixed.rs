@@ -14,7 +14,7 @@ pub(crate) fn encode<P: Serialize + Default + PartialEq, T: Serialize>(prefix: &
     if *prefix == P::default() {
         return wire::encode(value);
     }
-    postcard::to_extend(&(prefix, value), vec![FORMAT_VERSION]).expect("plain data always encodes into memory")
+    wire::encode_as(FORMAT_VERSION, &(prefix, value))
 }
 
 /// The prefix, and the value still in postcard.

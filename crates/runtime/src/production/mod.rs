@@ -23,7 +23,7 @@ pub(crate) use net::{TcpListener, TcpStream};
 pub(crate) use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::uptime::Uptime;
-use rand::{SeedableRng, TryRngCore};
+use rand::{SeedableRng, TryRng};
 use rand_chacha::ChaCha12Rng;
 
 #[inline(always)]
@@ -43,11 +43,11 @@ pub(crate) fn uptime() -> std::time::Duration {
 }
 
 pub(crate) fn fill_entropy(target: &mut [u8]) {
-    rand::rngs::OsRng.try_fill_bytes(target).expect("the system gives entropy");
+    rand::rngs::SysRng.try_fill_bytes(target).expect("the system gives entropy");
 }
 
 pub(crate) fn entropy_stream(_purpose: &str) -> ChaCha12Rng {
-    ChaCha12Rng::from_os_rng()
+    ChaCha12Rng::try_from_rng(&mut rand::rngs::SysRng).expect("the system gives entropy")
 }
 
 pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {

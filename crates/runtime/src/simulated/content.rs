@@ -9,7 +9,7 @@ mod unsynced;
 
 pub use unsynced::Cut;
 
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -2,7 +2,7 @@
 //! what the others give.
 
 use crate::seeded::stream_for;
-use rand::RngCore;
+use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: each drive draws these from its own random stream, and needs no timer. A drive without habits draws nothing.
 
-use rand::{Rng, RngCore};
+use rand::{Rng, RngExt};
 use rand_chacha::ChaCha12Rng;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};

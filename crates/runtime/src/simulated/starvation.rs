@@ -3,7 +3,7 @@
 //!
 //! Invariant: while no machine starves, nothing is drawn and no task waits.
 
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use drive::{Drive, Operation, Refusal, Shards, Slot};
 use futures::future::join_all;
 use protocol::layout::{ShardHeader, SlotAddress};
 use protocol::{BlobId, BucketId, ClusterId, Epoch, Home, NodeId, Scheme, VolumeId, WriterId};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Disk, DiskFile, Open};
 use runtime::rpc::Rpc;

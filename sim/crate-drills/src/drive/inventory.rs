@@ -8,7 +8,7 @@ use crate::{Verdict, demand, done, same};
 use drive::{Drive, DriveUsage, file_name};
 use protocol::layout::SlotAddress;
 use protocol::{Generation, Scheme, VolumeId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use runtime::time::timeout;
 use std::collections::{BTreeMap, BTreeSet};

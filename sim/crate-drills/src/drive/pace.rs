@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, rpc};
 use crate::{Verdict, demand, same};
-use rand::Rng;
+use rand::RngExt;
 use runtime::task::{TaskSet, spawn};
 use runtime::time::{Instant, now, since, sleep, timeout};
 use std::ops::{Range, RangeInclusive};

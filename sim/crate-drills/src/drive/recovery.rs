@@ -7,7 +7,7 @@ use super::tricks::{ALL, StepKind, Trick};
 use crate::{Verdict, demand, done, same};
 use drive::{Drive, Refusal, Slot, file_name};
 use futures::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use runtime::time::{now, sleep, timeout};
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use crate::{Verdict, demand, done, same};
 use drive::figures::figures;
 use drive::file_name;
 use protocol::DriveId;
-use rand::Rng;
+use rand::RngExt;
 use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use erasure::Code;
 use protocol::layout::{ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, BucketId, Epoch, Generation, Home, Scheme, SlotIndex, VolumeId, WriterId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +90,7 @@ impl ShardModel {
 
     /// The deletion of up to `most` living shards.
     pub fn bury(&self, most: usize, random: &mut ChaCha12Rng) -> Operation {
-        Operation::Bury { blobs: self.living.keys().copied().choose_multiple(random, most) }
+        Operation::Bury { blobs: self.living.keys().copied().sample(random, most) }
     }
 
     /// Some write. `last` is the shard before it, which may still wait for the same sync.
@@ -171,11 +171,11 @@ impl ShardModel {
         same("the ids", ids, behind)?;
         same("what it lacks", done("asking what it lacks", slot.lacks(all.clone()).await)?, vec![UNKNOWN])?;
         let absent = all[self.living.len()..].to_vec();
-        for blob in absent.iter().choose_multiple(random, 2) {
+        for blob in absent.iter().sample(random, 2) {
             same("the read of a shard that is not there", kind(&slot.read(*blob, 0, 1).await).as_str(), "not found")?;
         }
         same("what has no shard", done("asking what has no shard", slot.without(all).await)?, absent)?;
-        for (blob, (header, bytes)) in self.living.iter().choose_multiple(random, reads) {
+        for (blob, (header, bytes)) in self.living.iter().sample(random, reads) {
             let first = random.random_range(0..blocks(bytes));
             let count = random.random_range(1..=blocks(bytes) - first);
             let read = done(&format!("the read of blob {blob}"), slot.read(*blob, first, count).await)?;

@@ -8,7 +8,7 @@ use drive::{Drive, Operation, Slot, file_name};
 use futures::future::join_all;
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, Epoch, Scheme, VolumeId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Open};

@@ -5,7 +5,7 @@
 use crate::{Verdict, demand, same};
 use drive::{Identity, Inspection};
 use protocol::{ClusterId, DriveId};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Disk, DiskFile, Open};
 use runtime::side::SimDrive;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use drive::figures::figures;
 use drive::{Refusal, Slot, file_name};
 use protocol::{BlobId, Epoch};
-use rand::Rng;
+use rand::RngExt;
 use runtime::task::spawn;
 use runtime::time::{sleep, timeout};
 use std::ops::Range;

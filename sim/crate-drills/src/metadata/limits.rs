@@ -9,7 +9,7 @@ use metadata::rows::Share;
 use metadata::{AppliedWrite, CompletedUpload, Error, Extra, Guard, Lock, NamedPart, Part, Preconditions, Terms};
 use protocol::limits::BLOB_BYTES_MAX;
 use protocol::{BlobId, BlobRef, Body, BucketId, Home, Record, UploadId, VolumeId, WriterId};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side;
 use serde::de::DeserializeOwned;

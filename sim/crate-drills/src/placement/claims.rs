@@ -5,7 +5,7 @@ use crate::{Verdict, demand, same};
 use control::policy::durability::Domain;
 use control::{Allocator, default_scheme, describe, durability, place_replicas};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,7 +4,7 @@ use crate::{Verdict, demand, same};
 use control::policy::scheme_choice::{Exclusion, choose_scheme, says_full};
 use control::{Allocator, Error};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme, SlotPlace};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

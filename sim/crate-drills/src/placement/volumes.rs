@@ -8,7 +8,7 @@ use control::commands::{Answer, Command, Query, Reply};
 use control::messages::relocation::Retirement;
 use control::{Bootstrap, Plan, Root, Work};
 use protocol::{DriveId, Epoch, Generation, GroupId, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState, wire};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};

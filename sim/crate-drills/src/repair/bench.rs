@@ -18,7 +18,7 @@ use protocol::{
     BlobId, ClusterId, DriveId, Epoch, Generation, GroupId, NodeId, ROOT, ReplicaId, Scheme, SlotIndex, SlotPlace, Volume, VolumeId,
     VolumeState,
 };
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
 use repair::{ComparisonSchedule, Keeper};

@@ -6,7 +6,7 @@ use erasure::Code;
 use metadata::{Garbage, GarbageId, StoredEntry, StoredPosition};
 use protocol::layout::ShardHeader;
 use protocol::{BlobId, BlobRef, BucketId, Epoch, GroupId, Home, Revision, WriterId};
-use rand::Rng;
+use rand::RngExt;
 
 pub type RecordKey = (GroupId, StoredPosition);
 

@@ -6,7 +6,7 @@ use crate::{Verdict, demand, same};
 use metadata::{Garbage, GarbageId};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, BlobRef, BucketId, GroupId, Home, Revision, Volume, VolumeId, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use repair::{Auditor, Collector};
 use runtime::time::{Instant, now, sleep, sleep_until};

@@ -6,7 +6,7 @@ use super::script::{Call, Lifecycle};
 use crate::{Verdict, demand, same};
 use metadata::Cursor;
 use protocol::BucketId;
-use rand::Rng;
+use rand::RngExt;
 use runtime::time::sleep;
 
 /// In seconds. Two rounds fit, even if each waits in vain for cluster time to settle.

@@ -6,7 +6,7 @@ use crate::drive::shards::blocks;
 use crate::{Verdict, demand, done, same};
 use control::{FillFailure, NO_ROOM};
 use protocol::{BlobId, DriveId, Epoch, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use super::script::Call;
 use crate::{Verdict, done, same};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, GroupId};
-use rand::Rng;
+use rand::RngExt;
 use runtime::time::sleep;
 
 impl Bench {

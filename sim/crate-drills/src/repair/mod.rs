@@ -40,7 +40,7 @@ use fills::Queue;
 use futures::future::join_all;
 use protocol::Scheme;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
 use sim_base::outsider::Outsider;

@@ -8,7 +8,7 @@ use crate::{Verdict, demand, same};
 use metadata::{StoredEntry, StoredPosition};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, DriveId, GroupId, VolumeId};
-use rand::Rng;
+use rand::RngExt;
 use repair::LostObject;
 use sim_base::log;
 use std::collections::BTreeSet;

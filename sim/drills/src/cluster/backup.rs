@@ -16,7 +16,7 @@ use node::backup::{self, Backup, BackupRequest};
 use node::operator::{ClassRequest, Hardware, Operator};
 use node::restore::RestoreRequest;
 use protocol::{GroupId, ROOT, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk;

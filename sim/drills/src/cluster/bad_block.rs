@@ -12,7 +12,7 @@ use node::backup::COPY_FOLDER;
 use node::export::{ExportProgress, ExportReport, ExportRequest, MemoryDestination, export};
 use node::recovery::{Loss, Recovery, RecoveryPlan, StepKind};
 use protocol::{GroupId, NodeId, ROOT, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::Open;
 use runtime::side::{Machine, SimDrive};

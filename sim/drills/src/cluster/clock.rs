@@ -10,7 +10,7 @@ use control::clock::{ClockDoubt, ClockStatus, FLOOR_MS};
 use jepsen_like::s3::{Checksum, Client, Request, iso_date};
 use protocol::Scheme;
 use protocol::lifecycle::DAY_MS;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Clock, Machine};
 use runtime::time::{self, sleep, wall_ms};

@@ -22,7 +22,7 @@ use node::operator::ClassRequest;
 use node::restore::RestoreRequest;
 use protocol::limits::{is_short, room_for_large_shards};
 use protocol::{GroupId, NodeId, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::Space;
 use runtime::side::{Habits, Machine, SimDrive};

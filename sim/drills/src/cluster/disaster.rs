@@ -18,7 +18,7 @@ use crate::{Verdict, demand, done};
 use control::feature;
 use ledger::{Ledger, Phase};
 use operator::PlanFollower;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Habits, SimDrive};

@@ -13,7 +13,7 @@ use crate::{Verdict, demand, same};
 use futures::TryFutureExt;
 use jepsen_like::s3::{Client, Content, Error, Request};
 use protocol::{BlobId, Scheme, VolumeId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;

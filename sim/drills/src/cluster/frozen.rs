@@ -7,7 +7,7 @@ use crate::Verdict;
 use futures::future::try_join_all;
 use jepsen_like::s3::Content;
 use protocol::Scheme;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time;
 use sim::cluster::{Cluster, Outsider, Site};

@@ -12,7 +12,7 @@ use crate::{Verdict, demand};
 use jepsen_like::s3::{Content, Payload, Request, Tamper};
 use protocol::limits::{INLINE_BYTES_MAX, SMALL_OBJECT_BYTES_MAX};
 use protocol::{BlobId, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
 use runtime::time::{now, sleep, timeout};

@@ -8,7 +8,7 @@ use crate::{Verdict, demand};
 use futures::future::join_all;
 use jepsen_like::s3::Content;
 use protocol::Scheme;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{CopyOnWrite, Habits, SimDrive, shrink_limits};
 use runtime::time::{now, sleep};

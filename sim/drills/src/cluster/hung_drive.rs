@@ -4,7 +4,7 @@
 use super::backup::{repeated, soon};
 use super::{BUCKET, Store, until};
 use crate::{Verdict, demand, done};
-use rand::Rng;
+use rand::RngExt;
 use runtime::disk::intercept::{Call, CallKind, Interceptor};
 use runtime::side::SimDrive;
 use runtime::time::{now, since, sleep};

@@ -10,7 +10,7 @@ use control::directory::tenants::Quota;
 use jepsen_like::s3::Content;
 use node::operator::QuotaTarget;
 use protocol::{GroupId, ROOT, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::{side, time};
 use sim::cluster::{Cluster, Outsider, Site};

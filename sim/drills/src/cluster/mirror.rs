@@ -18,7 +18,7 @@ use node::overview::Overview;
 use node::settings::NodeOptions;
 use protocol::Scheme;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{CopyOnWrite, SimDrive};
 use runtime::time::{now, sleep};

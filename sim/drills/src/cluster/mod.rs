@@ -35,7 +35,7 @@ use super::{Verdict, demand};
 use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::s3::{Client, Content, Error};
 use protocol::Scheme;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
 use runtime::time;

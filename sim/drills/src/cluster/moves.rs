@@ -13,7 +13,7 @@ use crate::{Verdict, demand};
 use consensus::{Members, ReplicaPlace};
 use jepsen_like::s3::Content;
 use protocol::{BlobId, Home, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::SimDrive;

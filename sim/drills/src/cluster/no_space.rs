@@ -7,7 +7,7 @@ use crate::{Verdict, demand, done, same};
 use futures::future::{join, join_all};
 use jepsen_like::s3::{Client, Content};
 use protocol::Scheme;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{CopyOnWrite, SimDrive};

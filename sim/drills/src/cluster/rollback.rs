@@ -31,7 +31,7 @@ use ledger::Ledger;
 use node::overview::Overview;
 use node::recovery::{Recovery, RecoveryPlan, StepKind};
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, SimDrive};
 use runtime::time::{Instant, now, sleep, sleep_until, timeout};

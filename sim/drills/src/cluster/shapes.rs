@@ -2,7 +2,7 @@
 //! [margin check](jepsen_like::margin) strikes what the commands claim there, and all judges of a run apply.
 
 use jepsen_like::violation::Violation;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
 use sim::plan::Plan;

@@ -6,7 +6,7 @@ use drive::inspect::SlotView;
 use jepsen_like::s3::Content;
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, Home, SlotIndex, VolumeId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IteratorRandom, SliceRandom};
 use runtime::disk::Open;
 use runtime::side::{Machine, SimDrive};

@@ -7,7 +7,7 @@ use crate::{Verdict, demand, done, same};
 use consensus::{Change, ReplicaPlace};
 use control::{Directory, DivergedReplica, Doubt, Edit};
 use protocol::{GroupId, ReplicaId, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};

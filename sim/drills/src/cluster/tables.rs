@@ -8,7 +8,7 @@ use control::level::{LEVEL, LEVEL_8};
 use jepsen_like::history::History;
 use jepsen_like::s3::Client;
 use jepsen_like::violation::Violation;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine};
 use runtime::{task, time};

@@ -22,7 +22,7 @@ use node::export::{ExportProgress, ExportRequest, MemoryDestination, export};
 use node::restore::RestoreRequest;
 use protocol::encryption::DEFAULT_KEY;
 use protocol::{BlobId, ROOT, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::Open;

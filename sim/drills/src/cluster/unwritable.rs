@@ -9,7 +9,7 @@ use jepsen_like::s3::{Auth, Content, Request};
 use node::check::CheckResult;
 use node::overview::Overview;
 use protocol::Scheme;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::SimDrive;
@@ -226,7 +226,7 @@ impl Store {
     }
 
     fn drawn_drives(&mut self, count: usize) -> Vec<SimDrive> {
-        self.cluster.machines[0].drives().choose_multiple(&mut self.random, count).cloned().collect()
+        self.cluster.machines[0].drives().sample(&mut self.random, count).cloned().collect()
     }
 
     async fn fetch_status(&self) -> Overview {

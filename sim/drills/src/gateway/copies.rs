@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::{join, try_join, try_join_all};
 use jepsen_like::s3::{Element, Request};
 use protocol::Body;
-use rand::Rng;
+use rand::RngExt;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate, Interception};
 use runtime::time::{self, Instant};

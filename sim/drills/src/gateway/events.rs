@@ -8,7 +8,7 @@ use crate::{Verdict, demand, same};
 use access::AccountId;
 use jepsen_like::s3::{Auth, Request};
 use keys::event_target::{Target, Webhook};
-use rand::Rng;
+use rand::RngExt;
 use runtime::rpc::Leg;
 use serde_json::Value;
 

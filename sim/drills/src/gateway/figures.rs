@@ -6,7 +6,7 @@ use crate::methods::QUERY;
 use crate::{Verdict, demand, same};
 use futures::future::{join, join_all};
 use jepsen_like::s3::{Auth, Credentials, Request};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::rpc::Leg;
 use runtime::time;

@@ -6,7 +6,7 @@ use crate::{Verdict, demand, same};
 use futures::future::join;
 use gateway::inspect::{FailedTargets, Suspects, VolumeError, Volumes};
 use protocol::{ClassName, Epoch, SlotPlace, Volume, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate};
@@ -41,7 +41,7 @@ pub async fn slots_are_blamed(mut bench: Bench, store: &Store) -> Verdict {
         (NotFound, false, true),
         (Corrupt { detail: detail() }, false, true),
     ];
-    for (error, is_avoided, is_sealed) in cases.choose_multiple(&mut bench.random, 4).cloned().collect::<Vec<_>>() {
+    for (error, is_avoided, is_sealed) in cases.sample(&mut bench.random, 4).cloned().collect::<Vec<_>>() {
         let volume = pick(&[]).await.map_err(text)?;
         let slot = bench.random.random_range(0..volume.slots.len());
         let (place, is_same) = (volume.slots[slot], |other: &Volume| (other.id, other.epoch) == (volume.id, volume.epoch));

@@ -5,7 +5,7 @@ use crate::methods::{COMMAND, QUERY};
 use crate::{Verdict, demand, same};
 use access::Network;
 use jepsen_like::s3::{Auth, Request};
-use rand::Rng;
+use rand::RngExt;
 use runtime::disk::{self, Open};
 use runtime::rpc::Leg;
 use runtime::side::SimDrive;

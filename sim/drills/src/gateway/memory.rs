@@ -7,7 +7,7 @@ use crate::methods::QUERY;
 use crate::{Verdict, demand, same};
 use futures::future::{join, join_all, try_join};
 use jepsen_like::s3::{Payload, Tamper};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use runtime::time;
 use std::ops::Range;

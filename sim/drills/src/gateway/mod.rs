@@ -40,7 +40,7 @@ use crate::cluster::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
 use bench::Bench;
 use futures::future::try_join_all;
 use protocol::Scheme;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side;
 use runtime::time;

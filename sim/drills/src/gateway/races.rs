@@ -8,7 +8,7 @@ use gateway::inspect::LifecycleCache;
 use jepsen_like::s3::{Checksum, Request, complete_upload};
 use protocol::lifecycle::Rule;
 use protocol::{BucketId, Lifecycle};
-use rand::Rng;
+use rand::RngExt;
 use runtime::rpc::Leg;
 use std::sync::Arc;
 use storage::messages::READ;

@@ -12,7 +12,7 @@ use jepsen_like::s3::{Credentials, Request};
 use metadata::client::CommandOutcome;
 use metadata::{AppliedWrite, Error};
 use protocol::{BucketId, Revision};
-use rand::Rng;
+use rand::RngExt;
 use runtime::rpc::Leg;
 use runtime::rpc::flow::WORK_MAX;
 use runtime::time;

@@ -3,7 +3,7 @@
 use super::bench::{Bench, ask, pause};
 use super::wire::{CLOSED, SILENT, Wire, forged, head};
 use crate::{Verdict, same};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 
 /// The first leaves the gateway only in part. The second fits into its buffers, but not into the socket.

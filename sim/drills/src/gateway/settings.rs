@@ -14,7 +14,7 @@ use keys::event_target::{Target, Webhook};
 use keys::oidc::{KeySet, Provider};
 use keys::secret_keys::{SecretKeys, access_key};
 use protocol::{ClusterId, wire};
-use rand::Rng;
+use rand::RngExt;
 use runtime::rpc::Secret;
 use serde_json::{Value, json};
 use std::io::ErrorKind;

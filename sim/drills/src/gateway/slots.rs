@@ -68,7 +68,7 @@ pub async fn orphans_are_proved(mut bench: Bench) -> Verdict {
     let (queue, _deleting, _) = bench.machine.spawn(async move { OrphanQueue::new(clients) }).await;
     let refusals = [NotOpen, Closed, Settled, Changed, NeedsOrigin, NeedsTime, TimeInDoubt, LockNotEnabled, MustEncrypt, OlderRelease];
     let mut cases = vec![(Ok(()), false), (Err(Unknown(String::new())), false), (Err(Malformed(String::new())), false)];
-    cases.extend(refusals.choose_multiple(&mut bench.random, 4).map(|error| (Err(error.clone()), true)));
+    cases.extend(refusals.sample(&mut bench.random, 4).map(|error| (Err(error.clone()), true)));
     // Any orphan of the write above goes first.
     pause(2_000).await;
     let (buried, counting) = bench.count(BURY);
@@ -140,7 +140,7 @@ pub async fn refusals(mut bench: Bench, store: &Store) -> Verdict {
     bench.ask(bench.put("inline", 1)).await.came_within("an inline write while no volume is open", "200", 0..1_100)?;
     drop(building);
     let failures = ["a busy node", "a lost shard", "a lost reply", "a silent new slot", "sealed volumes"];
-    for failure in failures.choose_multiple(&mut bench.random, 3).copied().collect::<Vec<_>>() {
+    for failure in failures.sample(&mut bench.random, 3).copied().collect::<Vec<_>>() {
         bench.expect(bench.put("before", BLOB_BYTES), "200").await?;
         let (method, leg, mut fate) = match failure {
             "a busy node" => (APPEND, Leg::Request, Some(Fate::Busy)),
@@ -161,7 +161,7 @@ pub async fn refusals(mut bench: Bench, store: &Store) -> Verdict {
         // No drive is suspected any more.
         pause(11_000).await;
     }
-    let full: Vec<&SimDrive> = drives.choose_multiple(&mut bench.random, drives.len() - store.scheme().total() + 1).collect();
+    let full: Vec<&SimDrive> = drives.sample(&mut bench.random, drives.len() - store.scheme().total() + 1).collect();
     for (count, drive) in (1..).zip(&full) {
         drive.set_free(Some(FULL_BYTES));
         if count < full.len() {

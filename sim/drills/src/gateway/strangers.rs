@@ -6,7 +6,7 @@ use crate::{Verdict, demand};
 use futures::FutureExt;
 use futures::future::{join, join_all};
 use jepsen_like::s3::{Auth, Request};
-use rand::Rng;
+use rand::RngExt;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate};
 use runtime::time;

@@ -8,7 +8,7 @@ use jepsen_like::s3::Request;
 use node::import::{FindingKind, Import, ImportEvent, ImportOptions};
 use node::operator::Operator;
 use protocol::NodeId;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha12Rng;
 use sim::cluster::Site;

@@ -21,7 +21,7 @@ use futures::future::{join, join_all, join3};
 use jepsen_like::violation::Violation;
 use journal::{EXPIRING, SENT, SOURCE, UNTOUCHED};
 use node::replication::VerifyOptions;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Link, Machine};
@@ -107,7 +107,7 @@ async fn disturb_the_link(stage: &Stage, random: &mut ChaCha12Rng, until: Instan
     let (source, far) = (&stage.sites[SOURCE], stage.remote_machines());
     while now() < until {
         let count = random.random_range(1..=source.cluster.machines.len());
-        let near: Vec<&Machine> = source.cluster.machines.choose_multiple(random, count).collect();
+        let near: Vec<&Machine> = source.cluster.machines.sample(random, count).collect();
         let out: Vec<(&Machine, &Machine)> = near.iter().flat_map(|near| far.iter().map(move |far| (*near, far))).collect();
         let back: Vec<(&Machine, &Machine)> = out.iter().map(|(near, far)| (*far, *near)).collect();
         let ways = [[&out[..], &back[..]].concat(), out, back].choose(random).expect("there are three").clone();

@@ -4,7 +4,7 @@ use super::journal::{AcknowledgedWrite, Journal, PEER, SENT, SOURCE, UNTOUCHED};
 use super::plain::{self, PlainStore};
 use super::site::JudgedSite;
 use jepsen_like::scenario::Workload;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine};
 use sim::cluster::{Outsider, Site};

@@ -21,7 +21,7 @@ use node::operator::{Error, Operator};
 use node::replication::{Gap, GapKind, LinkSummary, VerifyOptions};
 use node::restore::RestoreRequest;
 use protocol::{GroupId, ROOT};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Clock, SimDrive};

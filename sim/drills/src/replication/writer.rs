@@ -7,7 +7,7 @@ use super::stage::Stage;
 use crate::cluster::PATIENCE;
 use jepsen_like::s3::{Checksum, Client, Content, Error, Request, WriteReply, iso_date, part_bytes_min};
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{Instant, now, sleep, wall_ms};
 use std::time::Duration;

@@ -8,7 +8,7 @@ use crate::plan::{DRIVE_BYTES, Shape};
 use clap::ValueEnum;
 use jepsen_like::margin::World;
 use node::replacement::REFUSED;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::{Machine, SimDrive, stream_for};
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};

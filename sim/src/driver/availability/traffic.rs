@@ -5,7 +5,7 @@
 
 use crate::cluster::Cluster;
 use jepsen_like::s3::{Auth, Client, Content, Error, Request};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;

@@ -13,7 +13,7 @@ use jepsen_like::s3::Client;
 use node::replacement::REFUSED;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, SlotIndex, VolumeId, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::{self, Machine, SimDrive, stream_for};
 use runtime::task::{self, Task};
 use runtime::time::{self, Instant};

@@ -1,7 +1,7 @@
 //! [`Objects`]: what the clients of a measurement have stored, and how their requests fared. Every GET compares its bytes.
 
 use jepsen_like::s3::{Client, Content, Error};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;

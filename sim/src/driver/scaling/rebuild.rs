@@ -45,7 +45,7 @@ fn draw_layout(map: &ClusterMap, random: &mut ChaCha12Rng) -> Vec<SlotPlace> {
     for zone in map.nodes.chunks(map.nodes.len() / ZONES) {
         let others: Vec<_> = zone.iter().filter(|node| node.id != victim.node).collect();
         let wanted = SCHEME.total() / ZONES - (zone.len() - others.len());
-        for node in others.choose_multiple(random, wanted) {
+        for node in others.sample(random, wanted) {
             slots.push(SlotPlace { node: node.id, drive: node.drives.choose(random).expect("a node has drives").id });
         }
     }

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
 use jepsen_like::swarm;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use runtime::side::stream_for;
 

@@ -1,7 +1,7 @@
 //! [`Suite`]: a sweep whose runs and seeds are fixed, so that one commit always gives the same result.
 
 use clap::ValueEnum;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::stream_for;
 
 use super::schedule::{NextRun, Purpose};

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use jepsen_like::scenario::{Expect, Fault, Knobs as Fixed, Scenario};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedMutRandom, IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;

@@ -6,7 +6,7 @@ use drive::inspect::SlotView;
 use node::inspect;
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, SlotIndex, VolumeId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::Open;
@@ -35,7 +35,7 @@ impl Judge {
         for volume in volumes.iter().take(VOLUMES).filter_map(|id| inspect::volume(state.logs.root().rows(), *id)) {
             // A slot that moves meanwhile would leave its damage behind.
             let count = if volume.at_risk { 0 } else { random.random_range(1..=volume.scheme.parity().max(1)).min(volume.scheme.parity()) };
-            for (index, place) in (0..).zip(&volume.slots).choose_multiple(random, count) {
+            for (index, place) in (0..).zip(&volume.slots).sample(random, count) {
                 let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(index) };
                 let blob = drives.get(place.drive).and_then(|location| strike(&location.drive, at, &living, random));
                 struck.extend(blob.map(|blob| StruckSlot { drive: place.drive, file: file_name(at), blob }));

@@ -19,7 +19,7 @@ use jepsen_like::scenario::{Fault, Redundancy};
 use node::inspect;
 use node::settings::Settings;
 use protocol::{BlobId, DriveId, VolumeId, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use runtime::side::{Machine, stream_for};
 use runtime::time::{now, sleep};

@@ -10,7 +10,7 @@ use control::commands::Command;
 use control::policy::durability::Domain;
 use node::inspect;
 use protocol::{DriveId, ROOT, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState, wire};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{now, sleep};

@@ -7,7 +7,7 @@ use crate::nemesis::hold::let_others_finish;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Link, Machine, ReachedWaypoint, SimDrive};
 use runtime::time::{sleep, timeout};

@@ -1,6 +1,6 @@
 //! The unsynced part of a file: syncs, background write-back, and what survives a power cut.
 
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 
 use super::{Content, HealedFault, LengthChange, PAGE_BYTES, PendingSync, SECTOR_BYTES, SECTORS_PER_PAGE};

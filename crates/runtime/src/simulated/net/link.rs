@@ -1,6 +1,6 @@
 //! [`Link`]: the latency, bandwidth and loss of one direction between two machines.
 
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::ops::Range;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //! - A segment for an unknown connection is answered with a reset.
 //! - A reset is never retransmitted.
 
-use rand::Rng;
+use rand::RngExt;
 use std::io::ErrorKind;
 
 use super::connection::{Connection, DIALLED, LISTENED, Payload, Phase, Segment, Stall, WINDOW_BYTES};

@@ -2,7 +2,7 @@
 
 use super::{all, drive, random, synced};
 use quickcheck::quickcheck;
-use rand::Rng;
+use rand::RngExt;
 use runtime::disk::{Error, Open};
 use runtime::side::{Cut, SimDrive};
 use std::collections::BTreeSet;

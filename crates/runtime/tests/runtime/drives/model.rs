@@ -2,7 +2,7 @@
 
 use super::all;
 use quickcheck::quickcheck;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{Disk, DiskFile, Open};
 use runtime::side::{Habits, SimDrive, WriteBack, stream_for};

@@ -4,7 +4,7 @@ use super::list::Load;
 use super::{GroupDrill, Harm};
 use crate::same;
 use consensus::inspect::entry_sectors;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::disk::Entry;
 use runtime::side;

@@ -6,7 +6,7 @@ use super::{GroupDrill, Harm, PATIENCE, Traffic};
 use crate::demand;
 use futures::future::{join, join_all};
 use protocol::GroupId;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::side;
 use runtime::time;

@@ -6,7 +6,7 @@ use super::{GroupDrill, Harm, PATIENCE, index_of};
 use crate::{Verdict, demand};
 use consensus::{Change, Members, ReplicaPlace};
 use protocol::{GroupId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use runtime::{side, task, time};
 use std::sync::Arc;
 use std::time::Duration;

@@ -27,7 +27,7 @@ use ledger::Ledger;
 use list::Load;
 use node::{CALLER, GROUPS, NODES, Node};
 use protocol::{GroupId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine};

@@ -8,7 +8,7 @@ use crate::flaky::flaky;
 use futures::future::join_all;
 use protocol::GroupId;
 use protocol::limits::COMMAND_BYTES_MAX;
-use rand::Rng;
+use rand::RngExt;
 use runtime::{side, time};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use consensus::client::Error;
 use consensus::{Change, Client, Members, ReplicaPlace};
 use futures::future::join_all;
 use protocol::ReplicaId;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::side::{self, Interception};
 use runtime::{entropy, task, time};
@@ -57,7 +57,7 @@ impl GroupDrill {
     pub(super) async fn storm(&mut self) -> Result<Harm, String> {
         // Few kinds at a time meet each other more often.
         let count = self.random.random_range(2..=5);
-        let kinds: Vec<Fault> = FAULTS.choose_multiple(&mut self.random, count).copied().collect();
+        let kinds: Vec<Fault> = FAULTS.sample(&mut self.random, count).copied().collect();
         self.tell(format!("with {kinds:?}"));
         let (is_over, mut changing) = (Arc::new(AtomicBool::new(false)), Vec::new());
         for group in GROUPS {

@@ -7,7 +7,7 @@ use protocol::encryption::{Envelope, Fingerprint, Form, MasterKey, WrappedKey};
 use protocol::lifecycle::DAY_MS;
 use protocol::record::{Headers, run};
 use protocol::{BlobId, BlobRef, Body, Checksum, ChecksumKind, ClassName, VolumeId, WriterId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 

@@ -29,7 +29,7 @@ mod walks;
 use crate::Verdict;
 use draw::Draw;
 use model::Model;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
 use sim_base::outsider::Outsider;

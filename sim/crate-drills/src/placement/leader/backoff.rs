@@ -5,7 +5,7 @@ use super::stage::{FAILURE, NOTICED_S, Setup, Stage, address, done, soon, wait};
 use crate::{Verdict, demand, same};
 use control::{Error, FillFailure, LastCopy, Plan, Work};
 use protocol::{Epoch, SlotIndex, VolumeId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use std::collections::BTreeSet;
 

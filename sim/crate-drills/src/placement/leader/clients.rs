@@ -11,7 +11,7 @@ use control::{AccessPart, Client, Error, Holder};
 use futures::FutureExt;
 use futures::future::{maybe_done, try_join_all};
 use protocol::{BucketId, Epoch, NodeId, Versioning, VolumeId, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use runtime::time;
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use crate::{Verdict, demand, same};
 use control::{LastCopy, Plan};
 use protocol::layout::SlotAddress;
 use protocol::{Epoch, Generation, SlotIndex, Volume, VolumeId, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 
 const UNKNOWN: VolumeId = VolumeId(0);
 

@@ -8,7 +8,7 @@ use control::commands::Command;
 use control::directory::accounts::{KeyOwner, StoredPolicy, User};
 use control::directory::roles::{KeyMark, Role, SessionMark};
 use control::{Account, BucketAccess, Client, Error, Holder, Identity};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

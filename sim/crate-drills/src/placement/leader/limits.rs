@@ -7,7 +7,7 @@ use consensus::rows::MemoryRows;
 use control::commands::{Answer, Command, Reply};
 use control::{Bootstrap, Error, Plan, Root};
 use protocol::{Epoch, GroupId, Scheme, SlotIndex, SlotPlace, VolumeId, wire};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 
 const SCHEME: Scheme = Scheme::Replicas { n: 1 };

@@ -29,7 +29,7 @@ mod writers;
 
 use crate::Verdict;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
 use sim_base::outsider::Outsider;
@@ -87,7 +87,7 @@ pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let drive = |number| SimDrive::new(&format!("drive {number} of the leader drill"), 64 << 30);
     let drives: Vec<_> = (0..TRIALS_A_RUN * DRIVES).map(drive).collect();
     let machine = Machine::start("leader-drill", Outsider::LeaderDrill.address(), drives.clone(), std::future::pending::<()>);
-    for (trial, drives) in TRIALS.choose_multiple(&mut random, TRIALS_A_RUN).zip(drives.chunks(DRIVES)) {
+    for (trial, drives) in TRIALS.sample(&mut random, TRIALS_A_RUN).zip(drives.chunks(DRIVES)) {
         tracing::info!("the drill of the root leader: {trial:?}");
         if machine.is_dead() {
             machine.restart();

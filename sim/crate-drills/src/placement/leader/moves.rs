@@ -5,7 +5,7 @@ use super::stage::{SCHEME, Setup, Stage, done, soon, wait};
 use crate::{Verdict, demand, same};
 use control::{Allocator, Plan, Work};
 use protocol::{ClusterMap, DriveId, SlotPlace, Volume, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,7 +5,7 @@ use super::stage::{SCHEME, Stage, address, done, soon, wait};
 use crate::{Verdict, demand, same};
 use control::{Error, Heartbeat, LastCopy, Plan};
 use protocol::{Epoch, NodeId, SlotIndex, VolumeId, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::time;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use control::commands::Command;
 use control::messages::leader::{DRIVE_AWAY, FULL};
 use control::{Error, Plan};
 use protocol::{Epoch, Generation, NodeId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 
 const WRITER: NodeId = NodeId(1);

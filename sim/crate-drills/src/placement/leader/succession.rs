@@ -6,7 +6,7 @@ use control::messages::garbage_holds::{ReadAges, ReadReport};
 use control::{Error, Plan};
 use futures::future::try_join;
 use protocol::{BucketId, DriveId, DriveState, Epoch, Home, NodeId, ROOT, SlotIndex, SlotPlace};
-use rand::Rng;
+use rand::RngExt;
 use runtime::time;
 use std::time::Duration;
 

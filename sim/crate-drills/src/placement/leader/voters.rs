@@ -9,7 +9,7 @@ use consensus::members::Change;
 use control::Group;
 use control::commands::Command;
 use protocol::{DriveId, NodeId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use runtime::time;
 use std::time::Duration;
 

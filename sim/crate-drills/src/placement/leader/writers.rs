@@ -7,7 +7,7 @@ use control::policy::scheme_choice::says_full;
 use control::{Error, Health};
 use futures::future::try_join_all;
 use protocol::{DriveId, Epoch, NodeId, SlotIndex, Volume, VolumeId, VolumeState};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use runtime::time;
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use control::commands::Command;
 use control::{AccessPart, Bootstrap, BucketAccess, Root, current_map};
 use protocol::lifecycle::{Filter, Rule};
 use protocol::{BucketId, DriveId, DriveState, GroupId, Lifecycle, NodeId, ReplicaId, Versioning, wire};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use sim_base::root::RootModel;
 

@@ -8,7 +8,7 @@ use control::{DriveHealth, Heartbeat};
 use placement::RebuildDelays;
 use placement::watch::Liveness;
 use protocol::{ClusterMap, DriveId, GroupId, Node, NodeId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -4,7 +4,7 @@
 use super::drawn::one;
 use consensus::{Change, GroupSpec, Members, ReplicaPlace};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 
 const CHANGES: usize = 400;

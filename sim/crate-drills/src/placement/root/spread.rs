@@ -4,7 +4,7 @@ use consensus::ReplicaPlace;
 use control::policy::replicas::misplaced;
 use control::{place_replicas, replacement};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use sim_base::root::spread::{crowd, drives, founders};
@@ -51,7 +51,7 @@ pub fn judge(random: &mut ChaCha12Rng) -> Result<(), String> {
         }
         let all: Vec<ReplicaPlace> = specs.into_iter().flat_map(|spec| spec.voters).collect();
         for _ in 0..CHOICES {
-            let places = every.choose_multiple(random, 5).zip(1..);
+            let places = every.sample(random, 5).zip(1..);
             let voters: Vec<_> =
                 places.map(|((node, drive), id)| ReplicaPlace { replica: ReplicaId(id), node: *node, drive: *drive }).collect();
             let barred = every.iter().map(|(_, drive)| *drive).filter(|_| random.random_ratio(1, 8)).collect();

@@ -10,7 +10,7 @@ use node::backup::{self, Backup, BackupId};
 use node::operator::{RemoteOwner, RemoteSettings};
 use node::restore::{AbsentPolicy, RestoreRequest};
 use protocol::{NodeId, ROOT, Scheme};
-use rand::Rng;
+use rand::RngExt;
 use remote::Credentials;
 use runtime::side::Machine;
 use runtime::time::{now, sleep};

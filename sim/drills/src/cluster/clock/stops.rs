@@ -5,7 +5,7 @@ use super::{PATIENCE, Trial, VAULT, with_body};
 use crate::{Verdict, demand, same};
 use jepsen_like::s3::{Request, iso_date};
 use protocol::lifecycle::DAY_MS;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::{Clock, Machine, step_calendar, suspend};
 use runtime::time::{self, sleep, wall_ms};
 use sim::clocks;

@@ -9,7 +9,7 @@ use node::backup::{Backup, Store};
 use node::check::CheckResult;
 use node::export::{ExportProgress, ExportReport, ExportRequest, MemoryDestination, export};
 use node::restore::RestoreRequest;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::{self, Machine, SimDrive};
 use runtime::time::{now, since, sleep, timeout};
 use sim::cluster::Site;

@@ -22,7 +22,7 @@ use crate::Verdict;
 use faults::Fault;
 use protocol::Scheme;
 use protocol::limits::SHARD_BLOCK_BYTES;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Link};

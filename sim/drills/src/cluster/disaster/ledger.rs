@@ -12,7 +12,7 @@ use node::backup::COPY_FOLDER;
 use node::operator::IssuedKeys;
 use node::recovery::Loss;
 use protocol::{BlobId, GroupId, Home};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use runtime::side::SimDrive;
 use runtime::time::{now, sleep, wall_ms};

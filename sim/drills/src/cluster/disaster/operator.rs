@@ -12,7 +12,7 @@ use node::recovery::{FolderState, LocalMachine, Loss, Recovery, RecoveryPlan, St
 use node::replacement::is_pending;
 use protocol::{DriveId, NodeId};
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
 use runtime::time::{now, sleep};

@@ -12,7 +12,7 @@ use crate::{Verdict, demand, done};
 use jepsen_like::s3::Content;
 use node::check::CheckResult;
 use node::overview::Overview;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::SimDrive;
 use runtime::time::{now, since, sleep, timeout};
 use std::time::Duration;

@@ -15,7 +15,7 @@ use node::overview::Overview;
 use node::recovery::{Recovery, RecoveryPlan, StepKind};
 use node::settings::COLLECT_AFTER;
 use protocol::ROOT;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::SimDrive;
 use runtime::time::{now, sleep};
 

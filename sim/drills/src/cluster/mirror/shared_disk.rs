@@ -9,7 +9,7 @@
 use super::automatic::fails;
 use super::{DriveFailure, MirrorTrial, PAUSE, ROUNDS};
 use crate::{Verdict, demand, done};
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::SimDrive;
 use runtime::time::sleep;
 use sim::plan::DRIVE_BYTES;

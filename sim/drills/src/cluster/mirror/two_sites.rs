@@ -15,7 +15,7 @@ use node::operator::ClassRequest;
 use node::overview::Overview;
 use node::settings::NodeOptions;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side;
 use runtime::time::{now, sleep};

@@ -7,7 +7,7 @@ use crate::{Verdict, demand, done};
 use control::{Holds, MapEdit};
 use node::addition::{self, AdditionRequest};
 use node::operator::ClassRequest;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::now;
 use sim::cluster::{Cluster, Site};

@@ -4,7 +4,7 @@ use crate::cluster::Store;
 use crate::done;
 use jepsen_like::s3::Content;
 use node::export::{ExportProgress, ExportRequest, MemoryDestination, export};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Open};

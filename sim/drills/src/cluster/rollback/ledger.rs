@@ -9,7 +9,7 @@ use crate::{Verdict, demand, done};
 use futures::future::join_all;
 use jepsen_like::s3::{Client, Request};
 use protocol::BlobId;
-use rand::Rng;
+use rand::RngExt;
 use runtime::time::{Instant, now};
 use sim::first_buckets::create_buckets;
 use std::collections::{BTreeMap, BTreeSet};

@@ -14,7 +14,7 @@ use crate::{Verdict, demand, done, same};
 use control::trust::{Basis, Purpose};
 use jepsen_like::s3::Credentials;
 use node::recovery::{Loss, Recovery, StepKind};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
 use runtime::time::{now, sleep};

@@ -6,7 +6,7 @@ use super::life::{Chore, CutUpload, DAY};
 use super::{Judged, LifeTrial, REQUEST_TIMEOUT, ROOM, unserved};
 use jepsen_like::s3::{Checksum, Content, Error, Payload, Request, Tamper, WriteReply, iso_date};
 use jepsen_like::violation::Violation;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use runtime::task::{Task, spawn};
 use runtime::time::sleep;

@@ -1,7 +1,7 @@
 //! Draws a [`Life`]. Its owner has habits, such as a run each night or each week, from which single runs depart.
 
 use super::life::{Chore, CutUpload, DAY, Ending, HOUR, Life, MINUTE, Run, Trouble};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use std::time::Duration;

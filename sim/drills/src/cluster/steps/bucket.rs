@@ -5,7 +5,7 @@ use super::operation::{KEY, Operation, SOURCE, SUM, Setting, Target};
 use crate::cluster::{answered, served};
 use crate::demand;
 use jepsen_like::s3::{Client, Element, Request};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 

@@ -8,7 +8,7 @@ use crate::cluster::{BUCKET, answered};
 use crate::methods::{COMMAND, QUERY, WATCH};
 use futures::FutureExt;
 use futures::future::join;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::rpc::{Leg, Method};

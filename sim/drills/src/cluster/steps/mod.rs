@@ -21,7 +21,7 @@ use jepsen_like::s3::Client;
 use node::operator::Operator;
 use operation::Operation;
 use protocol::Scheme;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Link};
 use runtime::time;

@@ -1,7 +1,7 @@
 //! [`Operation`]: the requests that the drill disturbs, and those that overtake them.
 
 use jepsen_like::s3::{Checksum, Content, Payload, Request};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 

@@ -4,7 +4,7 @@ use crate::cluster::{BUCKET, LOOK_EVERY, PATIENCE, Store, served};
 use crate::{Verdict, demand};
 use futures::future::join_all;
 use jepsen_like::s3::{Auth, Client, Content, Error, Request, Step, Tamper, raw_exchange};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::{task, time};
 use std::time::Duration;

@@ -5,7 +5,7 @@ use crate::cluster::shards::Stored;
 use crate::cluster::{BUCKET, PARITY, PATIENCE, Store, answered, served};
 use crate::{Verdict, demand, done, same};
 use protocol::layout::SlotAddress;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::Machine;
 use runtime::time::{now, since, sleep};
 use std::collections::BTreeSet;

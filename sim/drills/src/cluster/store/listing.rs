@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::FutureExt;
 use jepsen_like::s3::{Client, Element, Error, Request};
-use rand::Rng;
+use rand::RngExt;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate};
 use runtime::time;

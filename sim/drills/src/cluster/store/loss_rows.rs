@@ -6,7 +6,7 @@ use crate::cluster::shards::{Stored, intact_slots};
 use crate::cluster::{BUCKET, DATA, PARITY, PATIENCE, Store, served};
 use crate::{Verdict, demand, done, same};
 use protocol::DriveId;
-use rand::Rng;
+use rand::RngExt;
 use repair::LossSurvey;
 use runtime::side::Machine;
 use runtime::time::{now, sleep};

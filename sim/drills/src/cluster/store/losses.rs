@@ -5,7 +5,7 @@ use crate::cluster::shards::{BLOB_BYTES, Stored};
 use crate::cluster::{BUCKET, PARITY, PATIENCE, Store, answered, served, until};
 use crate::{Verdict, demand, same};
 use jepsen_like::s3::Error;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::disk::Open;
 use runtime::side::{Machine, SimDrive};

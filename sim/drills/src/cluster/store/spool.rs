@@ -3,7 +3,7 @@
 use crate::cluster::{BUCKET, LOOK_EVERY, PATIENCE, Store, served};
 use crate::{Verdict, demand};
 use jepsen_like::s3::{Client, Request};
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::{self, SimDrive};
 use runtime::time;
 use sim::first_buckets::create_buckets;

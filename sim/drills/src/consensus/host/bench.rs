@@ -8,7 +8,7 @@ use consensus::client::Session;
 use consensus::{Client, GroupSpec, ReplicaStatus, Settings};
 use protocol::wire::encode;
 use protocol::{CommandId, GroupId, WriterId};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;

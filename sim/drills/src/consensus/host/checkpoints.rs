@@ -9,7 +9,7 @@ use consensus::Settings;
 use consensus::inspect::read_checkpoint;
 use futures::FutureExt;
 use protocol::{GroupId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use runtime::side;
 use runtime::{task, time};

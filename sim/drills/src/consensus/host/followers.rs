@@ -9,7 +9,7 @@ use consensus::inspect::entry_sectors;
 use consensus::{Change, Settings};
 use futures::future::{Either, join_all, select};
 use protocol::ReplicaId;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::{self, Link, Machine};
 use runtime::time;
 use std::pin::pin;

@@ -4,7 +4,7 @@ use super::bench::{Bench, GROUP, MOMENT, PATIENCE, patiently, small};
 use super::table::Command;
 use crate::{Verdict, demand, same};
 use consensus::Settings;
-use rand::Rng;
+use rand::RngExt;
 use runtime::{side, time};
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use super::node::place;
 use super::script::Step;
 use crate::{Verdict, done, same};
 use consensus::{Change, Settings};
-use rand::Rng;
+use rand::RngExt;
 use runtime::time;
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ use consensus::rows::MemoryRows;
 use consensus::{Settings, StateMachine};
 use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::wire::encode;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::time;
 use std::collections::BTreeMap;

@@ -144,7 +144,7 @@ pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
 }
 
 async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
-    let drawn: Vec<Trial> = TRIALS_OF_LOAD.choose_multiple(&mut bench.random, 2).copied().collect();
+    let drawn: Vec<Trial> = TRIALS_OF_LOAD.sample(&mut bench.random, 2).copied().collect();
     for trial in TRIALS.into_iter().chain(drawn).chain(TRIALS_OF_SLOW_DRIVES) {
         bench.story.clear();
         bench.tell(format!("{trial:?}"));

@@ -6,7 +6,7 @@ use crate::{Verdict, demand, done, same};
 use consensus::client::Error;
 use consensus::{Change, Members, ReplicaPlace, Settings};
 use protocol::ReplicaId;
-use rand::Rng;
+use rand::RngExt;
 use runtime::time::{self, Instant};
 use std::fmt::Debug;
 

@@ -9,7 +9,7 @@ use consensus::{Members, Settings};
 use crc_fast::{CrcAlgorithm, checksum};
 use protocol::GroupId;
 use protocol::wire::{decode, encode};
-use rand::Rng;
+use rand::RngExt;
 use runtime::rpc::{Class, Method, Rpc};
 use runtime::time;
 use serde::de::DeserializeOwned;

@@ -10,7 +10,7 @@ use consensus::client::Error;
 use consensus::{Change, Client, Members};
 use protocol::ReplicaId;
 use protocol::wire::encode;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;

@@ -8,7 +8,7 @@ use super::script::Step;
 use crate::{Verdict, demand, same};
 use consensus::{Change, GroupSpec, ReplicaPlace, Settings};
 use protocol::GroupId;
-use rand::Rng;
+use rand::RngExt;
 use runtime::time;
 use std::time::Duration;
 

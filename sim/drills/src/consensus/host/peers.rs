@@ -124,7 +124,7 @@ pub async fn peers_are_made_up(bench: &mut Bench) -> Verdict {
     let drive = bench.nodes[0].drives[0].clone();
     let (image, sectors) = (drive.copy("a copy"), entry_sectors(drive.inspect().as_ref()).map_err(|error| error.to_string())?);
     let sector_of = |index| sectors.iter().find(|one| one.entries.contains(&(GROUP, OWN, index))).ok_or("an entry is in no sector");
-    for (loss, report, expected) in cases().choose_multiple(&mut bench.random, 6).cloned().collect::<Vec<_>>() {
+    for (loss, report, expected) in cases().sample(&mut bench.random, 6).cloned().collect::<Vec<_>>() {
         bench.story.truncate(1);
         bench.tell(format!("{loss:?} meets {report:?}"));
         bench.nodes.iter_mut().for_each(|node| node.kill());

@@ -7,7 +7,7 @@ use crate::{Verdict, demand, done, same};
 use consensus::Error;
 use consensus::inspect::bare_log::{Entry, Hard, Key, Log, Record, ReplayedReplica, Run, Start};
 use protocol::{GroupId, ReplicaId};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Disk};
 use runtime::side::SimDrive;

@@ -11,7 +11,7 @@ use consensus::inspect::read_checkpoint;
 use consensus::members::{ID_STEP_MAX, VERSIONS_PER_RECOVERY};
 use consensus::{Members, ReplicaPlace};
 use protocol::ReplicaId;
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::SimDrive;
 use runtime::time;
 

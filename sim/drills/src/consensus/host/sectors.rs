@@ -5,7 +5,7 @@ use crate::done;
 use consensus::inspect::entry_sectors;
 use crc_fast::{CrcAlgorithm, checksum};
 use protocol::GroupId;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::SimDrive;

@@ -14,7 +14,7 @@ use futures::FutureExt;
 use protocol::wire::{FORMAT_VERSION, decode, encode};
 use protocol::{GroupId, ReplicaId};
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::rpc::{Class, Reply, Request, Rpc};
 use runtime::side::SimDrive;
@@ -236,7 +236,7 @@ async fn send(rpc: &Rpc, offer: Offer) -> Verdict {
 }
 
 pub async fn snapshots_are_fetched(bench: &mut Bench) -> Verdict {
-    for flaw in Flaw::value_variants().choose_multiple(&mut bench.random, 3).copied().collect::<Vec<_>>() {
+    for flaw in Flaw::value_variants().sample(&mut bench.random, 3).copied().collect::<Vec<_>>() {
         let heals = flaw != Crowded && bench.random.random();
         bench.story.truncate(1);
         bench.tell(format!("{flaw:?}; the replica has lost its state: {heals}"));

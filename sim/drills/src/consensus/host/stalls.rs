@@ -6,7 +6,7 @@ use super::node::spec;
 use crate::{Verdict, demand, done, same};
 use consensus::Settings;
 use consensus::client::Error;
-use rand::Rng;
+use rand::RngExt;
 use runtime::rpc::flow::STALL_MAX;
 use runtime::{task, time};
 use std::time::Duration;

@@ -9,7 +9,7 @@ use consensus::inspect::{read_checkpoint, read_row};
 use consensus::{GroupSpec, ReplicaPlace, Settings};
 use futures::future::join;
 use protocol::{GroupId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::time;
 use std::sync::atomic::Ordering;
@@ -102,7 +102,7 @@ pub async fn files_are_wrong(bench: &mut Bench) -> Verdict {
     time::sleep(MOMENT).await;
     bench.nodes[0].stop().await;
     let (images, program) = (drives.clone().map(|drive| drive.copy("a copy")), bench.program.clone());
-    for (mishap, expected) in MISHAPS.choose_multiple(&mut bench.random, 3).copied().collect::<Vec<_>>() {
+    for (mishap, expected) in MISHAPS.sample(&mut bench.random, 3).copied().collect::<Vec<_>>() {
         bench.tell(format!("{mishap:?}"));
         befall(bench, mishap, &outdated).await?;
         // A damaged replica without a peer gets one more file, with the entries of its log.

@@ -9,7 +9,7 @@ use crate::{Verdict, demand, done, same};
 use consensus::inspect::{Checkpoint, LogView, ReplicaLog, Session, decode_change, decode_command, read_checkpoint, read_row};
 use consensus::{Change, ReplicaPlace, ReplicaStatus, Settings};
 use protocol::{GroupId, ReplicaId};
-use rand::Rng;
+use rand::RngExt;
 use runtime::side::SimDrive;
 use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};

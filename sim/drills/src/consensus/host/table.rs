@@ -4,7 +4,7 @@ use bytes::Bytes;
 use consensus::{Rows, RowsMut, StateMachine};
 use crc_fast::{CrcAlgorithm, checksum};
 use protocol::wire::{decode, encode};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use consensus::Client as Groups;
 use control::directory::roles::{Role, SessionMark};
 use control::{AccessPart, Client, Error};
 use protocol::Versioning;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use runtime::rpc::Rpc;
 use runtime::time::{self, Instant};

@@ -15,7 +15,7 @@ use control::IDENTITY_AGE_MAX;
 use crate_drills::placement::lookup::{self, Lookup, Truth};
 use observer::Sighting;
 use protocol::Scheme;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
 use runtime::sync::watch;

@@ -5,7 +5,7 @@ use control::{Client, Error};
 use futures::FutureExt;
 use futures::future::join_all;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::rpc::{Leg, Rpc};
 use runtime::side::{self, Fate, Interception, Machine};

@@ -9,7 +9,7 @@ mod message;
 use super::journal::content_of;
 pub use bucket::PlainBucket;
 use message::{PlainAnswer, PlainRequest};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::io::{AsyncWriteExt, BufReader};
 use runtime::net::TcpStream;
