@@ -14,7 +14,6 @@ pub use node_server::notes::{map_note, waiting_note};
 pub use node_server::start::serving::HeldBytes;
 pub use node_server::start::{adoption, founding, joining};
 pub use node_server::{config, file_edits, inspect, plural, secrets, settings};
-#[doc(hidden)]
 pub use repair::LossFinding;
 pub use repair::SealedVolume;
 pub use storage::{List, ListedShard};
@@ -25,7 +24,6 @@ pub use storage::{List, ListedShard};
 pub mod admin {
     pub use node_admin::{AdminPort, Settings, openapi};
     // For the binary alone.
-    #[doc(hidden)]
     pub use node_admin::{AdmittedCommand, CommandCall, CommandEvent, CommandRequest, CommandSetting};
 }
 

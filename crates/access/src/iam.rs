@@ -14,7 +14,6 @@ use crate::resource::Resource;
 
 /// What a call of the IAM API wants to do.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct IamAsk<'a> {
     pub action: IamAction,
     /// Such as `arn:aws:iam::000000000001:user/staff/ann`, with its path. The operator's policies have `aws` in place of an account.

@@ -4,7 +4,6 @@ macro_rules! iam_actions {
     ($($name:ident)*) => {
         /// A call of the IAM API, and the permission of the same name. Never stored.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        #[non_exhaustive]
         pub enum IamAction { $($name,)* }
 
         impl IamAction {

@@ -11,7 +11,6 @@ use std::sync::{Mutex, MutexGuard};
 
 /// How far a split has come. The order of the variants is a wire format.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ChildPhase {
     /// The child has no replica. Its future voters are learners of the parent.
     Copying,
@@ -24,7 +23,6 @@ pub enum ChildPhase {
 
 /// A group that begins as a copy of another.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ChildGroup {
     /// Its first voters. Each is first a learner of the parent, with the same id on the same drive.
     pub spec: GroupSpec,

@@ -54,7 +54,6 @@ pub struct Host {
 
 /// What a node has noted of its groups outside their logs. The default knows nothing.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct HostMemory {
     /// See [`Host::learn_children`]. Their replicas run, but none is created.
     pub children: Vec<ChildGroup>,

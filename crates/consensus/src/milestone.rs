@@ -21,7 +21,6 @@ pub struct Milestone {
 
 /// A group's answer to [`Client::check_milestones`](crate::Client::check_milestones). The order of the fields is a wire format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct MilestoneCheck {
     /// It covers every command that was acknowledged before the question.
     pub current: Milestone,

@@ -15,7 +15,6 @@ pub(crate) const FAILS_CHECKSUM: &str = "fails its checksum";
 
 /// Why a replica is stopped, where a caller acts on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Reason {
     /// Its group applies commands that only a newer program knows. Nothing is damaged.
     NewerVersion,

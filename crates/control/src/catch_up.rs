@@ -42,7 +42,6 @@ const MARKS_AT_ONCE: u64 = 96;
 
 /// What the root group knows of the catching up, at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CatchUp {
     pub status: ClockStatus,
     pub(crate) has_jump: bool,

@@ -228,7 +228,6 @@ impl Changes {
     }
 
     /// Among many watchers, let changes of volumes and of the map gather for one that knows `since`. Any other change ends the wait.
-    #[doc(hidden)]
     pub async fn gather(&self, since: u64) {
         let watchers = WATCHERS_MAX - self.inner.places.available_permits();
         let is_far_behind = self.ring().last.saturating_sub(since) > BOUNDS.page_changes as u64;
@@ -244,13 +243,11 @@ impl Changes {
     }
 
     /// Rises whenever a replica on this node may have changed the partition table.
-    #[doc(hidden)]
     pub fn table_changes(&self) -> u64 {
         self.ring().table_changes
     }
 
     /// Wake all waiting watchers.
-    #[doc(hidden)]
     pub fn wake(&self) {
         self.inner.signal.send_modify(|count| *count += 1);
     }

@@ -16,7 +16,6 @@ pub const JUMP_MS_MAX: u64 = DAY_MS;
 
 /// Why cluster time stands still although most clocks agree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ClockDoubt {
     /// The clocks are before [`FLOOR_MS`]. This cannot be accepted.
     BeforeFloor,
@@ -30,7 +29,6 @@ pub enum ClockDoubt {
 
 /// Cluster time beside the clocks. All times are in milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ClockStatus {
     /// 0 before the first mark.
     pub cluster_ms: u64,
@@ -48,7 +46,6 @@ pub struct ClockStatus {
 
 /// An operator's statement that the clocks are right, or the end of a long gap in a store that needs none. The order of fields is a disk format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ClockAcceptance {
     /// The root group's revision then. Unlike a count, it rises across recoveries.
     pub number: u64,

@@ -35,7 +35,6 @@ pub fn partitions_max(level: u32) -> usize {
 
 /// Where two ranges meet: the last position of the lower one. Ordered by bucket, then by the key's UTF-8 bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Border {
     pub bucket: BucketId,
     pub key: String,
@@ -54,7 +53,6 @@ pub enum ChildState {
 
 /// One split.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ChildRow {
     /// Greater than the ids of its parent and of all earlier children.
     pub child: GroupId,
@@ -74,7 +72,6 @@ pub struct ChildRow {
 
 /// What is known of an open split. Each `recovery_number` is the one that the parent's rows had when that was found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SplitEvidence {
     /// The learners have caught up.
     LearnersReady { recovery_number: u64 },
@@ -301,7 +298,6 @@ impl PartitionTable {
     }
 
     /// How many splits of `parent` were abandoned since the last that succeeded, and the last of them.
-    #[doc(hidden)]
     pub fn abandoned_in_a_row(&self, parent: GroupId) -> Option<(u32, GroupId)> {
         let ended = self.children(parent).rev().filter(|row| !row.state.is_open());
         let abandoned: Vec<_> = ended.take_while(|row| row.state == ChildState::Abandoned).collect();

@@ -8,7 +8,6 @@ pub(crate) const NEEDS_AN_OWNER: &str = "an identity needs an owner now: use the
 
 /// The refusals that a caller acts on. [`refusals`] explains those of buckets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Reason {
     AclsDisabled,
     LockNeedsVersioning,

@@ -19,7 +19,6 @@ const ESCAPE: u8 = 127;
 
 /// What changes the root group's state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RootCommand {
     /// Raise the cluster to level 9. Repeating it changes nothing.
     EnterNinthLevel,
@@ -39,7 +38,6 @@ pub enum RootCommand {
 
 /// A read of the root group's state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RootQuery {
     /// How cluster time stands to clocks that show `clocks_ms`. [`RootReply::Clock`]
     Clock { clocks_ms: Option<u64> },
@@ -55,7 +53,6 @@ pub enum RootQuery {
 
 /// The result of a [`RootCommand`] or a [`RootQuery`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RootReply {
     Done,
     Clock(ClockStatus),

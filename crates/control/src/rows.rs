@@ -108,7 +108,6 @@ impl Replacement {
 }
 
 impl Group {
-    #[doc(hidden)]
     pub fn founded(spec: GroupSpec) -> Group {
         let last = spec.voters.iter().map(|voter| voter.replica).max().unwrap_or(ReplicaId(0));
         let wanted = u8::try_from(spec.voters.len()).expect("a group is founded with five voters at the most");

@@ -12,7 +12,6 @@ use protocol::{DriveId, GroupId, ROOT, WriterId};
 
 /// What a job is about to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Purpose {
     /// Delete the queued garbage of this partition. The trust may [cover](Trust::covers) only later writers.
     Garbage(GroupId),
@@ -40,7 +39,6 @@ pub enum Purpose {
 
 /// What only the job's own client knows of the answers on which it has decided. Take it after those answers.
 #[derive(Clone, Default, Debug)]
-#[non_exhaustive]
 pub struct Basis {
     /// Of the groups that answered, and of the root group.
     pub recoveries: RecoveryNumbers,
@@ -54,7 +52,6 @@ pub struct Basis {
 
 /// Why a job must wait.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Distrust {
     /// It ends without a confirmation, and is no failure of the job.
     #[error("deletions wait while a node compares its drives with the metadata, or writes are paused")]

@@ -26,7 +26,6 @@ impl Filling {
 
 /// Whole shards of one slot, **not verified**.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct ShardBatch {
     /// Each blob, with the bytes of its shard.
     pub lengths: Vec<(BlobId, u32)>,
@@ -51,7 +50,6 @@ impl Slot {
     }
 
     /// The former name of [`Slot::delete`].
-    #[doc(hidden)]
     pub async fn bury(self: &Arc<Slot>, blobs: Vec<BlobId>) -> WriteResult {
         self.delete(blobs).await
     }

@@ -44,7 +44,6 @@ pub use waste::SlotSpace;
 pub const FILE_IS_GONE: &str = "its file is gone";
 
 /// The former name of [`metrics`].
-#[doc(hidden)]
 pub use metrics as figures;
 
 use protocol::Epoch;

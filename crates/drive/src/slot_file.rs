@@ -135,7 +135,6 @@ pub type WriteResult = Result<(), Refusal>;
 
 /// Who verifies the blocks of a read. The record's header is verified either way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Verifier {
     /// The drive, by their checksums. Damage is refused, and gets the slot rebuilt.
     Drive,
@@ -178,7 +177,6 @@ pub struct Page {
 
 /// A [`Page`] with the bytes of the file that each record takes, in place of its header.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Positions {
     /// Each blob, and its record's byte offsets in the file.
     pub records: Vec<(BlobId, std::ops::Range<u64>)>,

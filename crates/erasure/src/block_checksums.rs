@@ -12,7 +12,6 @@ const BLOCK_SHIFT: u64 = Polynomial::CRC64_NVME.power_of_x(8 * BLOCK_BYTES as u6
 
 /// The [`checksum`] of a blob, and of each of its whole blocks.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct BlockChecksums {
     blocks: Vec<u64>,
     /// Of the bytes behind the whole blocks.

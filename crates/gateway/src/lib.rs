@@ -87,7 +87,6 @@ pub struct Settings {
 
 /// Further settings of a gateway. By default it behaves as S3 does.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Accept signatures and new buckets for any region. Answers and policies still see [`Settings::region`].
     pub any_region: bool,

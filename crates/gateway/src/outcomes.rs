@@ -64,7 +64,6 @@ struct Streak {
 /// A kind of request that has kept failing at one gateway, and has not succeeded since.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct FailingRequests {
     /// For people, in the plural.
     pub kind: String,

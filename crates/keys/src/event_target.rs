@@ -88,7 +88,6 @@ impl Target {
     }
 
     /// Fails as [`Target::webhook`] does.
-    #[doc(hidden)]
     pub fn open(&self, keys: &SecretKeys) -> io::Result<Poster> {
         let Webhook { url, token, trusted } = self.unseal(keys)?;
         Ok(Poster { client: Client::new(Url::parse(&url)?, trusted), authorization: token.as_deref().map(authorization::header) })

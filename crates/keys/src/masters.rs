@@ -35,7 +35,6 @@ impl MasterKeys {
     }
 
     /// With the cache that the node renews.
-    #[doc(hidden)]
     pub fn of_node(secret_keys: &SecretKeys, placement: &control::Client) -> MasterKeys {
         MasterKeys { transit: secret_keys.transit_keys().clone(), ..MasterKeys::new(secret_keys, placement) }
     }
@@ -53,14 +52,12 @@ impl MasterKeys {
     }
 
     /// A new, random object key. `customer` counts only for that form.
-    #[doc(hidden)]
     pub async fn draw(&self, form: Form, name: ObjectName<'_>, customer: Option<&Key>) -> Result<(Envelope, FreshKey), Error> {
         let unwrapped = self.unwrapped(form.master()).await?;
         Ok(self.store.draw(form, name, unwrapped.as_ref().or(customer))?)
     }
 
     /// The object key in `envelope`. Success proves that `customer` is the right key, if the form needs one.
-    #[doc(hidden)]
     pub async fn open(&self, envelope: &Envelope, name: ObjectName<'_>, customer: Option<&Key>) -> Result<ObjectKey, Error> {
         let unwrapped = self.unwrapped(envelope.form.master()).await?;
         Ok(self.store.open(envelope, name, unwrapped.as_ref().or(customer))?)

@@ -164,7 +164,6 @@ impl StoreKey {
 
     /// Encrypts `text` for a client that brings it back. The salt follows from `fields` and `text`: equal ones give equal bytes on all
     /// gateways, and no AES key encrypts two texts.
-    #[doc(hidden)]
     pub fn seal(&self, fields: &[&[u8]], mut text: Vec<u8>) -> Vec<u8> {
         let key = self.key.derive(&[&[SEAL], fields].concat());
         let salt: Salt = *key.derive(&[b"salt", &text]).0.first_chunk().expect("16 of 32 bytes");
@@ -173,7 +172,6 @@ impl StoreKey {
     }
 
     /// The text that [`StoreKey::seal`] was given with these `fields`.
-    #[doc(hidden)]
     pub fn unseal(&self, fields: &[&[u8]], sealed: &[u8]) -> Result<Vec<u8>, NotAuthentic> {
         let (salt, chunk) = sealed.split_first_chunk().ok_or(NotAuthentic)?;
         let key = self.key.derive(&[&[SEAL], fields].concat());

@@ -30,7 +30,6 @@ const GUESSES: [&str; 6] = ["password", "keepstone", "administrator", "admin", "
 
 /// An operator that signs in with a password. The row has its name. Needs level 8.
 #[derive(Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OperatorLogin {
     pub scope: AdminScope,
     /// Milliseconds since 1970.

@@ -49,7 +49,6 @@ impl control::Row for Remote {
 /// What replication must leave out or rename for a remote. The row has the remote's name, and is absent while all is the default. It
 /// needs level 8. The order of fields is a disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RemoteOptions {
     /// The store refuses tags, so none are sent.
     pub no_tags: bool,

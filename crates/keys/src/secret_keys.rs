@@ -61,7 +61,6 @@ impl SecretKeys {
         &self.transit_keys
     }
 
-    #[doc(hidden)]
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }

@@ -38,7 +38,6 @@ pub struct TransitKeys(Arc<Mutex<BTreeMap<String, Arc<CachedGeneration>>>>);
 /// A key that a node cannot unwrap at present.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TransitFailure {
     /// The node still holds it, so no request fails yet.
     pub is_held: bool,
@@ -98,7 +97,6 @@ impl TransitKeys {
     }
 
     /// Counts a commit under `master` as under way until the result is dropped. `None` unless the engine wraps `master`.
-    #[doc(hidden)]
     pub fn begin_commit(&self, master: &MasterKey) -> Option<Arc<()>> {
         master.transit_key()?;
         let generation = self.generation(master);

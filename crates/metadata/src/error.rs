@@ -95,7 +95,6 @@ pub enum Error {
 
 /// What the text of an [`Error`] means, where a caller acts on it. Older releases could not decode further variants of that.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Reason {
     /// The partition is frozen for a split.
     Frozen,

@@ -90,7 +90,6 @@ pub struct Service {
 }
 
 /// A node's choices for its [`Service`].
-#[non_exhaustive]
 pub struct ServiceOptions {
     /// Slots on drives that are away for this long are rebuilt on others.
     pub rebuild_after: RebuildDelays,

@@ -63,7 +63,6 @@ const CLOCK_SLACK_MS: u64 = 2 * 60_000;
 
 /// What all nodes of the cluster have just said, each with all its drives open and compared.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct RollCall {
     /// The writers of their gateways.
     pub writers: BTreeSet<WriterId>,

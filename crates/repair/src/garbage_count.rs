@@ -21,7 +21,6 @@ const DEEP_PAGES_MAX: usize = 64;
 
 /// The blobs of deleted, replaced and re-encoded objects that are not collected yet.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct GarbageCount {
     /// Object bytes, without parity.
     pub bytes: u64,

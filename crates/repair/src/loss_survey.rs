@@ -21,7 +21,6 @@ const NAMES_WAIT: Duration = Duration::from_secs(1);
 
 /// The answers of all partitions, each linearizable. The default says that nothing is lost.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct LossSurvey {
     pub lost: Vec<PartitionLosses>,
     /// Partitions with more lost objects than they can record.

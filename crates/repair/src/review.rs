@@ -43,7 +43,6 @@ pub struct RecoveryReview {
 
 /// All that one confirmation covers.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct LossReview {
     /// What it gives up.
     pub counts: RecoveryReview,

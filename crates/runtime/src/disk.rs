@@ -82,7 +82,6 @@ pub enum Error {
 
 /// What the text of an [`Error`] means, where a caller acts on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Reason {
     /// See [`IN_USE`].
     InUse,
@@ -147,7 +146,6 @@ pub struct Space {
 
 /// What a folder is stored on. Its numbers and names compare only within one machine, and only until that restarts.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Backing {
     /// Folders with the same number share their free space, as subvolumes do. Two partitions share only a disk.
     pub space: u64,
@@ -171,7 +169,6 @@ impl Backing {
 
 /// The type of a drive's file system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum FileSystem {
     /// Also ext2 and ext3, which the system does not tell apart from it.
     Ext4,

@@ -116,7 +116,6 @@ impl fmt::Debug for Url {
 
 /// Why a request got no answer, where the advice to the operator depends on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Reason {
     /// The server's certificate is not trusted.
     Certificate,

@@ -63,7 +63,6 @@ pub struct JobPace {
 /// How a job fares. Ages are in seconds.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct JobStatus {
     pub name: String,
     /// The least pause between two rounds, for a job that has a fixed pace. Pauses are [shorter](pause_by_uptime) after a start.

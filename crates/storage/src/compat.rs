@@ -8,14 +8,12 @@ use std::time::Duration;
 
 impl Client {
     /// The former name of [`Client::delete`].
-    #[doc(hidden)]
     #[runtime::boxed]
     pub async fn bury(&self, place: SlotPlace, at: SlotAddress, blobs: Vec<BlobId>, deadline: Instant) -> Result<(), Error> {
         self.delete(place, at, blobs, deadline).await
     }
 
     /// The former name of [`Client::delete_everywhere`].
-    #[doc(hidden)]
     pub async fn bury_everywhere(&self, volume: &Volume, blobs: &[BlobId], wait: Duration) -> Result<(), (SlotIndex, Error)> {
         self.delete_everywhere(volume, blobs, wait).await
     }

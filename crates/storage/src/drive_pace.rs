@@ -38,7 +38,6 @@ struct State {
 }
 
 /// A piece of a fill has its drive until this is dropped.
-#[non_exhaustive]
 pub struct DriveTurn {
     /// With the beginning of the piece. `None` if it runs out of turn.
     held: Option<(OwnedMutexGuard<State>, Instant)>,

@@ -122,7 +122,6 @@ pub struct Page {
 
 /// A [`Page`] with the bytes of the slot's file that each record takes, in place of its header.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Positions {
     pub records: Vec<(BlobId, std::ops::Range<u64>)>,
     pub intact: bool,
@@ -131,7 +130,6 @@ pub struct Positions {
 
 /// Asks for the lines of a slot's list for at most [`SOUGHT_MAX`] blobs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HeaderQuery {
     pub drive: DriveId,
     pub at: SlotAddress,
@@ -142,7 +140,6 @@ pub struct HeaderQuery {
 
 /// Asks for the whole shards of at most [`SOUGHT_MAX`] blobs, under any epoch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BatchQuery {
     pub drive: DriveId,
     pub at: SlotAddress,
@@ -224,7 +221,6 @@ pub const SOUGHT_MAX: usize = 1000;
 pub const DELETED_MAX: usize = 1000;
 
 /// Former names.
-#[doc(hidden)]
 pub use self::{DELETE as BURY, DELETED_MAX as BURIED_MAX, Delete as Bury};
 
 pub(crate) fn encode<T: Serialize>(message: &T) -> Bytes {

@@ -17,7 +17,6 @@ pub const SPLIT_KIB: [u32; 4] = [16, 32, 64, 128];
 
 /// By default there are none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct Chores {
     /// The pause before each backup of the metadata.
     pub backup_every: Option<Duration>,
@@ -60,7 +59,6 @@ pub struct Chores {
 
 /// Groups lose all their replicas, and are restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Restore {
     /// Its earliest time, from the start of the workloads.
     pub at: Duration,
@@ -71,7 +69,6 @@ pub struct Restore {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum LostGroups {
     Root,
     Partitions,
@@ -80,7 +77,6 @@ pub enum LostGroups {
 
 /// The nodes start with the command versions of an earlier release, and are upgraded one after another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Upgrade {
     /// From the start of the workloads.
     pub at: Duration,
@@ -90,7 +86,6 @@ pub struct Upgrade {
 
 /// When partitions split. By size alone, a light load splits them in its first seconds or never.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SplitSchedule {
     /// The threshold: one of [`SPLIT_KIB`].
     pub above_kib: u32,

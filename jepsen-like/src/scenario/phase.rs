@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// Faults, clients, the read-back and the final checks are not phases: every run has them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Phase {
     /// Lifecycles, protected buckets, changes of identities, and chores.
     Companions,

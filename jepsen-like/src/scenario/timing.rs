@@ -14,7 +14,6 @@ const CLIENTS_MAX: usize = 4000;
 
 /// The tables `[hardware]` and `[[load]]` of a scenario, and its expectation `latency`. Only the simulator has them.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct Timing {
     pub hardware: SlowHardware,
     /// They run one after another, from the start of the workloads and faults.
@@ -26,7 +25,6 @@ pub struct Timing {
 /// `[hardware]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct SlowHardware {
     /// All drives are hard disks, each with a page cache of so many bytes.
     #[serde(deserialize_with = "size")]
@@ -39,7 +37,6 @@ pub struct SlowHardware {
 /// `[[load]]`: clients that each repeat one kind of request. It has `lasts`, `requests` or both, and ends with the first.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Load {
     /// What all machines go through first.
     pub after: Option<ColdStart>,
@@ -75,7 +72,6 @@ pub struct Load {
 /// A way to empty the page caches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ColdStart {
     /// An orderly stop and a start.
     Reboot,
@@ -85,7 +81,6 @@ pub enum ColdStart {
 /// What a load may cause, though slow hardware alone must not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Allowance {
     /// Requests get SlowDown, even at their last retry.
     SlowDown,

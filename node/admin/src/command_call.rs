@@ -57,7 +57,6 @@ impl CommandRequest {
 /// One line of the answer, as JSON. The last is `Done` or `Failed`; without it the outcome is unknown.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum CommandEvent {
     Stdout(String),
     Stderr(String),
@@ -78,7 +77,6 @@ pub(crate) type CommandVerdict = Result<Receiver<CommandEvent>, (String, Fault)>
 
 /// What a command gets in place of a node's files.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct CommandSetting {
     pub request: CommandRequest,
     pub contacts: Contacts,

@@ -52,7 +52,6 @@ impl Settings {
     }
 
     /// The port also takes the commands of `keepstone --endpoint`, and hands them to `commands`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_commands(self, commands: Sender<CommandCall>) -> Settings {
         Settings { commands: Some(commands), ..self }
@@ -60,7 +59,6 @@ impl Settings {
 
     /// For a port on 127.0.0.1: it listens at `notice_ip` too, if it can. There it answers MinIO's health checks, and shows a page that
     /// says how to open the console.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_notice_at(self, notice_ip: Option<IpAddr>) -> Settings {
         Settings { notice_ip, ..self }

@@ -13,7 +13,6 @@ use super::Manifest;
 
 /// The end of a manifest. The default stands for a store that never began a split, and is not stored.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BackupRanges {
     /// As of the end of the backup.
     pub table: PartitionTable,

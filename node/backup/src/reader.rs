@@ -76,7 +76,6 @@ impl Backup {
     }
 
     /// What derives keys from the store secret of the backup's cluster.
-    #[doc(hidden)]
     pub fn keys(&self) -> &SecretKeys {
         &self.keys
     }

@@ -134,7 +134,6 @@ impl Store {
     }
 
     /// Fails unless a file can be written, read, listed and deleted.
-    #[doc(hidden)]
     pub async fn check(&self, cluster: ClusterId) -> Result<(), Error> {
         let name = FileName { id: BackupId(0), cluster, segment: Some((ROOT, 0, 0)) };
         self.write(name, Bytes::from_static(b"a test of this destination")).await?;

@@ -66,7 +66,6 @@ pub(crate) fn remote_name(row_name: &str) -> &str {
 
 impl BackupList {
     /// Fails only without the root group.
-    #[doc(hidden)]
     pub async fn fetch(
         placement: &control::Client,
         groups: &consensus::Client,

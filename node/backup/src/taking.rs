@@ -47,7 +47,6 @@ pub struct TakenBackup {
 }
 
 impl BackupRequest {
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), Error> {
         if self.keep.is_some_and(|keep| !(1..=KEEP_MAX).contains(&keep)) || self.hold.is_zero() || self.hold > HOLD_MAX {
             return Err(Error::Refused(format!("keep 1 to {KEEP_MAX} backups, each with a hold of up to 3650 days")));

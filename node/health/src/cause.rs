@@ -16,7 +16,6 @@ use std::fmt;
 /// What is wrong. `docs/reference/recovery.md` describes each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum CauseKind {
     OlderCommand,
     OlderRelease,
@@ -37,7 +36,6 @@ pub enum CauseKind {
 
 /// One entry of `diagnosis` in the JSON of `status` and `recover`. Displayed with its remedy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Cause {
     pub kind: CauseKind,
     /// What has happened, for people.
@@ -161,7 +159,6 @@ impl CauseKind {
 
 /// What a stopped replica needs before it can run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ReplicaNeed {
     /// A whole state, which only a running replica sends.
     State,

@@ -10,7 +10,6 @@ use std::fmt;
 /// What a check found, the worst last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum CheckResult {
     Passed,
     /// Evidence is missing.
@@ -22,7 +21,6 @@ pub enum CheckResult {
 /// What it means if a check does not pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Severity {
     /// Requests fail, or data may be lost.
     Critical,
@@ -49,7 +47,6 @@ impl fmt::Display for Severity {
 
 /// What a result is about. Displayed and serialized as `cluster`, or as a kind and a name, such as `drive:20`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Subject {
     Cluster,
     Zone(String),
@@ -109,7 +106,6 @@ impl Serialize for Subject {
 
 /// One entry of `checks` in `status --json`. A check that passed has one row. Any other has one for each thing that it found.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct CheckRow {
     pub code: &'static str,
     pub subject: Subject,

@@ -60,7 +60,6 @@ const IN_DOUBT: &str = "the store has stopped, and the file `failovers` on a dri
 
 /// Says when a node is to fail over by itself.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct FailoverAlarm {
     /// The node's map, for as long as a failover is due.
     pub due: watch::Receiver<Option<Arc<MapNote>>>,

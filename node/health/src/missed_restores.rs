@@ -26,7 +26,6 @@ pub struct MissedRestore {
 
 impl MissedRestore {
     /// Those that no operator has confirmed.
-    #[doc(hidden)]
     pub fn unconfirmed(directory: &Directory) -> Vec<MissedRestore> {
         let rows = directory.all::<MissedRestoreRow>().into_iter().filter(|(_, row)| !row.is_confirmed);
         rows.filter_map(|(name, row)| Some(MissedRestore { node: NodeId(name.parse().ok()?), fences: row.fences.clone() })).collect()
@@ -38,7 +37,6 @@ impl MissedRestore {
     }
 
     /// Does nothing if the node has reported more since.
-    #[doc(hidden)]
     pub fn confirm(&self, directory: &Directory, edit: &mut Edit) {
         let name = self.node.0.to_string();
         if directory.get::<MissedRestoreRow>(&name).is_some_and(|row| row.fences == self.fences) {

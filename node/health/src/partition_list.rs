@@ -16,7 +16,6 @@ const ABANDONED_MAX: u32 = 10;
 
 /// A partition that owns keys: a founding one, or an active child.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct PartitionRow {
     pub partition: GroupId,
     /// The founding partition that it is, or descends from.
@@ -36,7 +35,6 @@ pub struct PartitionRow {
 
 /// A split that is wanted or has begun.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct SplitProgress {
     /// `waiting`, `starting`, `copying` or `forking`.
     pub state: &'static str,

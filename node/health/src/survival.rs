@@ -14,7 +14,6 @@ use std::fmt;
 
 /// The losses after which all objects can still be read. Its `Display` is the statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Survival {
     /// Whole domains of one kind, whichever they are.
     #[serde(flatten)]
@@ -24,7 +23,6 @@ pub struct Survival {
 }
 
 impl Survival {
-    #[doc(hidden)]
     pub fn new(shards: ToleratedLosses, metadata: ToleratedLosses, is_mirror: bool) -> Survival {
         let [drives, nodes, racks, zones] =
             [Domain::Drive, Domain::Node, Domain::Rack, Domain::Zone].map(|kind| shards.of(kind).min(metadata.of(kind)));

@@ -93,7 +93,6 @@ pub struct Usage {
 
 /// A [`Usage`], to which it dereferences, and further figures. In JSON they are one object.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct DetailedUsage {
     #[serde(flatten)]
     pub basic: Usage,
@@ -115,7 +114,6 @@ impl Deref for DetailedUsage {
 type BucketCounts = (WeighedUsage, ColdAmounts);
 
 impl UsageReport<DetailedUsage> {
-    #[doc(hidden)]
     #[runtime::boxed]
     pub async fn fetch(placement: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<Self, Error> {
         let (directory, buckets) = futures::try_join!(placement.directory_now(deadline), scope.fetch_buckets(placement, deadline))?;

@@ -67,7 +67,6 @@ impl AddressBook {
         self
     }
 
-    #[doc(hidden)]
     pub fn address(&self, node: NodeId, note: Option<&MapNote>) -> Option<String> {
         let mapped = note.and_then(|note| note.map.nodes.get(&node)?.address.as_ref());
         let founded = || Some(note?.founding.map.node(node)?.address.to_string());
@@ -75,7 +74,6 @@ impl AddressBook {
     }
 
     /// Gives `rpc` the peers and the founding mark of `note`. Without a note, it gets all addresses of the book.
-    #[doc(hidden)]
     pub fn apply(&self, rpc: &Rpc, note: Option<&MapNote>) {
         let listed: Vec<NodeId> =
             note.map_or_else(|| self.hints.keys().copied().collect(), |note| note.map.nodes.keys().copied().collect());

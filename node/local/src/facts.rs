@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What a drive is stored on: see [`runtime::disk::Backing`].
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct DriveBacking {
     pub disks: Vec<String>,
     pub is_complete: bool,
@@ -32,7 +31,6 @@ impl DriveBacking {
 /// The metadata copy on one drive, as its node reports it.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct DriveCopy {
     pub drive: u64,
     /// It has every write that was acknowledged before this time, in milliseconds since 1970.
@@ -47,7 +45,6 @@ pub struct DriveCopy {
 /// The copies of the secret, the keys and the lists of drives that `keepstone server` keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct FileCopies {
     /// The folders in which all files were last found intact, and whose drive works.
     pub kept: usize,
@@ -58,7 +55,6 @@ pub struct FileCopies {
 /// What a node reports about its state folder.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct StateReport {
     /// `None` if the node has started without one.
     pub path: Option<String>,
@@ -69,7 +65,6 @@ pub struct StateReport {
 /// What a node's notes show that the groups have lost. The order of the fields is a wire format.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct NotedLosses {
     /// Each group with the recovery number and the index of a log entry that it lacks.
     pub entries: BTreeSet<(GroupId, u64, u64)>,
@@ -82,7 +77,6 @@ pub struct NotedLosses {
 /// What a node reports under the key `facts`. Fields are never removed and never change meaning.
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct NodeFacts {
     /// Whether it has compared its store secret with the store's since it started. Until then it serves no S3.
     pub is_secret_compared: Option<bool>,

@@ -15,7 +15,6 @@ const METADATA_SHARE: usize = 16;
 
 /// The defaults of `[s3] bytes_max` and `[metadata] bytes_max`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct DefaultMemory {
     /// 192 MiB on a small machine, and down to 24 MiB under a limit.
     pub body_bytes: usize,

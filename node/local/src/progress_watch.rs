@@ -47,7 +47,6 @@ const ASKED_AT_ONCE: usize = 32;
 
 /// The notes that a node has found at its start.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct FoundNotes {
     /// All of them, merged.
     pub all: ReachedNote,

@@ -108,7 +108,6 @@ pub struct LocalSettings {
 
 /// Further choices of the operator.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct NodeOptions {
     pub gateway: gateway::Options,
     /// A node with both drives of a mirror goes on from one of them by itself, and then serves reads. On by default.

@@ -9,7 +9,6 @@ pub struct SplitFigures(Mutex<SplitCounts>);
 
 /// A pause runs from sending the freeze to the child's activation, or to the abandonment. A split that never froze has none.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct SplitCounts {
     pub handed_over: u64,
     pub abandoned: u64,

@@ -38,7 +38,6 @@ pub type ReadIdentity = fn(&Path) -> Result<StoreIdentity, String>;
 
 /// The folders lead to no store that may start. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     #[error("{0}")]
     File(String),
@@ -64,7 +63,6 @@ pub enum Error {
 }
 
 /// Where the parts of a store lie.
-#[non_exhaustive]
 pub struct StoreFolders {
     /// It has the state folder in use, and takes new files.
     pub home: PathBuf,

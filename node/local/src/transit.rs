@@ -30,7 +30,6 @@ const ROUND_EVERY: Duration = Duration::from_secs(2);
 
 /// What a node is asked about a generation. Variants are only appended.
 #[derive(Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum KeyQuestion {
     /// Whether the engine unwraps it for the node.
     Unwraps(MasterKey),
@@ -42,7 +41,6 @@ pub enum KeyQuestion {
 
 /// The nodes that did not say yes, each with the reason.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct KeyObjections {
     pub refusing: BTreeMap<NodeId, String>,
     pub silent: BTreeMap<NodeId, String>,

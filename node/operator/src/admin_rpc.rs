@@ -41,7 +41,6 @@ pub enum BucketRequest {
 
 /// Reads or changes a setting of a bucket, as the root of `account`. The answer is a `Result<String, S3Refusal>` with S3's body.
 #[derive(Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SettingQuestion {
     pub account: AccountId,
     pub bucket: String,
@@ -59,7 +58,6 @@ pub struct SettingQuestion {
 
 /// Asks whether a node knows a field of [`SettingQuestion`]. If it does, the answer is null.
 #[derive(Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SettingProbe {
     Removals,
 }

@@ -12,7 +12,6 @@ use serde::Serialize;
 
 /// An account and its settings.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct AccountRow {
     pub account: String,
     pub name: String,
@@ -42,7 +41,6 @@ impl From<&ListedAccount> for AccountRow {
 
 /// A user, with the names of its policies and its access keys.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct UserRow {
     pub account: String,
     pub name: String,
@@ -59,7 +57,6 @@ impl From<ListedUser> for UserRow {
 
 /// An access key and its owner, without the secret key.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct AccessKeyRow {
     pub access_key: String,
     pub name: String,
@@ -126,7 +123,6 @@ impl AccessKeyRow {
 
 /// A new or rotated key pair. It is not `Debug`, so that no log shows the secret key.
 #[derive(Serialize)]
-#[non_exhaustive]
 pub struct KeyPair {
     pub access_key: String,
     pub secret_key: String,
@@ -140,7 +136,6 @@ impl From<&IssuedKeys> for KeyPair {
 
 /// A stored policy, without its document.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct PolicyRow {
     pub name: String,
 }
@@ -153,7 +148,6 @@ impl From<String> for PolicyRow {
 
 /// A role, with its trust policy and the names of its other policies.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RoleRow {
     pub arn: String,
     pub account: String,
@@ -184,7 +178,6 @@ impl RoleRow {
 
 /// An OpenID Connect provider.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct ProviderRow {
     pub arn: String,
     pub issuer: String,
@@ -199,7 +192,6 @@ impl From<&ListedProvider> for ProviderRow {
 
 /// A webhook. Only the host of its URL is shown, because the rest may be a secret.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct WebhookRow {
     pub arn: String,
     pub host: String,
@@ -213,7 +205,6 @@ impl From<ListedTarget> for WebhookRow {
 
 /// A key of server-side encryption.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct EncryptionKeyRow {
     pub name: String,
     pub rotations: u64,
@@ -237,7 +228,6 @@ impl EncryptionKeyRow {
 
 /// A node and its drives. The route has their numbers, and the command describes each.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct NodeRow<Drive> {
     pub node: NodeId,
     pub zone: String,
@@ -256,7 +246,6 @@ impl<Drive> NodeRow<Drive> {
 
 /// A metadata group and its voters.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct GroupRow {
     pub group: GroupId,
     pub voters: Vec<ReplicaPlace>,
@@ -272,7 +261,6 @@ impl From<GroupStatus> for GroupRow {
 
 /// What beginning or cancelling a drain does.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct DrainEffect {
     /// False if the map was as asked for already.
     pub changed: bool,

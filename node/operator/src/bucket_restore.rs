@@ -33,7 +33,6 @@ const SUSPENDED: &str = "versioning is not enabled, so a restore could replace o
 
 /// What to restore, and to when.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct BucketRestore {
     /// The bucket's name.
     pub bucket: String,
@@ -49,7 +48,6 @@ pub struct BucketRestore {
 
 /// A key that differs from what it was.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RestoredKey {
     pub key: String,
     pub action: RestoreAction,
@@ -63,7 +61,6 @@ pub struct RestoredKey {
 
 /// Numbers of keys. A key that failed counts only as that.
 #[derive(Clone, Copy, Default, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RestoreTotals {
     pub unchanged: u64,
     pub undeleted: u64,
@@ -76,7 +73,6 @@ pub struct RestoreTotals {
 
 /// What a restore reports while it runs.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum RestoreEvent<'a> {
     /// Once its action has ended.
     Key(&'a RestoredKey),

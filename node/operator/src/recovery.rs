@@ -49,7 +49,6 @@ pub trait LocalMachine: Sync {
 
 /// What a drive folder holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum FolderState {
     Drive,
     /// It can become a new drive.

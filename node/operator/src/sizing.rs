@@ -54,7 +54,6 @@ pub struct Assumptions {
 
 /// The estimates for a cluster with certain drives and links. Its `Display` is the command's text.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct ClusterPlan {
     #[serde(flatten)]
     pub sizing: Sizing,

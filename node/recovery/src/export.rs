@@ -39,7 +39,6 @@ use walk::Walk;
 const REMARKS_MAX: usize = 1000;
 
 /// What to export.
-#[non_exhaustive]
 pub struct ExportRequest {
     /// Of one cluster. Empty ones are passed over.
     pub drives: Vec<Arc<dyn Disk>>,
@@ -69,7 +68,6 @@ pub struct ExportRequest {
 
 /// What an export has done.
 #[derive(Clone, Default, Debug, Serialize)]
-#[non_exhaustive]
 pub struct ExportReport {
     /// Versions that this run has written, without delete markers.
     pub files: u64,

@@ -135,7 +135,6 @@ pub enum Step {
 
 /// The steps that level 9 has added for mirrors.
 #[derive(Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum MirrorStep {
     /// [`MirrorMemory`]
     Recall,
@@ -161,7 +160,6 @@ impl MirrorStep {
 
 /// What a node's state folder knows of both drives of a mirror.
 #[derive(Default, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct MirrorMemory {
     /// A recovery number and a commit index that each group has reached.
     pub progress: BTreeMap<GroupId, (u64, u64)>,

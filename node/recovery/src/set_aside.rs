@@ -36,7 +36,6 @@ enum Question {
 
 /// A partition's replica that is set aside.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct KeptReplica {
     pub group: GroupId,
     pub place: ReplicaPlace,
@@ -48,7 +47,6 @@ pub struct KeptReplica {
 
 /// An object version in such a replica. Later writes are greater.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct KeptVersion {
     revision: u64,
     pub bucket: BucketId,
@@ -64,7 +62,6 @@ pub struct KeptVersion {
 
 /// The last object versions that were written to a replica.
 #[derive(Default, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct NewestVersions {
     pub versions: BTreeSet<KeptVersion>,
     /// The replica also has earlier ones.

@@ -33,7 +33,6 @@ const EDIT_BYTES: usize = 256 << 10;
 
 /// What an operator asks for. The default plans all rights and settings, and changes nothing.
 #[derive(Clone, Default, Debug)]
-#[non_exhaustive]
 pub struct TakeoverRequest {
     /// Names of accounts that are the same in both clusters, although their numbers differ.
     pub same_accounts: BTreeSet<String>,
@@ -48,7 +47,6 @@ pub struct TakeoverRequest {
 
 /// Settings that delete or send data by themselves.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
-#[non_exhaustive]
 pub enum Automation {
     /// The buckets' lifecycle rules
     Lifecycles,
@@ -62,7 +60,6 @@ pub enum Automation {
 
 /// One line of a plan. It holds no secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct TakeoverItem {
     pub state: ItemState,
     pub what: String,
@@ -73,7 +70,6 @@ pub struct TakeoverItem {
 /// What a takeover does about an item.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum ItemState {
     /// This cluster has it already.
     Same,
@@ -88,7 +84,6 @@ pub enum ItemState {
 
 /// What a takeover tells while it runs.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum TakeoverProgress<'a> {
     /// Comes first, and once, before anything is changed.
     Planned(&'a [TakeoverItem]),

@@ -12,7 +12,6 @@ const UNVERIFIED_S_MAX: u64 = 3 * 86_400;
 
 /// What can be wrong with a link. Each has a check.
 #[derive(Clone, Copy, PartialEq)]
-#[non_exhaustive]
 pub enum LinkFault {
     Unread,
     Late,

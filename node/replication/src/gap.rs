@@ -35,7 +35,6 @@ pub struct VerifyTotals {
 
 /// The result of a verification that reached the end. The names of its fields are those of `--json`.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct LinkVerdict {
     pub totals: VerifyTotals,
     /// Versions and keys that one side has expired or deleted by id, and versions whose tags the remote is not to get.
@@ -50,7 +49,6 @@ pub struct LinkVerdict {
 
 /// One gap. The names of its fields are those of `--json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Gap {
     pub key: String,
     /// As S3 clients of this cluster know it. For [`GapKind::OnlyAtRemote`], as those of the remote do.
@@ -67,7 +65,6 @@ pub struct Gap {
 /// How a version differs. The order of variants is a disk format.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum GapKind {
     /// It was sent, and the remote no longer has it
     Missing,
@@ -173,7 +170,6 @@ pub enum DifferenceKind {
 
 impl Gap {
     /// `None` for those that [`VerifyTotals::different`] does not count.
-    #[doc(hidden)]
     pub fn into_difference(self) -> Option<Difference> {
         let kind = match self.kind {
             GapKind::Missing | GapKind::Unsent | GapKind::ExpiredAtRemote => DifferenceKind::Missing,

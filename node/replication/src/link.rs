@@ -71,7 +71,6 @@ impl LinkReview {
 
 impl ReplicationLink {
     /// The links of all buckets, by the bucket's name.
-    #[doc(hidden)]
     pub async fn fetch_all(placement: &control::Client, deadline: Instant) -> Result<Vec<ReplicationLink>, control::Error> {
         let mut links = Vec::new();
         for (bucket, replication) in placement.replicated_buckets(deadline).await? {
@@ -85,12 +84,10 @@ impl ReplicationLink {
         self.remote.split_once('/').map_or(&self.remote, |(_, name)| name)
     }
 
-    #[doc(hidden)]
     pub fn partitions(&self) -> BucketRef {
         BucketRef { id: self.bucket.id, partitions: self.bucket.partitions.clone() }
     }
 
-    #[doc(hidden)]
     pub fn row_name(&self) -> String {
         gateway::replication::link_row_name(self.bucket.id, &self.remote)
     }

@@ -54,7 +54,6 @@ pub struct LinkSummary {
 
 impl LinkSummary {
     /// One for each of `links`. Only a silent root group is an error.
-    #[doc(hidden)]
     pub async fn fetch(
         placement: &control::Client,
         walks: &Walks,
@@ -95,7 +94,6 @@ impl LinkSummary {
     }
 
     /// Without `directory`, it says nothing of verifications.
-    #[doc(hidden)]
     pub fn of(link: &ReplicationLink, parts: &[LinkStatus], directory: Option<&Directory>) -> LinkSummary {
         let verified = directory.and_then(|rows| rows.get::<LastVerification>(&link.row_name())).map(|last| *last);
         let differing_by_bytes = directory.and_then(|rows| rows.get::<ByteDifferences>(&link.row_name())).map_or(0, |found| found.keys);

@@ -21,7 +21,6 @@ const CHECKPOINT_PAUSE: Duration = Duration::from_millis(20);
 
 /// One learner of a split, as its node sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct LearnerReport {
     pub place: ReplicaPlace,
     pub condition: LearnerCondition,
@@ -31,7 +30,6 @@ pub struct LearnerReport {
 
 /// Whether a learner runs, and how far it is.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum LearnerCondition {
     Running {
         /// Committed entries that it has not applied; `u64::MAX` before its first entry or snapshot.

@@ -44,7 +44,6 @@ pub(super) struct WaitingGroup {
 
 /// Where the entries may be that a node's logs have lost.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct NewerSources {
     /// For each group, the highest recovery number and index in a metadata copy.
     pub copies: BTreeMap<GroupId, (u64, u64)>,
@@ -56,7 +55,6 @@ pub struct NewerSources {
 
 /// What a group that [is set back](super::Host::is_set_back) waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum AwaitedSource {
     /// A drive of this node that is absent, or whose log did not open.
     Drive,

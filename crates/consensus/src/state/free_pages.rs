@@ -12,7 +12,6 @@ pub(super) const PAGE_BYTES_PER_ROW_BYTE: u64 = 2;
 
 /// The free pages of the metadata's files on one drive.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct FreePageBytes {
     /// In files that will probably be compacted if the drive is short of space.
     pub returning: u64,

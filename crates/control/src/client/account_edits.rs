@@ -13,7 +13,6 @@ use runtime::time::Instant;
 
 /// What an edit does to an identity, besides its rows.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum KeyChange {
     /// The edit writes the key's owner. The caller draws `access_key` and `salt` at random.
     Issue {

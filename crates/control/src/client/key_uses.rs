@@ -37,7 +37,6 @@ pub(super) struct UnwrittenUses(Mutex<UsesByKey>);
 
 /// When access keys were last used, on any node.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct LastUses {
     /// By access key. A key is absent if no use of it is recorded.
     pub by_key: BTreeMap<String, KeyUse>,

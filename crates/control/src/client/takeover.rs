@@ -27,7 +27,6 @@ const PREFIXES: [&[u8]; 4] = [b"bucket", b"identity/", b"level", b"named/"];
 const UNFINISHED: &str = "unfinished";
 
 /// All that operators and bucket owners have set in one cluster.
-#[non_exhaustive]
 pub struct ClusterSettings {
     pub directory: Arc<Directory>,
     pub identities: Vec<Identity>,
@@ -36,7 +35,6 @@ pub struct ClusterSettings {
 }
 
 /// All settings of one bucket.
-#[non_exhaustive]
 pub struct BucketSettings {
     pub view: BucketView,
     pub tags: Tags,
@@ -50,7 +48,6 @@ pub struct ExportedSettings(MemoryRows);
 
 /// Exists from a takeover's first write to its last. A disk format; needs level 8.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct UnfinishedTakeover {
     /// The revision at which its users and roles begin, and its policies are bound.
     pub since: u64,

@@ -14,7 +14,6 @@ const COPY: ReplicaId = ReplicaId(0);
 
 /// A row, named `GROUP/REPLICA/DRIVE`. The order of its fields is a disk format. Displayed as one sentence without a full stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DivergedReplica {
     pub group: GroupId,
     pub place: ReplicaPlace,

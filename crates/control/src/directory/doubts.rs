@@ -16,7 +16,6 @@ use std::fmt;
 
 /// A row of [level 10](crate::feature::DOUBTS). The order of its fields is a disk format. Displayed as one sentence without a full stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Doubt {
     /// The group whose metadata is in doubt.
     pub group: GroupId,

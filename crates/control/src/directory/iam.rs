@@ -11,7 +11,6 @@ use std::fmt;
 
 /// What an account can have by name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum EntityKind {
     User,
     Group,
@@ -21,7 +20,6 @@ pub enum EntityKind {
 
 /// A user, group, role or policy of an account. It need not exist. Displayed as `user ann`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Entity {
     pub account: AccountId,
     pub kind: EntityKind,
@@ -30,7 +28,6 @@ pub struct Entity {
 
 /// One entry in the list of policies of a user, group or role. Displayed as it is stored. No stored policy has a colon in its name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Attachment<'a> {
     /// A stored or ready-made policy, by its bare name.
     Operator(&'a str),
@@ -44,7 +41,6 @@ pub enum Attachment<'a> {
 
 /// What the IAM API adds to an entity. The row is named by [`Entity::profile_row`]. One that the operator made may have none.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Profile {
     /// Empty means `/`.
     pub path: String,
@@ -58,7 +54,6 @@ pub struct Profile {
 
 /// A group of users. Its members are those that have it as [`Attachment::Group`]. The row is named by [`Entity::row`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct UserGroup {
     /// Random.
     pub id: [u8; 8],
@@ -68,7 +63,6 @@ pub struct UserGroup {
 
 /// A policy that only its own account sees. The row is named by [`Entity::row`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AccountPolicy {
     /// Random.
     pub id: [u8; 8],
@@ -82,7 +76,6 @@ pub struct AccountPolicy {
 
 /// When an access key stops working. The row's name is the access key, and it goes with the key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct KeyExpiry {
     /// Milliseconds since 1970, by each gateway's clock. `None`: never.
     pub at_ms: Option<u64>,

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 /// A disk format. The row's name is the node's id.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct MissedRestoreRow {
     /// Of the groups that it has former replicas of.
     pub fences: RecoveryNumbers,

@@ -18,7 +18,6 @@ const ENGINE: &str = "engine";
 
 /// How nodes reach the Transit engine. The order of fields is a disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TransitEngine {
     /// `https://HOST[:PORT]` or `http://HOST[:PORT]`.
     pub address: String,

@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 
 /// A locked version whose loss an operator has acknowledged. The order of variants is a disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum AcknowledgedLoss {
     /// Too few of its shards are left.
     Shards,
@@ -24,7 +23,6 @@ pub enum AcknowledgedLoss {
 
 /// Why versions are left under former generations of the key that names the row. The order of variants and fields is a disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum KeyObstacle {
     /// A walk could not decrypt a version or an upload, for this reason.
     Undecryptable(String),

@@ -62,7 +62,6 @@ impl LevelGate {
     }
 
     /// The level whose command versions groups may take now.
-    #[doc(hidden)]
     pub fn allowed_level(&self) -> u32 {
         let agreed = self.agreed_level();
         let state = self.state();
@@ -71,7 +70,6 @@ impl LevelGate {
     }
 
     /// The highest level that this node agrees to. A hold that comes too late must not keep a recovered root group below the others.
-    #[doc(hidden)]
     pub fn agreed_level(&self) -> u32 {
         self.hold.map_or(LEVEL, |hold| hold.max(self.state().settled).min(LEVEL))
     }

@@ -10,7 +10,6 @@ use runtime::time::{Instant, now};
 
 /// What the nodes and groups of a cluster below [`LEVEL`] say.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct UpgradeStatus {
     /// The nodes that hold the present level.
     pub holders: Vec<NodeId>,

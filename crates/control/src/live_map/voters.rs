@@ -14,7 +14,6 @@ const SIZES: [u8; 4] = [5, 3, 2, 1];
 
 /// What changes in one step with an edit of the map. The order of the fields is a disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Resizing {
     /// Of each group: 1, 2, 3 or 5.
     pub voters: u8,

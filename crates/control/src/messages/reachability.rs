@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The connections between nodes that fail in one direction, as the root leader knows them.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Reachability {
     /// The root leader. `None` if its release does not check connections.
     pub leader: Option<NodeId>,

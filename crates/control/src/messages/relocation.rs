@@ -165,13 +165,11 @@ pub struct MoverPermit {
 }
 
 impl MoverPermit {
-    #[doc(hidden)]
     pub fn new(avoid: Vec<DriveId>, closed: BTreeMap<ClassName, String>, deferred: Option<String>) -> MoverPermit {
         MoverPermit { avoid, closed, deferred }
     }
 
     /// Why moves wait. A deferral counts only if `has_deferrable` moves, because urgent ones go on.
-    #[doc(hidden)]
     pub fn into_reasons_to_wait(self, has_deferrable: bool) -> impl Iterator<Item = String> {
         self.closed.into_values().chain(self.deferred.filter(|_| has_deferrable))
     }

@@ -74,7 +74,6 @@ impl SplitDesk {
     }
 
     /// The reports, for a root leader that asks. If it `has_orders`, they are also sent to it next.
-    #[doc(hidden)]
     pub fn show(&self, has_orders: bool) -> Vec<PartitionReport> {
         let mut papers = self.papers();
         papers.is_called |= has_orders;
@@ -82,7 +81,6 @@ impl SplitDesk {
     }
 
     /// The reports, if it is time to send them.
-    #[doc(hidden)]
     pub fn outgoing(&self) -> Option<Vec<PartitionReport>> {
         let (mut papers, limits) = (self.papers(), SplitLimits::of(0));
         let is_called = std::mem::take(&mut papers.is_called);
@@ -94,12 +92,10 @@ impl SplitDesk {
         (is_called || is_busy || is_routine).then(|| reports.clone())
     }
 
-    #[doc(hidden)]
     pub fn loads(&self) -> Vec<PartitionLoad> {
         self.papers().loads.clone()
     }
 
-    #[doc(hidden)]
     pub fn receive(&self, orders: SplitOrders) {
         self.papers().orders = Some((now(), orders));
     }

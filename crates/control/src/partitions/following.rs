@@ -14,7 +14,6 @@ pub struct TableCursor {
 }
 
 impl TableCursor {
-    #[doc(hidden)]
     pub fn recovery_number(&self) -> u64 {
         self.recovery_number
     }

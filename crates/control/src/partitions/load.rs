@@ -6,7 +6,6 @@ use std::time::Duration;
 
 /// The recent requests for single keys of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionLoad {
     pub partition: GroupId,
     /// The mean over its windows. A read counts 1, and a write [`LoadLimits::WRITE_WEIGHT`].
@@ -26,7 +25,6 @@ impl PartitionLoad {
 
 /// How load is measured, and how much of it matters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct LoadLimits {
     pub window: Duration,
     /// For so many windows a load must last before anything splits or moves.
@@ -53,7 +51,6 @@ impl LoadLimits {
     }
 
     /// The time of all windows.
-    #[doc(hidden)]
     pub fn span(&self) -> Duration {
         self.window * self.windows
     }

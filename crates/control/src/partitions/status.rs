@@ -51,7 +51,6 @@ pub fn measured_from_bytes() -> u64 {
 
 /// What the leader of a partition knows of it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionReport {
     pub partition: GroupId,
     /// The size of the leader's state file, with its free pages.
@@ -69,7 +68,6 @@ impl PartitionReport {
     }
 
     /// The best known size.
-    #[doc(hidden)]
     pub fn bytes(&self) -> u64 {
         self.used_bytes.unwrap_or(self.file_bytes)
     }
@@ -77,7 +75,6 @@ impl PartitionReport {
 
 /// Why the leader of a partition cannot split it now.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SplitObstacle {
     #[error("it is still removing the rows that its last split gave away")]
     Unpruned,
@@ -95,7 +92,6 @@ pub enum SplitObstacle {
 
 /// Why a partition should split.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SplitCause {
     #[error("it is large")]
     Size,
@@ -110,7 +106,6 @@ pub enum SplitCause {
 
 /// Why a partition that should split does not begin to.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SplitWait {
     /// Only the root leader of an earlier release says so.
     #[error("the root group's leader runs a release that does not split. Upgrade all nodes")]
@@ -162,7 +157,6 @@ impl SplitWait {
 
 /// A partition, as the root leader sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionStatus {
     pub partition: GroupId,
     pub lineage: GroupId,
@@ -184,7 +178,6 @@ pub struct PartitionStatus {
 
 impl PartitionStatus {
     /// A partition of which nothing else is known yet.
-    #[doc(hidden)]
     pub fn new(partition: GroupId, lineage: GroupId) -> PartitionStatus {
         PartitionStatus {
             partition,

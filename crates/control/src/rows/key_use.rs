@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 /// A request with a valid signature, whether or not it was then allowed. A later use is greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct KeyUse {
     /// Milliseconds since 1970, by the gateway's clock.
     pub at_ms: u64,
@@ -13,7 +12,6 @@ pub struct KeyUse {
 
 /// The API that a request was signed for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SignedApi {
     S3,
     Iam,

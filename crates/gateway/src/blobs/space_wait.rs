@@ -43,7 +43,6 @@ const TOO_LARGE: &str = "This upload is larger than all data on the drives toget
 
 /// Whether a full store will have more room without anybody's help.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct SpaceOutlook {
     /// Some space is on its way back, or could not be counted yet.
     pub is_returning: bool,

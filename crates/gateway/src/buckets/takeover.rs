@@ -17,7 +17,6 @@ use s3s::{S3Error, S3Result, s3_error};
 
 /// One change of a bucket. Each can be repeated, except `Create`.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum BucketChange {
     /// A private bucket without settings.
     Create,

@@ -17,7 +17,6 @@ struct State {
 
 /// One entry of a DeleteObjects. Its texts are the client's, unchecked.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct NotedDeletion {
     pub key: String,
     pub version: Option<String>,

@@ -22,7 +22,6 @@ use keys::oidc::{CodeRequest, Jwt, ProviderTokens, SessionNames, SignOn, SignOnE
 use keys::operators::is_vouched;
 
 /// A user whose ID token was verified.
-#[non_exhaustive]
 pub struct SignedOnUser {
     /// For people. It proves nothing.
     pub name: String,

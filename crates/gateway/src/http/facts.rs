@@ -72,7 +72,6 @@ pub(crate) struct RelayMark;
 /// In the extensions of a command's request to which the bucket's policy does not apply. It gives the operator no new right: the
 /// account's root can always replace that policy. Clients cannot send extensions.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct PolicyWaiver {}
 
 /// Who signed the form that a PutObject was made of. Only a verified form has one; clients cannot send extensions.

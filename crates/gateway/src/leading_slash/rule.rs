@@ -29,7 +29,6 @@ pub(crate) struct SlashRule {
 /// a leading slash. The default is a scan that has not ended.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct SlashScan {
     /// The scan has read everything and found nothing, so keys are rewritten.
     pub is_clean: bool,

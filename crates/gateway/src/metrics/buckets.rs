@@ -15,7 +15,6 @@ pub struct BucketFigures {
 
 /// A reading of [`BucketFigures`].
 #[derive(Clone, Default, Debug)]
-#[non_exhaustive]
 pub struct TrafficByBucket {
     /// Of each named bucket, since it was named.
     pub named: BTreeMap<String, BucketTraffic>,
@@ -25,7 +24,6 @@ pub struct TrafficByBucket {
 
 /// Counts of requests that have ended.
 #[derive(Clone, Copy, Default, Debug)]
-#[non_exhaustive]
 pub struct BucketTraffic {
     /// With those whose client left before the answer.
     pub requests: u64,

@@ -33,7 +33,6 @@ const ANSWER_BYTES_MAX: usize = 128 << 10;
 pub struct CodeRequest {
     redirect_url: String,
     state: String,
-    #[doc(hidden)]
     pub nonce: String,
     verifier: String,
 }
@@ -41,13 +40,11 @@ pub struct CodeRequest {
 /// What a provider has given for a code. It has no `Debug`.
 pub struct ProviderTokens {
     /// Still to be verified.
-    #[doc(hidden)]
     pub id_token: String,
     pub(crate) access_token: Option<String>,
 }
 
 impl ProviderTokens {
-    #[doc(hidden)]
     pub fn of_id_token(id_token: &str) -> ProviderTokens {
         ProviderTokens { id_token: id_token.to_owned(), access_token: None }
     }
@@ -55,7 +52,6 @@ impl ProviderTokens {
 
 /// Why an attempt gives no session. The texts are for the user, and hold no secret.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SignOnError {
     #[error("{0}")]
     Refused(String),
@@ -153,7 +149,6 @@ impl SignOn {
 
 impl ProviderTokens {
     /// What the provider's UserInfo endpoint says. `None` without such an endpoint, or without an access token.
-    #[doc(hidden)]
     pub async fn fetch_user_info(&self, provider: &Provider) -> io::Result<Option<Value>> {
         let Some(access_token) = &self.access_token else { return Ok(None) };
         // A sign-on's row does not hold this endpoint.

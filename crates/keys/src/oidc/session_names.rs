@@ -12,7 +12,6 @@ use super::sign_on::SignOn;
 /// The rule of one sign-on. Its row has the sign-on's name, and needs level 9. The default has no row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum SessionNames {
     /// What the user is called. Different users can get the same name.
     #[default]
@@ -44,7 +43,6 @@ impl SessionNames {
     }
 
     /// A valid session name for the user of an ID token with these claims.
-    #[doc(hidden)]
     pub fn name(self, claims: &Value) -> String {
         let claim = |name: &str| claims[name].as_str().unwrap_or_default();
         let valid = |character: char| if access::is_valid_name(character.encode_utf8(&mut [0; 4])) { character } else { '_' };

@@ -17,7 +17,6 @@ use crate::secret_keys::SecretKeys;
 
 /// How the console sends users to a provider, and which of them are operators. Needs level 8.
 #[derive(Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SignOn {
     pub account: access::AccountId,
     /// That of a [`Provider`] of the account, whose keys and certificates apply.
@@ -49,7 +48,6 @@ pub struct ProviderEndpoints {
 
 /// Makes an operator of each user that has `value` as, or among, the values of `claim`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OperatorRule {
     pub scope: AdminScope,
     /// Case matters. A dot may lead into an object.
@@ -113,7 +111,6 @@ impl SignOn {
     }
 
     /// Fails unless an ID token with these claims was issued to this client, for the attempt with this nonce.
-    #[doc(hidden)]
     pub fn check_claims(&self, claims: &Value, nonce: &str) -> Result<(), &'static str> {
         let (audiences, party) = (values(&claims["aud"]), &claims["azp"]);
         let is_for_client = if party.is_null() { audiences.len() == 1 } else { *party == self.client_id };
@@ -124,7 +121,6 @@ impl SignOn {
     }
 
     /// The widest scope that the rules give to verified `claims`.
-    #[doc(hidden)]
     pub fn operator_scope(&self, claims: &Value) -> Option<AdminScope> {
         let is_given = |scope: &AdminScope| self.operators.iter().any(|rule| rule.scope == *scope && rule.admits(claims));
         [AdminScope::Admin, AdminScope::View].into_iter().find(is_given)

@@ -4,7 +4,6 @@ use crate::object_keys;
 
 /// Each text names the cause and what to do. None holds a token or a key.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     #[error("no Transit engine is set: run `keepstone encryption-key transit set`")]
     NoEngine,

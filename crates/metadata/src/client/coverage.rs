@@ -20,7 +20,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// A partition that has taken over the positions of its lineage above `low`, up to the next one's.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ActiveChild {
     /// The founding partition that it descends from.
     pub lineage: GroupId,

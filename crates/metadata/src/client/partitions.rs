@@ -41,7 +41,6 @@ pub struct Visit {
 
 /// The outcome of one visit.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct VisitOutcome<T> {
     pub partition: GroupId,
     pub lineage: GroupId,

@@ -20,7 +20,6 @@ const FORMAT_VERSION: u8 = 4;
 
 /// What changes a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum PartitionCommand {
     /// [`PartitionReply::Changed`]
     Loss(LossCommand),
@@ -32,7 +31,6 @@ pub enum PartitionCommand {
 
 /// What can be asked.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum PartitionQuery {
     /// At most `max` lost objects, from the cursor `from` on. [`PartitionReply::Losses`]
     Losses { from: Vec<u8>, max: u32 },
@@ -52,7 +50,6 @@ pub enum PartitionQuery {
 
 /// The result in the [`Reply`](crate::format::commands::Reply) to either.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum PartitionReply {
     Done,
     /// Whether the command had the effect that it names.

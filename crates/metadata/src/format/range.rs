@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 /// The place of a key among the keys of all buckets: by bucket, then by the key's UTF-8 bytes. No object has the empty key, so that
 /// position lies between two buckets.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Position {
     pub bucket: BucketId,
     pub key: String,
@@ -23,7 +22,6 @@ impl Position {
 
 /// The positions above `low`, up to and including `high`. `None` is no limit on that side. It is empty unless `low` is below `high`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Range {
     pub low: Option<Position>,
     pub high: Option<Position>,
@@ -82,7 +80,6 @@ impl Range {
 
 /// What a reply speaks for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Extent {
     /// Empty if the partition refuses to speak for any position now.
     pub range: Range,

@@ -14,7 +14,6 @@ const VERSIONS_MAX: usize = 256;
 
 /// One version, with all of an inline body.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct StoredVersion {
     pub bucket: BucketId,
     /// `None` if the partition was never told.
@@ -30,7 +29,6 @@ pub struct StoredVersion {
 
 /// What a partition owns, and how much that is.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Holdings {
     pub range: Range,
     /// Versions that are no markers.
@@ -56,7 +54,6 @@ pub fn holdings(rows: &Rows<'_>) -> Result<Holdings, Error> {
 
 /// Consecutive versions, by bucket and key, newest first. Its row keys are valid in any copy of the rows.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct VersionPage {
     pub versions: Vec<StoredVersion>,
     /// The row key up to which all was read.

@@ -38,7 +38,6 @@ const UNEXPLAINED_SEARCH: [u8; 2] = [keys::LOSS_SEARCH, 2];
 
 /// The comments say when the reply is `true`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum LossCommand {
     /// `blob` of the entry `at` is proved lost. True if its object got a row just now.
     Record { at: StoredPosition, blob: BlobRef, drives: BTreeSet<DriveId> },
@@ -57,7 +56,6 @@ pub enum LossCommand {
 
 /// A version or an upload that cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RecordedLoss {
     /// Its first unreadable part.
     pub at: StoredPosition,
@@ -71,7 +69,6 @@ pub struct RecordedLoss {
 
 /// What a partition knows of its losses, with some of them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LossPage {
     /// The recorded losses of the whole partition.
     pub objects: u64,

@@ -17,7 +17,6 @@ const KEY: &[u8] = &[keys::RANGE];
 
 /// A child partition, as clients need to know it to reach it without the root group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Child {
     pub group: GroupId,
     /// Its first voters.
@@ -26,7 +25,6 @@ pub struct Child {
 
 /// The positions that a partition owns.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Ownership {
     pub range: Range,
     /// The owner of the positions just above `range`. `None` exactly if there are none.
@@ -35,7 +33,6 @@ pub struct Ownership {
 
 /// Row `B`. The default is that of a partition without the row.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SplitState {
     pub ownership: Ownership,
     /// The positions of which no row was pruned. It includes the owned range.
@@ -53,7 +50,6 @@ pub struct SplitState {
 
 /// What a partition serves.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SplitPhase {
     Serving,
     /// A parent: it answers queries, and its rows do not change. The positions above `at` are to go to `child`.
@@ -71,7 +67,6 @@ pub enum SplitPhase {
 
 /// Identifies the rows of a parent at its freeze.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FreezeStamp {
     /// The parent's state hash just before the freeze.
     pub hash: u64,
@@ -81,7 +76,6 @@ pub struct FreezeStamp {
 
 /// How a split ended in the parent's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SplitOutcome {
     HandedOver,
     Abandoned,

@@ -15,7 +15,6 @@ pub(crate) const PAGE_WORK: usize = 2048;
 
 /// A step of a walk over the queue. The order of fields is a format.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct QueuedPage {
     /// Each with the bucket and key hash that it was written for.
     pub blobs: Vec<(Home, BlobRef)>,

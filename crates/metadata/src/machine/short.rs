@@ -22,7 +22,6 @@ const PAGE_ROWS: usize = 16;
 
 /// A change of the row of the version or part `at`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ShortCommand {
     /// These blobs are short. If the partition has no room for another row, it owes a search instead.
     Record { at: StoredPosition, blobs: BTreeSet<BlobId> },
@@ -32,7 +31,6 @@ pub enum ShortCommand {
 
 /// Some of a partition's short rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ShortPage {
     /// The rows of the whole partition.
     pub rows: u64,

@@ -63,7 +63,6 @@ impl PartitionAmendment {
 
 /// What a copy of a partition's rows can be used for. The order of fields is a format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SurvivingRange {
     /// The positions of which no row was pruned.
     pub complete: Range,

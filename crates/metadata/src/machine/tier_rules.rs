@@ -10,7 +10,6 @@ const COLD_TIERS: [(ClassName, u64); 2] = [(ClassName::StandardIa, 30), (ClassNa
 
 /// The tier of one version. A disk format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TierRow {
     /// The class that it is stored like. `None`: it is in the frequent tier.
     pub cold: Option<ClassName>,

@@ -31,7 +31,6 @@ const ROW_BYTES: usize = 512;
 
 /// The versions of a bucket in the cold tiers. A disk format; a bucket without any has no row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ColdAmounts {
     /// Stored like STANDARD_IA.
     pub infrequent: Amount,
@@ -41,7 +40,6 @@ pub struct ColdAmounts {
 
 /// A step of the search for versions whose tiers are to change.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DueTiers {
     /// The keys of their rows, at most 256.
     pub rows: Vec<Vec<u8>>,

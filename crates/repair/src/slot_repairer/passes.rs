@@ -18,7 +18,6 @@ const STUCK_AFTER: Duration = Duration::from_secs(10);
 
 /// The present or last pass over a drive.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[non_exhaustive]
 pub struct ComparisonProgress {
     /// About how many slots are still to be compared; 0 once the pass has ended.
     pub slots_left: u64,

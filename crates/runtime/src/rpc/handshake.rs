@@ -81,7 +81,6 @@ pub const OLDER_PEER: &str = "the peer runs an older release";
 
 /// What the text of a failed handshake means, where a caller acts on it. Nodes pass such texts on, so their words stay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum HandshakeReason {
     /// This end has refused the release of its peer.
     OlderPeer,

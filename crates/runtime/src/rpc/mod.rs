@@ -117,7 +117,6 @@ pub enum Error {
 
 /// What the text of an [`Error`] means, where a caller acts on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Reason {
     /// The node answered, but lacks the method's service: it is starting, or runs an older release.
     NoService,

@@ -34,7 +34,6 @@ impl Backup {
     }
 
     /// The same for the drives of all nodes that `rpc` knows.
-    #[doc(hidden)]
     pub async fn fetch_newest_copy(rpc: &Rpc, keys: &SecretKeys, report: &mut (dyn FnMut(&str) + Send)) -> Option<Backup> {
         let (stores, silences) = fetch_stores(rpc, rpc.known_peers()).await;
         for silence in silences {
@@ -45,7 +44,6 @@ impl Backup {
 
     /// Fails if a search through running nodes has found this copy, and one of `nodes` has a newer one that such a search would prefer, or
     /// does not say. A backup or copy that the operator has named always passes.
-    #[doc(hidden)]
     #[runtime::boxed]
     pub async fn check_newest(&self, rpc: &Rpc, nodes: Vec<NodeId>) -> Result<(), String> {
         if !self.is_from_search() {
@@ -79,13 +77,11 @@ impl Backup {
     }
 
     /// Whether `refusal` says that [`Backup::check_newest`] has found a newer copy. Only a new search helps then.
-    #[doc(hidden)]
     pub fn says_newer_copy(refusal: &str) -> bool {
         refusal.contains(MISSED)
     }
 
     /// The groups that the search for this copy could read on no drive.
-    #[doc(hidden)]
     pub fn unreadable_groups(&self) -> Vec<GroupId> {
         self.damaged.iter().filter(|(_, other)| other.is_none()).map(|(group, _)| *group).collect()
     }

@@ -12,7 +12,6 @@ use storage::ScrubStatus;
 /// The worst that is known of a drive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum DriveCondition {
     /// Declared lost, and not replaced yet.
     Lost,
@@ -39,7 +38,6 @@ pub enum DriveCondition {
 
 /// One row of `keepstone drive list`, and its JSON. A figure is `None` if the node does not report it.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct ListedDrive {
     pub drive: DriveId,
     pub node: NodeId,

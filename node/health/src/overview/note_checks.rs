@@ -26,7 +26,6 @@ impl Overview {
     }
 
     /// The losses that nodes have noted, if the cluster's level is too low to record them. For `keepstone recover` alone.
-    #[doc(hidden)]
     pub fn outdated_notes(&self) -> BTreeMap<NodeId, NotedLosses> {
         let is_too_low = self.root.as_ref().is_ok_and(|root| root.standing.level < feature::DOUBTS);
         let compared = self.facts.iter().filter(|(_, facts)| is_too_low && facts.are_notes_compared == Some(true));

@@ -57,7 +57,6 @@ pub(super) fn discount_one_way_nodes(reach: &mut Reachability, answers: &mut BTr
 
 impl ClusterView {
     /// Where the nodes of `map` are dialled. `map` itself has no host names.
-    #[doc(hidden)]
     pub fn addresses(&self, map: &ClusterMap) -> BTreeMap<NodeId, String> {
         let (mut dialled, live) = (self.rpc.peer_addresses(), self.placement.known_map());
         let mapped = |node: &Node| live.as_ref()?.nodes.get(&node.id)?.address.clone();

@@ -13,7 +13,6 @@ use runtime::time::Instant;
 use std::collections::BTreeMap;
 
 impl ClusterView {
-    #[doc(hidden)]
     pub fn link_verifier(&self, secret_keys: &SecretKeys) -> LinkVerifier {
         let (rpc, placement, groups) = (self.rpc.clone(), self.placement.clone(), self.groups.clone());
         LinkVerifier { rpc, placement, groups, secret_keys: secret_keys.clone() }

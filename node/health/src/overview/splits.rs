@@ -48,7 +48,6 @@ pub(super) struct PartitionAnswer<'a> {
 impl ClusterView {
     /// All groups, and a partition table that is no older. From then on the client finds each group, also one that was split off or has
     /// left its first nodes. Unless it `is_exact`, the table may lack a first split that began in the last seconds.
-    #[doc(hidden)]
     #[runtime::boxed]
     pub async fn learn_groups(&self, is_exact: bool, deadline: Instant) -> Result<(Vec<Group>, Arc<PartitionTable>), Error> {
         let groups = self.placement.groups(deadline).await?;
@@ -62,7 +61,6 @@ impl ClusterView {
     }
 
     /// [`PartitionRow::all`], with the ages of open splits.
-    #[doc(hidden)]
     #[runtime::boxed]
     pub async fn partition_rows(&self, groups: &[Group], table: &PartitionTable, deadline: Instant) -> Result<Vec<PartitionRow>, Error> {
         let now_ms = if table.open().next().is_some() { self.placement.cluster_time_ms(deadline).await? } else { 0 };

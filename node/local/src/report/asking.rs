@@ -19,7 +19,6 @@ const ASKED_AT_ONCE: usize = 256;
 
 /// All that some nodes said of themselves. A node without a report has an empty addendum and empty facts.
 #[derive(Clone, PartialEq, Default, Debug)]
-#[non_exhaustive]
 pub struct NodeSurvey {
     pub answers: BTreeMap<NodeId, ReportAnswer>,
     pub addenda: Addenda,

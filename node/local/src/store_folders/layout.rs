@@ -23,7 +23,6 @@ const FOLDERS: u16 = 6;
 pub const FOLDERS_MAX: u16 = 64;
 
 /// What a command line asks for.
-#[non_exhaustive]
 pub enum Layout {
     /// All drives lie in the data folder. The number, if there is one, applies to a new store.
     Within(Option<u16>),

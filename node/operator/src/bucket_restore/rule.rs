@@ -6,7 +6,6 @@ use serde::Serialize;
 /// What is done to a key that differs from what it was.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum RestoreAction {
     /// The key is deleted now. The version of that time is copied.
     Undelete,

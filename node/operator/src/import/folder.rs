@@ -39,7 +39,6 @@ use std::pin::pin;
 use std::sync::Arc;
 
 /// Which export to import, and where to.
-#[non_exhaustive]
 pub struct FolderImport {
     folder: FolderReader,
     node: NodeId,

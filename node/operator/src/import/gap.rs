@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 /// A reason why a comparison fails although another pass may not help.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-#[non_exhaustive]
 pub enum ImportGap {
     /// Two listings of the source disagree on a key
     Unlisted,

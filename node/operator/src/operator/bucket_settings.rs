@@ -18,7 +18,6 @@ use std::time::Duration;
 
 /// What the release of a node can do with settings, the least first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum SettingSupport {
     Nothing,
     /// It reads and replaces them, always under the bucket's policy.

@@ -23,7 +23,6 @@ pub(super) const CHANGE_WAIT: Duration = Duration::from_secs(60);
 
 /// A bucket with its usage and main settings. The names of its fields are those of `--json` and of the admin API.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct BucketSummary {
     pub name: String,
     /// Its owner's number, in 12 digits.

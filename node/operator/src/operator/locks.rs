@@ -14,7 +14,6 @@ const READS_AT_ONCE: usize = 64;
 
 /// Retentions that end within a span of time.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct EndingLocks {
     pub compliance: u64,
     pub governance: u64,

@@ -12,7 +12,6 @@ const MADE: &str = "made";
 
 /// What may be shown of a login.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct ListedLogin {
     pub name: String,
     pub scope: AdminScope,

@@ -23,7 +23,6 @@ const REMIND_EVERY: Duration = Duration::from_secs(30);
 
 /// How far a requested split has come.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct SplitStep {
     pub partition: GroupId,
     /// The partition's last child before this split, or 0. A request that repeats it follows the same split.

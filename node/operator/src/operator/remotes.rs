@@ -48,7 +48,6 @@ pub struct RemoteSettings {
 
 /// What to change of a remote's [`RemoteOptions`]. `None` keeps the present value.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct RemoteOptionsChange {
     /// Only for a plain remote.
     pub no_tags: Option<bool>,

@@ -29,7 +29,6 @@ const PAGE_VERSIONS: u32 = 100;
 
 /// What the store lacks of the metadata that was set aside.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SetAsideObjects {
     /// Object versions, each counted once. Those that clients have deleted since are among them.
     pub versions: u64,

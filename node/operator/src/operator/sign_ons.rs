@@ -15,7 +15,6 @@ const SECRET_BYTES_MAX: usize = 4096;
 
 /// What an operator says about a sign-on. It has no `Debug`, because of the secret.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct SignOnSettings {
     /// That of a provider of the account.
     pub issuer: String,
@@ -34,7 +33,6 @@ pub struct SignOnSettings {
 
 /// What may be shown of a sign-on.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct ListedSignOn {
     pub name: String,
     /// The number of the account whose roles it gives.

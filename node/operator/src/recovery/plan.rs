@@ -25,7 +25,6 @@ pub(super) const CAUSES_MAX: usize = 8;
 
 /// What has happened to a store, and what to do next.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct RecoveryPlan {
     /// Every required check of `status` has passed.
     pub well: bool,
@@ -51,7 +50,6 @@ pub struct RecoveryPlan {
 
 /// One way forward.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct PlannedStep {
     pub kind: StepKind,
     pub by: StepActor,
@@ -68,7 +66,6 @@ pub struct PlannedStep {
 /// What a step does. `docs/reference/recovery.md` describes each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum StepKind {
     BringBack,
     Invite,
@@ -109,7 +106,6 @@ impl StepKind {
 /// Who takes a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum StepActor {
     Operator,
     /// The command, with `--apply`.
@@ -121,7 +117,6 @@ pub enum StepActor {
 /// The most that a step loses. Displayed as the object of "loses".
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Loss {
     /// The changes of these groups that only replicas which are gone have seen.
     LastChanges { groups: Vec<GroupId> },

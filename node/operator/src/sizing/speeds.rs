@@ -16,7 +16,6 @@ const PAYLOAD_SHARE: f64 = 0.94;
 /// What the drives of a plan are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum DriveKind {
     Hdd,
     Ssd,
@@ -31,7 +30,6 @@ impl DriveKind {
 
 /// What can keep a node below [its rebuild rate](super::Assumptions::rebuild_bytes_per_s). `None` sets no limit.
 #[derive(Clone, Copy, Default, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Speeds {
     pub drive_kind: Option<DriveKind>,
     /// Of each node, in each direction. At least a million.

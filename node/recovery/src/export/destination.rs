@@ -22,7 +22,6 @@ pub trait Destination: Send {
 
 /// One version of an object. The names of its fields are those in an export's index.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct ExportedVersion {
     /// `None` if the name is lost with the root group.
     pub bucket: Option<String>,
@@ -48,7 +47,6 @@ pub struct ExportedVersion {
 
 /// Keeps each version with its bytes, or with the reason why it was skipped. For tests.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct MemoryDestination {
     pub versions: Vec<(ExportedVersion, Result<Vec<u8>, String>)>,
     body: Vec<u8>,

@@ -28,7 +28,6 @@ pub(super) struct VersionNote {
 
 /// A version that was deleted by its id, or has expired.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RemovedVersion {
     place: VersionPlace,
     /// The id that a plain remote gave it.

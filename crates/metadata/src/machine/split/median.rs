@@ -23,7 +23,6 @@ const PART_BYTES: u64 = 160;
 
 /// Where to split a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Median {
     /// The last position of the lower part.
     pub at: Position,

@@ -9,7 +9,6 @@ use crate::machine::ownership::{Child, Ownership};
 
 /// What changes a partition's range or phase. The comments name the reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SplitCommand {
     /// Stop changing the rows, so that `child` can be made of them. `recovery_number` is the one that [`SplitQuery::State`] gave when
     /// the split began. [`super::FreezeStamp`]
@@ -33,7 +32,6 @@ pub enum SplitCommand {
 
 /// What can be asked in every phase. The comments name the reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SplitQuery {
     /// Row `B`, and the number of the last recovery that the rows show, or 0. `(SplitState, u64)`
     State,

@@ -45,7 +45,6 @@ pub(crate) struct ExcessWeight {
 
 /// What a bucket holds, or a sum of such.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct WeighedUsage {
     /// They are also partial while the weight lacks rows from before an upgrade.
     pub counts: UsageCounts,

@@ -73,7 +73,6 @@ pub fn unblock(from: &Machine, to: &Machine) {
 
 /// What a firewall does with a connection attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Firewall {
     Drops,
     Rejects,

@@ -21,7 +21,6 @@ const LABEL_BYTES_MAX: usize = 64;
 
 /// What became of one policy, group, user or service account.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct IamOutcome {
     /// For the operator. It has no secret and no control character.
     pub line: String,

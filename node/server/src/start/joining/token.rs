@@ -21,7 +21,6 @@ pub struct Token {
 
 impl Token {
     /// A token with a new secret, and the hash under which the root group is to store its invitation.
-    #[doc(hidden)]
     pub fn draw(cluster: ClusterId, addresses: Vec<String>, public_key: Vec<u8>) -> (Token, [u8; 32]) {
         let mut secret = [0; 32];
         runtime::entropy::fill(&mut secret);
@@ -30,7 +29,6 @@ impl Token {
     }
 
     /// The hash to store instead, for an invitation that only lets `node` adopt its drives.
-    #[doc(hidden)]
     pub fn bind(invitation_hash: [u8; 32], node: NodeId) -> [u8; 32] {
         hash(&[&invitation_hash[..], &node.0.to_le_bytes()].concat())
     }
