@@ -1,4 +1,31 @@
-//! Text files as editors and shells save them.
+//! Text as editors and shells save it: in UTF-8, or in UTF-16 with a byte order mark.
+//!
+//! A comment may be in yet another encoding, and only a parser knows what is a comment. So [`decode`] never fails. It puts the replacement
+//! character U+FFFD in place of invalid bytes, and the caller asks [`DecodedText::is_damaged`] about what it keeps after parsing.
+
+/// The result of [`decode`].
+pub struct DecodedText {
+    /// Without byte order marks at its start, or DOS's end-of-file mark at its end.
+    pub text: String,
+    /// Whether invalid bytes were replaced.
+    pub is_lossy: bool,
+}
+
+/// Decodes a file or a request's body as UTF-8, or as its byte order mark says.
+pub fn decode(bytes: &[u8]) -> DecodedText {
+    let (text, _, is_lossy) = encoding_rs::UTF_8.decode(bytes);
+    // A tool that takes the first mark for text saves the file with a second one.
+    let text = text.trim_start_matches('\u{feff}');
+    DecodedText { text: text.strip_suffix('\u{1a}').unwrap_or(text).to_owned(), is_lossy }
+}
+
+impl DecodedText {
+    /// Whether `value`, which was parsed from this text, has lost bytes and must be refused. In a text without invalid bytes, U+FFFD is
+    /// a character like any other.
+    pub fn is_damaged(&self, value: &str) -> bool {
+        self.is_lossy && value.contains(char::REPLACEMENT_CHARACTER)
+    }
+}
 
 /// The content of a file in UTF-8, without a byte order mark at its start or DOS's end-of-file mark at its end.
 /// UTF-16 is recognised by its mark. Bytes that are invalid stay as they are, for the caller to refuse or replace.
