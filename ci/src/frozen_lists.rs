@@ -41,8 +41,8 @@ const READERS: &[(&str, &str)] = &[
     ("node/recovery/src/agent.rs", GROUPS),
     ("node/local/src/settings.rs", FOUNDING),
     ("node/server/src/start/", FOUNDING),
-    ("node/src/cli/commands/init.rs", FOUNDING),
-    ("node/src/cli/commands/metadata_group/restore.rs", GROUPS),
+    ("node/src/cli/commands/cluster/init.rs", FOUNDING),
+    ("node/src/cli/commands/recovery/metadata_group/restore.rs", GROUPS),
     ("node/src/cli/startup/setup.rs", FOUNDING),
 ];
 

@@ -12,17 +12,17 @@ const MOVES: &[(&str, &str)] = &[
     ("gateway::auth::oidc", "keys::oidc"),
     ("gateway::encryption::transit", "keys::transit"),
     ("metadata::lifecycle::client", "metadata::client::walks"),
-    ("keepstone::cli::apply", "keepstone::cli::commands::apply"),
+    ("keepstone::cli::apply", "keepstone::cli::commands::getting_started::apply"),
     ("keepstone::cli::certificate", "keepstone::cli::startup::certificate"),
     ("keepstone::cli::first_login", "keepstone::cli::startup::first_login"),
-    ("keepstone::cli::node", "keepstone::cli::commands::node"),
+    ("keepstone::cli::node", "keepstone::cli::commands::cluster::node"),
     ("keepstone::cli::node_folders", "keepstone::cli::startup::node_folders"),
     ("keepstone::cli::run_as", "keepstone::cli::startup::run_as"),
     ("keepstone::cli::running", "keepstone::cli::startup::running"),
     ("keepstone::cli::secret_watch", "keepstone::cli::startup::secret_watch"),
-    ("keepstone::cli::server", "keepstone::cli::commands::server"),
+    ("keepstone::cli::server", "keepstone::cli::commands::getting_started::server"),
     ("keepstone::cli::serving", "keepstone::cli::endpoint::serving"),
-    ("keepstone::cli::up", "keepstone::cli::commands::up"),
+    ("keepstone::cli::up", "keepstone::cli::commands::getting_started::up"),
     ("node_local::witness", "node_local::progress_watch"),
     ("node_operator::export", "node_recovery::export"),
     ("node_operator::recover", "node_recovery::offline"),
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_directive_for_a_file_of_the_command_line_follows_it_into_its_folder() {
-        let targets = ["keepstone::cli::commands::apply::start", "keepstone::cli::startup::certificate"];
+        let targets = ["keepstone::cli::commands::getting_started::apply::start", "keepstone::cli::startup::certificate"];
         for (module, shown) in [("cli::apply", [true, false]), ("cli::certificate", [false, true]), ("cli", [true, true])] {
             let filter: Targets = super::expand(&format!("warn,keepstone::{module}=debug")).parse().unwrap();
             assert_eq!(targets.map(|target| filter.would_enable(target, &Level::DEBUG)), shown, "{module}");

@@ -6,7 +6,7 @@
 mod cli;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use cli::commands;
+use cli::commands::{cluster, data_management, getting_started, manual, permissions, recovery, watching};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::LazyLock;
@@ -33,22 +33,22 @@ struct Cli {
 // In the order of `--help`, which `cli::help` divides by task. An alias is a command's former name: the audit log goes on using it.
 #[derive(Subcommand)]
 enum Command {
-    Up(Box<commands::up::Up>),
+    Up(Box<getting_started::up::Up>),
     /// Show the store's health, and what to do about each problem. Exits with 0 only if all is well
-    Status(commands::status::Flags),
+    Status(getting_started::status::Flags),
     /// Print a link that logs in to the web console for an hour. It works even if most nodes are down
-    Console(commands::console::Flags),
+    Console(getting_started::console::Flags),
     /// Create, list, show, restore and remove buckets
     #[command(subcommand)]
-    Bucket(commands::bucket::BucketCommand),
+    Bucket(getting_started::bucket::BucketCommand),
     /// Create, list, rotate and remove the keys that S3 clients sign in with
     #[command(subcommand, alias = "identity")]
-    AccessKey(commands::access_key::AccessKeyCommand),
-    Apply(commands::apply::Flags),
-    Server(Box<commands::server::Server>),
+    AccessKey(getting_started::access_key::AccessKeyCommand),
+    Apply(getting_started::apply::Flags),
+    Server(Box<getting_started::server::Server>),
 
-    Plan(commands::plan::Flags),
-    Init(Box<commands::init::Init>),
+    Plan(cluster::plan::Flags),
+    Init(Box<cluster::init::Init>),
     /// Run this machine's node; add, list and remove nodes
     #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
     Node {
@@ -70,12 +70,12 @@ enum Command {
     #[command(subcommand)]
     Drive(DriveCommand),
     #[command(flatten)]
-    Change(commands::reshape::ClusterChange),
+    Change(cluster::reshape::ClusterChange),
     /// List and split the partitions of the metadata
     #[command(subcommand)]
-    Partition(commands::partition::PartitionCommand),
+    Partition(cluster::partition::PartitionCommand),
     /// Print the cluster-wide settings, and say where this node's files differ
-    Settings(commands::settings::Flags),
+    Settings(cluster::settings::Flags),
     /// Format the drives of a NEW cluster with hand-written files. Run it once on each node, before its first start; `init` is simpler
     Bootstrap {
         /// The node's configuration file
@@ -87,76 +87,76 @@ enum Command {
 
     /// Create, list and remove accounts, which own buckets and users
     #[command(subcommand)]
-    Account(commands::account::AccountCommand),
+    Account(permissions::account::AccountCommand),
     /// Create, list and remove users, which have access keys and policies
     #[command(subcommand)]
-    User(commands::user::UserCommand),
+    User(permissions::user::UserCommand),
     /// Store, attach and test the policies that say what users may do
     #[command(subcommand)]
-    Policy(commands::policy::PolicyCommand),
+    Policy(permissions::policy::PolicyCommand),
     /// Create, list and remove roles, for temporary credentials
     #[command(subcommand)]
-    Role(commands::role::RoleCommand),
+    Role(permissions::role::RoleCommand),
     /// Trust OpenID Connect providers, such as a Kubernetes cluster. Their tokens can then assume roles
     #[command(subcommand)]
-    Oidc(commands::oidc::ProviderCommand),
+    Oidc(permissions::oidc::ProviderCommand),
     /// Limit how much an account or a bucket may store
     #[command(subcommand)]
-    Quota(commands::quota::QuotaCommand),
+    Quota(permissions::quota::QuotaCommand),
     /// Limit the requests and the bandwidth of an account
     #[command(subcommand, alias = "limit")]
-    RateLimit(commands::rate_limit::RateLimitCommand),
+    RateLimit(permissions::rate_limit::RateLimitCommand),
     /// Create, list and remove the tokens of the admin API
     #[command(subcommand)]
-    Token(commands::token::TokenCommand),
+    Token(permissions::token::TokenCommand),
     /// Create, list, reset and remove the logins of operators, for the console
     #[command(subcommand)]
-    Operator(commands::operator::OperatorCommand),
+    Operator(permissions::operator::OperatorCommand),
     /// Let people sign in to the console through an OpenID Connect provider
     #[command(subcommand)]
-    SignOn(commands::sign_on::SignOnCommand),
+    SignOn(permissions::sign_on::SignOnCommand),
 
     /// Show how much each account, bucket and storage class holds
-    Usage(commands::usage::Flags),
+    Usage(watching::usage::Flags),
     /// Show S3 requests live, from all nodes. It runs until it is interrupted
-    Trace(commands::trace::Flags),
+    Trace(watching::trace::Flags),
     /// Ask one node whether it can serve objects. Exits with 0 only if it can; `status` judges the whole cluster
-    Health(commands::health::Flags),
+    Health(watching::health::Flags),
     /// Verify all stored data now, and repair damage. Exits with 0 only if all was read and nothing is damaged
     ///
     /// Clients have priority. The scrub goes on if this command is interrupted; run it again to follow it
-    Scrub(commands::scrub::Flags),
+    Scrub(watching::scrub::Flags),
 
-    Import(Box<commands::import::Flags>),
-    Export(Box<commands::export::Flags>),
+    Import(Box<data_management::import::Flags>),
+    Export(Box<data_management::export::Flags>),
     /// Create, list and rotate the keys of server-side encryption. `export` prints the store secret, which backups need
     #[command(subcommand, alias = "key")]
-    EncryptionKey(commands::encryption_key::EncryptionKeyCommand),
+    EncryptionKey(data_management::encryption_key::EncryptionKeyCommand),
     /// Add, list and remove the webhooks that buckets send events to
     #[command(subcommand, alias = "target")]
-    Webhook(commands::webhook::WebhookCommand),
+    Webhook(data_management::webhook::WebhookCommand),
     /// Show or set when unfinished multipart uploads are aborted
-    Uploads(commands::uploads::Flags),
+    Uploads(data_management::uploads::Flags),
 
     /// Create, schedule, list and verify backups of the metadata
     #[command(subcommand)]
-    Backup(commands::backup::BackupCommand),
+    Backup(recovery::backup::BackupCommand),
     /// Name buckets in other stores, as destinations of replication and backups
     #[command(subcommand)]
-    Remote(commands::remotes::RemoteCommand),
+    Remote(recovery::remotes::RemoteCommand),
     /// Watch, pause and verify the replication of buckets; accept replicas
     #[command(subcommand)]
-    Replication(commands::replication::ReplicationCommand),
-    Recover(Box<commands::recover::Flags>),
+    Replication(recovery::replication::ReplicationCommand),
+    Recover(Box<recovery::recover::Flags>),
     /// List the objects that cannot be read; salvage data that has no metadata
     #[command(subcommand, alias = "objects")]
-    LostObjects(commands::lost_objects::LostObjectsCommand),
+    LostObjects(recovery::lost_objects::LostObjectsCommand),
     /// Show, restore and recover the Raft groups that hold the metadata
     #[command(subcommand, alias = "group")]
-    MetadataGroup(commands::metadata_group::GroupCommand),
+    MetadataGroup(recovery::metadata_group::GroupCommand),
     /// Accept the nodes' clocks after a wrong date or a long stop
     #[command(subcommand)]
-    Clock(commands::clock::ClockCommand),
+    Clock(recovery::clock::ClockCommand),
 
     /// Print the completion script for a shell
     Completions {
@@ -180,29 +180,29 @@ enum Command {
 #[derive(Subcommand)]
 enum DriveCommand {
     /// List each drive's state, used space, latency, errors and last scrub
-    List(commands::drive_list::Flags),
-    Add(commands::drive_add::Add),
-    Failover(commands::drive_failover::Failover),
+    List(cluster::drive_list::Flags),
+    Add(cluster::drive_add::Add),
+    Failover(cluster::drive_failover::Failover),
     #[command(flatten)]
-    Replace(commands::drive::Drive),
+    Replace(cluster::drive::Drive),
     #[command(flatten)]
-    Change(commands::reshape::DriveChange),
+    Change(cluster::reshape::DriveChange),
 }
 
 #[derive(Subcommand)]
 enum NodeCommand {
-    Invite(commands::join::Invite),
-    Join(Box<commands::join::Join>),
-    Adopt(Box<commands::adopt::Adopt>),
+    Invite(cluster::join::Invite),
+    Join(Box<cluster::join::Join>),
+    Adopt(Box<cluster::adopt::Adopt>),
     #[command(flatten)]
-    Change(commands::reshape::NodeChange),
+    Change(cluster::reshape::NodeChange),
     /// Ask whether reads and writes go on without these nodes. Exits with 0 only if they do
-    OkToStop(commands::ok_to_stop::Flags),
+    OkToStop(cluster::ok_to_stop::Flags),
 }
 
 fn main() -> ExitCode {
-    if commands::mc::is_called() {
-        return commands::mc::run();
+    if getting_started::mc::is_called() {
+        return getting_started::mc::run();
     }
     node_local::report::COMMIT.get_or_init(|| COMMIT);
     let (Cli { command, log, remote }, matches) = cli::flags::default_config::parse(cli::help::by_task(Cli::command()));
@@ -227,62 +227,62 @@ fn dispatch_parsed(matches: &ArgMatches) -> Result<cli::endpoint::serving::Comma
 
 async fn dispatch(command: Command) -> Result<(), cli::Failure> {
     match command {
-        Command::Up(up) => commands::up::run(*up).await,
-        Command::Server(server) => commands::server::run(*server).await,
-        Command::Apply(flags) => commands::apply::run(flags).await,
-        Command::Plan(flags) => commands::plan::run(&flags),
-        Command::Init(init) => commands::init::run(&init),
-        Command::Bootstrap { config } => commands::bootstrap::run(&config).await,
-        Command::Drive(DriveCommand::List(flags)) => commands::drive_list::run(flags).await,
+        Command::Up(up) => getting_started::up::run(*up).await,
+        Command::Server(server) => getting_started::server::run(*server).await,
+        Command::Apply(flags) => getting_started::apply::run(flags).await,
+        Command::Plan(flags) => cluster::plan::run(&flags),
+        Command::Init(init) => cluster::init::run(&init),
+        Command::Bootstrap { config } => cluster::bootstrap::run(&config).await,
+        Command::Drive(DriveCommand::List(flags)) => cluster::drive_list::run(flags).await,
         Command::Drive(DriveCommand::Add(add)) => add.run().await,
         Command::Drive(DriveCommand::Failover(failover)) => failover.run().await,
-        Command::Drive(DriveCommand::Replace(command)) => Ok(commands::drive::run(command).await?),
+        Command::Drive(DriveCommand::Replace(command)) => Ok(cluster::drive::run(command).await?),
         Command::Drive(DriveCommand::Change(change)) => change.run().await,
-        Command::Bucket(command) => commands::bucket::run(command).await,
+        Command::Bucket(command) => getting_started::bucket::run(command).await,
         Command::Change(change) => change.run().await,
-        Command::Partition(command) => commands::partition::run(command).await,
-        Command::MetadataGroup(command) => commands::metadata_group::run(command).await,
-        Command::Backup(command) => commands::backup::run(command).await,
+        Command::Partition(command) => cluster::partition::run(command).await,
+        Command::MetadataGroup(command) => recovery::metadata_group::run(command).await,
+        Command::Backup(command) => recovery::backup::run(command).await,
         Command::Recover(flags) => flags.run().await,
-        Command::LostObjects(command) => commands::lost_objects::run(command).await,
-        Command::Import(flags) => commands::import::run(*flags).await,
-        Command::Export(flags) => commands::export::run(*flags).await,
-        Command::Clock(command) => commands::clock::run(command).await,
-        Command::Uploads(flags) => commands::uploads::run(flags).await,
-        Command::Account(command) => commands::account::run(command).await,
-        Command::Usage(flags) => commands::usage::run(flags).await,
-        Command::Quota(command) => commands::quota::run(command).await,
-        Command::RateLimit(command) => commands::rate_limit::run(command).await,
-        Command::User(command) => commands::user::run(command).await,
-        Command::Webhook(command) => commands::webhook::run(command).await,
-        Command::Remote(command) => commands::remotes::run(command).await,
-        Command::Replication(command) => commands::replication::run(command).await,
-        Command::Policy(command) => commands::policy::run(command).await,
-        Command::Role(command) => commands::role::run(command).await,
-        Command::Oidc(command) => commands::oidc::run(command).await,
-        Command::AccessKey(command) => commands::access_key::run(command).await,
-        Command::EncryptionKey(command) => commands::encryption_key::run(command).await,
-        Command::Scrub(flags) => commands::scrub::run(flags).await,
-        Command::Health(flags) => commands::health::run(flags).await,
-        Command::Console(flags) => commands::console::run(flags).await,
-        Command::Token(command) => commands::token::run(command).await,
-        Command::Operator(command) => commands::operator::run(command).await,
-        Command::SignOn(command) => commands::sign_on::run(command).await,
-        Command::Trace(flags) => commands::trace::run(flags).await,
-        Command::Completions { shell } => commands::reference::completions(Cli::command(), shell),
-        Command::Manual { folder: Some(folder), .. } => commands::reference::manual(Cli::command(), &folder),
-        Command::Manual { checks: true, .. } => commands::reference::checks(),
-        Command::Manual { folder: None, .. } => commands::markdown::run(Cli::command()),
-        Command::Secret => commands::secret::run(),
-        Command::Status(flags) => commands::status::run(flags).await,
-        Command::Settings(flags) => commands::settings::run(flags).await,
-        Command::Node { command: Some(NodeCommand::OkToStop(flags)), .. } => commands::ok_to_stop::run(flags).await,
+        Command::LostObjects(command) => recovery::lost_objects::run(command).await,
+        Command::Import(flags) => data_management::import::run(*flags).await,
+        Command::Export(flags) => data_management::export::run(*flags).await,
+        Command::Clock(command) => recovery::clock::run(command).await,
+        Command::Uploads(flags) => data_management::uploads::run(flags).await,
+        Command::Account(command) => permissions::account::run(command).await,
+        Command::Usage(flags) => watching::usage::run(flags).await,
+        Command::Quota(command) => permissions::quota::run(command).await,
+        Command::RateLimit(command) => permissions::rate_limit::run(command).await,
+        Command::User(command) => permissions::user::run(command).await,
+        Command::Webhook(command) => data_management::webhook::run(command).await,
+        Command::Remote(command) => recovery::remotes::run(command).await,
+        Command::Replication(command) => recovery::replication::run(command).await,
+        Command::Policy(command) => permissions::policy::run(command).await,
+        Command::Role(command) => permissions::role::run(command).await,
+        Command::Oidc(command) => permissions::oidc::run(command).await,
+        Command::AccessKey(command) => getting_started::access_key::run(command).await,
+        Command::EncryptionKey(command) => data_management::encryption_key::run(command).await,
+        Command::Scrub(flags) => watching::scrub::run(flags).await,
+        Command::Health(flags) => watching::health::run(flags).await,
+        Command::Console(flags) => getting_started::console::run(flags).await,
+        Command::Token(command) => permissions::token::run(command).await,
+        Command::Operator(command) => permissions::operator::run(command).await,
+        Command::SignOn(command) => permissions::sign_on::run(command).await,
+        Command::Trace(flags) => watching::trace::run(flags).await,
+        Command::Completions { shell } => manual::reference::completions(Cli::command(), shell),
+        Command::Manual { folder: Some(folder), .. } => manual::reference::manual(Cli::command(), &folder),
+        Command::Manual { checks: true, .. } => manual::reference::checks(),
+        Command::Manual { folder: None, .. } => manual::markdown::run(Cli::command()),
+        Command::Secret => cluster::secret::run(),
+        Command::Status(flags) => getting_started::status::run(flags).await,
+        Command::Settings(flags) => cluster::settings::run(flags).await,
+        Command::Node { command: Some(NodeCommand::OkToStop(flags)), .. } => cluster::ok_to_stop::run(flags).await,
         Command::Node { command: Some(NodeCommand::Invite(invite)), .. } => invite.run().await,
         Command::Node { command: Some(NodeCommand::Join(join)), .. } => join.run().await,
         Command::Node { command: Some(NodeCommand::Adopt(adopt)), .. } => adopt.run().await,
         Command::Node { command: Some(NodeCommand::Change(change)), .. } => change.run().await,
         Command::Node { command: None, config, status_file, lifecycle_every, stop } => {
-            commands::node::run(&config.expect("clap requires it"), status_file, lifecycle_every, stop).await
+            cluster::node::run(&config.expect("clap requires it"), status_file, lifecycle_every, stop).await
         }
     }
 }

@@ -1,57 +1,11 @@
-//! The commands, one file each. A command with many subcommands or steps has further files.
+//! The commands, in one folder for each heading of `keepstone --help`.
+//!
+//! Each command has a file. One with many subcommands or steps has further files.
 
-pub mod access_key;
-pub mod account;
-pub mod adopt;
-pub mod apply;
-pub mod backup;
-pub mod bootstrap;
-pub mod bucket;
-pub mod bucket_restore;
-pub mod class;
-pub mod clock;
-pub mod console;
-pub mod drain;
-pub mod drive;
-pub mod drive_add;
-pub mod drive_failover;
-pub mod drive_list;
-pub mod encryption_key;
-pub mod export;
-pub mod health;
-pub mod import;
-pub mod init;
-pub mod join;
-pub mod lost_objects;
-pub mod markdown;
-pub mod mc;
-pub mod metadata_group;
-pub mod node;
-pub mod oidc;
-pub mod ok_to_stop;
-pub mod operator;
-pub mod partition;
-pub mod plan;
-pub mod policy;
-pub mod quota;
-pub mod rate_limit;
-pub mod recover;
-pub mod reference;
-pub mod remotes;
-pub mod replication;
-pub mod reshape;
-pub mod role;
-pub mod scrub;
-pub mod secret;
-pub mod server;
-pub mod settings;
-pub mod sign_on;
-pub mod status;
-pub mod token;
-pub mod trace;
-pub mod transit;
-pub mod up;
-pub mod uploads;
-pub mod usage;
-pub mod user;
-pub mod webhook;
+pub mod cluster;
+pub mod data_management;
+pub mod getting_started;
+pub mod manual;
+pub mod permissions;
+pub mod recovery;
+pub mod watching;

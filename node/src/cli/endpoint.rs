@@ -8,7 +8,7 @@ pub mod served;
 pub mod serving;
 
 use crate::cli::command_table::{Reach, SentFile};
-use crate::cli::commands::apply::Declaration;
+use crate::cli::commands::getting_started::apply::Declaration;
 use crate::cli::{Failure, files, output};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, Uri, header};

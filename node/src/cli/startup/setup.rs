@@ -3,7 +3,7 @@
 //! Always holds: the node file appears last, so a machine that has one is set up. Until then a marker says that the files beside it are
 //! this command's. Without the marker no file is overwritten: it may hold the only copy of a store secret.
 
-use crate::cli::commands::drive;
+use crate::cli::commands::cluster::drive;
 use crate::cli::flags::admin_flags::{AdminFlags, NEEDS_TLS};
 use crate::cli::output::json;
 use crate::cli::startup::first_login;

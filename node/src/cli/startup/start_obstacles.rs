@@ -2,7 +2,7 @@
 //!
 //! Always holds: it takes no lock and no configured port, and writes nothing. So it cannot disturb a node that is starting.
 
-use crate::cli::commands::drive;
+use crate::cli::commands::cluster::drive;
 use crate::cli::files;
 use crate::cli::startup::node_folders::{NodeFolders, resolved};
 use node::recovery::{Cause, CauseKind};

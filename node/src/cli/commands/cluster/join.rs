@@ -1,0 +1,211 @@
+//! `keepstone node invite` and `keepstone node join`.
+
+use crate::cli::commands::cluster::drive_add::DriveFlags;
+use crate::cli::flags::duration;
+use crate::cli::flags::store_flags::StoreFlags;
+use crate::cli::output::json;
+use crate::cli::startup::node_folders::NodeFolders;
+use crate::cli::startup::setup::{self, CLUSTER_FILE, CREDENTIALS, SetupFlags};
+use crate::cli::{Failure, files};
+use clap::value_parser;
+use control::LiveMap;
+use node::joining::{self, Applicant, Token, Welcome};
+use node::overview::lasting;
+use node::plural::count;
+use protocol::NodeId;
+use runtime::time::now;
+use serde::Serialize;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const COMMAND: &str = "join";
+const WITNESS_ZONE: &str = "witness";
+const TOKEN_BYTES_MAX: usize = 8 << 10;
+/// A new cluster needs some seconds until it stores its map.
+const INVITE_WAIT: Duration = Duration::from_secs(30);
+
+/// Print an invitation that lets a machine join. Keep it private: until it expires, it gives access to all secrets of the cluster
+#[derive(clap::Args)]
+pub struct Invite {
+    /// The zone that the machine must join, new or existing. Default: the machine chooses, with `node join --zone`
+    #[arg(long, value_name = "NAME", value_parser = crate::cli::flags::label::parse)]
+    zone: Option<String>,
+    /// Instead, let this node get its lost files back with `node adopt`
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["zone", "uses", "dry_run"])]
+    adopt: Option<u64>,
+    /// How many machines may join with it
+    #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = value_parser!(u32).range(1..=1000))]
+    uses: u32,
+    /// How long it is valid, from 1m to 7d
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration::between(duration::parse, "1m", "7d"))]
+    expires: Duration,
+    /// The former form of --expires
+    #[arg(long, hide = true, conflicts_with = "expires", value_name = "NUMBER", value_parser = value_parser!(u64).range(1..=7 * 1440))]
+    minutes: Option<u64>,
+    /// Check that the cluster can take a machine, and make no invitation
+    #[arg(long)]
+    dry_run: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+/// Make this machine a node of the cluster that invited it, and run the node
+///
+/// The command can be interrupted and repeated. Once the node file exists, it needs no invitation and only runs the node
+#[derive(clap::Args)]
+pub struct Join {
+    /// Empty folders, each on a disk of its own. Without any, the node serves S3 but stores nothing
+    #[arg(value_name = "FOLDER")]
+    folders: Vec<PathBuf>,
+    /// The file with the invitation, or `-` for standard input
+    #[arg(long, value_name = "FILE")]
+    token_file: PathBuf,
+    /// This machine's availability zone. Default: that of the invitation, or the cluster's only one
+    #[arg(long, value_name = "NAME", value_parser = crate::cli::flags::label::parse)]
+    zone: Option<String>,
+    /// Join as the tiebreaker of two data machines, with one folder that holds only metadata, in the zone `witness`. It stores the
+    /// cluster's secrets, all object names, and objects of up to 8 KiB
+    #[arg(long, requires = "folders", conflicts_with_all = ["zone", "holds", "media", "best_effort"])]
+    witness: bool,
+    /// Exit once the files are written. Start `keepstone node` within a day: it adds the drives
+    #[arg(long)]
+    no_serve: bool,
+    /// Stop trying to reach the cluster after this time
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration::between(duration::or_seconds, "1s", "1d"))]
+    wait: Duration,
+    #[command(flatten)]
+    drives: DriveFlags,
+    #[command(flatten)]
+    setup: SetupFlags,
+}
+
+#[derive(Serialize)]
+struct InvitationAnswer {
+    /// `None` in a dry run.
+    token: Option<String>,
+    zone: Option<String>,
+    uses: u32,
+    minutes: u64,
+    addresses: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum JoinAnswer<'a> {
+    Planned { changed: bool, cluster: &'a str, zone: &'a str },
+    Joined { changed: bool, cluster: &'a str, node: NodeId, zone: &'a str, waiting: Option<String> },
+}
+
+impl Invite {
+    pub async fn run(self) -> Result<(), Failure> {
+        let Invite { zone, adopt, uses, expires, minutes, dry_run, json: is_json, store } = self;
+        let lifetime = minutes.map_or(expires, |minutes| Duration::from_secs(60 * minutes));
+        let minutes = lifetime.as_secs() / 60;
+        let (operator, deadline) = (store.connect()?, now() + INVITE_WAIT);
+        let (token, addresses) = if dry_run {
+            (None, operator.addresses_to_join(deadline).await?)
+        } else {
+            let token = match adopt {
+                Some(node) => operator.invite_to_adopt(NodeId(node), lifetime, deadline).await?,
+                None => operator.invite(zone.clone(), uses, lifetime, deadline).await?,
+            };
+            (Some(token.encode()), token.addresses)
+        };
+        match token {
+            token if is_json => outln!("{}", json(&InvitationAnswer { token, zone, uses, minutes, addresses })),
+            None => outln!("no invitation was made; one would lead to {}", addresses.join(", ")),
+            Some(token) => {
+                outln!("{token}");
+                errln!("Keep this secret. It admits {} within {}. There, run:", count(uses.into(), "machine"), lasting(lifetime));
+                let command = if adopt.is_some() { "adopt --token-file FILE" } else { "join --token-file FILE --address HOST:7100" };
+                errln!("  keepstone node {command} FOLDER...");
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Join {
+    pub async fn run(self) -> Result<(), Failure> {
+        if !self.setup.report_if_done(&self.folders)? {
+            self.enter().await?;
+        }
+        if self.no_serve || self.setup.dry_run {
+            Ok(())
+        } else {
+            crate::cli::commands::cluster::node::run(&self.setup.node_file(), None, None, Default::default()).await
+        }
+    }
+
+    async fn enter(&self) -> Result<(), Failure> {
+        let setup = &self.setup;
+        if self.witness && self.folders.len() > 1 {
+            return Err("a witness needs only one vote: give it one folder".into());
+        }
+        let folders = setup.check(COMMAND, &self.folders)?;
+        setup::check_empty(&folders)?;
+        let token = read_token(&self.token_file)?;
+        for warning in folders.disk_warnings() {
+            errln!("keepstone: {warning}");
+        }
+        let listen = setup.rpc_listen.or_else(|| node::discovery::default_listen(&setup.address)).expect("the address was checked");
+        let zone = self.witness.then(|| WITNESS_ZONE.to_owned()).or_else(|| self.zone.clone());
+        let applicant = Applicant { address: setup.address.clone(), listen, zone, rack: setup.rack.clone() };
+        let (cluster, drives) = (token.cluster.to_string(), count(self.folders.len() as u64, "drive"));
+        let deadline = now() + self.wait;
+        if setup.dry_run {
+            let zone = joining::check(&token, &applicant, deadline).await?;
+            let text = format!("nothing was changed; this machine would join cluster {cluster} in zone {zone}, with {drives}");
+            setup.report(&text, &JoinAnswer::Planned { changed: false, cluster: &cluster, zone: &zone });
+            return Ok(());
+        }
+        let state = setup.begin(COMMAND, &folders)?;
+        // Before the invitation is spent: a folder may be unwritable, or in use.
+        let disks = folders.listed.iter().map(|folder| runtime::disk::open_folder(folder)).collect::<Result<Vec<_>, _>>()?;
+        let welcome = joining::join(&token, &applicant, &state, deadline).await?;
+        let (node, mut map): (_, LiveMap) = (welcome.node, welcome.note.map.clone());
+        for disk in &disks {
+            let mut request = self.drives.request(None);
+            if self.witness {
+                request.holds = control::Holds::Metadata;
+            }
+            map = map.edited(&request.edit(node, disk.label().to_owned(), disk.space()?.total))?;
+            node::addition::request(disk, &request)?;
+        }
+        self.write_files(&welcome, &NodeFolders { node, ..folders })?;
+        let (zone, waiting) = (map.nodes.get(&node).map_or("", |row| &row.zone), map.waiting_advice());
+        let joined = format!("this machine is node {node} of cluster {cluster}, in zone {zone}, with {drives}");
+        let lines = [Some(joined), waiting.clone(), self.no_serve.then(|| format!("start the node with: {}", setup.start_command()))];
+        let text = lines.into_iter().flatten().collect::<Vec<_>>().join("\n");
+        setup.report(&text, &JoinAnswer::Joined { changed: true, cluster: &cluster, node, zone, waiting });
+        Ok(())
+    }
+
+    fn write_files(&self, welcome: &Welcome, folders: &NodeFolders) -> Result<(), Failure> {
+        let (setup, secrets) = (&self.setup, welcome.secrets());
+        setup::secret_texts(&secrets).iter().try_for_each(|(name, text)| files::write_secret(&setup.beside(name), text))?;
+        files::write_secret(&setup.beside(CREDENTIALS), &toml::to_string(&welcome.credentials)?)?;
+        let text = setup::cluster_text(&welcome.note.founding, welcome.stand_ins, setup::NO_NODES);
+        files::write_durably(&setup.beside(CLUSTER_FILE), &text, 0o644)?;
+        // A machine that takes this one's place has only these files, and must know where to listen.
+        let mut seeds = welcome.seeds.clone();
+        seeds.insert(welcome.node, setup.address.clone());
+        setup.finish(COMMAND, folders, &welcome.repair, &seeds)
+    }
+}
+
+/// The invitation in `file`, or in standard input for `-`.
+pub fn read_token(file: &Path) -> Result<Token, Failure> {
+    let mut text = String::new();
+    match file.to_str() {
+        Some("-") => _ = std::io::stdin().take(TOKEN_BYTES_MAX as u64).read_to_string(&mut text)?,
+        // An error about the file would print it.
+        Some(name) if Token::appears_in(name) => return Err("--token-file takes a file or `-`, not the invitation itself".into()),
+        _ => text = files::read_lines(file, TOKEN_BYTES_MAX)?,
+    }
+    Ok(Token::decode(&text)?)
+}

@@ -1,0 +1,200 @@
+//! The `MINIO_` variables of the process, and of the file that `MINIO_CONFIG_ENV_FILE` names.
+//!
+//! Always holds: each one is used, or named as ignored, or stops the start. No message quotes a key, or an ignored value.
+
+use crate::cli::commands::getting_started::apply::{DeclaredBucket, PublicRight};
+use crate::cli::commands::getting_started::up::HiddenSecret;
+use crate::cli::files;
+use crate::cli::flags::variables;
+use node::config::Credentials;
+use runtime::text::is_blank;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+const FILE: &str = "MINIO_CONFIG_ENV_FILE";
+/// The names of access key and secret key. The first pair that is set counts.
+const KEYS: [[&str; 2]; 2] = [["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"], ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"]];
+/// The mounted secrets from which MinIO's image takes the keys without being told.
+const KEY_SECRETS: [&str; 2] = ["access_key", "secret_key"];
+/// How the names of variables begin that ask for protection, and what Keepstone has for that.
+const PROTECTIONS: [(&[&str], &str); 5] = [
+    (
+        &["KMS_", "SSE_"],
+        "asks for encryption. Declare `encryption = true` for each bucket, with --apply. For Vault, see `keepstone encryption-key`",
+    ),
+    (&["POLICY_PLUGIN_", "POLICY_OPA_", "IAM_OPA_"], "has another service authorise requests. Use `keepstone policy`"),
+    (&["AUDIT_"], "asks for an audit trail. Use the access logs of buckets, and the audit log on stderr"),
+    (&["WORM"], "forbids changes of objects. Use Object Lock"),
+    (&["CONFIG"], "names a file that may hold keys or ask for encryption. Set its variables directly"),
+];
+
+/// The variables that have not been used yet.
+pub struct Environment(BTreeMap<String, String>);
+
+impl Environment {
+    /// As at MinIO, the file wins over the process. Fails if it cannot be read.
+    pub fn of_process() -> Result<Environment, String> {
+        let mut environment = Environment(variables::with_prefix("MINIO_"));
+        if let Some(text) = environment.take_file(FILE)? {
+            environment.0.extend(parse_file(&text).map_err(|why| format!("{FILE}: {why}"))?);
+            // A file that systemd loads too may name itself.
+            environment.0.remove(FILE);
+        }
+        environment.0.retain(|_, value| !value.is_empty());
+        Ok(environment)
+    }
+
+    /// The names that begin with `prefix`.
+    pub fn names_with_prefix(&self, prefix: &str) -> Vec<String> {
+        self.0.keys().filter(|name| name.starts_with(prefix)).cloned().collect()
+    }
+
+    /// The value of the first of `names` that is set.
+    pub fn take<T>(&mut self, names: &[&str], parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
+        let found = names.iter().find_map(|name| self.0.remove_entry(*name));
+        found.map(|(name, value)| parse(&value).map_err(|why| format!("{name}: {why}"))).transpose()
+    }
+
+    /// Gives `flag` that value, unless it has one.
+    pub fn fill<T>(&mut self, flag: &mut Option<T>, names: &[&str], parse: impl Fn(&str) -> Result<T, String>) -> Result<(), String> {
+        if flag.is_none() {
+            *flag = self.take(names, parse)?;
+        }
+        Ok(())
+    }
+
+    /// The root's keys, and what to print in place of the secret key.
+    pub fn take_keys(&mut self) -> Result<Option<(Credentials, Option<HiddenSecret>)>, String> {
+        for [user, password] in KEYS {
+            // Before `take_key` removes the variable. There too, the file wins.
+            let file = self.0.get(&format!("{password}_FILE")).and_then(|file| find_file(file));
+            let hidden = file.map_or_else(|| HiddenSecret::in_variable(password), |file| HiddenSecret::in_file(file.display()));
+            let credentials = match (self.take_key(user)?, self.take_key(password)?) {
+                (Some(access_key), Some(secret_key)) => Credentials { access_key, secret_key },
+                (None, None) => continue,
+                _ => return Err(format!("{user} and {password}: set both, or neither")),
+            };
+            return match credentials.fault() {
+                Some((_, rule)) => Err(format!("{user} and {password}: {rule}")),
+                None => Ok(Some((credentials, Some(hidden)))),
+            };
+        }
+        let [access, secret] = KEY_SECRETS.map(|name| Path::new(files::MOUNTED_SECRETS).join(name));
+        if !files::exists(&access) || !files::exists(&secret) {
+            return Ok(None);
+        }
+        let read = |path: &Path| files::read_line(path).map_err(|error| error.to_string());
+        let credentials = Credentials { access_key: read(&access)?, secret_key: read(&secret)? };
+        match credentials.fault() {
+            Some((name, rule)) => Err(format!("{}/{name}: {rule}", files::MOUNTED_SECRETS)),
+            None => Ok(Some((credentials, Some(HiddenSecret::in_file(secret.display()))))),
+        }
+    }
+
+    fn take_key(&mut self, name: &str) -> Result<Option<String>, String> {
+        let in_file = self.take_file(&format!("{name}_FILE"))?;
+        Ok(in_file.map(|text| text.trim_matches(is_blank).to_owned()).or_else(|| self.0.remove(name)))
+    }
+
+    /// The text of the file that a variable names. Its mode is not checked: engines mount secrets for all users of the container.
+    fn take_file(&mut self, name: &str) -> Result<Option<String>, String> {
+        let Some(path) = self.0.get(name).and_then(|file| find_file(file)) else { return Ok(None) };
+        let content = self.take(&[name], |_| files::read_bytes(&path).map_err(|error| error.to_string()))?;
+        Ok(content.map(|content| String::from_utf8_lossy(&content).into_owned()))
+    }
+
+    /// The list of Bitnami's image: `NAME[:POLICY]`, with the policies of `mc anonymous`.
+    pub fn take_buckets(&mut self) -> Result<Vec<DeclaredBucket>, String> {
+        use PublicRight::{List, Read, Write};
+        let bucket = |item: &str| match item.split_once(':').unwrap_or((item, "none")) {
+            (name, "none" | "private") => DeclaredBucket::if_missing(name, &[]),
+            (name, "download") => DeclaredBucket::if_missing(name, &[Read, List]),
+            (name, "upload") => DeclaredBucket::if_missing(name, &[Write]),
+            (name, "public") => DeclaredBucket::if_missing(name, &[Read, List, Write]),
+            _ => Err(format!("{item:?}: the policy must be none, download, upload or public")),
+        };
+        let list = |text: &str| text.split([',', ';', ' ', '\n']).filter(|item| !item.is_empty()).map(bucket).collect();
+        Ok(self.take(&["MINIO_DEFAULT_BUCKETS"], list)?.unwrap_or_default())
+    }
+
+    /// Names the variables that are left. Fails if one asks for protection that the store would lack.
+    pub fn judge_rest(self, has_tls: bool) -> Result<(), String> {
+        let unmet = self.0.iter().filter_map(|(name, value)| Some(format!("\n  {name} {}", unmet(name, value, has_tls)?)));
+        let unmet: String = unmet.collect();
+        if !unmet.is_empty() {
+            return Err(format!("not started, because the store would lack protection that is asked for. To go on, remove:{unmet}"));
+        }
+        if !self.0.is_empty() {
+            tracing::warn!("ignoring {}", Vec::from_iter(self.0.into_keys()).join(", "));
+        }
+        Ok(())
+    }
+}
+
+/// The protection that a variable asks for in vain.
+fn unmet(name: &str, value: &str, has_tls: bool) -> Option<&'static str> {
+    let switch = variables::switch(value);
+    match name.trim_start_matches("MINIO_") {
+        "API_ROOT_ACCESS" => (switch != Some(true)).then_some("disables the root's keys. Leave them unset, and they are random"),
+        "SCHEME" => (value.eq_ignore_ascii_case("https") && !has_tls).then_some("asks for TLS. Add --certs-dir or --tls"),
+        "KMS_SECRET_KEY_FILE" | "CONFIG_ENV_FILE" if find_file(value).is_none() => None,
+        _ if switch == Some(false) => None,
+        name => PROTECTIONS.iter().find(|(starts, _)| starts.iter().any(|start| name.starts_with(start))).map(|(_, what)| *what),
+    }
+}
+
+/// Where the file of a `_FILE` variable lies. `None` for a bare name without a file: MinIO's image sets such names, in case that secrets
+/// are mounted. A path was written on purpose, so its file must not be missed in silence.
+fn find_file(name: &str) -> Option<PathBuf> {
+    let places = [PathBuf::from(name), Path::new(files::MOUNTED_SECRETS).join(name)];
+    places.into_iter().find(|path| files::exists(path)).or_else(|| name.contains('/').then(|| PathBuf::from(name)))
+}
+
+/// Lines of `[export] NAME=VALUE`. As at MinIO, one pair of quotes is removed, and nothing is expanded.
+fn parse_file(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let mut found = BTreeMap::new();
+    for (index, line) in text.lines().map(|line| line.trim_matches(is_blank)).enumerate() {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let assignment = line.strip_prefix("export").unwrap_or(line).split_once('=');
+        let (name, value) = assignment.ok_or_else(|| format!("line {} must have the form NAME=VALUE", index + 1))?;
+        let name = name.trim();
+        let value = value.trim();
+        let value = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(value);
+        // Keepstone's own variables count only in the process. Those that it lacks are kept, to be named as ignored.
+        if name.starts_with("MINIO_") || name.starts_with("KEEPSTONE_") && variables::get(name).is_none() {
+            found.insert(name.to_owned(), value.trim().to_owned());
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_secret_key_is_said_to_be_where_it_was_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::io::Write::write_all(&mut file.as_file(), b"from-the-file\n").unwrap();
+        let path = file.path().to_str().unwrap();
+        for [user, password] in KEYS {
+            let file_variable = format!("{password}_FILE");
+            for (named, secret, place) in [(path, "from-the-file", path), ("not-mounted", "from-the-variable", password)] {
+                let set = [(user, "admin"), (password, "from-the-variable"), (file_variable.as_str(), named)];
+                let mut environment = Environment(set.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+                let (credentials, hidden) = environment.take_keys().unwrap().unwrap();
+                assert_eq!(credentials.secret_key, secret);
+                assert_eq!(hidden.unwrap().place, place);
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_of_variables_is_read_literally_and_never_quoted() {
+        let found = parse_file("# keys\r\n\r\nexport MINIO_A=\"a b=$c\"\r\nMINIO_B='#d'\nMINIO_C=\"\nPATH=/bin").unwrap();
+        assert_eq!(Vec::from_iter(found.into_values()), ["a b=$c", "#d", "\""]);
+        assert_eq!(parse_file("\nhidden").unwrap_err(), "line 2 must have the form NAME=VALUE");
+    }
+}

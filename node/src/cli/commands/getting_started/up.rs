@@ -1,0 +1,524 @@
+//! `keepstone up`: one process with every role on drive folders of one machine. `keepstone server` starts the same [`Store`].
+
+mod banner;
+mod key_flags;
+mod tls_flags;
+mod website_flags;
+
+pub use banner::warnings;
+pub use key_flags::HiddenSecret;
+
+use crate::cli::commands::getting_started::apply::{self, Declaration, DeclaredBucket};
+use crate::cli::endpoint::served;
+use crate::cli::flags::admin_flags::{AdminFlags, NEEDS_TLS};
+use crate::cli::flags::bucket_metrics::BucketMetrics;
+use crate::cli::flags::leniency::Leniency;
+use crate::cli::flags::mirror_flags::MirrorFlags;
+use crate::cli::flags::{duration, variables};
+use crate::cli::startup::certificate::CertificateFiles;
+use crate::cli::startup::data_folder::layout::{self, FOLDERS_MAX, IDENTITY, Layout};
+use crate::cli::startup::data_folder::{DATA, Identity, STATE, THIS, bootstrap, read_identity, write_list};
+use crate::cli::startup::node_folders::NodeFolders;
+use crate::cli::startup::running::{StopFlags, run_until};
+use crate::cli::startup::setup::CREDENTIALS;
+use crate::cli::startup::{first_login, minio_drives, wide_scheme};
+use crate::cli::startup::{gateway_settings, open_folders};
+use crate::cli::{Failure, author, files, output};
+use banner::{Circumstances, Endpoint, banner};
+use clap::Args;
+use key_flags::KeyFlags;
+use keys::admin_token::AdminScope;
+use node::Node;
+use node::config::{AdminSection, Credentials, MetricsAddress, Website};
+use node::discovery::AddressBook;
+use node::drives;
+use node::map_note::MapNote;
+use node::settings::{self, ListenPolicy, LocalSettings, Settings};
+use node_local::notes::state_memory;
+use node_local::store_folders::address::ADDRESS;
+use node_local::store_folders::{FOLDER_WAIT, FolderKeeper, StoreFolders, StoreIdentity};
+use runtime::process::stop_requested;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tls_flags::{SELF_SIGNED, SELF_SIGNED_KEY, TlsFlags};
+use website_flags::WebsiteFlags;
+
+/// On this machine alone.
+const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+/// Run a complete store on this machine, without any setup
+///
+/// One process serves S3 and the web console from six folders, and prints the keys to use. For real disks, see `keepstone init`.
+/// Each flag has a variable, such as KEEPSTONE_UP_TLS_KEY for --tls-key; only those of the two keys have other names
+#[derive(Args)]
+pub struct Up {
+    /// Folder for the drives, the store's secret and its first keys; created if missing
+    #[arg(long, default_value = DATA, value_name = "DIR")]
+    data: PathBuf,
+    /// Number of drive folders of a new store. One takes the least space, but cannot repair damage. Default: 6
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(FOLDERS_MAX)))]
+    folders: Option<u16>,
+    /// Address of the S3 endpoint. A port alone listens on localhost; `:PORT` listens on all interfaces
+    #[arg(long, default_value = "127.0.0.1:9000", value_name = "ADDRESS:PORT", value_parser = node::config::listen_address)]
+    listen: SocketAddr,
+    #[command(flatten)]
+    admin: AdminFlags,
+    #[command(flatten)]
+    flags: ServeFlags,
+}
+
+// What `up` and `server` have in common. No doc comment: clap would show it as their description.
+#[derive(Args)]
+pub struct ServeFlags {
+    #[command(flatten)]
+    pub tls: TlsFlags,
+    #[command(flatten)]
+    pub keys: KeyFlags,
+    /// Create this bucket if it is missing, before clients are served. With `:public`, anybody may read its objects. May be repeated
+    #[arg(long, value_name = "NAME[:public]", value_delimiter = ',', value_parser = DeclaredBucket::of_flag)]
+    pub bucket: Vec<DeclaredBucket>,
+    /// Apply this file of buckets, users and keys before clients are served, as `keepstone apply` does
+    #[arg(long, value_name = "FILE")]
+    apply: Option<PathBuf>,
+    #[command(flatten)]
+    pub leniency: Leniency,
+    #[command(flatten)]
+    mirror: MirrorFlags,
+    #[command(flatten)]
+    websites: WebsiteFlags,
+    /// Where others reach S3, for the links that the console shares. Default: the address of --listen
+    #[arg(long, value_name = "URL", value_parser = node::config::origin)]
+    pub public_url: Option<String>,
+    /// Trust `X-Forwarded-For` and `X-Forwarded-Proto` from these IP addresses or networks. Separate them by commas, or repeat the flag
+    #[arg(long, alias = "trusted-proxy", value_name = "NETWORK", value_delimiter = ',', value_parser = node::config::network)]
+    trusted_proxies: Vec<gateway::Network>,
+    /// Serve virtual-host requests (BUCKET.DOMAIN) under these domains. Separate them by commas, or repeat the flag
+    #[arg(long, alias = "domain", value_name = "DOMAIN", value_delimiter = ',', value_parser = node::config::domain)]
+    pub domains: Vec<String>,
+    /// Region that clients must sign for. It cannot change after the first start. Default: us-east-1
+    #[arg(long)]
+    pub region: Option<String>,
+    /// Where other machines reach this one, so that they can join. It is remembered after the first one has joined
+    #[arg(long, value_name = "HOST:PORT", value_parser = node::config::dial_address)]
+    rpc: Option<String>,
+    /// Where to listen for other machines. Default: the IP address of --rpc, or all interfaces for a host name
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = node::config::listen_address)]
+    rpc_listen: Option<SocketAddr>,
+    /// This machine's availability zone. After another machine has joined, `keepstone node set` changes it
+    #[arg(long, value_name = "NAME", value_parser = crate::cli::flags::label::parse)]
+    zone: Option<String>,
+    /// Refuse presigned URLs of signature version 2 (boto3, awscli v1 and s3cmd make them by default)
+    #[arg(long)]
+    no_presigned_v2: bool,
+    /// Maximum number of client connections. At the limit, idle ones are closed
+    #[arg(long, value_name = "NUMBER", default_value_t = settings::CONNECTIONS_MAX)]
+    connections_max: usize,
+    /// Address for Prometheus metrics, or `off`. Default: 127.0.0.1:9180, if it is free
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = node::config::metrics_at)]
+    metrics: Option<MetricsAddress>,
+    #[command(flatten)]
+    bucket_metrics: BucketMetrics,
+    /// Write this node's status to FILE as JSON every second
+    #[arg(long, value_name = "FILE")]
+    status_file: Option<PathBuf>,
+    #[command(flatten)]
+    stop: StopFlags,
+    /// How often lifecycle rules are applied. A short time lets you try out rules
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration::between(duration::or_seconds, "1s", "1d"))]
+    lifecycle_every: Duration,
+    /// Only for tests: the length of a day for access tiers, restores, and the lifecycle rules that are set meanwhile
+    #[arg(long, value_name = "MILLISECONDS", hide = true, default_value_t = protocol::lifecycle::DAY_MS)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=protocol::lifecycle::DAY_MS))]
+    test_day_ms: u64,
+    /// Scrub every shard within this time, to measure the effect on clients
+    #[arg(long, value_name = "DURATION", hide = true, value_parser = duration::or_seconds)]
+    scrub_within: Option<Duration>,
+}
+
+/// A store on this machine, as a command line describes it.
+pub struct Store {
+    /// The folder that is named first.
+    pub data: PathBuf,
+    pub layout: Layout,
+    pub listen: SocketAddr,
+    pub admin: AdminSection,
+    /// Where the admin port also listens, but only for health checks and a page that says how to open the console.
+    pub admin_notice_ip: Option<IpAddr>,
+    /// It is applied before clients are served.
+    pub declaration: Declaration,
+    /// The scheme of a new store, in place of the default for its drives.
+    pub scheme: Option<protocol::Scheme>,
+    /// The certificate of `flags`, if it has been read already.
+    pub certificate: Option<CertificateFiles>,
+    pub flags: ServeFlags,
+}
+
+/// `up` cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Files(#[from] files::Error),
+    #[error("{0}; --listen takes another address")]
+    Listen(node::node::Error),
+    #[error("{0}; --website takes another address")]
+    Website(node::node::Error),
+    #[error("{0}; --admin takes another address")]
+    Admin(node::node::Error),
+    #[error("{NEEDS_TLS}. Add --tls or a certificate, or else --admin-plain")]
+    AdminExposed,
+    #[error("{0}")]
+    Region(String),
+    #[error("{0}")]
+    Grown(String),
+}
+
+/// A started one-machine cluster.
+pub struct RunningCluster {
+    status_file: Option<PathBuf>,
+    stop: StopFlags,
+    pub node: Node,
+    /// The record that the store is founded with.
+    pub bootstrap: control::Bootstrap,
+    /// Where a client on this machine reaches S3.
+    pub url: String,
+    /// For people: endpoint, keys, protection, snippets.
+    pub banner: String,
+    differences: apply::Differences,
+    /// With TLS: the files to watch.
+    certificate: Option<CertificateFiles>,
+    folders: FolderWatch,
+}
+
+/// Looks after the folders while the store runs.
+struct FolderWatch {
+    keeper: Arc<FolderKeeper>,
+    /// The file with the only copy of the store secret. `None` if there are several, which the status counts.
+    only_identity: Option<PathBuf>,
+    in_use: StoreIdentity,
+}
+
+impl FolderWatch {
+    const POLL_INTERVAL: Duration = Duration::from_secs(2);
+    const REPEAT_EVERY: Duration = Duration::from_secs(60);
+
+    /// Logs an error while that file lacks the id and secret in use. Reads without yielding: not for a thread that serves requests.
+    async fn watch(self) -> std::convert::Infallible {
+        let mut logged = None;
+        loop {
+            runtime::time::sleep(Self::POLL_INTERVAL).await;
+            self.keeper.refresh();
+            if let Some(path) = &self.only_identity
+                && read_identity(path).as_ref() != Ok(&self.in_use)
+                && logged.is_none_or(|at| runtime::time::since(at) >= Self::REPEAT_EVERY)
+            {
+                tracing::error!(
+                    "{} cannot be read, or no longer holds the id and secret in use. Put it back. If you cannot, download all encrypted \
+                     objects BEFORE this process stops",
+                    path.display()
+                );
+                logged = Some(runtime::time::now());
+            }
+        }
+    }
+}
+
+/// Serves until a signal asks the process to stop.
+pub async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), Failure> {
+    if let Some(drive) = minio_drives::find(&data) {
+        tracing::warn!("this store does not show MinIO's buckets. {}", minio_drives::advice(&drive));
+    }
+    if !layout::has_identity(&data)
+        && let Some(outer) = data.parent().filter(|outer| layout::has_identity(outer) && files::exists(&outer.join(ADDRESS)))
+    {
+        tracing::warn!("founding a new store inside the folder of another. To serve that one, add --data {}", outer.display());
+    }
+    if variables::get("MINIO_ROOT_USER").is_some() {
+        tracing::warn!("`up` ignores MINIO_ROOT_USER and MinIO's other variables. `keepstone server` reads them");
+    }
+    let declaration = flags.declaration()?;
+    serve(
+        Store {
+            data,
+            layout: Layout::Within(folders),
+            listen,
+            admin: admin.section(),
+            admin_notice_ip: None,
+            declaration,
+            scheme: None,
+            certificate: None,
+            flags,
+        }
+        .start()
+        .await?,
+    )
+    .await
+}
+
+/// Lets clients in, prints the banner, and serves until a signal asks the process to stop.
+pub async fn serve(running: RunningCluster) -> Result<(), Failure> {
+    let (status_file, stop) = (running.status_file, running.stop);
+    running.node.open();
+    // Polled second, when signals are listened for: a script may answer the banner with one at once.
+    let announced = async {
+        out!("{}", running.banner);
+        running.folders.watch().await
+    };
+    runtime::select! {
+        ended = run_until(stop_requested(), running.node, running.certificate, None, status_file, stop) => ended,
+        never = announced => match never {},
+        never = Box::pin(running.differences.watch()) => match never {},
+    }
+}
+
+impl ServeFlags {
+    /// What `--apply` and `--bucket` ask for.
+    pub fn declaration(&self) -> Result<Declaration, Failure> {
+        let mut declaration = self.apply.as_deref().map(Declaration::read).transpose()?.unwrap_or_default();
+        declaration.add_buckets(self.bucket.clone());
+        Ok(declaration)
+    }
+}
+
+impl Store {
+    /// Starts everything, and applies the declaration. Clients wait until [`serve`].
+    pub async fn start(mut self) -> Result<RunningCluster, Failure> {
+        let hold_level = crate::cli::startup::level_hold::read()?;
+        let found = StoreFolders::find(&self.data, &self.layout, read_identity)?;
+        self.data.clone_from(&found.home);
+        let identity = self.identity(&found)?;
+        let keys_folder = found.folder_with(CREDENTIALS, |file| files::read_credentials(file).is_ok());
+        let tls_folder =
+            found.folder_with(SELF_SIGNED, |chain| CertificateFiles::open(chain, &chain.with_file_name(SELF_SIGNED_KEY)).is_ok());
+        // Read once: the file may be a pipe.
+        self.flags.keys.known = self.flags.keys.given()?;
+        let (credentials, placeholder) = self.credentials(&found, keys_folder)?;
+        let domains = [&self.flags.domains[..], &self.flags.websites.website_domains[..]].concat();
+        let certificate = match self.certificate.take() {
+            None => self.flags.tls.certificate(tls_folder, self.listen, &domains)?,
+            read => read,
+        };
+        let (cluster, secrets) = identity.proved()?;
+        let mut folders = NodeFolders::new(THIS, self.data.join(STATE), found.drives.clone());
+        folders.gathered = found.is_spread().then(|| found.added_drives());
+        let watch = self.watch_folders(&found, &identity, &folders, keys_folder, tls_folder)?;
+        let paths = folders.listed.clone();
+        let mut bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
+        let note = folders.read_note(cluster);
+        // Data may lie on added drives, or on other nodes that are to refill these folders.
+        let is_replaced =
+            note.as_ref().is_some_and(MapNote::has_grown) && paths.iter().any(|path| files::exists(&path.join(drive::REQUEST)));
+        let is_drained = note.as_ref().is_some_and(|note| note.map.drives_of(THIS).next().is_none());
+        // A store of `server` that has run is never founded again: its drives may only be unmounted.
+        let has_run = found.has_stand_in_home() || (note.is_some() && (found.is_spread() || matches!(self.layout, Layout::Spread(_))));
+        let first_start = found.is_complete && !has_run && !is_replaced && !is_drained && folders.drives() == paths && is_unused(&paths);
+        if first_start {
+            folders.permit_founding(cluster).map_err(Error::Grown)?;
+            folders.clear_state()?;
+            first_login::make(&self.data.join(first_login::FILE))?;
+            for path in &paths {
+                files::create_folder(path)?;
+            }
+        }
+        // The node reports any scheme but the stored one as an edit that is not in force.
+        let stored_scheme = if first_start { None } else { folders.founding_scheme(cluster, note.as_ref()) };
+        let may_be_wide = hold_level.is_none_or(|level| level >= control::feature::WIDE_DEFAULT_SCHEME);
+        let wide = || wide_scheme::for_folders(&paths).filter(|_| may_be_wide);
+        bootstrap.scheme = stored_scheme.or(self.scheme).or_else(wide).unwrap_or(bootstrap.scheme);
+        if !first_start && self.scheme.is_none() {
+            wide_scheme::suggest(note.as_ref(), &paths);
+        }
+        let is_on_one_disk = paths.iter().all(|path| path.starts_with(&self.data));
+        if !is_on_one_disk {
+            let traced = folders.clone();
+            let warnings = runtime::disk::unless_blocked(files::LOOK_WAIT, move || traced.disk_warnings());
+            warnings.iter().flatten().for_each(|warning| tracing::warn!("{warning}"));
+        }
+        let slots = open_folders(THIS, &folders.drives());
+        if first_start && drives::is_first_start(&slots) {
+            drives::bootstrap(cluster, THIS, &slots)?;
+        }
+        watch.keeper.keep_at_start(&slots);
+        let (mut local, listens) = self.local_settings(&folders, note.as_ref());
+        if found.has_stand_in_home() {
+            // The store may have run on another state folder since it last used this one.
+            let forgets = |state| matches!(runtime::disk::unless_blocked(FOLDER_WAIT, move || state_memory::forget(&state)), Some(Ok(())));
+            local.state = local.state.filter(|state| forgets(state.clone()));
+        }
+        let mut gateway = gateway_settings(self.listen, &identity.region, &credentials, self.flags.domains, !self.flags.no_presigned_v2);
+        gateway.bytes_max = settings::DefaultMemory::of_node(slots.len()).body_bytes;
+        gateway.trusted_proxies = self.flags.trusted_proxies;
+        gateway.connections_max = self.flags.connections_max;
+        gateway.day_ms = self.flags.test_day_ms;
+        gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
+        let website = self.flags.websites.section();
+        let admin = node::admin::Settings::new(&self.admin, &gateway, self.flags.public_url, website.as_ref().map(|one| one.listen));
+        let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls()).with_notice_at(self.admin_notice_ip);
+        let admin = first_login::add_to(admin, &self.data.join(first_login::FILE));
+        let settings = Settings {
+            node: THIS,
+            secrets,
+            configured: bootstrap.clone(),
+            faults: Vec::new(),
+            listens,
+            gateway,
+            metrics: self.flags.metrics.unwrap_or_default(),
+            consensus: consensus::Settings::within(node::settings::DefaultMemory::of_process().metadata_bytes),
+            lifecycle_every: self.flags.lifecycle_every,
+            rebuild_after: settings::REBUILD_AFTER.into(),
+            stand_ins: Default::default(),
+            scrub_within: self.flags.scrub_within.map_or(settings::SCRUB_WITHIN, |time| time.max(Duration::from_secs(1))),
+            collect_after: settings::COLLECT_AFTER,
+            audit_after: settings::AUDIT_AFTER,
+            open_folder: folders.opener(),
+            machine: node::raft_groups::machine,
+        };
+        let mut options = self.flags.leniency.options();
+        options.starts_closed = true;
+        options.metrics_buckets_max = self.flags.bucket_metrics.named_max;
+        let mut options = self.flags.mirror.options(options);
+        options.hold_level = hold_level;
+        options.secret_keeper = watch.keeper.for_node();
+        options.state_opener = Some(folders.state_opener(cluster));
+        let mut node = Node::start_configured(settings, slots, local, options).await?;
+        let admin = node.serve_admin(admin).await.map_err(Error::Admin)?;
+        // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.
+        if node.rpc_address().is_some_and(|address| !watch.keeper.announce(address)) {
+            // Serve S3 anyway: on a full disk, clients must be able to delete.
+            tracing::warn!(
+                "cannot write the address file, so `keepstone status` will not find this process. Check the folder's free space"
+            );
+        }
+        let endpoint = Endpoint {
+            scheme: if certificate.is_some() { "https" } else { "http" },
+            address: node.ready().await.map_err(Error::Listen)?,
+            self_signed: certificate.as_ref().filter(|_| self.flags.tls.is_self_signed()).map(CertificateFiles::path),
+            websites: match website {
+                Some(website) => Some(Website { listen: node.serve_websites(&website).await.map_err(Error::Website)?, ..website }),
+                None => None,
+            },
+        };
+        let differences = apply::at_start(&self.data, self.declaration, &credentials.access_key, first_start, &node).await?;
+        // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.
+        let is_kept = std::env::var_os("KEEPSTONE_HIDE_SECRET_KEY").is_some() || files::prints_to_journal();
+        let hidden = is_kept.then(|| HiddenSecret::in_file("credentials.toml of the data folder, or as given"));
+        let console = match !is_kept && (placeholder.is_none() || output::is_terminal()) {
+            true => admin.link(AdminScope::Admin, &author::name()),
+            false => admin.url(),
+        };
+        let data_folders = match found.is_spread() {
+            true => found.drives.iter().filter_map(|drive| drive.parent()).collect(),
+            false => vec![self.data.as_path()],
+        };
+        let circumstances = Circumstances {
+            is_new: first_start,
+            is_on_one_disk,
+            is_brief: output::is_terminal(),
+            data_folders: &data_folders,
+            leniency: &self.flags.leniency,
+            mirror: &self.flags.mirror,
+            hidden_secret: placeholder.as_ref().or(hidden.as_ref()),
+        };
+        let banner = banner(&self.data, &endpoint, &credentials, &bootstrap, &node, console, &circumstances);
+        Ok(RunningCluster {
+            status_file: self.flags.status_file,
+            stop: self.flags.stop,
+            node,
+            bootstrap,
+            url: endpoint.local_url(),
+            banner,
+            differences,
+            certificate,
+            folders: watch,
+        })
+    }
+
+    /// As [`KeyFlags::credentials`]. Release 0.3.0 kept generated keys only beside `drive-1`, so they may be away with it.
+    fn credentials(&self, found: &StoreFolders, keys_folder: &Path) -> Result<(Credentials, Option<HiddenSecret>), Failure> {
+        if self.flags.keys.known.is_none() && found.has_stand_in_home() && !files::exists(&keys_folder.join(CREDENTIALS)) {
+            tracing::warn!(
+                "no folder that works has {CREDENTIALS}, so the root gets NEW keys. To keep the former ones, give them at the start, or copy \
+                 that file to all folders"
+            );
+        }
+        Ok(self.flags.keys.credentials(keys_folder)?)
+    }
+
+    /// Keys and a certificate are copied from these folders only if the store has made them.
+    fn watch_folders(
+        &self,
+        found: &StoreFolders,
+        identity: &Identity,
+        folders: &NodeFolders,
+        keys_folder: &Path,
+        tls_folder: &Path,
+    ) -> Result<FolderWatch, Failure> {
+        let in_use = identity.proved()?;
+        let added = folders.gathered.clone().unwrap_or_default();
+        let write = |path: &Path, content: &[u8], mode| files::write_durably(path, content, mode).map_err(|error| error.to_string());
+        let mut keeper = FolderKeeper::new(found, in_use.clone(), identity.text(), added, read_identity, write);
+        if self.flags.keys.known.is_none() {
+            keeper.add_key_file(keys_folder, CREDENTIALS, 0o600)?;
+        }
+        if self.flags.tls.is_self_signed() {
+            keeper.add_key_file(tls_folder, SELF_SIGNED_KEY, 0o600)?;
+            keeper.add_key_file(tls_folder, SELF_SIGNED, 0o644)?;
+        }
+        Ok(FolderWatch { keeper: Arc::new(keeper), only_identity: (!found.is_spread()).then(|| found.home.join(IDENTITY)), in_use })
+    }
+
+    fn local_settings(&self, folders: &NodeFolders, note: Option<&MapNote>) -> (LocalSettings, ListenPolicy) {
+        let stored = note.and_then(|note| note.map.nodes.get(&THIS)?.address.as_ref());
+        if let Some((given, stored)) = self.flags.rpc.as_ref().zip(stored).filter(|(given, stored)| given != stored) {
+            tracing::warn!("other nodes still dial {stored}; to change that, run `keepstone node set {THIS} --address {given}`");
+        }
+        let addresses =
+            AddressBook { overrides: self.flags.rpc.iter().map(|address| (THIS, address.clone())).collect(), ..AddressBook::default() };
+        // Without other machines, only commands need the port.
+        let listens = if self.flags.rpc.is_some() || stored.is_some() { ListenPolicy::Always } else { ListenPolicy::IfPossible };
+        (LocalSettings { listen: self.flags.rpc_listen, zone: self.flags.zone.clone(), ..folders.local_settings(addresses) }, listens)
+    }
+
+    /// Read or make the cluster's identity.
+    fn identity(&self, found: &StoreFolders) -> Result<Identity, Error> {
+        let path = found.identity_file.clone().unwrap_or_else(|| found.home.join(IDENTITY));
+        if found.identity_file.is_none() {
+            let (mut id, mut secret) = ([0; 16], [0; 32]);
+            runtime::entropy::fill(&mut id);
+            runtime::entropy::fill(&mut secret);
+            let region = self.flags.region.clone().unwrap_or_else(node::config::default_region);
+            // The region is permanent, so check it before it is written.
+            control::root::map::check_region(&region).map_err(Error::Region)?;
+            files::create_folder(&found.home)?;
+            if !layout::read(&found.home).is_ok_and(|listed| listed == found.drives) {
+                write_list(&found.home, IDENTITY, &found.drives)?;
+            }
+            Identity::write(&path, &hex::encode(id), &secret, &region)?;
+        }
+        let identity: Identity = files::read_secret_toml(&path)?;
+        match &self.flags.region {
+            Some(region) if *region != identity.region => {
+                Err(Error::Region(format!("--region {region}: this cluster's region is {}, and it cannot change", identity.region)))
+            }
+            _ => Ok(identity),
+        }
+    }
+}
+
+/// Whether none of the folders that exist holds anything of a mounted drive: a first start that was cut short.
+fn is_unused(paths: &[PathBuf]) -> bool {
+    // One used drive settles it, so a folder that hangs is asked only after the others. These looks take no lock, which could outlast them.
+    let has_run = |path: PathBuf| runtime::disk::unless_blocked(files::LOOK_WAIT, move || files::exists(&path.join("raft"))) == Some(true);
+    if paths.iter().cloned().any(has_run) {
+        return false;
+    }
+    paths.iter().filter(|path| files::exists(path)).all(|path| match runtime::disk::open_folder(path) {
+        Ok(disk) => match drive::inspect(&disk) {
+            Ok(drive::Inspection::Empty) => true,
+            Ok(drive::Inspection::Formatted(identity)) => identity.mounts == 0,
+            Ok(_) | Err(_) => false,
+        },
+        Err(_) => false,
+    })
+}
