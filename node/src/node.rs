@@ -91,8 +91,8 @@ impl Node {
     }
 
     /// The node's client of the root group.
-    pub fn placement(&self) -> &control::Client {
-        &self.0.placement
+    pub fn control(&self) -> &control::Client {
+        &self.0.control
     }
 
     /// Where it listens to other nodes and operators, if it does.
@@ -132,22 +132,22 @@ impl Node {
 
     /// The cached buckets and volumes that a watch on the root group keeps current.
     pub fn covered(&self) -> (Vec<Arc<control::Bucket>>, Vec<Arc<Volume>>) {
-        self.0.placement.covered()
+        self.0.control.covered()
     }
 
     /// The cached identities, or `None` unless a watch keeps them current.
     pub fn covered_identities(&self) -> Option<Vec<control::Identity>> {
-        self.0.placement.covered_identities()
+        self.0.control.covered_identities()
     }
 
     /// Seals a volume and fences its slots. Every rewrite of a volume begins with this.
     pub async fn seal_volume(&self, volume: VolumeId, deadline: Instant) -> Result<repair::SealedVolume, repair::Error> {
-        repair::seal(&self.0.placement, &self.0.shards, volume, deadline).await
+        repair::seal(&self.0.control, &self.0.shards, volume, deadline).await
     }
 
     /// Declares a drive permanently lost. Its replicas are rebuilt elsewhere.
     pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), control::Error> {
-        self.0.placement.lose_drive(drive, deadline).await
+        self.0.control.lose_drive(drive, deadline).await
     }
 
     /// Give running requests 5 s, unless [`finish_requests`](Self::finish_requests) has, hand leadership away, checkpoint, and end.

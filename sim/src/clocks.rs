@@ -36,8 +36,8 @@ pub async fn accept(cluster: Arc<Cluster>, from: Instant) -> Option<Violation> {
     time::sleep_until(from).await;
     let (operator, soon) = (cluster.following_operator(), || time::now() + Duration::from_secs(5));
     for _ in 0..120 {
-        match operator.placement().clock_status(soon()).await {
-            Ok(status) if status.doubt.is_some() => _ = operator.placement().accept_clock(&status, soon()).await,
+        match operator.control().clock_status(soon()).await {
+            Ok(status) if status.doubt.is_some() => _ = operator.control().accept_clock(&status, soon()).await,
             Ok(status) if status.clocks_ms.is_some() => return None,
             _ => {}
         }

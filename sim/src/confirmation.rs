@@ -24,7 +24,7 @@ impl Confirmation {
     pub async fn prepare(cluster: Arc<Cluster>) -> Confirmation {
         let operator = cluster.operator();
         let issue = async {
-            operator.placement().require_level(soon()).await?;
+            operator.control().require_level(soon()).await?;
             operator.create_identity("from-before-the-recovery", soon()).await
         };
         Confirmation { key: issue.await.map(|issued| Credentials::new(issued.identity.access_key, issued.secret_key)), cluster }
@@ -43,7 +43,7 @@ impl Confirmation {
                 found.push(Violation::new("rights-wait-for-confirmation", text));
             }
         }
-        if let Err(error) = self.cluster.operator().placement().confirm_permissions(soon()).await {
+        if let Err(error) = self.cluster.operator().control().confirm_permissions(soon()).await {
             found.push(Violation::new("serves-after-faults", format!("policy confirm fails: {error}")));
             return found;
         }
@@ -74,7 +74,7 @@ impl Confirmation {
         let review = inventory.review().await?;
         inventory.reattach(true).await?;
         // Another fault of the run may have taken a drive for good, which the operator's command would wait for.
-        Ok(operator.placement().confirm_recoveries(review.unconfirmed, review.orphans, soon()).await?)
+        Ok(operator.control().confirm_recoveries(review.unconfirmed, review.orphans, soon()).await?)
     }
 
     async fn serves(&self, gateway: usize, key: &Credentials) -> bool {

@@ -170,7 +170,7 @@ impl Guard {
     async fn begin(&mut self, is_unharmed: bool) {
         let operator = self.cluster.operator();
         // A replica whose drive went early may keep its group at an older version.
-        if !is_unharmed && operator.placement().require_level(time::now() + Duration::from_secs(10)).await.is_err() {
+        if !is_unharmed && operator.control().require_level(time::now() + Duration::from_secs(10)).await.is_err() {
             return;
         }
         let receiver = Receiver::start(self.seed);
@@ -181,7 +181,7 @@ impl Guard {
     }
 
     async fn stage(&self, operator: &Operator, receiver: &Receiver) -> Result<Stage, Failure> {
-        operator.placement().require_level(soon()).await?;
+        operator.control().require_level(soon()).await?;
         let callers = protection::callers(operator, "guarded", soon()).await?;
         await_keys(&self.cluster, &callers).await;
         operator.create_key(RING_KEY, soon()).await?;
@@ -328,7 +328,7 @@ async fn rotate_keys(guarded: &mut Guarded, operator: &Operator) -> Result<(), F
 /// Adds or replaces a target, as `keepstone target add` does.
 async fn put_target(operator: &Operator, name: &str, door: u32) -> Result<(), Failure> {
     let (row, target) = (Target::row_name(AccountId::FIRST, name), Target::new(&Receiver::webhook(name, door), operator.secret_keys())?);
-    let put = operator.placement().edit(soon(), |_, edit| {
+    let put = operator.control().edit(soon(), |_, edit| {
         edit.put(&row, &target);
         Ok(())
     });
@@ -337,7 +337,7 @@ async fn put_target(operator: &Operator, name: &str, door: u32) -> Result<(), Fa
 
 async fn remove_target(operator: &Operator, name: &str) -> Result<(), Failure> {
     let row = Target::row_name(AccountId::FIRST, name);
-    let remove = operator.placement().edit(soon(), |_, edit| {
+    let remove = operator.control().edit(soon(), |_, edit| {
         edit.remove::<Target>(&row);
         Ok(())
     });

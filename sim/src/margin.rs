@@ -39,7 +39,7 @@ impl World for SimulatedWorld {
         let operator = self.0.operator();
         let status = operator.brief_overview(&[], time::now() + ANSWER).await.json();
         let status: serde_json::Value = serde_json::from_str(&status).map_err(|error| error.to_string())?;
-        let map = operator.placement().seeded_map(time::now() + ANSWER).await.map_err(|error| error.to_string())?;
+        let map = operator.control().seeded_map(time::now() + ANSWER).await.map_err(|error| error.to_string())?;
         Ok(vec![status["survival"].clone(), serde_json::json!(node::survival::Survival::of_store(&map))])
     }
 

@@ -29,7 +29,7 @@ pub async fn begin(
     day: Option<Duration>,
     deadline: Instant,
 ) -> Result<Vec<Workload>, Box<dyn Error + Send + Sync>> {
-    operator.placement().require_level(deadline).await?;
+    operator.control().require_level(deadline).await?;
     define_classes(scenario, &operator, deadline).await?;
     let (callers, mut workloads) = (callers(&operator, "neighbours", deadline).await?, Vec::new());
     for kind in scenario.protections() {
@@ -78,7 +78,7 @@ async fn define_classes(scenario: &Scenario, operator: &Operator, deadline: Inst
         Some(Protection::Tiers) => ["rs(6,3)", "rs(2,1)"],
         _ => return Ok(()),
     };
-    let standard = operator.placement().seeded_map(deadline).await?.head.class;
+    let standard = operator.control().seeded_map(deadline).await?.head.class;
     for (fitting, wide) in further_classes(scenario, standard.scheme, standard.survives).into_iter().zip(wide) {
         let wide = ClassRequest { class: fitting.class, scheme: wide.parse().ok(), ..ClassRequest::default() };
         if follows_standard(scenario) || wide.scheme == Some(standard.scheme) || operator.set_class(&wide, false, deadline).await.is_err() {
@@ -96,7 +96,7 @@ pub fn follows_standard(scenario: &Scenario) -> bool {
 /// A new user of the first account, and one of the new account `name`.
 pub async fn callers(operator: &Operator, name: &str, deadline: Instant) -> Result<Callers, Box<dyn Error + Send + Sync>> {
     let keys = |issued: IssuedKeys| Credentials::new(&*issued.identity.access_key, &*issued.secret_key);
-    let account = operator.placement().create_account(name, None, deadline).await?.id;
+    let account = operator.control().create_account(name, None, deadline).await?.id;
     let member = keys(operator.create_identity("member", deadline).await?);
     let user = |_: &str| Holder::User { account, name: "neighbour".to_owned(), policies: None };
     let neighbour = keys(operator.issue_key("neighbour", user, deadline).await?);

@@ -31,11 +31,11 @@ async fn rank_all(cluster: &Cluster) -> Result<(), Box<dyn Error + Send + Sync>>
     let operator = cluster.operator();
     // A partition's leader may be on a node that has joined.
     let groups = consensus::Client::new(cluster.line(), node::raft_groups::groups(operator.founded()));
-    let placement = operator.placement();
-    let metadata = metadata::Client::new(groups, placement.open_writer(now() + STEP_WAIT).await?);
+    let control = operator.control();
+    let metadata = metadata::Client::new(groups, control.open_writer(now() + STEP_WAIT).await?);
     for bucket in operator.buckets(STEP_WAIT).await?.into_iter().rev() {
-        gateway::replication::accept(placement, &metadata, &bucket.name, KEY, SenderKind::Import).await?;
-        gateway::replication::withdraw(placement, &metadata, &bucket.name, KEY).await?;
+        gateway::replication::accept(control, &metadata, &bucket.name, KEY, SenderKind::Import).await?;
+        gateway::replication::withdraw(control, &metadata, &bucket.name, KEY).await?;
     }
     Ok(())
 }

@@ -73,7 +73,7 @@ pub async fn restore_together(cluster: &Cluster, boot: LateBoot, mut random: Cha
     let is_spare = |index: &usize| !running(cluster, *index).is_empty() && status.ok_to_stop(cluster.id(*index).as_slice()).is_ok();
     let Some(at) = others.iter().position(is_spare).filter(|_| others.len() >= 3 && all_run && status.is_well()) else { return Ok(None) };
     let mut trial = SnapshotTrial { cluster, random, late: others.remove(at), others, forked: Vec::new() };
-    let ids_jump = cluster.members().filter_map(|index| cluster.node(index)).any(|node| node.placement().level() >= feature::ID_JUMPS);
+    let ids_jump = cluster.members().filter_map(|index| cluster.node(index)).any(|node| node.control().level() >= feature::ID_JUMPS);
     trial.fork().await?;
     sleep(boot.absence).await;
     let diverged = trial.boot_late(boot.on_full_drives).await?;
@@ -194,7 +194,7 @@ impl SnapshotTrial<'_> {
     /// The rows of diverged replicas, if exactly those are set aside, and all voters run with the same state.
     async fn replaced(&self) -> Result<Vec<DivergedReplica>, String> {
         let operator = self.cluster.following_operator();
-        let (rows, groups) = (told(operator.diverged_replicas(soon()).await)?, told(operator.placement().groups(soon()).await)?);
+        let (rows, groups) = (told(operator.diverged_replicas(soon()).await)?, told(operator.control().groups(soon()).await)?);
         let (copies, rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(DivergedReplica::is_copy);
         let are_late = copies.iter().all(|copy| Some(copy.place.node) == self.cluster.id(self.late));
         demand(are_late, format!("a metadata copy of an older snapshot counts as ahead: {copies:?}"))?;
@@ -249,7 +249,7 @@ impl SnapshotTrial<'_> {
         let orphans = counted.load(Ordering::Relaxed);
         tracing::info!(orphans, replicas = diverged.len(), "the operator has confirmed");
         until(|| async move {
-            let rows = DivergedReplica::all(&*told(operator.placement().directory_now(soon()).await)?);
+            let rows = DivergedReplica::all(&*told(operator.control().directory_now(soon()).await)?);
             demand(rows.is_empty() && !diverged.iter().any(|one| trial.stores(one)), format!("files or rows stay: {rows:?}"))?;
             let status = operator.overview(soon()).await;
             demand(status.is_well(), format!("the status is not well after the confirmation:\n{status}")).map(|()| orphans)

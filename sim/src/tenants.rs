@@ -9,11 +9,11 @@ use runtime::time::Instant;
 
 /// Make the accounts and their first users, before any fault.
 pub async fn begin(operator: Operator, clients: &[Client], seed: u64, deadline: Instant) -> Result<Tenants, control::Error> {
-    operator.placement().require_level_of(LEVEL_8, deadline).await?;
+    operator.control().require_level_of(LEVEL_8, deadline).await?;
     let keys = |issued: IssuedKeys| Credentials::new(issued.identity.access_key, issued.secret_key);
     let mut tenants = Vec::new();
     for name in ["tenant-0", "tenant-1"] {
-        let account = operator.placement().create_account(name, None, deadline).await?.id;
+        let account = operator.control().create_account(name, None, deadline).await?.id;
         let root = keys(operator.issue_key(name, |_| Holder::Root(account), deadline).await?);
         let user = |_: &str| Holder::User { account, name: FULL_USER.to_owned(), policies: Some(vec!["full".to_owned()]) };
         let full = keys(operator.issue_key(name, user, deadline).await?);

@@ -46,7 +46,7 @@ struct FullStore {
     endpoint: SocketAddr,
     partitions: Vec<GroupId>,
     groups: consensus::Client,
-    placement: control::Client,
+    control: control::Client,
 }
 
 #[derive(Default)]
@@ -74,13 +74,13 @@ impl FullStore {
         let secret = Secret(hex::decode(std::fs::read_to_string(data.join("cluster.secret"))?.trim())?.into());
         let rpc = node::discovery::connect_rpc(&founded.map, &Secrets::undivided(secret, Encryption::Require));
         let groups = consensus::Client::new(rpc.clone(), node::raft_groups::groups(&founded));
-        let placement = control::Client::new(rpc, groups.clone());
-        Ok(FullStore { binary: binary.to_owned(), folder: folder.to_owned(), endpoint, partitions: founded.partitions, groups, placement })
+        let control = control::Client::new(rpc, groups.clone());
+        Ok(FullStore { binary: binary.to_owned(), folder: folder.to_owned(), endpoint, partitions: founded.partitions, groups, control })
     }
 
     async fn measure(&self, keys: u64, buckets: u64) -> Outcome<Figures> {
         let (mut figures, server) = (Figures::default(), self.start().await?);
-        patiently(async || Ok(self.placement.require_level_of(control::level::LEVEL, now() + WAIT).await?)).await?;
+        patiently(async || Ok(self.control.require_level_of(control::level::LEVEL, now() + WAIT).await?)).await?;
         cells::create_bucket(&server).await?;
         eprintln!("making {keys} access keys and {buckets} buckets");
         self.make_keys(keys - 1).await?;
@@ -147,11 +147,11 @@ impl FullStore {
             }
             Ok(())
         };
-        self.placement.edit(now() + WAIT, make_users).await?;
+        self.control.edit(now() + WAIT, make_users).await?;
         for access_key in keys {
             // The node edits the directory too, which makes a command stale.
             let issue = async || {
-                let writes = Writes { seen: self.placement.standing(now() + WAIT).await?.edited, rows: Default::default() };
+                let writes = Writes { seen: self.control.standing(now() + WAIT).await?.edited, rows: Default::default() };
                 let command =
                     wire::encode(&RootCommand::IssueKey { access_key: access_key.clone(), name: String::new(), salt: [1; 16], writes });
                 wire::decode::<Answer>(&self.groups.propose(ROOT, None, command.into(), now() + WAIT).await?)?.result?;

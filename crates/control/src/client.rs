@@ -1,4 +1,4 @@
-//! Client of the placement service: the cluster map, buckets, volumes and heartbeats.
+//! The client of the root group: the cluster map, buckets, identities, volumes and heartbeats. Its callers name it `control`.
 //!
 //! Most S3 requests need a bucket and a volume's layout. Both are rows of the root group, which would be a bottleneck if every
 //! request asked it. The client therefore caches them, and [`Client::watch`] keeps the caches fresh. A *stale* entry is one that is due to

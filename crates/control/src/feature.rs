@@ -1,7 +1,7 @@
 //! Feature gates: the [cluster level](crate::level) from which each feature may be used.
 //!
 //! During a rolling upgrade, a node must not store or send what an older node would misread. A gate names the feature that it guards:
-//! `placement.require_level_of(feature::WEBSITES, deadline)` waits for it, and `placement.level() >= feature::WEBSITES` tests for it.
+//! `control.require_level_of(feature::WEBSITES, deadline)` waits for it, and `control.level() >= feature::WEBSITES` tests for it.
 //! The client's level is cached: it may lag, but never runs ahead. A state machine compares the level in its own rows instead, so that
 //! all replicas decide alike.
 //!

@@ -117,7 +117,7 @@ pub fn of_replica(code: &'static str, status: http::StatusCode, message: &'stati
 }
 
 /// The root group refused, or could not be asked.
-pub fn of_placement(error: control::Error) -> S3Error {
+pub fn of_control(error: control::Error) -> S3Error {
     use control::Error::*;
     match error {
         BucketExists { .. } => s3_error!(BucketAlreadyExists, "The requested bucket name is not available. Select a different name."),
@@ -163,7 +163,7 @@ pub fn of_level(error: control::Error) -> S3Error {
     match error {
         control::Error::Refused(why) => s3_error!(NotImplemented, "This cannot be set until every node is upgraded: {why}."),
         control::Error::Unavailable(why) => s3_error!(ServiceUnavailable, "This cannot be set yet: {why}. Please try again."),
-        other => of_placement(other),
+        other => of_control(other),
     }
 }
 
@@ -187,7 +187,7 @@ pub fn of_volumes(error: volumes::Error) -> S3Error {
         volumes::Error::Changing => {
             store_fault(s3_error!(ServiceUnavailable, "Volumes are being reconfigured; nothing was stored. Please try again."))
         }
-        volumes::Error::Placement(error) => of_placement(error),
+        volumes::Error::Placement(error) => of_control(error),
     }
 }
 
@@ -223,7 +223,7 @@ pub fn of_read(error: read::Error) -> S3Error {
         )),
         read::Error::Damaged => s3_error!(InternalError, "The object is damaged: its bytes fail their checksum and were not returned."),
         read::Error::Metadata(error) => of_metadata(error),
-        read::Error::Placement(error) => of_placement(error),
+        read::Error::Placement(error) => of_control(error),
     }
 }
 
@@ -316,7 +316,7 @@ mod tests {
     #[test]
     fn a_full_store_is_507_and_one_with_drives_missing_is_503() {
         let scheme = "rs(4,2)".parse().unwrap();
-        let told = |missing: &str| of_placement(control::Error::CannotPlace { scheme, missing: missing.into() });
+        let told = |missing: &str| of_control(control::Error::CannotPlace { scheme, missing: missing.into() });
         let full = told("the store is full: it needs 6 drives, 5 of 6 are usable");
         assert_eq!((full.code().as_str(), full.status_code()), ("InsufficientStorage", Some(StatusCode::INSUFFICIENT_STORAGE)));
         assert_eq!(told("needs 6 drives, 5 of 6 are usable: bring back /d3").status_code(), Some(StatusCode::SERVICE_UNAVAILABLE));
@@ -340,7 +340,7 @@ mod tests {
             of_metadata(metadata::Error::Busy),
             of_metadata(metadata::Error::Unavailable("x".into())),
             of_metadata(metadata::Error::Unknown("x".into())),
-            of_placement(control::Error::Busy),
+            of_control(control::Error::Busy),
             of_write(write::Error::Late { waiting: "x".into() }),
             of_write(write::Error::Busy),
         ] {
@@ -353,14 +353,14 @@ mod tests {
         use metadata::Error as Partition;
         let why = || FOLDER.to_owned();
         let scheme = protocol::Scheme::ReedSolomon { k: 4, m: 2 };
-        let unplaced = |missing: &str| of_placement(control::Error::CannotPlace { scheme, missing: missing.into() });
+        let unplaced = |missing: &str| of_control(control::Error::CannotPlace { scheme, missing: missing.into() });
         let too_few = |lost| of_read(read::Error::TooFew { have: 3, need: 4, missing: why(), lost, met_rot: false });
         let of_clients = [
             of_metadata(Partition::Busy),
             of_metadata(Partition::NotOpen),
             of_metadata(Partition::Settled),
             of_metadata(Partition::MustEncrypt),
-            of_placement(control::Error::Busy),
+            of_control(control::Error::Busy),
             of_write(write::Error::Busy),
             of_write(write::Error::Body(slow_down())),
             of_read(read::Error::Busy),
@@ -410,14 +410,14 @@ mod tests {
             (of_metadata(Partition::Changed), ABORTED, ""),
             (of_metadata(Partition::OlderRelease), "501 NotImplemented", ""),
             (of_metadata(Partition::LockNeedsVersioning), "409 InvalidBucketState", ""),
-            (of_placement(Root::Unavailable(why())), UNAVAILABLE, ""),
-            (of_placement(Root::Unknown(why())), UNAVAILABLE, UNKNOWN),
-            (of_placement(Root::Busy), SLOW_DOWN, ""),
-            (of_placement(Root::StaleAttempt), ABORTED, ""),
-            (of_placement(Root::Refused(why())), ABORTED, ""),
-            (of_placement(Root::TooManyBuckets { limit: 77 }), "400 TooManyBuckets", ""),
-            (of_placement(Root::CannotPlace { scheme, missing: why() }), UNAVAILABLE, FOLDER),
-            (of_placement(Root::NoSuchVolume), INTERNAL, ""),
+            (of_control(Root::Unavailable(why())), UNAVAILABLE, ""),
+            (of_control(Root::Unknown(why())), UNAVAILABLE, UNKNOWN),
+            (of_control(Root::Busy), SLOW_DOWN, ""),
+            (of_control(Root::StaleAttempt), ABORTED, ""),
+            (of_control(Root::Refused(why())), ABORTED, ""),
+            (of_control(Root::TooManyBuckets { limit: 77 }), "400 TooManyBuckets", ""),
+            (of_control(Root::CannotPlace { scheme, missing: why() }), UNAVAILABLE, FOLDER),
+            (of_control(Root::NoSuchVolume), INTERNAL, ""),
             (of_level(Root::Refused(why())), "501 NotImplemented", ""),
             (of_level(Root::Unavailable(why())), UNAVAILABLE, ""),
             (of_level(Root::Busy), SLOW_DOWN, ""),

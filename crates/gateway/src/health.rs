@@ -43,7 +43,7 @@ pub enum Question {
 pub struct Health {
     metadata: metadata::Client,
     partitions: Vec<GroupId>,
-    root: Option<control::Client>,
+    control: Option<control::Client>,
     latest: CachedAnswer,
     probe: Option<Arc<ClusterProbe>>,
     latest_of_reads: CachedAnswer,
@@ -100,7 +100,7 @@ impl Health {
         Health {
             metadata,
             partitions,
-            root: None,
+            control: None,
             latest: CachedAnswer::default(),
             probe: None,
             latest_of_reads: CachedAnswer::default(),
@@ -111,8 +111,8 @@ impl Health {
     }
 
     /// Ready only while the root group answers too. Without it, a gateway serves only what it has cached.
-    pub fn with_root(self, root: control::Client) -> Health {
-        Health { root: Some(root), ..self }
+    pub fn with_root(self, control: control::Client) -> Health {
+        Health { control: Some(control), ..self }
     }
 
     pub(crate) fn with_probe(self, probe: ClusterProbe) -> Health {
@@ -155,14 +155,15 @@ impl Health {
     /// without quorum does not make the gateway useless for the others.
     async fn is_ready(&self) -> bool {
         let (metadata, partitions) = (&self.metadata, &self.partitions);
-        let ask = || join(answers(metadata.clone(), partitions.clone()), root_answers(self.root.clone())).map(|both| both == (true, true));
+        let ask =
+            || join(answers(metadata.clone(), partitions.clone()), root_answers(self.control.clone())).map(|both| both == (true, true));
         self.latest.or_ask(ask).await
     }
 }
 
-async fn root_answers(root: Option<control::Client>) -> bool {
-    let Some(root) = root else { return true };
-    root.standing(now() + REPLY_TIMEOUT).await.is_ok()
+async fn root_answers(control: Option<control::Client>) -> bool {
+    let Some(control) = control else { return true };
+    control.standing(now() + REPLY_TIMEOUT).await.is_ok()
 }
 
 async fn answers(metadata: metadata::Client, partitions: Vec<GroupId>) -> bool {

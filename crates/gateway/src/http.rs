@@ -157,7 +157,7 @@ pub struct Edge {
     health: Option<Arc<Health>>,
     stop: OrderlyStop,
     /// Where the CORS rules and websites of buckets come from.
-    cors: Option<::control::Client>,
+    control: Option<::control::Client>,
     options: crate::Options,
     slash_rule: Option<Arc<SlashRule>>,
     recorder: Option<Arc<Recorder>>,
@@ -189,7 +189,7 @@ impl Edge {
             reports,
             health: None,
             stop: OrderlyStop::default(),
-            cors: None,
+            control: None,
             options: crate::Options::default(),
             slash_rule: None,
             recorder: None,
@@ -208,8 +208,8 @@ impl Edge {
     }
 
     /// Also answer preflights, and follow the CORS rules of buckets. Websites need this too.
-    pub fn with_cors(self, placement: ::control::Client) -> Edge {
-        Edge { cors: Some(placement), ..self }
+    pub fn with_control(self, control: ::control::Client) -> Edge {
+        Edge { control: Some(control), ..self }
     }
 
     /// Also queue lines for the buckets that are logged.
@@ -422,7 +422,7 @@ impl Edge {
         // MinIO's health paths are also valid keys in a bucket named `minio`. If that bucket exists, the request is first tried as S3.
         let minio_check = self.health.as_ref().zip(minio::question(&head, &self.gate.hosts));
         if let Some((health, question)) = minio_check
-            && !Box::pin(minio::has_bucket(self.cors.as_ref(), &self.dispatch.screen)).await
+            && !Box::pin(minio::has_bucket(self.control.as_ref(), &self.dispatch.screen)).await
         {
             return (Box::pin(question.answer(health)).await, incoming.is_end_stream(), None);
         }
@@ -443,7 +443,7 @@ impl Edge {
         let is_empty = incoming.is_end_stream();
         let mut call_notes: Option<Arc<CallNotes>> = None;
         let cross_origin =
-            self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement, &self.dispatch.screen));
+            self.control.as_ref().and_then(|control| CrossOrigin::of(&head, &self.gate.hosts, control, &self.dispatch.screen));
         // `Err` is any response that needs no S3 operation, even a success of STS, IAM or a CORS preflight. Rare paths are boxed, as
         // their state would otherwise enlarge the future of every request.
         let admitted = match &cross_origin {

@@ -109,7 +109,7 @@ pub struct Options {
 /// The clients of the services below.
 #[derive(Clone)]
 pub struct Cluster {
-    pub placement: control::Client,
+    pub control: control::Client,
     pub metadata: metadata::Client,
     pub storage: storage::Client,
     pub writer: protocol::WriterId,
@@ -154,10 +154,10 @@ impl Gateway {
     #[runtime::boxed]
     pub async fn start_with(settings: Settings, options: Options, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;
-        let health = Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.placement.clone());
+        let health = Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.control.clone());
         let health = Arc::new(health.with_probe(health::ClusterProbe::new(cluster.clone(), options.stand_ins)));
         health.is_closed.send_replace(options.starts_closed);
-        let placement = cluster.placement.clone();
+        let control = cluster.control.clone();
         let operations = Operations::with_options(settings.clone(), &options, cluster.clone());
         let log_writer = operations.without_permit();
         let (admission, reads) = (operations.admission().clone(), operations.reads().clone());
@@ -176,16 +176,16 @@ impl Gateway {
             queue: log_lines.clone(),
             trace: figures.trace().clone(),
             buckets: figures.buckets().cloned(),
-            placement: placement.clone(),
+            control: control.clone(),
             cluster: cluster.secret_keys.cluster().0.to_be_bytes(),
         };
-        let edge = Arc::new(edge.with_access_logs(recorder).with_cors(placement).with_trusted_proxies(settings.trusted_proxies));
+        let edge = Arc::new(edge.with_access_logs(recorder).with_control(control).with_trusted_proxies(settings.trusted_proxies));
         let memory = BodyMemory { admission, budgets: edge.budgets().clone() };
         let delivery = Arc::new(background::events::Delivery { cluster, region: settings.region, figures: figures.events.clone() });
         Ok(Gateway {
             websites: edge.websites().clone(),
             console: Arc::new(admin::ConsoleEntry(edge.clone())),
-            _task: delivery.cluster.placement.job("serve-s3").spawn_vital(edge.serve(listener)),
+            _task: delivery.cluster.control.job("serve-s3").spawn_vital(edge.serve(listener)),
             address,
             memory,
             reads,
@@ -210,7 +210,7 @@ impl Gateway {
         }
         let own = identity::Identity::new(&settings.access_key, secret_key);
         Ok(gate::Gate {
-            identities: identity::Identities::new(own, cluster.placement.clone(), cluster.secret_keys.clone()),
+            identities: identity::Identities::new(own, cluster.control.clone(), cluster.secret_keys.clone()),
             region: settings.region.clone(),
             hosts: gate::target::Hosts::new(&settings.domains),
             presigned_v2: settings.presigned_v2,
@@ -245,7 +245,7 @@ impl Gateway {
 
     /// Keep the keys of OIDC providers up to date while `leads_root` says so, for ever.
     pub async fn refresh_provider_keys(&self, leads_root: impl Fn() -> bool) {
-        keys::oidc::refresh_all(&self.delivery.cluster.placement, leads_root).await;
+        keys::oidc::refresh_all(&self.delivery.cluster.control, leads_root).await;
     }
 
     /// Lets writes that a full store refuses wait while `outlook` says that space is returning. Without this call they get 507 at once.

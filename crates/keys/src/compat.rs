@@ -11,8 +11,8 @@ use crate::secret_keys::SecretKeys;
 
 impl Provider {
     /// [`Provider::put_with`] without a token file.
-    pub async fn put(&self, placement: &control::Client, account: AccountId, deadline: Instant) -> Result<(), Error> {
-        self.put_with(None, placement, account, deadline).await
+    pub async fn put(&self, control: &control::Client, account: AccountId, deadline: Instant) -> Result<(), Error> {
+        self.put_with(None, control, account, deadline).await
     }
 }
 

@@ -43,17 +43,12 @@ pub fn decrypt(keys: &SecretKeys, access_key: &str, row: &ImportedSecret) -> Opt
 }
 
 /// The secret key of an imported identity; `None` if it was rotated or removed meanwhile.
-pub async fn fetch(
-    placement: &control::Client,
-    keys: &SecretKeys,
-    identity: &Identity,
-    deadline: Instant,
-) -> Result<Option<String>, Error> {
+pub async fn fetch(control: &control::Client, keys: &SecretKeys, identity: &Identity, deadline: Instant) -> Result<Option<String>, Error> {
     let find = |directory: &Directory| directory.get::<ImportedSecret>(&identity.access_key).filter(|row| row.salt == identity.salt);
     // The identity is fresh and its salt names one row, so a copy of any age will do.
-    let row = match placement.last_directory().and_then(|directory| find(&directory)) {
+    let row = match control.last_directory().and_then(|directory| find(&directory)) {
         Some(row) => Some(row),
-        None => find(&*Box::pin(placement.directory_now(deadline)).await?),
+        None => find(&*Box::pin(control.directory_now(deadline)).await?),
     };
     let wrong_secret = || Error::Unavailable("the key was imported under another store secret".into());
     row.map(|row| decrypt(keys, &identity.access_key, &row).ok_or_else(wrong_secret)).transpose()

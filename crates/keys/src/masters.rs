@@ -18,7 +18,7 @@ const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct MasterKeys {
     store: StoreKey,
     transit: TransitKeys,
-    placement: control::Client,
+    control: control::Client,
 }
 
 impl StoreKey {
@@ -30,13 +30,13 @@ impl StoreKey {
 
 impl MasterKeys {
     /// With a cache of its own, which is erased when the last clone is dropped.
-    pub fn new(secret_keys: &SecretKeys, placement: &control::Client) -> MasterKeys {
-        MasterKeys { store: StoreKey::new(secret_keys), transit: TransitKeys::default(), placement: placement.clone() }
+    pub fn new(secret_keys: &SecretKeys, control: &control::Client) -> MasterKeys {
+        MasterKeys { store: StoreKey::new(secret_keys), transit: TransitKeys::default(), control: control.clone() }
     }
 
     /// With the cache that the node renews.
-    pub fn of_node(secret_keys: &SecretKeys, placement: &control::Client) -> MasterKeys {
-        MasterKeys { transit: secret_keys.transit_keys().clone(), ..MasterKeys::new(secret_keys, placement) }
+    pub fn of_node(secret_keys: &SecretKeys, control: &control::Client) -> MasterKeys {
+        MasterKeys { transit: secret_keys.transit_keys().clone(), ..MasterKeys::new(secret_keys, control) }
     }
 
     /// The same object key, wrapped under `current`. Fails for a customer's key.
@@ -76,7 +76,7 @@ impl MasterKeys {
     fn fetch<'a>(&'a self, master: &'a MasterKey) -> BoxFuture<'a, Result<Key, Error>> {
         let fetch = async move {
             // The last known address serves while the root group is away.
-            let directory = self.placement.directory(now() + DIRECTORY_TIMEOUT).await.ok().or_else(|| self.placement.last_directory());
+            let directory = self.control.directory(now() + DIRECTORY_TIMEOUT).await.ok().or_else(|| self.control.last_directory());
             let engine = directory.and_then(|directory| directory.transit_engine());
             self.transit.fetch(engine.as_deref(), master).await
         };

@@ -67,7 +67,7 @@ pub struct Auditor {
     /// The node that it runs on.
     pub node: NodeId,
     /// Reads volumes and permissions from the root group.
-    pub placement: control::Client,
+    pub control: control::Client,
     /// Lists slots, and deletes shards.
     pub storage: storage::Client,
     /// Asks partitions for references, and raises their floors.
@@ -101,7 +101,7 @@ impl Auditor {
     /// Audit until the task is dropped, and keep [`Losses::held_orphans`] current.
     pub fn run_and_report(self, losses: Arc<Losses>) -> Task<()> {
         spawn(async move {
-            let job = self.placement.job("audit-orphans");
+            let job = self.control.job("audit-orphans");
             job.clone().keep(|| self.audit(&job, &losses)).await;
         })
     }
@@ -158,15 +158,15 @@ impl Auditor {
 
     /// Rises when volumes are retired. `None` while none is known to be.
     async fn last_retirement(&self) -> Option<u64> {
-        if self.placement.level() < feature::REENCODING {
+        if self.control.level() < feature::REENCODING {
             return None;
         }
-        self.placement.use_summary(now() + REPLY_TIMEOUT).await.ok().filter(|uses| uses.emptying > 0).map(|uses| uses.generation)
+        self.control.use_summary(now() + REPLY_TIMEOUT).await.ok().filter(|uses| uses.emptying > 0).map(|uses| uses.generation)
     }
 
     /// Sealed volumes that have a slot on this node, in order.
     async fn sealed_volumes(&self) -> Result<Vec<VolumeId>, String> {
-        let own = self.placement.volumes_at(|place| place.node == self.node, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let own = self.control.volumes_at(|place| place.node == self.node, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         Ok(own.values().filter(|volume| volume.state == VolumeState::Sealed).map(|volume| volume.id).collect())
     }
 
@@ -212,21 +212,21 @@ impl Auditor {
 
     /// The cached row will do: the doubt that voids it also stops the deletion.
     pub(crate) async fn counted_orphans(&self) -> Arc<CountedOrphans> {
-        self.placement.directory(now() + REPLY_TIMEOUT).await.map(|directory| CountedOrphans::of(&directory)).unwrap_or_default()
+        self.control.directory(now() + REPLY_TIMEOUT).await.map(|directory| CountedOrphans::of(&directory)).unwrap_or_default()
     }
 
     /// How many orphans a confirmation has given up without naming them, as below level 10. 0 once that permission has expired.
     async fn permitted_orphans(&self) -> Result<u64, control::Error> {
-        let confirmed = self.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
+        let confirmed = self.control.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
         // While the root group doubts the clocks, cluster time stands still and the permission would never expire, so it does not count. An
         // older release answers `Malformed`, and never doubts the clocks.
         if confirmed.orphans > 0 {
-            match self.placement.clock_status(now() + REPLY_TIMEOUT).await.map(|status| status.doubt) {
+            match self.control.clock_status(now() + REPLY_TIMEOUT).await.map(|status| status.doubt) {
                 Ok(None) | Err(control::Error::Malformed(_)) => {}
                 doubt => return doubt.map(|_| 0),
             }
         }
-        let age = Duration::from_millis(self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?.saturating_sub(confirmed.at_ms));
+        let age = Duration::from_millis(self.control.cluster_time_ms(now() + REPLY_TIMEOUT).await?.saturating_sub(confirmed.at_ms));
         // The permission must last until each volume has had its turn, which may come late in the next round.
         Ok(if age <= 2 * (self.round + self.after) + POLL_INTERVAL_MAX { confirmed.orphans } else { 0 })
     }
@@ -297,9 +297,9 @@ impl Auditor {
             self.probe(&volume).await.into_iter().collect::<Result<(), _>>().map_err(|error| error.to_string())?;
         }
         // If this node's list lacked a partition, all blobs referenced there would pass for orphans.
-        check_founding(&self.placement, &self.partitions, now() + REPLY_TIMEOUT).await?;
+        check_founding(&self.control, &self.partitions, now() + REPLY_TIMEOUT).await?;
         // A floor would keep a recovered partition from taking back the copies that it has forgotten.
-        check_trusted(&self.placement, &self.partitions()).await?;
+        check_trusted(&self.control, &self.partitions()).await?;
         // Compared again below: the floors and the answers must come from the same history of each group.
         let recoveries = self.partitions().recoveries();
 
@@ -337,7 +337,7 @@ impl Auditor {
         if let Some(error) = answers.into_iter().find_map(Result::err) {
             return Err(error.to_string());
         }
-        let trust = trust(&self.placement, Purpose::Unreferenced, &self.partitions(), 0).await.map_err(|why| why.to_string())?;
+        let trust = trust(&self.control, Purpose::Unreferenced, &self.partitions(), 0).await.map_err(|why| why.to_string())?;
         let (blobs, bytes): (Vec<BlobId>, Vec<u64>) = orphans.into_iter().unzip();
         tracing::info!(volume = %id, blobs = blobs.len(), bytes = bytes.iter().sum::<u64>(), "deleting orphan blobs");
         trust
@@ -352,7 +352,7 @@ impl Auditor {
     pub(crate) async fn referenced(&self, batch: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
         let referenced = self.partitions().references(&batch, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         // This check comes second, because only the answers reveal that a group was recovered or rolled back.
-        check_trusted(&self.placement, &self.partitions()).await?;
+        check_trusted(&self.control, &self.partitions()).await?;
         Ok(referenced)
     }
 
@@ -367,7 +367,7 @@ impl Auditor {
 
     /// The volume's current layout. Fails if one of its slots is being rebuilt or moved, or if it is to be fenced and is not sealed.
     async fn volume_for(&self, id: VolumeId, access: VolumeAccess) -> Result<Volume, String> {
-        let (volume, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let (volume, work) = self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         let is_stable = work.is_none() && (volume.state == VolumeState::Sealed || access == VolumeAccess::Unfenced);
         is_stable.then_some(volume).ok_or_else(|| "its layout changes, or it takes blobs again".to_owned())
     }

@@ -20,9 +20,9 @@ const JOB: &str = "name-buckets";
 impl Inventory {
     /// Names the buckets in the partitions that `led` returns, from level 6 on. Never ends.
     pub async fn name_buckets(self, led: impl Fn() -> Vec<GroupId>) {
-        let job = self.placement.job(JOB);
+        let job = self.control.job(JOB);
         let round = async move |checked: &mut BTreeMap<GroupId, Instant>| {
-            let (mut partitions, mut outcome) = (if self.placement.level() >= feature::BUCKET_NAMES { led() } else { Vec::new() }, Ok(()));
+            let (mut partitions, mut outcome) = (if self.control.level() >= feature::BUCKET_NAMES { led() } else { Vec::new() }, Ok(()));
             checked.retain(|partition, at| partitions.contains(partition) && since(*at) < CHECK_EVERY);
             partitions.retain(|partition| !checked.contains_key(partition));
             for partition in partitions {
@@ -42,13 +42,12 @@ impl Inventory {
             catalog.iter().filter(|entry| entry.name.is_none() && !entry.is_removed()).map(|entry| entry.id).collect();
         let mut after = String::new();
         while !unnamed.is_empty() {
-            let page =
-                self.placement.list_buckets(&after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), now() + REPLY_TIMEOUT).await?;
+            let page = self.control.list_buckets(&after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), now() + REPLY_TIMEOUT).await?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.name);
             for control::Bucket { id, name, owner, created_ms, .. } in page {
                 if unnamed.remove(&id) {
-                    self.placement.job(JOB).note_page();
+                    self.control.job(JOB).note_page();
                     self.walks.name_bucket(partition, id, BucketName { name, owner, created_ms }, now() + REPLY_TIMEOUT).await?;
                 }
             }

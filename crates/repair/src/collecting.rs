@@ -55,7 +55,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_sec
 
 /// The garbage collector.
 pub struct Collector {
-    pub placement: control::Client,
+    pub control: control::Client,
     pub storage: storage::Client,
     pub walks: Walks,
     /// The shortest grace period, which applies even without reads.
@@ -107,14 +107,14 @@ impl Collector {
         led_partitions: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
         recovered_groups: impl Fn() -> BTreeSet<GroupId> + Send + Sync + 'static,
     ) -> Task<()> {
-        let job = self.placement.job(JOB);
+        let job = self.control.job(JOB);
         let pace = JobPace::every((self.after / ROUNDS_PER_GRACE_PERIOD).min(ROUND_INTERVAL_MAX));
         spawn(job.repeat(pace, async move |states: &mut BTreeMap<GroupId, LedPartition>| {
             let partitions = collectable(&recovered_groups(), led_partitions());
             let mut outcome = Ok(());
             // A sample stays true under another leader, and a partition whose leaders change faster than the grace period passes needs it.
             // But below this level, a partition that was set back meanwhile may have reused its revisions without this node noticing.
-            if self.placement.level() < feature::ID_JUMPS {
+            if self.control.level() < feature::ID_JUMPS {
                 states.retain(|partition, _| partitions.contains(partition));
             }
             states.iter_mut().filter(|(partition, _)| !partitions.contains(partition)).for_each(|(_, led)| led.was_deferred = None);
@@ -149,7 +149,7 @@ impl Collector {
         }
         // Without a bound on the age of reads, any queued blob may still be in use.
         if is_deferred {
-            self.placement.job(JOB).note_skipped("a node does not report its reads to the root leader, or still compares its drives");
+            self.control.job(JOB).note_skipped("a node does not report its reads to the root leader, or still compares its drives");
             return Ok(());
         }
         led.samples.add(sample, grace);
@@ -159,7 +159,7 @@ impl Collector {
 
     async fn fetch_grace_period(&self) -> Result<GracePeriod, String> {
         let asked = now();
-        let holds = self.placement.garbage_holds(asked + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let holds = self.control.garbage_holds(asked + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         Ok(GracePeriod { holds, asked, margin: self.after })
     }
 
@@ -169,7 +169,7 @@ impl Collector {
         let mut has_more_steps = false;
         let mut lost_keys = None;
         for _ in 0..PAGES_PER_ROUND {
-            self.placement.job(JOB).note_page();
+            self.control.job(JOB).note_page();
             let page_max = runtime::shrinkable("garbage-page", PAGE_ENTRIES, 16);
             let mut entries = match self.walks.garbage(partition, led.cursor, page_max, now() + REPLY_TIMEOUT).await {
                 // A split blocks the queue only for a while, which is no failure of this job.
@@ -184,8 +184,8 @@ impl Collector {
             self.spare_old_garbage(partition, &mut entries, &mut lost_keys).await.map_err(|error| error.to_string())?;
             if !entries.is_empty() {
                 // After reading the page: this client may have learned of a recovery only through that read.
-                let verdict = fetch_trust(&self.placement, &self.walks, partition).await?;
-                let Ok(trust) = verdict.inspect_err(|distrust| self.placement.job(JOB).note_skipped(distrust)) else {
+                let verdict = fetch_trust(&self.control, &self.walks, partition).await?;
+                let Ok(trust) = verdict.inspect_err(|distrust| self.control.job(JOB).note_skipped(distrust)) else {
                     led.cursor = None;
                     return Ok(());
                 };
@@ -238,8 +238,8 @@ impl Collector {
     async fn is_lost_in_recovery(&self, id: VolumeId) -> bool {
         let root_recovery = self.walks.recoveries(&[]);
         !root_recovery.is_empty()
-            && self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await == Err(control::Error::NoSuchVolume)
-            && self.placement.are_confirmed(root_recovery, now() + REPLY_TIMEOUT).await == Ok(true)
+            && self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await == Err(control::Error::NoSuchVolume)
+            && self.control.are_confirmed(root_recovery, now() + REPLY_TIMEOUT).await == Ok(true)
     }
 
     /// Delete the blobs of `entries`, and dequeue the steps whose blobs are all gone. Returns whether one of those has a further step.
@@ -264,7 +264,7 @@ impl Collector {
                     cleared_volumes.insert(volume);
                 }
                 // The root group no longer has the volume, so every retry would fail and its entries would stay queued forever.
-                Err(_) if self.placement.is_removed(volume, now() + REPLY_TIMEOUT).await || self.is_lost_in_recovery(volume).await => {
+                Err(_) if self.control.is_removed(volume, now() + REPLY_TIMEOUT).await || self.is_lost_in_recovery(volume).await => {
                     led.pauses.remove(&volume);
                     cleared_volumes.insert(volume);
                 }
@@ -293,15 +293,15 @@ impl Collector {
     /// Delete the shards of these blobs on all slots of their volume, for good. The error says why that is not certain.
     async fn delete_shards(&self, trust: &Trust, id: VolumeId, blobs: &[BlobId]) -> Result<(), String> {
         // One page may span hundreds of volumes, and a silent drive costs a timeout in each.
-        self.placement.job(JOB).note_page();
-        let (volume, _) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        self.control.job(JOB).note_page();
+        let (volume, _) = self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         trust
             .permit(self.storage.patient().delete_everywhere(&volume, blobs, REPLY_TIMEOUT))
             .await
             .map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
         // A rebuild or move may have copied the shards, before their tombstones, to a drive that `volume` does not list. While it runs it
         // shows as `work`, and once it has finished as a new epoch. Both come from one read, so it cannot slip between two.
-        let (current, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let (current, work) = self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         if current.epoch != volume.epoch || work.is_some() {
             probe!("repair: deleted shards wait for work on their volume");
             return Err("its layout changes".to_owned());
@@ -311,16 +311,16 @@ impl Collector {
 }
 
 /// The inner error says why all garbage must stay. After a loss it may be the last readable content of its key, or a lost command may have locked it.
-pub(crate) async fn fetch_trust(placement: &control::Client, walks: &Walks, partition: GroupId) -> Result<Result<Trust, Distrust>, String> {
+pub(crate) async fn fetch_trust(control: &control::Client, walks: &Walks, partition: GroupId) -> Result<Result<Trust, Distrust>, String> {
     let mut basis = Basis::new(walks.recoveries(&[partition]));
-    let mut trust = placement.trust(Purpose::Garbage(partition), basis.clone(), now() + REPLY_TIMEOUT).await;
+    let mut trust = control.trust(Purpose::Garbage(partition), basis.clone(), now() + REPLY_TIMEOUT).await;
     if matches!(trust, Err(Distrust::Recovered))
         && let Some(&number) = basis.recoveries.get(&partition)
     {
         // Only the partition knows which writers came after its recovery.
         let last_writer = walks.last_writer_before(partition, number, now() + REPLY_TIMEOUT).await;
         basis.last_writer = last_writer.map_err(|error| error.to_string())?;
-        trust = placement.trust(Purpose::Garbage(partition), basis, now() + REPLY_TIMEOUT).await;
+        trust = control.trust(Purpose::Garbage(partition), basis, now() + REPLY_TIMEOUT).await;
     }
     match trust {
         Err(Distrust::Unknown(error)) => Err(error.to_string()),

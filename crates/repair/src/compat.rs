@@ -16,31 +16,31 @@ impl Auditor {
 
 /// [`carry_out_lifecycles_and_tiers`] with days of 24 hours, and without the report of what expired.
 pub fn carry_out_lifecycles(
-    placement: control::Client,
+    control: control::Client,
     walks: Walks,
     every: Duration,
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
 ) -> Task<()> {
-    carry_out_and_report_lifecycles(placement, walks, every, led).0
+    carry_out_and_report_lifecycles(control, walks, every, led).0
 }
 
 /// Like [`carry_out_lifecycles`], and reports what expired.
 pub fn carry_out_and_report_lifecycles(
-    placement: control::Client,
+    control: control::Client,
     walks: Walks,
     every: Duration,
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
 ) -> (Task<()>, Expiries) {
-    carry_out_lifecycles_and_tiers(placement, walks, every, protocol::lifecycle::DAY_MS, led)
+    carry_out_lifecycles_and_tiers(control, walks, every, protocol::lifecycle::DAY_MS, led)
 }
 
 /// [`walk_for_expiry`] without drives for its note. Age marks that wait for cluster time are then lost at a restart.
 pub fn carry_out_lifecycles_and_tiers(
-    placement: control::Client,
+    control: control::Client,
     walks: Walks,
     every: Duration,
     day_ms: u64,
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
 ) -> (Task<()>, Expiries) {
-    walk_for_expiry(placement, walks, every, day_ms, led, Vec::new)
+    walk_for_expiry(control, walks, every, day_ms, led, Vec::new)
 }

@@ -96,7 +96,7 @@ impl Auditor {
     /// current. Below level 10 this does nothing.
     pub fn delete_cut_uploads(self, losses: Arc<Losses>, node: NodeAccess) -> Task<()> {
         spawn(async move {
-            let job = self.placement.job("delete-cut-uploads");
+            let job = self.control.job("delete-cut-uploads");
             job.clone().keep(|| CutUploads::new(&self, &node, &losses).run(&job)).await;
         })
     }
@@ -152,7 +152,7 @@ impl<'a> CutUploads<'a> {
     }
 
     async fn run(mut self, job: &Job) {
-        while self.auditor.placement.level() < feature::DOUBTS {
+        while self.auditor.control.level() < feature::DOUBTS {
             sleep(TICK).await;
         }
         self.losses.note_counting_orphans(true);
@@ -190,7 +190,7 @@ impl<'a> CutUploads<'a> {
     /// Learns of confirmations, of the date and of other nodes' full drives, and decides whether a search is owed.
     async fn poll(&mut self, is_full: bool) {
         let mut pause = POLL_INTERVAL.min(self.auditor.after);
-        if let Ok(directory) = self.auditor.placement.directory(now() + REPLY_TIMEOUT).await {
+        if let Ok(directory) = self.auditor.control.directory(now() + REPLY_TIMEOUT).await {
             let counted = CountedOrphans::of(&directory);
             // The operator has just given up orphans that this job may not have found yet.
             if self.counted.replace(counted.clone()).is_some_and(|before| before != counted) {
@@ -216,7 +216,7 @@ impl<'a> CutUploads<'a> {
                 tracing::debug!(error, "cannot learn which writers run, and which drives are full");
             }
             // A roll call costs a request to each node. In a large cluster, keep that to one request a second.
-            let nodes = self.auditor.placement.known_map().map_or(0, |map| map.members().count());
+            let nodes = self.auditor.control.known_map().map_or(0, |map| map.members().count());
             pause = pause.max(Duration::from_secs(nodes as u64));
         }
         self.next_poll = now() + pause;
@@ -236,7 +236,7 @@ impl<'a> CutUploads<'a> {
     /// Brings the note in line with the remains, and finds the writers whose day is over.
     async fn date_remains(&mut self) {
         let Some(blobs) = self.remains.as_ref().map(Remains::blobs_by_writer) else { return };
-        let cluster_ms = self.auditor.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await.ok();
+        let cluster_ms = self.auditor.control.cluster_time_ms(now() + REPLY_TIMEOUT).await.ok();
         let own_ms = wall_ms();
         // Cluster time lags after a stop, and a date from it would shorten the day. So the date is that of the own clock, unless
         // cluster time shows that this clock is behind.
@@ -309,7 +309,7 @@ impl<'a> CutUploads<'a> {
         self.confirm_presence().await?;
         // The deletion asks again. Asking here too keeps a job that must wait from raising the same floors at each attempt.
         let auditor = self.auditor;
-        trust(&auditor.placement, Purpose::Unreferenced, &auditor.partitions(), self.losses.held_orphans())
+        trust(&auditor.control, Purpose::Unreferenced, &auditor.partitions(), self.losses.held_orphans())
             .await
             .map_err(|why| why.to_string())?;
         let Some(remains) = &mut self.remains else { return Ok(()) };
@@ -319,7 +319,7 @@ impl<'a> CutUploads<'a> {
             match auditor.delete_shards(volume, &blobs, VolumeAccess::Unfenced).await {
                 Ok(()) => remains.forget(volume, &blobs),
                 // Its slots are gone, and the blobs with them.
-                Err(_) if auditor.placement.is_removed(volume, now() + REPLY_TIMEOUT).await => remains.forget(volume, &blobs),
+                Err(_) if auditor.control.is_removed(volume, now() + REPLY_TIMEOUT).await => remains.forget(volume, &blobs),
                 Err(error) => outcome = Err(format!("volume {volume}: {error}")),
             }
         }

@@ -46,7 +46,7 @@ pub type Expiries = sync::Receiver<(BucketId, Vec<ExpiredItem>)>;
 /// Walk every `every` over the partitions that `led` says this node leads, until the task is dropped.
 /// The second result reports what expired. The days of access tiers last `day_ms`. `disks` are the drives that can take a note.
 pub fn walk_for_expiry(
-    placement: control::Client,
+    control: control::Client,
     walks: Walks,
     every: Duration,
     day_ms: u64,
@@ -54,8 +54,8 @@ pub fn walk_for_expiry(
     disks: impl Fn() -> Vec<Arc<dyn Disk>> + Send + Sync + 'static,
 ) -> (Task<()>, Expiries) {
     let (reports, expiries) = sync::channel(REPORTS_MAX);
-    let job = placement.job("lifecycles");
-    let walker = Walker { job: job.clone(), placement, walks, day_ms, reports, disks: Box::new(disks) };
+    let job = control.job("lifecycles");
+    let walker = Walker { job: job.clone(), control, walks, day_ms, reports, disks: Box::new(disks) };
     let task = runtime::task::spawn(job.repeat(JobPace::every(every), async move |waiting: &mut WaitingMarks| {
         waiting.read_note_once((walker.disks)()).await;
         let partitions = led();
@@ -67,7 +67,7 @@ pub fn walk_for_expiry(
 
 struct Walker {
     job: Job,
-    placement: control::Client,
+    control: control::Client,
     walks: Walks,
     day_ms: u64,
     reports: sync::Sender<(BucketId, Vec<ExpiredItem>)>,
@@ -92,7 +92,7 @@ impl Walker {
         }
         let (now_ms, settled) = self.read_time().await?;
         // After the time, so that an accepted time never comes without its acceptance.
-        let status = self.placement.stored_clock_status(now() + REPLY_TIMEOUT).await?;
+        let status = self.control.stored_clock_status(now() + REPLY_TIMEOUT).await?;
         let date_ms = if settled { Some(now_ms) } else { self.date_by_clocks().await.map(|date_ms| waiting.not_before_any(date_ms)) };
         waiting.add(&seen, date_ms);
         // All of them before the first walk, which may take long.
@@ -124,7 +124,7 @@ impl Walker {
                 }
                 continue;
             }
-            if self.placement.level() >= feature::UPLOAD_EXPIRY
+            if self.control.level() >= feature::UPLOAD_EXPIRY
                 && let Err(error) = self.end_overdue(partition, now_ms).await
                 && !error.awaits_split()
             {
@@ -140,7 +140,7 @@ impl Walker {
             }
             // Days that began at a lagging time would end early.
             if settled
-                && self.placement.level() >= feature::INTELLIGENT_TIERING
+                && self.control.level() >= feature::INTELLIGENT_TIERING
                 && let Err(error) = self.retier(partition).await
                 && !error.awaits_split()
             {
@@ -156,11 +156,11 @@ impl Walker {
     /// than they are. So it must advance twice, each time by less than a maximal step. The first advance may use readings from before this
     /// process or the whole cluster was suspended. The second uses newer heartbeats.
     async fn read_time(&self) -> Result<(u64, bool), control::Error> {
-        let mut before = self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?;
+        let mut before = self.control.cluster_time_ms(now() + REPLY_TIMEOUT).await?;
         let mut steps = 0;
         for _ in 0..SETTLE_TRIES {
             sleep(SETTLE_PAUSE).await;
-            let now_ms = self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?;
+            let now_ms = self.control.cluster_time_ms(now() + REPLY_TIMEOUT).await?;
             match now_ms.saturating_sub(before) {
                 0 => {}
                 step if step < control::root::time::STEP_MS_MAX => steps += 1,
@@ -185,7 +185,7 @@ impl Walker {
 
     /// The date for age marks while cluster time lags. The walk does not need it, so a failure does not end the round.
     async fn date_by_clocks(&self) -> Option<u64> {
-        let date_ms = self.placement.time_ms_max(now() + REPLY_TIMEOUT).await;
+        let date_ms = self.control.time_ms_max(now() + REPLY_TIMEOUT).await;
         date_ms.inspect_err(|error| tracing::debug!(%error, "new objects get no age in this round")).ok().flatten()
     }
 
@@ -247,12 +247,11 @@ impl Walker {
 
     /// The client for the next step. A walk may take hours, and a class may be weakened meanwhile.
     async fn for_step(&self) -> Result<Walks, Error> {
-        if self.placement.level() < feature::STORAGE_CLASSES {
+        if self.control.level() < feature::STORAGE_CLASSES {
             return Ok(self.walks.clone());
         }
-        let walks =
-            self.walks.with_transitions(self.placement.live_map(now() + REPLY_TIMEOUT).await.map_err(unavailable)?.weaker_classes());
-        Ok(if self.placement.level() < feature::UNIQUE_VERSION_IDS { walks } else { walks.with_unique_ids() })
+        let walks = self.walks.with_transitions(self.control.live_map(now() + REPLY_TIMEOUT).await.map_err(unavailable)?.weaker_classes());
+        Ok(if self.control.level() < feature::UNIQUE_VERSION_IDS { walks } else { walks.with_unique_ids() })
     }
 
     /// End the restores and uploads of a partition that are overdue.
@@ -260,7 +259,7 @@ impl Walker {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
             // Read for each page, so that an operator can stop it.
-            let upload_ms_max = self.placement.upload_expiry(now() + REPLY_TIMEOUT).await.map_err(unavailable)?.after_ms;
+            let upload_ms_max = self.control.upload_expiry(now() + REPLY_TIMEOUT).await.map_err(unavailable)?.after_ms;
             let (cutoff, begun) = (Cutoff { now_ms: now_ms.min(wall_ms()), upload_ms_max }, now());
             let page = self.walks.overdue(partition, from.clone(), cutoff, now() + REPLY_TIMEOUT).await?;
             if !page.rows.is_empty()
@@ -295,7 +294,7 @@ impl Walker {
             return Ok(rows);
         }
         // The nodes come first. In the other order, a part that is committed in between would be in neither answer.
-        let active = self.placement.uploads_with_arriving_parts(&uploads, now() + REPLY_TIMEOUT).await.map_err(unavailable)?;
+        let active = self.control.uploads_with_arriving_parts(&uploads, now() + REPLY_TIMEOUT).await.map_err(unavailable)?;
         let still_overdue = self.walks.overdue(partition, from, cutoff, now() + REPLY_TIMEOUT).await?.rows;
         rows.retain(|row| upload_in(row).is_none_or(|upload| !active.contains(&upload) && still_overdue.contains(row)));
         Ok(rows)
@@ -306,11 +305,11 @@ impl Walker {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
             // Read for each page: a walk may take hours, and meets versions that were written meanwhile.
-            let now_ms = self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await.map_err(unavailable)?;
+            let now_ms = self.control.cluster_time_ms(now() + REPLY_TIMEOUT).await.map_err(unavailable)?;
             if now_ms.saturating_sub(wall_ms()) > TIER_LAG_MS_MAX {
                 break;
             }
-            let map = self.placement.live_map(now() + REPLY_TIMEOUT).await.map_err(unavailable)?;
+            let map = self.control.live_map(now() + REPLY_TIMEOUT).await.map_err(unavailable)?;
             let (rules, begun) = (TierRules::new(TierClock::new(now_ms, self.day_ms), map.cold_tiers(), map.weaker_classes()), now());
             let page = self.walks.tiers_due(partition, from, rules.clone(), now() + REPLY_TIMEOUT).await?;
             if !page.rows.is_empty()
@@ -328,7 +327,7 @@ impl Walker {
     /// A loss may have brought back a withdrawn rule, or undone a lock or the completion of an upload.
     async fn trust(&self, partition: GroupId) -> Option<Trust> {
         let basis = Basis::new(self.walks.recoveries(&[partition]));
-        let trust = self.placement.trust(Purpose::Expiry(partition), basis, now() + REPLY_TIMEOUT).await;
+        let trust = self.control.trust(Purpose::Expiry(partition), basis, now() + REPLY_TIMEOUT).await;
         trust.inspect_err(|distrust| self.job.note_skipped(distrust)).ok()
     }
 

@@ -54,20 +54,20 @@ impl Inventory {
     /// Searches for forgotten volumes now and then while this node leads a root group that was recovered or went back.
     pub fn adopt_volumes(self, leads_root: impl Fn() -> bool + Send + Sync + 'static) -> Task<()> {
         spawn(async move {
-            let job = self.placement.job("adopt-volumes");
+            let job = self.control.job("adopt-volumes");
             job.clone().keep(|| self.adopt_now_and_then(&job, &leads_root)).await;
         })
     }
 
     async fn adopt_now_and_then(&self, job: &Job, leads_root: &(dyn Fn() -> bool + Sync)) {
-        let (mut pauses, mut maps) = (PAUSES, self.placement.map_updates());
+        let (mut pauses, mut maps) = (PAUSES, self.control.map_updates());
         loop {
             // A forgotten node that enters again brings volumes along.
             if timeout(pauses.next_pause(), maps.changed()).await.is_ok() {
                 pauses.reset();
                 sleep(pauses.next_pause()).await;
             }
-            let doubts = self.placement.last_directory().map(|directory| Doubt::unconfirmed(&directory)).unwrap_or_default();
+            let doubts = self.control.last_directory().map(|directory| Doubt::unconfirmed(&directory)).unwrap_or_default();
             if leads_root() && (self.walks.recoveries(&[]).contains_key(&ROOT) || doubts.iter().any(|doubt| doubt.group == ROOT)) {
                 job.note(self.find_forgotten_volumes().await.map(drop));
             } else {
@@ -89,14 +89,14 @@ impl Inventory {
             let found = match known.get(&id) {
                 Some(known) if known.epoch >= epoch => continue,
                 Some(known) => Some(Volume { epoch, ..known.clone() }),
-                None if self.placement.is_removed(id, now() + REPLY_TIMEOUT).await => continue,
+                None if self.control.is_removed(id, now() + REPLY_TIMEOUT).await => continue,
                 None => layout(files, &places),
             };
             if let Some(found) = found {
                 if let Some(witness) = witness.filter(|_| !known.contains_key(&id)) {
                     self.doubt_root_group(witness, id).await?;
                 }
-                self.placement.adopt_volume(found, now() + REPLY_TIMEOUT).await?;
+                self.control.adopt_volume(found, now() + REPLY_TIMEOUT).await?;
                 unsettled.adopted += 1;
                 tracing::warn!(volume = %id, %epoch, "adopted a volume or an epoch that the root group had forgotten");
             } else if witness.is_some() {
@@ -110,7 +110,7 @@ impl Inventory {
     /// True if the loss then awaits a confirmation. Fails while silent drives could change the answer.
     #[runtime::boxed]
     pub(crate) async fn weigh_unknown_volume(&self, witness: NodeId, id: VolumeId) -> Result<bool, Error> {
-        if self.placement.directory_now(now() + REPLY_TIMEOUT).await?.level() < feature::DOUBTS {
+        if self.control.directory_now(now() + REPLY_TIMEOUT).await?.level() < feature::DOUBTS {
             return Ok(false);
         }
         // This spares all drives the listing. The root leader adopts whatever can be adopted meanwhile.
@@ -131,33 +131,33 @@ impl Inventory {
 
     /// Raises the doubt for a volume that can be adopted, unless the loss awaits a confirmation already.
     async fn doubt_root_group(&self, witness: NodeId, id: VolumeId) -> Result<(), Error> {
-        let level = self.placement.directory_now(now() + REPLY_TIMEOUT).await?.level();
+        let level = self.control.directory_now(now() + REPLY_TIMEOUT).await?.level();
         // The volume is looked up last. A review may have adopted it since its files were listed, and the operator confirmed that.
         if level >= feature::DOUBTS && !self.is_root_loss_unconfirmed().await? && self.is_forgotten(id).await? {
-            self.placement.raise_doubt(Doubt::forgot_volume(witness, id), now() + REPLY_TIMEOUT).await?;
+            self.control.raise_doubt(Doubt::forgot_volume(witness, id), now() + REPLY_TIMEOUT).await?;
         }
         Ok(())
     }
 
     async fn is_root_loss_unconfirmed(&self) -> Result<bool, Error> {
-        let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
+        let directory = self.control.directory_now(now() + REPLY_TIMEOUT).await?;
         let is_doubted = Doubt::unconfirmed(&directory).iter().any(|doubt| doubt.group == ROOT);
-        Ok(is_doubted || is_unconfirmed(&self.placement, &self.walks, ROOT).await?)
+        Ok(is_doubted || is_unconfirmed(&self.control, &self.walks, ROOT).await?)
     }
 
     /// Whether the root group answers that the volume is neither known nor removed. No answer is an error, and never evidence.
     async fn is_forgotten(&self, id: VolumeId) -> Result<bool, Error> {
-        match self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
+        match self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await {
             // In this order, a removal between the two questions is seen by the second.
-            Err(Error::NoSuchVolume) => Ok(!self.placement.removed_volumes(now() + REPLY_TIMEOUT).await?.contains(id)),
+            Err(Error::NoSuchVolume) => Ok(!self.control.removed_volumes(now() + REPLY_TIMEOUT).await?.contains(id)),
             answer => answer.map(|_| false),
         }
     }
 
     /// Lists the slot files of all drives, or `only` those of one volume.
     pub(crate) async fn fetch_census(&self, only: Option<VolumeId>) -> Result<SlotCensus, Error> {
-        let map = self.placement.map(now() + REPLY_TIMEOUT).await?;
-        let lost = self.placement.lost_drives(now() + REPLY_TIMEOUT).await?;
+        let map = self.control.map(now() + REPLY_TIMEOUT).await?;
+        let lost = self.control.lost_drives(now() + REPLY_TIMEOUT).await?;
         let mut census = SlotCensus::default();
         let SlotCensus { files, places, silent } = &mut census;
         for node in &map.nodes {

@@ -58,7 +58,7 @@ impl GarbageCount {
     /// counted beyond its first pages only until it has shown `enough_bytes`. The garbage that waits for `check` is left out.
     #[runtime::boxed]
     pub async fn fetch(
-        placement: &control::Client,
+        control: &control::Client,
         walks: &Walks,
         founding: &[GroupId],
         check: &RecordCheck,
@@ -67,14 +67,14 @@ impl GarbageCount {
     ) -> GarbageCount {
         let partitions = Partitions::new(walks, founding);
         // A silent root leader must leave the partitions most of the time.
-        let holds = placement.garbage_holds(now() + deadline.saturating_duration_since(now()) / 4).await.ok();
+        let holds = control.garbage_holds(now() + deadline.saturating_duration_since(now()) / 4).await.ok();
         let mut count = GarbageCount { long_read_bytes: holds.is_some().then_some(0), ..GarbageCount::default() };
         let reads = &holds.unwrap_or_default().reads;
         let mut queues = Vec::new();
         // Beside the listing, so that a silent partition does not use up the time for this question.
         let (outcomes, verdict) = futures::join!(
             partitions.cover(|visit| QueueCount::fetch(check.last_waiting(visit.partition), visit, reads, enough_bytes, deadline)),
-            placement.trust(Purpose::Unreferenced, Basis::default(), deadline)
+            control.trust(Purpose::Unreferenced, Basis::default(), deadline)
         );
         for outcome in outcomes {
             match outcome.result {
@@ -87,14 +87,14 @@ impl GarbageCount {
         count.is_loss_unconfirmed = verdict.is_err() && !count.is_deferred;
         let recoveries = partitions.recoveries();
         if !recoveries.is_empty() {
-            count.is_loss_unconfirmed |= placement.are_confirmed(recoveries, deadline).await == Ok(false);
+            count.is_loss_unconfirmed |= control.are_confirmed(recoveries, deadline).await == Ok(false);
         }
         let asks_trust = count.is_loss_unconfirmed && !count.is_deferred;
         let trusts = queues.iter().map(|(partition, queue)| async move {
             if !asks_trust || queue.bytes_by_writer.is_empty() {
                 return None;
             }
-            timeout_at(deadline, fetch_trust(placement, walks, *partition)).await.ok()?.ok()
+            timeout_at(deadline, fetch_trust(control, walks, *partition)).await.ok()?.ok()
         });
         let trusts = join_all(trusts).await;
         for ((_, queue), trust) in queues.iter().zip(trusts) {

@@ -13,7 +13,7 @@ pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Takes stock of a whole cluster; cheap to clone.
 #[derive(Clone)]
 pub struct Inventory {
-    pub placement: control::Client,
+    pub control: control::Client,
     pub storage: storage::Client,
     pub walks: Walks,
     /// The founding partitions of the cluster.
@@ -45,7 +45,7 @@ impl Inventory {
     pub(crate) async fn fetch_volumes(&self) -> Result<BTreeMap<VolumeId, Volume>, control::Error> {
         let mut all = BTreeMap::new();
         loop {
-            let page = self.placement.volumes(all.keys().next_back().copied().unwrap_or(VolumeId(0)), now() + REPLY_TIMEOUT).await?;
+            let page = self.control.volumes(all.keys().next_back().copied().unwrap_or(VolumeId(0)), now() + REPLY_TIMEOUT).await?;
             if page.is_empty() {
                 return Ok(all);
             }

@@ -38,13 +38,13 @@ pub struct LossSurvey {
 impl LossSurvey {
     /// `lineages` are the founding partitions of the cluster.
     #[runtime::boxed]
-    pub async fn fetch(placement: &control::Client, walks: &Walks, lineages: &[GroupId], deadline: Instant) -> LossSurvey {
+    pub async fn fetch(control: &control::Client, walks: &Walks, lineages: &[GroupId], deadline: Instant) -> LossSurvey {
         let (mut survey, mut names) = (LossSurvey::default(), BucketNames::default());
-        let cause = match fetch_cause(placement, walks, deadline).await {
+        let cause = match fetch_cause(control, walks, deadline).await {
             Ok(cause) => cause,
             Err(error) => return LossSurvey { unanswered: vec![(ROOT, error.to_string())], ..survey },
         };
-        let has_short_rows = uses_short_rows(placement);
+        let has_short_rows = uses_short_rows(control);
         let ask = |visit: Visit| async move {
             let page = visit.walks.losses(visit.partition, Vec::new(), names_max(), deadline).await?;
             // In this order, a search that has ended has written its short rows.
@@ -59,14 +59,14 @@ impl LossSurvey {
                 Ok((page, short)) => {
                     let mut some = Vec::new();
                     for (entry, _) in short.entries {
-                        let bucket = names.fetch(placement, entry.bucket, deadline).await;
+                        let bucket = names.fetch(control, entry.bucket, deadline).await;
                         some.push(LostObject { bucket, key: entry.key, drives: BTreeSet::new() });
                     }
                     let objects = short.rows.saturating_sub(short.outdated.len() as u64);
                     survey.short.extend((objects > 0).then_some(PartitionLosses { partition: outcome.partition, objects, some }));
                     survey.overflowed.extend(page.has_overflowed.then_some(outcome.partition));
                     survey.owing.extend(page.owes_search(cause).then_some(outcome.partition));
-                    survey.lost.extend(names.describe(placement, outcome.partition, &page, deadline).await);
+                    survey.lost.extend(names.describe(control, outcome.partition, &page, deadline).await);
                 }
                 Err(error) => survey.unanswered.push((outcome.partition, error.to_string())),
             }
@@ -77,7 +77,7 @@ impl LossSurvey {
     /// Leaves in `lost` only what no operator has acknowledged in `directory`. A partition whose rows have overflowed or cannot all be read
     /// keeps its count, so its alarm stays.
     #[runtime::boxed]
-    pub async fn set_acknowledged_apart(&mut self, placement: &control::Client, walks: &Walks, directory: &Directory, deadline: Instant) {
+    pub async fn set_acknowledged_apart(&mut self, control: &control::Client, walks: &Walks, directory: &Directory, deadline: Instant) {
         if self.lost.is_empty() || directory.all::<AcknowledgedLoss>().is_empty() {
             return;
         }
@@ -89,7 +89,7 @@ impl LossSurvey {
             losses.objects = new.len() as u64;
             losses.some.clear();
             for RecordedLoss { bucket, key, drives, .. } in new.into_iter().take(names_max() as usize) {
-                losses.some.push(LostObject { bucket: names.fetch(placement, bucket, deadline).await, key, drives });
+                losses.some.push(LostObject { bucket: names.fetch(control, bucket, deadline).await, key, drives });
             }
         }
         self.lost.retain(|losses| losses.objects > 0);
@@ -123,8 +123,8 @@ fn is_acknowledged(directory: &Directory, row: &[u8]) -> bool {
 }
 
 /// The version in `row` can be read again. If it is lost once more, that must raise an alarm.
-pub(crate) async fn forget_acknowledgement(placement: &control::Client, row: &[u8], deadline: Instant) -> Result<(), control::Error> {
-    if !is_acknowledged(&*placement.directory_now(deadline).await?, row) {
+pub(crate) async fn forget_acknowledgement(control: &control::Client, row: &[u8], deadline: Instant) -> Result<(), control::Error> {
+    if !is_acknowledged(&*control.directory_now(deadline).await?, row) {
         return Ok(());
     }
     let forget = |directory: &Directory, edit: &mut control::Edit| {
@@ -137,22 +137,22 @@ pub(crate) async fn forget_acknowledgement(placement: &control::Client, row: &[u
         }
         Ok(())
     };
-    placement.edit(deadline, forget).await
+    control.edit(deadline, forget).await
 }
 
 /// Whether the partitions record the losses. Otherwise only the nodes' memories do.
-pub(crate) fn uses_rows(placement: &control::Client) -> bool {
-    placement.level() >= feature::LOSS_ROWS
+pub(crate) fn uses_rows(control: &control::Client) -> bool {
+    control.level() >= feature::LOSS_ROWS
 }
 
 /// Whether the partitions also record short blobs, and what explains their losses.
-pub(crate) fn uses_short_rows(placement: &control::Client) -> bool {
-    placement.level() >= feature::SHORT_ROWS
+pub(crate) fn uses_short_rows(control: &control::Client) -> bool {
+    control.level() >= feature::SHORT_ROWS
 }
 
 /// A number that changes whenever a drive is declared lost or the root group is recovered. A counter would go back with a restore.
-pub(crate) async fn fetch_cause(placement: &control::Client, walks: &Walks, deadline: Instant) -> Result<u64, control::Error> {
-    let lost = placement.lost_drives(deadline).await?;
+pub(crate) async fn fetch_cause(control: &control::Client, walks: &Walks, deadline: Instant) -> Result<u64, control::Error> {
+    let lost = control.lost_drives(deadline).await?;
     Ok(cause(walks.recoveries(&[]).remove(&ROOT).unwrap_or(0), &lost))
 }
 
@@ -192,10 +192,10 @@ pub(crate) struct BucketNames(BTreeMap<BucketId, String>);
 
 impl BucketNames {
     /// Its number if it has no name any more.
-    pub async fn fetch(&mut self, placement: &control::Client, id: BucketId, deadline: Instant) -> String {
+    pub async fn fetch(&mut self, control: &control::Client, id: BucketId, deadline: Instant) -> String {
         let mut after = String::new();
         while !self.0.contains_key(&id)
-            && let Ok(page) = placement.list_buckets(&after, BUCKETS, deadline).await
+            && let Ok(page) = control.list_buckets(&after, BUCKETS, deadline).await
             && let Some(last) = page.last()
         {
             after.clone_from(&last.name);
@@ -207,14 +207,14 @@ impl BucketNames {
     /// `None` if the partition has recorded no loss.
     pub async fn describe(
         &mut self,
-        placement: &control::Client,
+        control: &control::Client,
         partition: GroupId,
         page: &LossPage,
         deadline: Instant,
     ) -> Option<PartitionLosses> {
         let mut some = Vec::new();
         for RecordedLoss { bucket, key, drives, .. } in &page.entries {
-            some.push(LostObject { bucket: self.fetch(placement, *bucket, deadline).await, key: key.clone(), drives: drives.clone() });
+            some.push(LostObject { bucket: self.fetch(control, *bucket, deadline).await, key: key.clone(), drives: drives.clone() });
         }
         (page.objects > 0).then_some(PartitionLosses { partition, objects: page.objects, some })
     }

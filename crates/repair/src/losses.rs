@@ -182,11 +182,11 @@ impl Losses {
 
     /// As [`Losses::seek`], for a loss that may be a sign of restored drives. Garbage may then be all that is left of some keys, so
     /// deletions wait until the searches have ended and raised their doubts.
-    pub(crate) fn suspect(&self, placement: &control::Client) {
+    pub(crate) fn suspect(&self, control: &control::Client) {
         let mut state = self.state();
         state.sought += 1;
-        if placement.level() >= feature::SHORT_ROWS {
-            state.suspicion.get_or_insert_with(|| (now(), placement.defer_deletions()));
+        if control.level() >= feature::SHORT_ROWS {
+            state.suspicion.get_or_insert_with(|| (now(), control.defer_deletions()));
         }
     }
 
@@ -205,8 +205,8 @@ impl Losses {
     }
 
     /// A lost blob is absent from damaged slots. Only their rebuild shows whether rot took it, so deletions wait for a while.
-    pub(crate) fn await_verdict(&self, placement: &control::Client) {
-        self.state().awaited_verdict.get_or_insert_with(|| (now(), placement.defer_deletions())).0 = now();
+    pub(crate) fn await_verdict(&self, control: &control::Client) {
+        self.state().awaited_verdict.get_or_insert_with(|| (now(), control.defer_deletions())).0 = now();
     }
 
     /// The look lasts until the result is dropped.

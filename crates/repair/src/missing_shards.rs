@@ -38,7 +38,7 @@ impl Inventory {
 
     /// A drive that fails joins `silent`, and is not asked again.
     async fn fetch_short(&self, id: VolumeId, blobs: &[BlobId], silent: &mut BTreeSet<DriveId>) -> Result<Vec<BlobId>, Failure> {
-        let volume = match self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
+        let volume = match self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await {
             Err(control::Error::NoSuchVolume) => return Ok(Vec::new()),
             answer => answer?.0,
         };

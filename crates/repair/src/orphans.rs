@@ -68,7 +68,7 @@ impl Inventory {
         let volumes = self.fetch_volumes().await?;
         let mut list = OrphanList { volumes, silent: silent.into_iter().collect(), ..OrphanList::default() };
         for (id, files) in files.into_iter().filter(|(_, files)| files.iter().any(|(_, file)| file.shards > 0)) {
-            if !list.volumes.contains_key(&id) && !self.placement.is_removed(id, now() + REPLY_TIMEOUT).await {
+            if !list.volumes.contains_key(&id) && !self.control.is_removed(id, now() + REPLY_TIMEOUT).await {
                 match layout(files.clone(), &places) {
                     Some(found) => _ = list.volumes.insert(id, found),
                     None => list.incomplete.push(id),
@@ -110,7 +110,7 @@ impl Inventory {
     pub async fn add_former_contents(&self, list: &mut OrphanList, homes: &BTreeSet<Home>) -> Result<BTreeSet<BlobId>, metadata::Error> {
         // By id, because both parts of a split may list an entry.
         let mut queued = BTreeMap::new();
-        if !homes.is_empty() && uses_short_rows(&self.placement) {
+        if !homes.is_empty() && uses_short_rows(&self.control) {
             self.walk_garbage(|page| {
                 queued.extend(page.into_iter().filter(|(home, _)| homes.contains(home)).map(|(home, blob)| (blob.blob, (home, blob))));
                 true

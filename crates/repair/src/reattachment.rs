@@ -56,7 +56,7 @@ impl Inventory {
     /// adopts forgotten volumes. After an error, nothing may be confirmed.
     #[runtime::boxed]
     pub async fn reattach(&self, apply: bool) -> Result<Reattachment, Failure> {
-        let lost = self.placement.lost_drives(now() + REPLY_TIMEOUT).await?;
+        let lost = self.control.lost_drives(now() + REPLY_TIMEOUT).await?;
         let mut search = CopySearch { inventory: self, apply, sought: BTreeMap::new(), lost, result: Reattachment::default() };
         let mut cover = self.partitions().cover_in_turn();
         while let Some(visit) = cover.next_visit()? {
@@ -91,7 +91,7 @@ impl CopySearch<'_> {
                 all.extend(blobs.iter().copied().zip(self.fetch_gaps(volume, blobs).await?));
             }
         }
-        let is_held = is_unconfirmed(&self.inventory.placement, &self.inventory.walks, partition).await?;
+        let is_held = is_unconfirmed(&self.inventory.control, &self.inventory.walks, partition).await?;
         for (entry, class) in page.entries {
             for (blob, gaps) in entry.blobs.iter().map(|blob| (*blob, all[&blob.blob])) {
                 if gaps == UNREADABLE || (gaps > 0 && is_held) {
@@ -105,7 +105,7 @@ impl CopySearch<'_> {
 
     /// The gaps of each blob. A drive that was declared lost is one, unless it answers.
     async fn fetch_gaps(&mut self, id: VolumeId, blobs: &[BlobId]) -> Result<Vec<usize>, Failure> {
-        let volume = match self.inventory.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
+        let volume = match self.inventory.control.volume_and_work(id, now() + REPLY_TIMEOUT).await {
             Err(control::Error::NoSuchVolume) => return Ok(vec![UNREADABLE; blobs.len()]),
             answer => answer?.0,
         };

@@ -26,8 +26,8 @@ pub(crate) fn by_home(walks: &Walks, blobs: impl Iterator<Item = (BlobId, Home)>
 }
 
 /// Fails unless `lineages` are all that the cluster was founded with. Blobs that another one references would pass for garbage.
-pub(crate) async fn check_founding(placement: &control::Client, lineages: &[GroupId], deadline: Instant) -> Result<(), String> {
-    if placement.founding(deadline).await.map_err(|error| error.to_string())?.partitions != lineages {
+pub(crate) async fn check_founding(control: &control::Client, lineages: &[GroupId], deadline: Instant) -> Result<(), String> {
+    if control.founding(deadline).await.map_err(|error| error.to_string())?.partitions != lineages {
         return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
     }
     Ok(())
@@ -36,7 +36,7 @@ pub(crate) async fn check_founding(placement: &control::Client, lineages: &[Grou
 /// [`control::Client::trust`] for a decision that rests on the answers of all `partitions`, on a node whose audit keeps `held_orphans`.
 /// Call it after those answers: only they reveal a group recovery.
 pub(crate) async fn trust(
-    placement: &control::Client,
+    control: &control::Client,
     purpose: Purpose,
     partitions: &Partitions,
     held_orphans: u64,
@@ -44,16 +44,16 @@ pub(crate) async fn trust(
     let mut basis = Basis::new(partitions.recoveries());
     basis.has_gone_back = partitions.has_gone_back();
     basis.has_many_orphans = held_orphans > 0;
-    placement.trust(purpose, basis, now() + REPLY_TIMEOUT).await
+    control.trust(purpose, basis, now() + REPLY_TIMEOUT).await
 }
 
 /// Fails unless a blob that `partitions` do not reference can be taken for garbage. That permits no deletion yet.
-pub(crate) async fn check_trusted(placement: &control::Client, partitions: &Partitions) -> Result<(), String> {
-    trust(placement, Purpose::References, partitions, 0).await.map(drop).map_err(|why| why.to_string())
+pub(crate) async fn check_trusted(control: &control::Client, partitions: &Partitions) -> Result<(), String> {
+    trust(control, Purpose::References, partitions, 0).await.map(drop).map_err(|why| why.to_string())
 }
 
 /// Whether `partition` was recovered, as far as its answers have shown, and no operator has confirmed that.
-pub(crate) async fn is_unconfirmed(placement: &control::Client, walks: &Walks, partition: GroupId) -> Result<bool, control::Error> {
+pub(crate) async fn is_unconfirmed(control: &control::Client, walks: &Walks, partition: GroupId) -> Result<bool, control::Error> {
     let Some(number) = walks.recoveries(&[partition]).remove(&partition) else { return Ok(false) };
-    Ok(!placement.are_confirmed([(partition, number)].into(), now() + REPLY_TIMEOUT).await?)
+    Ok(!control.are_confirmed([(partition, number)].into(), now() + REPLY_TIMEOUT).await?)
 }

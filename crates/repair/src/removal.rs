@@ -31,17 +31,17 @@ const SLOT_WAIT: Duration = Duration::from_secs(2);
 impl Inventory {
     /// Removes the retired volumes that are empty while this node leads the root group, until the task is dropped.
     pub fn remove_volumes(self, losses: Arc<Losses>, leads_root: impl Fn() -> bool + Send + Sync + 'static) -> Task<()> {
-        let (job, pace) = (self.placement.job(JOB), JobPace::every(PAUSE_MIN).at_once().resting(REST));
+        let (job, pace) = (self.control.job(JOB), JobPace::every(PAUSE_MIN).at_once().resting(REST));
         spawn(job.repeat(pace, async move |(): &mut ()| if leads_root() { self.remove_empty(&losses).await } else { Ok(()) }))
     }
 
     async fn remove_empty(&self, losses: &Losses) -> Result<(), Failure> {
-        let job = self.placement.job(JOB);
+        let job = self.control.job(JOB);
         let mut empty: BTreeMap<VolumeId, Epoch> = BTreeMap::new();
-        for id in self.placement.relocation(now() + REPLY_TIMEOUT).await?.retired() {
+        for id in self.control.relocation(now() + REPLY_TIMEOUT).await?.retired() {
             job.note_page();
             // Its retirement may have ended since. Fencing an open volume at its own epoch would stop its writers.
-            let (volume, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await?;
+            let (volume, work) = self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await?;
             if volume.state == protocol::VolumeState::Sealed && work.is_none() && self.fence_and_find_empty(&volume).await {
                 empty.insert(id, volume.epoch);
             }
@@ -54,14 +54,14 @@ impl Inventory {
         for (id, epoch) in empty {
             job.note_page();
             probe::waypoint("repair-volume-unreferenced").await;
-            let trust = match trust(&self.placement, Purpose::Unreferenced, &self.partitions(), losses.held_orphans()).await {
+            let trust = match trust(&self.control, Purpose::Unreferenced, &self.partitions(), losses.held_orphans()).await {
                 Err(distrust @ Distrust::Deferred) => {
                     job.note_skipped(distrust);
                     return Ok(());
                 }
                 trust => trust?,
             };
-            match trust.permit(self.placement.remove_volume(id, epoch, now() + REPLY_TIMEOUT)).await {
+            match trust.permit(self.control.remove_volume(id, epoch, now() + REPLY_TIMEOUT)).await {
                 Ok(()) => {
                     probe!("repair: an empty volume was removed");
                     tracing::info!(volume = %id, "removed an empty volume");

@@ -68,7 +68,7 @@ impl Inventory {
     /// Searches for forgotten volumes, and compares the lists of all slots with all partitions. Fails if a group does not answer.
     #[runtime::boxed]
     pub async fn review_losses(&self) -> Result<LossReview, Failure> {
-        let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
+        let directory = self.control.directory_now(now() + REPLY_TIMEOUT).await?;
         let mut losses = LossReview { doubts: Doubt::unconfirmed(&directory), ..LossReview::default() };
         let mut visited = BTreeSet::new();
         let (mut cover, mut lifecycles) = (self.partitions().cover_in_turn(), Vec::new());
@@ -84,16 +84,16 @@ impl Inventory {
         }
         let mut lost_keys = BTreeSet::new();
         // Below that level nothing can salvage former contents.
-        for partition in visited.iter().filter(|_| uses_short_rows(&self.placement)) {
+        for partition in visited.iter().filter(|_| uses_short_rows(&self.control)) {
             self.add_lost_keys(*partition, &mut lost_keys).await?;
         }
         // After an answer of each group, and before the counts: a later recovery is not covered by them.
-        let confirmed = self.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
+        let confirmed = self.control.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
         let unconfirmed = confirmed.unconfirmed(self.partitions().recoveries());
         let unsettled = self.find_forgotten_volumes().await?;
         if unsettled.adopted > 0 {
             // The search may have raised a doubt. This review covers it, because all counts are still to come.
-            let present = Doubt::unconfirmed(&*self.placement.directory_now(now() + REPLY_TIMEOUT).await?);
+            let present = Doubt::unconfirmed(&*self.control.directory_now(now() + REPLY_TIMEOUT).await?);
             losses.doubts.retain(|doubt| doubt.group != protocol::ROOT);
             losses.doubts.extend(present.into_iter().filter(|doubt| doubt.group == protocol::ROOT));
         }
@@ -114,7 +114,7 @@ impl Inventory {
             losses.former_contents += self.count_garbage(partition, &lost_keys, &mut review).await?;
         }
         let (lost, mut silent) =
-            (self.placement.lost_drives(now() + REPLY_TIMEOUT).await?, BTreeSet::from_iter(review.silent_drives.clone()));
+            (self.control.lost_drives(now() + REPLY_TIMEOUT).await?, BTreeSet::from_iter(review.silent_drives.clone()));
         for volume in self.fetch_volumes().await?.values() {
             let before = review.orphans;
             self.count_orphans(volume, &mut silent, &mut review, &mut losses.orphans).await?;

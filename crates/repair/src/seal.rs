@@ -42,16 +42,16 @@ pub enum Error {
 /// can be reached until `deadline` makes the fence durable and gives its list.
 #[runtime::boxed]
 pub async fn seal(
-    placement: &control::Client,
+    control: &control::Client,
     storage: &storage::Client,
     volume: VolumeId,
     deadline: Instant,
 ) -> Result<SealedVolume, Error> {
     let refused = |error| Error::Placement { volume, error };
-    let mut known = placement.refresh_volume(volume, deadline).await.map_err(refused)?;
+    let mut known = control.refresh_volume(volume, deadline).await.map_err(refused)?;
     while known.state != VolumeState::Sealed {
         // Another caller may raise the epoch in between. The command returns the volume as it is then.
-        known = placement.seal_volume(volume, known.epoch, deadline).await.map_err(refused)?;
+        known = control.seal_volume(volume, known.epoch, deadline).await.map_err(refused)?;
     }
     let lists = join_all(known.slots.iter().zip(0..).map(|(place, slot)| {
         let at = SlotAddress { volume, generation: known.generation, slot: SlotIndex(slot) };

@@ -71,7 +71,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Fills slots on the drives of a node.
 pub struct SlotRepairer {
     node: NodeId,
-    placement: control::Client,
+    control: control::Client,
     storage: storage::Client,
     server: Arc<storage::Server>,
     walks: Walks,
@@ -107,7 +107,7 @@ pub struct SlotRepairer {
 impl SlotRepairer {
     pub fn new(
         node: NodeId,
-        placement: control::Client,
+        control: control::Client,
         storage: storage::Client,
         server: Arc<storage::Server>,
         walks: Walks,
@@ -116,7 +116,7 @@ impl SlotRepairer {
     ) -> Arc<SlotRepairer> {
         Arc::new(SlotRepairer {
             node,
-            placement,
+            control,
             storage,
             server,
             walks,
@@ -148,14 +148,14 @@ impl SlotRepairer {
     /// Carry out work, and compare slots on `schedule`, until the task is dropped.
     pub fn run(self: &Arc<SlotRepairer>, schedule: ComparisonSchedule) -> Task<()> {
         // Before the first request for work, which tells the other nodes whether they may delete.
-        let deferral = self.placement.defer_deletions();
+        let deferral = self.control.defer_deletions();
         let repairer = self.clone();
         spawn(async move {
             // Separate from polling, because a failing drive may be slow to answer.
             let _looking = spawn(repairer.clone().look_for_damage());
             let rechecker = repairer.clone();
-            let _rechecking = spawn(repairer.placement.job("find-damage").keep(move || rechecker.clone().recheck_beyond_repair()));
-            let _comparing = repairer.placement.job("compare-slots").spawn_vital(repairer.clone().compare_slots(schedule, deferral));
+            let _rechecking = spawn(repairer.control.job("find-damage").keep(move || rechecker.clone().recheck_beyond_repair()));
+            let _comparing = repairer.control.job("compare-slots").spawn_vital(repairer.clone().compare_slots(schedule, deferral));
             let _telling = spawn(repairer.clone().tell_room());
             let _waste = spawn(repairer.clone().tell_waste());
             let _removed = spawn(repairer.clone().delete_removed_slots());
@@ -166,17 +166,17 @@ impl SlotRepairer {
     }
 
     async fn ask_for_work(self: Arc<SlotRepairer>) {
-        let job = self.placement.job("rebuild-slots");
+        let job = self.control.job("rebuild-slots");
         let parts = job.clone();
         let waker = self.clone();
         let round = async move |under_way: &mut BTreeMap<u64, Task<()>>| {
             // A copy of the node would fill a slot on its own drives, and the layout would then name the original's.
-            let damaged = if self.placement.stands_aside() { Vec::new() } else { self.damaged() };
+            let damaged = if self.control.stands_aside() { Vec::new() } else { self.damaged() };
             let report = (self.reading)();
-            let asking = self.placement.works(self.node, &damaged, report.reads.oldest(), now() + ANSWER_WAIT);
+            let asking = self.control.works(self.node, &damaged, report.reads.oldest(), now() + ANSWER_WAIT);
             let (works, ()) = join(asking, self.tell_reads(report)).await;
             let mut works = works?;
-            works.retain(|_| !self.placement.stands_aside());
+            works.retain(|_| !self.control.stands_aside());
             under_way.retain(|attempt, task| !task.is_finished() && works.iter().any(|work| work.attempt == *attempt));
             self.progress().note_works(&Vec::from_iter(works.iter().map(|work| work.volume)), self.filled_bytes(), now());
             // The leader lists the most urgent works first. Those that the memory does not admit wait here and not in a queue of
@@ -195,7 +195,7 @@ impl SlotRepairer {
     /// A failure only delays collection: without a recent report, the oldest read holds all garbage.
     async fn tell_reads(&self, report: ReadReport) {
         if report.is_worth_sending()
-            && let Err(error) = self.placement.tell_reads(report, now() + ANSWER_WAIT).await
+            && let Err(error) = self.control.tell_reads(report, now() + ANSWER_WAIT).await
         {
             tracing::debug!(%error, "the keys of the long reads could not be reported");
         }
@@ -217,7 +217,7 @@ impl SlotRepairer {
 
     /// Keep the list of damaged slots current.
     async fn look_for_damage(self: Arc<SlotRepairer>) {
-        let job = self.placement.job("find-damage");
+        let job = self.control.job("find-damage");
         let round = async move |(): &mut ()| {
             let damaged = self.server.damaged_slots(DAMAGED_MAX).await;
             let damaged = damaged.into_iter().map(|(drive, at)| (drive, at.volume, at.slot)).collect();
@@ -229,7 +229,7 @@ impl SlotRepairer {
 
     /// Report slots with room. Open volumes are included, so that the leader already knows when they get sealed.
     async fn tell_room(self: Arc<SlotRepairer>) {
-        let job = self.placement.job("report-room");
+        let job = self.control.job("report-room");
         let round = async move |(): &mut ()| {
             let mut told = Vec::new();
             for (id, drive) in self.server.open_drives() {
@@ -238,7 +238,7 @@ impl SlotRepairer {
                 let slots = slots.into_iter().map(|(at, scheme, used_bytes)| RoomySlot { at, scheme, used_bytes }).collect();
                 told.push(DriveRoom { drive: id, slots });
             }
-            Ok(self.placement.tell_room(told, now() + ANSWER_WAIT).await?)
+            Ok(self.control.tell_room(told, now() + ANSWER_WAIT).await?)
         };
         job.repeat(JobPace::every(TELL_EVERY).at_once(), round).await;
     }
@@ -260,8 +260,8 @@ impl SlotRepairer {
 
     /// An inventory with this repairer's clients.
     pub fn inventory(&self) -> crate::inventory::Inventory {
-        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
-        crate::inventory::Inventory { placement, storage, walks, partitions: self.partitions.clone() }
+        let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
+        crate::inventory::Inventory { control, storage, walks, partitions: self.partitions.clone() }
     }
 
     /// Bytes of shards that were filled in since the start.
@@ -291,7 +291,7 @@ impl SlotRepairer {
     /// Fails unless the root group has confirmed `partitions`, now or before.
     async fn check_partitions(&self) -> Result<(), String> {
         if !self.knows_partitions.load(Ordering::Relaxed) {
-            crate::references::check_founding(&self.placement, &self.partitions, now() + ANSWER_WAIT).await?;
+            crate::references::check_founding(&self.control, &self.partitions, now() + ANSWER_WAIT).await?;
             self.knows_partitions.store(true, Ordering::Relaxed);
         }
         Ok(())
@@ -319,10 +319,10 @@ impl SlotRepairer {
         loop {
             let until = now() + ANSWER_WAIT;
             let told = match &outcome {
-                Ok(()) if self.placement.stands_aside() => return,
-                Ok(()) => self.placement.filled(&work, until).await,
+                Ok(()) if self.control.stands_aside() => return,
+                Ok(()) => self.control.filled(&work, until).await,
                 Err(FillError::Over) => return,
-                Err(FillError::Stuck(refusal)) => self.placement.not_filled(&work, refusal.clone(), until).await,
+                Err(FillError::Stuck(refusal)) => self.control.not_filled(&work, refusal.clone(), until).await,
             };
             match told {
                 Ok(()) if outcome.is_ok() => return self.slot_accepted.notify_one(),

@@ -16,12 +16,12 @@ const WAIT: Duration = Duration::from_secs(10);
 const REST: u32 = 4;
 
 /// Seed the usage rows of the partitions that `led` names, from level 5 on, and their weight rows from level 8 on. Never ends.
-pub async fn seed_usage(placement: control::Client, walks: Walks, led: impl Fn() -> Vec<GroupId>) {
-    let job = placement.job("count-old-usage");
+pub async fn seed_usage(control: control::Client, walks: Walks, led: impl Fn() -> Vec<GroupId>) {
+    let job = control.job("count-old-usage");
     let pages = job.clone();
     let round = async move |done: &mut BTreeSet<(GroupId, bool)>| {
-        let (partitions, mut outcome) = (if placement.level() >= feature::QUOTAS { led() } else { Vec::new() }, Ok(()));
-        let weighs = placement.level() >= feature::METADATA_QUOTAS;
+        let (partitions, mut outcome) = (if control.level() >= feature::QUOTAS { led() } else { Vec::new() }, Ok(()));
+        let weighs = control.level() >= feature::METADATA_QUOTAS;
         // A group recovery may take a partition back.
         done.retain(|(partition, _)| partitions.contains(partition));
         for partition in partitions {

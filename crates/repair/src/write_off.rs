@@ -29,7 +29,7 @@ pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 impl Inventory {
     /// Looks for volumes beyond repair while this node leads the root group, until the task is dropped. Has `losses` seek their objects.
     pub fn write_off_volumes(self, losses: Arc<Losses>, leads_root: impl Fn() -> bool + Send + Sync + 'static) -> Task<()> {
-        let job = self.placement.job(JOB);
+        let job = self.control.job(JOB);
         spawn(
             job.repeat(
                 JobPace::every(PAUSE),
@@ -48,10 +48,10 @@ impl Inventory {
         if !sought.is_subset(&before) {
             losses.seek();
         }
-        self.retain_unreferenced(&mut volumes, losses, &self.placement.job(JOB)).await?;
+        self.retain_unreferenced(&mut volumes, losses, &self.control.job(JOB)).await?;
         for volume in volumes.values() {
             runtime::probe::waypoint("repair-volume-unreferenced").await;
-            self.placement.write_off(volume, now() + REPLY_TIMEOUT).await?;
+            self.control.write_off(volume, now() + REPLY_TIMEOUT).await?;
         }
         Ok(())
     }
@@ -63,7 +63,7 @@ impl Inventory {
         losses: &Losses,
         job: &Job,
     ) -> Result<(), Failure> {
-        let partitions = Partitions::new(&self.walks, &self.placement.founding(now() + REPLY_TIMEOUT).await?.partitions);
+        let partitions = Partitions::new(&self.walks, &self.control.founding(now() + REPLY_TIMEOUT).await?.partitions);
         // Twice, because an upload that completes during a walk moves behind its cursor.
         for mut cover in [partitions.cover_in_turn(), partitions.cover_in_turn()] {
             while !volumes.is_empty()
@@ -83,7 +83,7 @@ impl Inventory {
                 }
             }
         }
-        trust(&self.placement, Purpose::References, &partitions, losses.held_orphans()).await?;
+        trust(&self.control, Purpose::References, &partitions, losses.held_orphans()).await?;
         Ok(())
     }
 
@@ -99,17 +99,17 @@ impl Inventory {
 
     async fn beyond_repair(&self) -> Result<BTreeMap<VolumeId, Volume>, control::Error> {
         let (mut lost, mut found) = (BTreeSet::new(), BTreeMap::new());
-        for drive in self.placement.lost_drives(now() + REPLY_TIMEOUT).await? {
-            if self.placement.left_on(drive, now() + REPLY_TIMEOUT).await? != Some(0) {
+        for drive in self.control.lost_drives(now() + REPLY_TIMEOUT).await? {
+            if self.control.left_on(drive, now() + REPLY_TIMEOUT).await? != Some(0) {
                 lost.insert(drive);
             }
         }
         // Drives that were set back lack the files of later volumes, whose rebuilds then wait. So does the rebuild of a damaged file whose
         // volume was given up before its other files were made.
-        for (id, why) in self.placement.waits(now() + REPLY_TIMEOUT).await.unwrap_or_default() {
+        for (id, why) in self.control.waits(now() + REPLY_TIMEOUT).await.unwrap_or_default() {
             if names_an_unusable_file(&why) {
                 // It may have been removed since.
-                let Ok(volume) = self.placement.refresh_volume(id, now() + REPLY_TIMEOUT).await else { continue };
+                let Ok(volume) = self.control.refresh_volume(id, now() + REPLY_TIMEOUT).await else { continue };
                 if volume.state == VolumeState::Sealed && self.count_gone(&volume, &lost).await > volume.scheme.parity() {
                     found.insert(id, Volume::clone(&volume));
                 }
@@ -119,7 +119,7 @@ impl Inventory {
             return Ok(found);
         }
         let mut answers = BTreeMap::new();
-        for (id, volume) in self.placement.volumes_at(|place| lost.contains(&place.drive), REPLY_TIMEOUT).await? {
+        for (id, volume) in self.control.volumes_at(|place| lost.contains(&place.drive), REPLY_TIMEOUT).await? {
             let on_lost: Vec<_> = slots(&volume).filter(|(_, place)| lost.contains(&place.drive)).collect();
             if volume.state != VolumeState::Sealed || on_lost.len() <= volume.scheme.parity() {
                 continue;

@@ -109,7 +109,7 @@ pub(crate) async fn create_ticket(call: &Call) -> Outcome<ObjectLink> {
     let (_, query) = readable(call).await?;
     let download = Some([call.text("bucket").to_owned(), call.text("key").to_owned(), query]);
     // An older node would refuse a ticket that names its session.
-    let session = call.session().id.filter(|_| call.operator().placement().level() >= feature::CONSOLE_LOGINS);
+    let session = call.session().id.filter(|_| call.operator().control().level() >= feature::CONSOLE_LOGINS);
     let claim = Claim { credential: call.session().credential.clone(), expires_ms: wall_ms() + TICKET_MS, download, session };
     Ok(ObjectLink { url: format!("download?ticket={}", claim.sign(&call.state)), expires_ms: claim.expires_ms })
 }
@@ -166,7 +166,7 @@ pub(crate) async fn caller(state: &State, session: &Session, bucket: Option<&str
     };
     let account = match bucket.filter(|_| account.is_none()) {
         None => state.operator.account_id(account, now() + ANSWER_WAIT).await?,
-        Some(bucket) => match state.operator.placement().bucket_view(bucket, now() + ANSWER_WAIT).await {
+        Some(bucket) => match state.operator.control().bucket_view(bucket, now() + ANSWER_WAIT).await {
             Err(control::Error::NoSuchBucket) => AccountId::FIRST,
             found => found?.owner(),
         },

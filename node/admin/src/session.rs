@@ -177,11 +177,11 @@ impl Session {
     }
 
     async fn of(state: &State, credential: Credential, expires_ms: Option<u64>, id: Option<SessionId>) -> Result<Session, Fault> {
-        let placement = state.operator.placement();
+        let control = state.operator.control();
         let (rights, name, credential_ends_ms) = match &credential {
             Credential::Link { scope, author } => (Rights::Operator(*scope), author.clone(), None),
             Credential::Stored(row) => {
-                let token = look_up(placement, |directory| AdminToken::valid(directory, row)).await?.ok_or_else(ended)?;
+                let token = look_up(control, |directory| AdminToken::valid(directory, row)).await?.ok_or_else(ended)?;
                 (Rights::Operator(token.scope), token.name.clone(), token.expires_ms)
             }
             Credential::Key(proof) => {
@@ -189,7 +189,7 @@ impl Session {
                 (Rights::User(holder), proof.access_key().to_owned(), proof.role().map(|(_, ends_ms)| ends_ms))
             }
             Credential::Login(Login { name, scope, voucher, .. }) => {
-                look_up(placement, |directory| is_vouched(directory, voucher).then_some(())).await?.ok_or_else(ended)?;
+                look_up(control, |directory| is_vouched(directory, voucher).then_some(())).await?.ok_or_else(ended)?;
                 (Rights::Operator(*scope), name.clone(), None)
             }
         };
@@ -197,8 +197,8 @@ impl Session {
         let session = Session { credential, rights, name, expires_ms, credential_ends_ms, id };
         let Some(id) = id else { return Ok(session) };
         let directory = match session.credential {
-            Credential::Link { .. } => placement.directory(now() + LINK_WAIT).await.ok().or_else(|| placement.last_directory()),
-            _ => Some(placement.directory(now() + ANSWER_WAIT).await.map_err(unchecked)?),
+            Credential::Link { .. } => control.directory(now() + LINK_WAIT).await.ok().or_else(|| control.last_directory()),
+            _ => Some(control.directory(now() + ANSWER_WAIT).await.map_err(unchecked)?),
         };
         if directory.is_some_and(|directory| sign_outs::has_ended(&directory, &session.realm(), id)) { Err(ended()) } else { Ok(session) }
     }
@@ -280,11 +280,11 @@ impl Credential {
 }
 
 /// What `find` sees in the directory. 503 while no right may be derived from that.
-async fn look_up<T>(placement: &control::Client, find: impl Fn(&Directory) -> Option<T>) -> Result<Option<T>, Fault> {
-    let mut directory = placement.directory(now() + ANSWER_WAIT).await.map_err(unchecked)?;
+async fn look_up<T>(control: &control::Client, find: impl Fn(&Directory) -> Option<T>) -> Result<Option<T>, Fault> {
+    let mut directory = control.directory(now() + ANSWER_WAIT).await.map_err(unchecked)?;
     if find(&directory).is_none() {
         // It may be newer than the copy. Concurrent callers share one query.
-        directory = placement.directory_now(now() + ANSWER_WAIT).await.map_err(unchecked)?;
+        directory = control.directory_now(now() + ANSWER_WAIT).await.map_err(unchecked)?;
     }
     directory.trusted().map(|()| find(&directory)).map_err(unchecked)
 }

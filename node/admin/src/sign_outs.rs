@@ -42,8 +42,8 @@ pub(crate) fn has_ended(directory: &Directory, realm: &str, session: SessionId) 
 }
 
 /// Ends a session at all nodes, and forgets the sign-outs of expired ones. Refused below level 8.
-pub(crate) async fn end(placement: &control::Client, realm: &str, session: SessionId) -> Result<(), control::Error> {
-    placement.require_level_of(feature::CONSOLE_LOGINS, now() + ANSWER_WAIT).await?;
+pub(crate) async fn end(control: &control::Client, realm: &str, session: SessionId) -> Result<(), control::Error> {
+    control.require_level_of(feature::CONSOLE_LOGINS, now() + ANSWER_WAIT).await?;
     let add = |directory: &Directory, edit: &mut Edit| {
         let now_ms = wall_ms();
         for (name, row) in directory.all::<SignOuts>() {
@@ -54,7 +54,7 @@ pub(crate) async fn end(placement: &control::Client, realm: &str, session: Sessi
         edit.put(realm, &directory.get::<SignOuts>(realm).as_deref().cloned().unwrap_or_default().with(session, now_ms));
         Ok(())
     };
-    placement.edit(now() + ANSWER_WAIT, add).await
+    control.edit(now() + ANSWER_WAIT, add).await
 }
 
 impl SessionId {

@@ -123,7 +123,7 @@ impl State {
             return overview.clone();
         }
         // Without a quorum, an overview takes all the time that it is given.
-        let has_quorum = self.operator.placement().standing(now() + BRIEF_WAIT).await.is_ok();
+        let has_quorum = self.operator.control().standing(now() + BRIEF_WAIT).await.is_ok();
         let mut overview = self.operator.brief_overview(&[], if has_quorum { now() + ANSWER_WAIT } else { now() + BRIEF_WAIT }).await;
         if has_quorum {
             self.operator.size_partitions(&mut overview, now() + BRIEF_WAIT).await;

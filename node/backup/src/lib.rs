@@ -95,7 +95,7 @@ pub enum Error {
 #[derive(Clone)]
 pub struct BackupClient {
     pub rpc: Rpc,
-    pub placement: control::Client,
+    pub control: control::Client,
     pub groups: consensus::Client,
     pub keys: SecretKeys,
 }

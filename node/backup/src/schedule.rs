@@ -26,10 +26,10 @@ impl BackupClient {
     /// After a pause, the cached catalog, if this node leads.
     async fn look(&self, leads_root: &(dyn Fn() -> bool + Sync)) -> Option<BackupCatalog> {
         sleep(POLL_INTERVAL).await;
-        if !leads_root() || self.placement.level() < feature::BACKUPS {
+        if !leads_root() || self.control.level() < feature::BACKUPS {
             return None;
         }
-        Some(BackupCatalog::of(&*self.placement.directory(now() + REPLY_TIMEOUT).await.ok()?))
+        Some(BackupCatalog::of(&*self.control.directory(now() + REPLY_TIMEOUT).await.ok()?))
     }
 
     async fn end_holds(&self, leads_root: &(dyn Fn() -> bool + Sync)) {
@@ -65,7 +65,7 @@ impl BackupClient {
                 Some(error) => tracing::warn!(error, "a scheduled backup failed; it will be retried"),
                 None => backoff.reset(),
             }
-            let recording = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
+            let recording = self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
                 if catalog.schedule.as_ref() == Some(&schedule) && (failure.is_none() || leads_root()) {
                     catalog.failure = failure.as_deref().map(shortened);
                 }
@@ -87,10 +87,10 @@ impl BackupClient {
 
     /// Tests the remote of `schedule`, and stores the schedule as beginning now.
     pub async fn schedule(&self, schedule: control::directory::backups::BackupSchedule) -> Result<(), Error> {
-        let cluster = self.placement.founding(now() + REPLY_TIMEOUT).await?.map.cluster;
+        let cluster = self.control.founding(now() + REPLY_TIMEOUT).await?.map.cluster;
         self.open_remote(&schedule.remote).await?.check(cluster).await?;
         let schedule = control::directory::backups::BackupSchedule { since_ms: self.fetch_clock_ms().await?, ..schedule };
-        let setting = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, directory| {
+        let setting = self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, directory| {
             directory.get::<Remote>(&schedule.remote).ok_or_else(|| control::Error::Refused("the remote was just removed".into()))?;
             (catalog.schedule, catalog.failure) = (Some(schedule.clone()), None);
             Ok(())
@@ -102,7 +102,7 @@ impl BackupClient {
     pub async fn open_remote(&self, row_name: &str) -> Result<Store, Error> {
         let name = super::summary::remote_name(row_name);
         let failed = |reason: String| Error::Store { action: "use", place: format!("the remote {name}"), reason };
-        let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
+        let directory = self.control.directory_now(now() + REPLY_TIMEOUT).await?;
         let row = directory.get::<Remote>(row_name).ok_or_else(|| failed("add it first, with `keepstone remote add --backup`".into()))?;
         let bucket = row.open(&self.keys).map_err(|error| failed(error.to_string()))?;
         let answer = match remote::replica::probe(&bucket).await {

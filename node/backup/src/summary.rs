@@ -67,26 +67,26 @@ pub(crate) fn remote_name(row_name: &str) -> &str {
 impl BackupList {
     /// Fails only without the root group.
     pub async fn fetch(
-        placement: &control::Client,
+        control: &control::Client,
         groups: &consensus::Client,
         partitions: &[GroupId],
         deadline: Instant,
     ) -> Result<BackupList, control::Error> {
-        let directory = placement.directory_now(deadline).await?;
+        let directory = control.directory_now(deadline).await?;
         let partitions = Partitions::new(&metadata::Walks::new(groups.clone()), partitions);
-        Ok(BackupList::fetch_holds(&directory, placement, groups, &partitions, deadline).await)
+        Ok(BackupList::fetch_holds(&directory, control, groups, &partitions, deadline).await)
     }
 
     /// The backups of `directory`, with what the partitions hold for them.
     pub async fn fetch_holds(
         directory: &control::Directory,
-        placement: &control::Client,
+        control: &control::Client,
         groups: &consensus::Client,
         partitions: &Partitions,
         deadline: Instant,
     ) -> BackupList {
         let catalog = BackupCatalog::of(directory);
-        let asks = placement.level() >= feature::BACKUPS && may_have_holds(&catalog, groups);
+        let asks = control.level() >= feature::BACKUPS && may_have_holds(&catalog, groups);
         let ask = |visit: Visit| async move { visit.walks.holds(visit.partition, deadline).await };
         let answers = if asks { partitions.cover(ask).await } else { Vec::new() };
         let holds: Vec<_> = answers.into_iter().map(|outcome| outcome.result.ok()).collect();

@@ -93,18 +93,18 @@ impl BackupClient {
     /// Enters the backup in the catalog, and returns its manifest without groups.
     async fn begin(&self, store: &Store, request: BackupRequest, is_scheduled: bool) -> Result<Manifest, Error> {
         request.check()?;
-        self.placement.require_level_of(feature::BACKUPS, now() + REPLY_TIMEOUT).await?;
-        self.placement.directory_now(now() + REPLY_TIMEOUT).await?.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
+        self.control.require_level_of(feature::BACKUPS, now() + REPLY_TIMEOUT).await?;
+        self.control.directory_now(now() + REPLY_TIMEOUT).await?.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
         let (bootstrap, map) =
-            (self.placement.founding(now() + REPLY_TIMEOUT).await?, (*self.placement.seeded_map(now() + REPLY_TIMEOUT).await?).clone());
+            (self.control.founding(now() + REPLY_TIMEOUT).await?, (*self.control.seeded_map(now() + REPLY_TIMEOUT).await?).clone());
         self.fetch_confirmed_holds().await?;
         // A restored catalog may lack the numbers of backups in the destination.
-        let (cluster, level) = (bootstrap.map.cluster, self.placement.level());
+        let (cluster, level) = (bootstrap.map.cluster, self.control.level());
         let unused = store.numbers(cluster).await?.last_key_value().map_or(0, |(last, _)| last + 1);
         let started_ms = self.fetch_clock_ms().await?;
-        let hold_until_ms = started_ms.max(self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?) + request.hold.as_millis() as u64;
+        let hold_until_ms = started_ms.max(self.control.cluster_time_ms(now() + REPLY_TIMEOUT).await?) + request.hold.as_millis() as u64;
         let number_min = unused.max(started_ms / 1000);
-        let begun = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
+        let begun = self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
             catalog.begin(number_min, store.label(), is_scheduled, started_ms..hold_until_ms)
         });
         let id = BackupId(begun.await?);
@@ -113,7 +113,7 @@ impl BackupClient {
 
     /// The median of the nodes' clocks. One wrong clock would spoil all later ids, and cluster time lags after an outage.
     pub async fn fetch_clock_ms(&self) -> Result<u64, Error> {
-        let nodes: Vec<_> = self.placement.live_map(now() + REPLY_TIMEOUT).await?.members().map(|node| node.id).collect();
+        let nodes: Vec<_> = self.control.live_map(now() + REPLY_TIMEOUT).await?.members().map(|node| node.id).collect();
         let answers = report::ask(&self.rpc, &nodes, now() + REPLY_TIMEOUT).await.into_values();
         let mut ahead: Vec<i64> =
             answers.filter_map(|answer| if let ReportAnswer::Said(_, ms) = answer { Some(ms) } else { None }).collect();
@@ -159,10 +159,10 @@ impl BackupClient {
             of_partitions.await?;
         }
         manifest.groups.push(self.write_group(store, name, ROOT, None).await.map(|(file, _)| file).inspect(progress)?);
-        manifest.map = (*self.placement.live_map_now(now() + REPLY_TIMEOUT).await?).clone();
-        manifest.level = self.placement.standing(now() + REPLY_TIMEOUT).await?.level;
+        manifest.map = (*self.control.live_map_now(now() + REPLY_TIMEOUT).await?).clone();
+        manifest.level = self.control.standing(now() + REPLY_TIMEOUT).await?.level;
         if manifest.level >= feature::PARTITION_SPLITS {
-            let table = self.placement.partition_table_now(now() + REPLY_TIMEOUT).await?;
+            let table = self.control.partition_table_now(now() + REPLY_TIMEOUT).await?;
             if table.rows().next().is_some() {
                 ranges.table.merge(&table);
             }
@@ -227,12 +227,12 @@ impl BackupClient {
     }
 
     async fn advance(&self, id: BackupId, state: BackupState) -> Result<(), control::Error> {
-        self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| catalog.advance(id.0, state.clone())).await
+        self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| catalog.advance(id.0, state.clone())).await
     }
 
     /// The root leader then releases the holds. If this fails, it notices the missing heartbeats.
     async fn abandon(&self, manifest: &Manifest, why: &Error) {
-        let failing = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
+        let failing = self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
             catalog.entries.entry(manifest.id.0).and_modify(|entry| entry.fail(&why.to_string()));
             Ok(())
         });
@@ -241,7 +241,7 @@ impl BackupClient {
 
     /// The root leader releases the holds of what the catalog has retired.
     async fn prune(&self, store: &Store, newest: &Manifest, keep: u32, is_scheduled: bool) -> Result<Vec<BackupId>, Error> {
-        let (cluster, known) = (newest.cluster, BackupCatalog::of(&*self.placement.directory_now(now() + REPLY_TIMEOUT).await?).entries);
+        let (cluster, known) = (newest.cluster, BackupCatalog::of(&*self.control.directory_now(now() + REPLY_TIMEOUT).await?).entries);
         let mut stored = store.numbers(cluster).await?;
         for (number, has_manifest) in stored.clone() {
             if has_manifest && !known.contains_key(&number) && !self.is_of_same_bootstrap(store, BackupId(number), newest).await {
@@ -250,7 +250,7 @@ impl BackupClient {
         }
         let (_, trust) = self.fetch_confirmed_holds().await?;
         let retired =
-            self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| Ok(catalog.retire(&stored, keep, is_scheduled))).await?;
+            self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| Ok(catalog.retire(&stored, keep, is_scheduled))).await?;
         runtime::probe::waypoint("backup-retired").await;
         trust.permit(store.delete(cluster, &retired)).await?;
         Ok(retired.into_iter().map(BackupId).collect())

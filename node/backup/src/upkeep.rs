@@ -28,10 +28,10 @@ impl BackupClient {
     /// Ends the holds of `chosen`, or all holds, and returns those that there were. [`Error::Refused`] for an unknown id.
     pub async fn release(&self, chosen: Option<&[BackupId]>) -> Result<BTreeSet<BackupId>, Error> {
         let is_chosen = |number: &u64| chosen.is_none_or(|chosen| chosen.contains(&BackupId(*number)));
-        self.placement.require_level_of(feature::BACKUPS, now() + REPLY_TIMEOUT).await?;
+        self.control.require_level_of(feature::BACKUPS, now() + REPLY_TIMEOUT).await?;
         let mut answers = self.fetch_holds().await?;
         let held: BTreeSet<u64> = answers.values().flatten().flat_map(Holds::keys).copied().filter(is_chosen).collect();
-        let ending = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
+        let ending = self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
             if let Some(id) = chosen.into_iter().flatten().find(|id| !held.contains(&id.0) && !catalog.entries.contains_key(&id.0)) {
                 return Ok(Some(*id));
             }
@@ -64,9 +64,9 @@ impl BackupClient {
     /// One pass of the root leader. Returns whether any hold may be left.
     pub(crate) async fn reconcile(&self, heard: &mut Heartbeats) -> Result<bool, Error> {
         // Before the holds, so that a backup that is past running here has placed all of its own.
-        let before = BackupCatalog::of(&*self.placement.directory_now(now() + REPLY_TIMEOUT).await?);
+        let before = BackupCatalog::of(&*self.control.directory_now(now() + REPLY_TIMEOUT).await?);
         let (answers, now_ms) =
-            (self.fetch_holds().await?, self.placement.stored_clock_status(now() + REPLY_TIMEOUT).await?.reached_ms.min(wall_ms()));
+            (self.fetch_holds().await?, self.control.stored_clock_status(now() + REPLY_TIMEOUT).await?.reached_ms.min(wall_ms()));
         let trust = self.trust(answers.keys().copied().collect()).await?;
         heard.retain(|number, (state, _)| before.entries.get(number).is_some_and(|entry| entry.state == *state));
         let mut ended = BTreeMap::new();
@@ -78,7 +78,7 @@ impl BackupClient {
             };
             ended.extend(entry.held_until_ms.filter(|until_ms| is_over || *until_ms <= now_ms).map(|_| (*number, entry)));
         }
-        let ending = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
+        let ending = self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
             for (_, entry) in catalog.entries.iter_mut().filter(|(number, entry)| ended.get(*number) == Some(&&**entry)) {
                 if entry.is_running() { entry.fail("its process stopped, or outlasted its hold") } else { entry.release() }
             }
@@ -108,7 +108,7 @@ impl BackupClient {
     async fn trust(&self, asked: Vec<GroupId>) -> Result<Trust, Error> {
         let basis = Basis::new(Walks::new(self.groups.clone()).recoveries(&asked));
         // After a loss the last backup may have the lost writes, and a new one would take its place.
-        self.placement.trust(Purpose::Backups, basis, now() + REPLY_TIMEOUT).await.map_err(|why| match why {
+        self.control.trust(Purpose::Backups, basis, now() + REPLY_TIMEOUT).await.map_err(|why| match why {
             Distrust::Unknown(error) => error.into(),
             why => Error::Refused(why.to_string()),
         })
@@ -116,13 +116,12 @@ impl BackupClient {
 
     /// With the table, so that a partition which has forgotten a split cannot speak for its child.
     pub(crate) async fn fetch_partitions(&self) -> Result<Partitions, Error> {
-        let partitions =
-            Partitions::new(&Walks::new(self.groups.clone()), &self.placement.founding(now() + REPLY_TIMEOUT).await?.partitions);
-        if self.placement.level() < feature::PARTITION_SPLITS {
+        let partitions = Partitions::new(&Walks::new(self.groups.clone()), &self.control.founding(now() + REPLY_TIMEOUT).await?.partitions);
+        if self.control.level() < feature::PARTITION_SPLITS {
             return Ok(partitions);
         }
         let mut children = Vec::new();
-        for row in self.placement.partition_table(now() + REPLY_TIMEOUT).await?.active() {
+        for row in self.control.partition_table(now() + REPLY_TIMEOUT).await?.active() {
             children.push(ActiveChild::new(row.lineage, row.child, position(&row.low)));
         }
         Ok(partitions.with_table(children))

@@ -22,23 +22,23 @@ pub async fn watch(job: Job, follower: Arc<MapFollower>) {
 }
 
 async fn look(follower: &MapFollower) -> Result<(), RoundFailure> {
-    let (Some(host), placement) = (follower.host.upgrade(), &follower.placement) else { return Ok(()) };
+    let (Some(host), control) = (follower.host.upgrade(), &follower.control) else { return Ok(()) };
     let here: Vec<DivergedReplica> =
         host.diverged_replicas().into_iter().map(|(group, place)| DivergedReplica::new(group, place)).collect();
     // A node without any asks nothing.
-    let known = if here.is_empty() { placement.last_directory() } else { Some(placement.directory(now() + WAIT).await?) };
+    let known = if here.is_empty() { control.last_directory() } else { Some(control.directory(now() + WAIT).await?) };
     let Some(known) = known else { return Ok(()) };
     if !unrecorded(&here, &known).is_empty() {
         let record = |directory: &Directory, edit: &mut Edit| {
             unrecorded(&here, directory).iter().for_each(|row| edit.put(&row.name(), row));
             Ok(())
         };
-        placement.edit(now() + WAIT, record).await?;
+        control.edit(now() + WAIT, record).await?;
     }
     if confirmed(&host, &known).is_empty() {
         return Ok(());
     }
-    let (directory, groups) = (placement.directory_now(now() + WAIT).await?, placement.groups(now() + WAIT).await?);
+    let (directory, groups) = (control.directory_now(now() + WAIT).await?, control.groups(now() + WAIT).await?);
     for row in confirmed(&host, &directory) {
         if here.contains(&DivergedReplica::new(row.group, row.place)) {
             if groups.iter().any(|group| may_count_on(group, &row)) {
@@ -50,7 +50,7 @@ async fn look(follower: &MapFollower) -> Result<(), RoundFailure> {
             edit.remove::<DivergedReplica>(&row.name());
             Ok(())
         };
-        placement.edit(now() + WAIT, forget).await?;
+        control.edit(now() + WAIT, forget).await?;
     }
     Ok(())
 }

@@ -205,7 +205,7 @@ impl MirrorWatch {
         // A third drive may have made the mirror whole while the second is still away.
         let sees_all = is_whole && note.map.drives_of(follower.rpc.node()).all(|drive| replicas.iter().any(|one| one.drive == drive.id));
         mirror.change(note, |record| record.former.retain(|key, _| !sees_all || is_left(*key))).await?;
-        if follower.placement.level() >= feature::REACHED_NOTES {
+        if follower.control.level() >= feature::REACHED_NOTES {
             return Ok(());
         }
         let mut progress = BTreeMap::new();
@@ -266,7 +266,7 @@ impl MirrorWatch {
         if self.is_confirmed || self.failovers.is_empty() {
             return;
         }
-        let Ok(confirmed) = follower.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await else { return };
+        let Ok(confirmed) = follower.control.confirmed_recoveries(now() + REPLY_TIMEOUT).await else { return };
         let mut due = due_confirmations(&self.failovers, &confirmed);
         // An abandoned child never runs again, so its failover would stay due for good.
         let table = follower.table();
@@ -274,7 +274,7 @@ impl MirrorWatch {
         self.is_confirmed = due.is_empty();
         due.retain(|group, number| running(replicas, *group).any(|members| members.recovery_number() == *number));
         if !due.is_empty()
-            && let Err(error) = follower.placement.confirm_recoveries(due, 0, now() + REPLY_TIMEOUT).await
+            && let Err(error) = follower.control.confirm_recoveries(due, 0, now() + REPLY_TIMEOUT).await
         {
             tracing::debug!(%error, "a failover cannot be confirmed yet");
         }
@@ -313,7 +313,7 @@ pub async fn lock_note(follower: &MapFollower) -> futures::lock::MutexGuard<'_, 
 
 /// Whether the node keeps the note `mirror`. Releases before level 9 would ignore a pause.
 pub fn keeps_note(follower: &MapFollower) -> bool {
-    follower.state_folder.disk().is_some() && follower.placement.level() >= feature::AUTO_FAILOVER
+    follower.state_folder.disk().is_some() && follower.control.level() >= feature::AUTO_FAILOVER
 }
 
 /// Whether the store may have gone on without this node's drives, for all that the node can prove. With three voters it cannot.

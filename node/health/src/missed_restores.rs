@@ -83,7 +83,7 @@ pub async fn report(follower: &MapFollower) {
             continue;
         };
         // During a pause, no replica has acknowledged a write.
-        if fences == reported || follower.placement.are_writes_paused() {
+        if fences == reported || follower.control.are_writes_paused() {
             continue;
         }
         let seen = fences.clone();

@@ -79,7 +79,7 @@ pub struct ClusterView {
     pub map: ClusterMap,
     pub partitions: Vec<GroupId>,
     pub rpc: Rpc,
-    pub placement: control::Client,
+    pub control: control::Client,
     pub groups: consensus::Client,
 }
 

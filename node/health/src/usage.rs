@@ -115,10 +115,10 @@ type BucketCounts = (WeighedUsage, ColdAmounts);
 
 impl UsageReport<DetailedUsage> {
     #[runtime::boxed]
-    pub async fn fetch(placement: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<Self, Error> {
-        let (directory, buckets) = futures::try_join!(placement.directory_now(deadline), scope.fetch_buckets(placement, deadline))?;
+    pub async fn fetch(control: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<Self, Error> {
+        let (directory, buckets) = futures::try_join!(control.directory_now(deadline), scope.fetch_buckets(control, deadline))?;
         let references: Vec<_> = buckets.iter().map(|bucket| BucketRef { id: bucket.id, partitions: bucket.partitions.clone() }).collect();
-        let counted = fetch_counts(placement, walks, &references, deadline).await?;
+        let counted = fetch_counts(control, walks, &references, deadline).await?;
         let mut owned: BTreeMap<AccountId, Vec<Option<&BucketCounts>>> = BTreeMap::new();
         let mut report = UsageReport { accounts: Vec::new(), buckets: Vec::new(), silent_partitions: BTreeSet::new() };
         for (bucket, counts) in buckets.into_iter().zip(&counted) {
@@ -166,7 +166,7 @@ impl UsageReport<DetailedUsage> {
 
 /// Of each of `buckets`, or a partition that did not answer. Only buckets with versions of INTELLIGENT_TIERING are asked for their tiers.
 async fn fetch_counts(
-    placement: &Client,
+    control: &Client,
     walks: &Walks,
     buckets: &[BucketRef],
     deadline: Instant,
@@ -180,7 +180,7 @@ async fn fetch_counts(
         tiered.extend(usage.as_ref().is_ok_and(has_class).then(|| bucket.clone()));
     }
     // When tiering ends, the rows of tiers stay until the next hourly walk.
-    if !tiered.is_empty() && placement.live_map(deadline).await?.cold_tiers().is_empty() {
+    if !tiered.is_empty() && control.live_map(deadline).await?.cold_tiers().is_empty() {
         tiered.clear();
     }
     let amounts = walks.cold_amounts(&tiered, deadline).await;
@@ -190,11 +190,11 @@ async fn fetch_counts(
 }
 
 impl UsageScope {
-    async fn fetch_buckets(&self, placement: &Client, deadline: Instant) -> Result<Vec<Bucket>, Error> {
+    async fn fetch_buckets(&self, control: &Client, deadline: Instant) -> Result<Vec<Bucket>, Error> {
         let mut buckets = match self {
-            UsageScope::Bucket(name) => vec![Bucket::clone(&*placement.bucket_now(name, deadline).await?)],
-            UsageScope::Account(account) => placement.buckets_of(*account, "", usize::MAX, deadline).await?,
-            _ => placement.all_buckets(deadline).await?,
+            UsageScope::Bucket(name) => vec![Bucket::clone(&*control.bucket_now(name, deadline).await?)],
+            UsageScope::Account(account) => control.buckets_of(*account, "", usize::MAX, deadline).await?,
+            _ => control.all_buckets(deadline).await?,
         };
         if let UsageScope::Buckets(names) = self {
             let names = BTreeSet::from_iter(names);

@@ -45,7 +45,7 @@ pub struct MapFollower {
     pub local: LocalSettings,
     pub state_folder: Arc<StateFolder>,
     pub rpc: Rpc,
-    pub placement: control::Client,
+    pub control: control::Client,
     pub groups: consensus::Client,
     pub host: Weak<consensus::Host>,
     pub storage: Weak<storage::Server>,
@@ -105,7 +105,7 @@ impl MapFollower {
         let mut note = MapNote { founding: self.founding.clone(), map: map.clone() };
         self.local.addresses.apply(&self.rpc, Some(&note));
         if let Some(edit) = known.and_then(|known| known.readmission(self.rpc.node(), map)) {
-            match self.placement.edit_map(None, edit, now() + WAIT).await {
+            match self.control.edit_map(None, edit, now() + WAIT).await {
                 Ok(map) => note.map = LiveMap::clone(&map),
                 Err(error) => {
                     tracing::warn!(%error, "the root group does not know this node or one of its drives; trying to enter again");
@@ -140,7 +140,7 @@ impl MapFollower {
     /// Waits until the root group lists this node. Garbage collection waits only for the reads of listed nodes.
     pub async fn until_listed(&self) {
         loop {
-            match self.placement.live_map_now(now() + WAIT).await {
+            match self.control.live_map_now(now() + WAIT).await {
                 Ok(map) if map.nodes.contains_key(&self.rpc.node()) => return,
                 Ok(map) => _ = self.adopt(&map).await,
                 Err(error) => tracing::warn!(%error, "waiting for the root group"),
@@ -163,14 +163,14 @@ impl MapFollower {
         let node = self.rpc.node();
         let is_gateway = |note: Arc<MapNote>| !note.is_removed(node) && note.map.drives.values().all(|drive| drive.node != node);
         if self.note().is_some_and(is_gateway)
-            && let Err(error) = self.placement.edit_map(None, MapEdit::Leave { node }, now() + WAIT).await
+            && let Err(error) = self.control.edit_map(None, MapEdit::Leave { node }, now() + WAIT).await
         {
             tracing::warn!(%error, "this gateway stays in the map; if it stops for good, run `keepstone node remove {node}`");
         }
     }
 
     async fn follow_root(&self) {
-        let mut updates = self.placement.map_updates();
+        let mut updates = self.control.map_updates();
         loop {
             let latest = updates.borrow_and_update().clone();
             match latest {
@@ -191,7 +191,7 @@ impl MapFollower {
         // Otherwise nodes that start together would all ask the same peers at once.
         let mut next = usize::try_from(self.rpc.node().0).unwrap_or(0);
         loop {
-            if self.note().is_some_and(|note| note.has_grown()) && self.placement.known_map().is_none() {
+            if self.note().is_some_and(|note| note.has_grown()) && self.control.known_map().is_none() {
                 // The founding voters may all have left. This asks every node.
                 let _ = self.groups.members(ROOT, now() + WAIT).await;
             }
@@ -288,7 +288,7 @@ impl MapFollower {
             if note.has_grown() {
                 tracing::warn!("this node stays in zone {}; to change that, run `keepstone node set {node} --zone {zone}`", row.zone);
             } else {
-                self.placement.edit_map(None, MapEdit::SetNode { node, address: None, zone: Some(zone), rack: None }, now() + WAIT).await?;
+                self.control.edit_map(None, MapEdit::SetNode { node, address: None, zone: Some(zone), rack: None }, now() + WAIT).await?;
             }
         }
         let mut drives = Vec::new();
@@ -307,7 +307,7 @@ impl MapFollower {
         }
         let address = self.own_address().filter(|_| with_address && row.address.is_none());
         if address.is_some() || !drives.is_empty() {
-            self.placement.announce(node, address, drives, now() + WAIT).await?;
+            self.control.announce(node, address, drives, now() + WAIT).await?;
         }
         Ok(())
     }
@@ -316,7 +316,7 @@ impl MapFollower {
     /// fails only seems to leave its share of a file system to the others.
     async fn may_end_a_claim(&self, note: &MapNote) -> bool {
         // A drive that has just returned answers, but the pause, and with it the claim, lasts until the replicas are compared.
-        note.map.head.voters == 2 && (self.placement.are_writes_paused() || !self.do_all_drives_answer(note).await)
+        note.map.head.voters == 2 && (self.control.are_writes_paused() || !self.do_all_drives_answer(note).await)
     }
 
     async fn do_all_drives_answer(&self, note: &MapNote) -> bool {

@@ -223,10 +223,10 @@ impl WatchRounds {
 
     /// Begins a new hour for all that waits for the losses without a doubt.
     fn renew_waits(&mut self, follower: &MapFollower) {
-        self.deferral = Some(follower.placement.defer_deletions());
+        self.deferral = Some(follower.control.defer_deletions());
         let unraised = BTreeSet::from_iter(self.evidence.note.losses.difference(&self.raised).map(|loss| loss.group));
         // A group's hour begins when it is named anew. Its wait outlasts the omission, so nothing slips in between.
-        follower.placement.set_uncompared_groups(&self.evidence.uncompared - &unraised);
+        follower.control.set_uncompared_groups(&self.evidence.uncompared - &unraised);
         self.publish(follower);
     }
 
@@ -237,7 +237,7 @@ impl WatchRounds {
     }
 
     fn keeps_notes(&self, follower: &MapFollower) -> bool {
-        !self.evidence.note.is_empty() || (follower.placement.level() >= feature::REACHED_NOTES && !self.evidence.read.is_empty())
+        !self.evidence.note.is_empty() || (follower.control.level() >= feature::REACHED_NOTES && !self.evidence.read.is_empty())
     }
 
     async fn read_new_folders(&mut self, follower: &MapFollower) {
@@ -269,7 +269,7 @@ impl WatchRounds {
     async fn compare(&mut self, follower: &MapFollower) -> Result<(), control::Error> {
         // Both come before the root's milestone, so that it covers that change of rights and the splits of these partitions.
         let own = own_partitions(follower);
-        let rights = follower.placement.rights_revision(now() + REPLY_TIMEOUT).await?;
+        let rights = follower.control.rights_revision(now() + REPLY_TIMEOUT).await?;
         let (_, root) = ask(follower, ROOT, &self.evidence.note).await;
         let root = root.ok_or_else(|| control::Error::Unavailable("no voter of the root group compares milestones".into()))?;
         if root.lost.is_empty() || self.raise_root_doubts(follower, &root, rights).await {
@@ -289,11 +289,11 @@ impl WatchRounds {
         }
         let mut answers: Vec<_> = futures::stream::iter(questions).buffer_unordered(ASKED_AT_ONCE).collect().await;
         let has_silent = answers.iter().any(|(_, check)| check.is_none());
-        let table = if has_silent { Some(follower.placement.partition_table_now(now() + REPLY_TIMEOUT).await?) } else { None };
+        let table = if has_silent { Some(follower.control.partition_table_now(now() + REPLY_TIMEOUT).await?) } else { None };
         answers.push((ROOT, Some(root)));
 
         // While a mirror serves only reads, it may yet go on from its absent drive, which must not look old then.
-        let is_paused = follower.placement.are_writes_paused();
+        let is_paused = follower.control.are_writes_paused();
         let fences = follower.host.upgrade().map(|host| host.fences()).unwrap_or_default();
         for (group, check) in answers {
             match check {
@@ -329,7 +329,7 @@ impl WatchRounds {
     async fn raise_doubts(&mut self, follower: &MapFollower, only: Option<GroupId>, repeats: bool) -> Result<(), control::Error> {
         for loss in self.evidence.note.losses.clone() {
             if only.is_none_or(|group| group == loss.group) && (repeats || !self.raised.contains(&loss)) {
-                follower.placement.raise_doubt(doubt_of(follower, &loss), now() + REPLY_TIMEOUT).await?;
+                follower.control.raise_doubt(doubt_of(follower, &loss), now() + REPLY_TIMEOUT).await?;
                 self.raised.insert(loss);
                 self.publish(follower);
             }
@@ -343,11 +343,11 @@ impl WatchRounds {
             let own = Doubt::all(directory).into_iter().filter(|doubt| doubt.witness() == Some(follower.rpc.node()));
             Vec::from_iter(own.filter(|doubt| doubt.is_confirmed_in(directory)))
         };
-        let has_rows = follower.placement.last_directory().is_some_and(|directory| !confirmed(&directory).is_empty());
+        let has_rows = follower.control.last_directory().is_some_and(|directory| !confirmed(&directory).is_empty());
         if !has_rows && self.evidence.note.losses.is_empty() {
             return Ok(());
         }
-        let directory = follower.placement.directory_now(now() + REPLY_TIMEOUT).await?;
+        let directory = follower.control.directory_now(now() + REPLY_TIMEOUT).await?;
         let is_confirmed = |loss: &NotedLoss| doubt_of(follower, loss).is_confirmed_in(&directory);
         if self.evidence.note.losses.iter().any(is_confirmed) {
             self.evidence.note.losses.retain(|loss| !is_confirmed(loss));
@@ -358,7 +358,7 @@ impl WatchRounds {
         // A folder that still has the loss would raise it again at the next start.
         if self.evidence.read.iter().all(|folder| self.writes.has(*folder, self.version)) {
             for doubt in confirmed(&directory) {
-                follower.placement.retire_doubt(doubt, now() + REPLY_TIMEOUT).await?;
+                follower.control.retire_doubt(doubt, now() + REPLY_TIMEOUT).await?;
             }
         }
         Ok(())
@@ -370,7 +370,7 @@ impl WatchRounds {
         // It rises even if the clock has gone back, so that a start can tell the latest note.
         let next_ms = self.evidence.note.written_ms.saturating_add(1);
         // An outdated note keeps its date, which tells the operator that the loss is that of an earlier upgrade.
-        let is_outdated = !self.evidence.note.losses.is_empty() && follower.placement.level() < feature::DOUBTS;
+        let is_outdated = !self.evidence.note.losses.is_empty() && follower.control.level() < feature::DOUBTS;
         self.evidence.note.written_ms = if is_outdated { next_ms } else { wall_ms().max(next_ms) };
         let content = Arc::new((mark, self.evidence.note.clone()));
         let mut due = Vec::new();
@@ -390,10 +390,10 @@ impl WatchRounds {
         if self.evidence.uncompared.is_empty() && self.evidence.note.losses.is_subset(&self.raised) {
             self.deferral = None;
         } else if self.deferral.is_none() {
-            self.deferral = Some(follower.placement.defer_deletions());
+            self.deferral = Some(follower.control.defer_deletions());
         }
         let unraised = self.evidence.note.losses.difference(&self.raised).map(|loss| loss.group);
-        follower.placement.set_uncompared_groups(self.evidence.uncompared.iter().copied().chain(unraised).collect());
+        follower.control.set_uncompared_groups(self.evidence.uncompared.iter().copied().chain(unraised).collect());
         follower.groups.annex::<NotedProgress>().0.send_replace(self.evidence.clone());
     }
 }

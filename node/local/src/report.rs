@@ -256,7 +256,7 @@ pub struct Reporter {
     outcomes: OnceLock<Arc<RequestOutcomes>>,
     slash_scan: OnceLock<watch::Receiver<SlashScan>>,
     address_overrides: OnceLock<Vec<(NodeId, String)>>,
-    placement: OnceLock<control::Client>,
+    control: OnceLock<control::Client>,
     copies: OnceLock<CopySource>,
     transit_keys: OnceLock<TransitKeys>,
     refusals: Mutex<refusals::RefusalStreak>,
@@ -292,7 +292,7 @@ impl Reporter {
             outcomes: OnceLock::new(),
             slash_scan: OnceLock::new(),
             address_overrides: OnceLock::new(),
-            placement: OnceLock::new(),
+            control: OnceLock::new(),
             copies: OnceLock::new(),
             transit_keys: OnceLock::new(),
             refusals: Mutex::default(),
@@ -345,7 +345,7 @@ impl Reporter {
     }
 
     fn facts(&self) -> NodeFacts {
-        let directory = self.placement.get().and_then(control::Client::last_directory);
+        let directory = self.control.get().and_then(control::Client::last_directory);
         let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
         let least_syncs =
             self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, disk.timer()?.least_sync().as_micros() as u64)));
@@ -392,7 +392,7 @@ impl Reporter {
             drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),
             failing_requests: Some(self.outcomes.get().map(|outcomes| outcomes.failing()).unwrap_or_default()),
             slash_scan: Some(self.slash_scan.get().map(|scan| scan.borrow().clone()).unwrap_or_default()),
-            are_writes_paused: Some(self.placement.get().is_some_and(control::Client::are_writes_paused)),
+            are_writes_paused: Some(self.control.get().is_some_and(control::Client::are_writes_paused)),
             unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
             hidden_limits: Some(limits.map(|(drive, cause)| (drive, cause == LimitCause::Inodes)).collect()),
             least_sync_us: Some(least_syncs.collect()),
@@ -475,8 +475,8 @@ impl Reporter {
     }
 
     /// Sets the client through which the node reads the root group's rows, once.
-    pub fn note_placement(&self, placement: control::Client) {
-        self.placement.get_or_init(|| placement);
+    pub fn note_control(&self, control: control::Client) {
+        self.control.get_or_init(|| control);
     }
 
     /// Sets what knows the node's metadata copies and its notes `reached`, once.

@@ -30,7 +30,7 @@ const ADOPTION_WAIT: Duration = Duration::from_secs(30);
 
 /// A node's one view of the partition table.
 pub struct TableFollower {
-    placement: control::Client,
+    control: control::Client,
     host: Weak<consensus::Host>,
     drive_table: Arc<DriveTable>,
     /// With the number of its changes since the start.
@@ -42,9 +42,9 @@ pub struct TableFollower {
 
 impl TableFollower {
     /// Call it before the client's watch starts, which offers `noted` to a recovered root group.
-    pub fn new(placement: control::Client, host: &Arc<consensus::Host>, drive_table: Arc<DriveTable>, noted: &PartitionTable) -> Self {
+    pub fn new(control: control::Client, host: &Arc<consensus::Host>, drive_table: Arc<DriveTable>, noted: &PartitionTable) -> Self {
         let (table, written) = (watch::channel((0, Arc::default())).0, watch::channel(0).0);
-        let follower = TableFollower { placement, host: Arc::downgrade(host), drive_table, table, written, has_heard_root: false.into() };
+        let follower = TableFollower { control, host: Arc::downgrade(host), drive_table, table, written, has_heard_root: false.into() };
         follower.merge(noted);
         follower
     }
@@ -71,7 +71,7 @@ impl TableFollower {
 
     /// The root group's table, linearizably. It is merged into the node's.
     pub async fn fetch(&self, deadline: Instant) -> Result<Arc<PartitionTable>, control::Error> {
-        let table = self.placement.partition_table_now(deadline).await?;
+        let table = self.control.partition_table_now(deadline).await?;
         self.merge(&table);
         self.has_heard_root.store(true, Ordering::SeqCst);
         Ok(table)
@@ -95,14 +95,14 @@ impl TableFollower {
                 host.learn_children(child_groups(&merged));
                 route_by(&host.client(), &merged);
             }
-            self.placement.remember_partition_table(&merged);
+            self.control.remember_partition_table(&merged);
             (*version, *table) = (*version + 1, Arc::new(merged));
             true
         });
     }
 
     async fn follow_root(&self) {
-        let mut updates = self.placement.partition_table_updates();
+        let mut updates = self.control.partition_table_updates();
         loop {
             let latest = updates.borrow_and_update().clone();
             latest.iter().for_each(|table| self.merge(table));

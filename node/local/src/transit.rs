@@ -47,12 +47,12 @@ pub struct KeyObjections {
 }
 
 /// Answers questions, and renews `keys` until the task is dropped.
-pub fn start(rpc: &Rpc, placement: control::Client, keys: TransitKeys) -> Task<()> {
-    let placement = Arc::new(placement);
+pub fn start(rpc: &Rpc, control: control::Client, keys: TransitKeys) -> Task<()> {
+    let control = Arc::new(control);
     // The client owns the endpoint that keeps the service. A circle would keep the drives locked after the node has stopped.
-    register(rpc, Arc::downgrade(&placement), keys.clone());
+    register(rpc, Arc::downgrade(&control), keys.clone());
     spawn(rpc.jobs().job("renew-keys").repeat(JobPace::every(ROUND_EVERY).at_once(), async move |(): &mut ()| {
-        if let Some(directory) = placement.last_directory() {
+        if let Some(directory) = control.last_directory() {
             keys.renew(directory.transit_engine().as_deref(), &directory.transit_generations()).await;
         }
         // The node's facts name each key that fails. A failing job would report that a second time.
@@ -82,29 +82,29 @@ pub async fn ask(rpc: &Rpc, nodes: &[NodeId], question: &KeyQuestion) -> KeyObje
     objections
 }
 
-fn register(rpc: &Rpc, placement: Weak<control::Client>, keys: TransitKeys) {
+fn register(rpc: &Rpc, control: Weak<control::Client>, keys: TransitKeys) {
     rpc.register(
         SERVICE,
         Arc::new(move |request: Request| {
-            let placement = placement.clone();
+            let control = control.clone();
             let keys = keys.clone();
             let question = wire::decode::<KeyQuestion>(&request.meta).ok().filter(|_| request.method == ASK);
-            Box::pin(async move { Reply { meta: wire::encode(&answer(&placement, &keys, question).await).into(), body: Vec::new() } })
+            Box::pin(async move { Reply { meta: wire::encode(&answer(&control, &keys, question).await).into(), body: Vec::new() } })
         }),
     );
 }
 
-async fn answer(placement: &Weak<control::Client>, keys: &TransitKeys, question: Option<KeyQuestion>) -> Result<(), String> {
+async fn answer(control: &Weak<control::Client>, keys: &TransitKeys, question: Option<KeyQuestion>) -> Result<(), String> {
     let question = question.ok_or("its release does not know the question")?;
-    let placement = placement.upgrade().ok_or("it is stopping")?;
-    let directory = placement.directory_now(now() + ROOT_TIMEOUT).await.map_err(|error| error.to_string())?;
+    let control = control.upgrade().ok_or("it is stopping")?;
+    let directory = control.directory_now(now() + ROOT_TIMEOUT).await.map_err(|error| error.to_string())?;
     match question {
         KeyQuestion::Unwraps(master) => keys.prove(directory.transit_engine().as_deref(), &master).await.map_err(|error| error.to_string()),
         KeyQuestion::HasSettled(master) if keys.has_former_commits(&master) => Err("a conditional write is still under way".into()),
         KeyQuestion::HasSettled(_) => Ok(()),
         KeyQuestion::IsCurrent(master) => {
             // The gateway reads this copy, which the load above has refreshed.
-            let known = placement.last_directory().and_then(|directory| directory.get::<RingKey>(master.key_name()));
+            let known = control.last_directory().and_then(|directory| directory.get::<RingKey>(master.key_name()));
             if known.is_some_and(|key| key.current == master) { Ok(()) } else { Err("it has another generation".into()) }
         }
     }

@@ -109,7 +109,7 @@ impl BucketRestore {
         if self.time_ms > wall_ms() {
             return Err(Error::Invalid(format!("that time is in the future: it is {} now", remote::format_time(wall_ms()))));
         }
-        let view = operator.placement().bucket_view_now(&self.bucket, now() + REPLY_TIMEOUT).await?;
+        let view = operator.control().bucket_view_now(&self.bucket, now() + REPLY_TIMEOUT).await?;
         match view.bucket.versioning {
             protocol::Versioning::Enabled => {}
             protocol::Versioning::Suspended => return Err(Error::Invalid(format!("{SUSPENDED}: enable it first"))),
@@ -119,7 +119,7 @@ impl BucketRestore {
         }
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
         let port = operator.s3_port(node, now() + REPLY_TIMEOUT).await.map_err(no_port)?;
-        operator.placement().require_level_of(feature::BUCKET_RESTORE, now() + REPLY_TIMEOUT).await?;
+        operator.control().require_level_of(feature::BUCKET_RESTORE, now() + REPLY_TIMEOUT).await?;
         operator.check_store_secret(now() + REPLY_TIMEOUT).await?;
         let credentials = gateway::admin::operator_credentials(operator.secret_keys(), view.owner(), SESSION_S);
         let client = Client::pinned(&port.endpoint(credentials)).map_err(|error| no_port(error.to_string()))?.patient();

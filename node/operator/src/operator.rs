@@ -91,7 +91,7 @@ const BUCKET_PAGE: u32 = 500;
 pub struct Operator {
     map: ClusterMap,
     groups: consensus::Client,
-    placement: control::Client,
+    control: control::Client,
     secret_keys: SecretKeys,
     founded: Bootstrap,
     view: ClusterView,
@@ -117,10 +117,10 @@ impl Operator {
     fn over(rpc: Rpc, bootstrap: &Bootstrap, map: ClusterMap, secrets: &Secrets) -> Operator {
         let secret_keys = SecretKeys::new(&secrets.store, map.cluster);
         let groups = consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(bootstrap));
-        let placement = control::Client::new(rpc.clone(), groups.clone());
+        let control = control::Client::new(rpc.clone(), groups.clone());
         let partitions = bootstrap.partitions.clone();
-        let view = ClusterView { map: map.clone(), partitions, rpc, placement: placement.clone(), groups: groups.clone() };
-        Operator { map, groups, placement, secret_keys, founded: bootstrap.clone(), view, _following: None }
+        let view = ClusterView { map: map.clone(), partitions, rpc, control: control.clone(), groups: groups.clone() };
+        Operator { map, groups, control, secret_keys, founded: bootstrap.clone(), view, _following: None }
     }
 
     /// The bootstrap record, or the cluster file's values if no node answered.
@@ -129,13 +129,13 @@ impl Operator {
     }
 
     /// The client of the root group.
-    pub fn placement(&self) -> &control::Client {
-        &self.placement
+    pub fn control(&self) -> &control::Client {
+        &self.control
     }
 
     /// A client of the partitions, under a new writer id.
     pub(crate) async fn metadata_writer(&self, deadline: Instant) -> Result<metadata::Client, control::Error> {
-        Ok(metadata::Client::new(self.groups.clone(), self.placement.open_writer(deadline).await?))
+        Ok(metadata::Client::new(self.groups.clone(), self.control.open_writer(deadline).await?))
     }
 
     /// What derives keys from the store secret.
@@ -174,7 +174,7 @@ impl Operator {
     /// Fetches the bootstrap record from the root group.
     #[runtime::boxed]
     pub async fn founding(&self, deadline: Instant) -> Result<Bootstrap, control::Error> {
-        self.placement.founding(deadline).await
+        self.control.founding(deadline).await
     }
 
     /// Whether a partition has deleted blobs that await garbage collection.
@@ -189,7 +189,7 @@ impl Operator {
         let mut buckets: Vec<Bucket> = Vec::new();
         loop {
             let after = buckets.last().map_or("", |last| &last.name);
-            let page = self.placement.list_buckets(after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), now() + page_wait).await?;
+            let page = self.control.list_buckets(after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), now() + page_wait).await?;
             if page.is_empty() {
                 return Ok(buckets);
             }

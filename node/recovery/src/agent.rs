@@ -306,8 +306,8 @@ impl RestoreAgent {
     }
 
     async fn survey(&self) -> Result<NodeSurvey, String> {
-        let MapFollower { founding, groups, placement, .. } = &*self.follower;
-        let (mut survey, disks) = (NodeSurvey { level: placement.level(), ..NodeSurvey::default() }, self.table.open_disks());
+        let MapFollower { founding, groups, control, .. } = &*self.follower;
+        let (mut survey, disks) = (NodeSurvey { level: control.level(), ..NodeSurvey::default() }, self.table.open_disks());
         for health in self.table.last_health(&self.host.failed_drives()) {
             let Some(disk) = disks.get(&health.drive).filter(|_| health.closed.is_none()) else { continue };
             // If it is damaged, the fences still show each restore that has started a group.

@@ -178,7 +178,7 @@ impl<'a> RestoreRun<'a> {
         let is_used = self.plans.iter().any(|plan| matches!(plan.source, RowSource::Backup { .. }) && !plan.replays_all());
         if is_used
             && backup.manifest().hold_until_ms >= wall_ms()
-            && let Ok(directory) = self.view.placement.directory_now(now() + ANSWER_WAIT).await
+            && let Ok(directory) = self.view.control.directory_now(now() + ANSWER_WAIT).await
             && BackupCatalog::of(&directory).entries.get(&backup.manifest().id.0).is_none_or(|entry| entry.held_until_ms.is_none())
         {
             (self.report)("WARNING: the backup's hold was released, so objects that were replaced since may have no data");
@@ -192,7 +192,7 @@ impl<'a> RestoreRun<'a> {
         self.survey.learn_needs(&node_local::report::ask(&self.view.rpc, &nodes, now() + PROBE_WAIT).await);
         let (mut intact, mut lost) = self.probe(self.survey.newest_members()).await;
         if intact.iter().any(|members| members.group == ROOT) && !self.survey.may_be_older() {
-            let table = self.view.placement.partition_table_now(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+            let table = self.view.control.partition_table_now(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
             self.learn_table(&table);
             let mut new = self.survey.newest_members();
             new.retain(|members| intact.iter().chain(&lost).all(|probed| probed.group != members.group));
@@ -277,7 +277,7 @@ impl<'a> RestoreRun<'a> {
     async fn until_recorded(&mut self) {
         let (view, end) = (self.view, now() + ANSWER_WAIT);
         let is_recorded = |row: &control::Group| view.groups.known(row.group).is_ok_and(|known| known.recovery_number() <= row.era);
-        while now() < end && !view.placement.groups(end).await.is_ok_and(|rows| rows.iter().all(is_recorded)) {
+        while now() < end && !view.control.groups(end).await.is_ok_and(|rows| rows.iter().all(is_recorded)) {
             sleep(PROBE_WAIT / 10).await;
         }
     }

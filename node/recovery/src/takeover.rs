@@ -106,17 +106,17 @@ pub async fn run(
     request: &TakeoverRequest,
     report: &mut (dyn FnMut(TakeoverProgress<'_>) + Send),
 ) -> Result<(), Error> {
-    let (manifest, placement) = (backup.manifest(), &client.placement);
-    let own = placement.live_map_now(now() + REPLY_TIMEOUT).await?;
+    let (manifest, control) = (backup.manifest(), &client.control);
+    let own = control.live_map_now(now() + REPLY_TIMEOUT).await?;
     if (own.head.cluster, own.head.mark) == (manifest.map.head.cluster, manifest.map.head.mark) {
         return Err(Error::Refused(
             "this is the cluster's own backup: `keepstone recover --backup SOURCE` brings back lost metadata".into(),
         ));
     }
-    let (region, theirs) = (placement.founding(now() + REPLY_TIMEOUT).await?.region, &manifest.bootstrap.region);
+    let (region, theirs) = (control.founding(now() + REPLY_TIMEOUT).await?.region, &manifest.bootstrap.region);
     let notes = Vec::from_iter((region != *theirs).then(|| format!("clients must sign for the region {region} here, not for {theirs}")));
     let run = TakeoverRun { client, request, saved: read_settings(backup).await?, saved_keys: backup.keys(), notes };
-    let here = placement.cluster_settings(REPLY_TIMEOUT).await?;
+    let here = control.cluster_settings(REPLY_TIMEOUT).await?;
     let takeover = UnfinishedTakeover::next(&here.directory, format!("backup {} of cluster {}", manifest.id, manifest.cluster));
     if let Some(other) = UnfinishedTakeover::of(&here.directory).filter(|other| other.source != takeover.source) {
         let advice = "repeat that with its --id, or give it up with `keepstone policy confirm --apply --accept-unfinished`";
@@ -168,32 +168,32 @@ impl TakeoverRun<'_> {
         steps: Vec<Step>,
         report: &mut (dyn FnMut(TakeoverProgress<'_>) + Send),
     ) -> Result<(), Error> {
-        let (placement, has_rights) = (&self.client.placement, self.request.enable.is_empty());
+        let (control, has_rights) = (&self.client.control, self.request.enable.is_empty());
         if !steps.is_empty() {
             // Every node must understand the backup's policies.
-            placement.require_level_of(self.saved.directory.level().max(feature::TAKEOVERS), now() + REPLY_TIMEOUT).await?;
+            control.require_level_of(self.saved.directory.level().max(feature::TAKEOVERS), now() + REPLY_TIMEOUT).await?;
             if has_rights {
-                placement.begin_takeover(takeover, now() + REPLY_TIMEOUT).await?;
+                control.begin_takeover(takeover, now() + REPLY_TIMEOUT).await?;
                 // Until now, owners could still change their buckets.
-                if self.plan(&placement.cluster_settings(REPLY_TIMEOUT).await?, takeover)?.0 != items {
+                if self.plan(&control.cluster_settings(REPLY_TIMEOUT).await?, takeover)?.0 != items {
                     return Err(Error::Refused("this cluster's settings have changed since the plan".into()));
                 }
             }
             self.take_steps(&steps, report).await?;
-            let (after, left) = self.plan(&placement.cluster_settings(REPLY_TIMEOUT).await?, takeover)?;
+            let (after, left) = self.plan(&control.cluster_settings(REPLY_TIMEOUT).await?, takeover)?;
             if !left.is_empty() || conflicts(&after) > conflicts(items) {
                 return Err(Error::Refused("some settings are not as planned".into()));
             }
         }
         if has_rights {
-            placement.end_takeover(now() + REPLY_TIMEOUT).await?;
+            control.end_takeover(now() + REPLY_TIMEOUT).await?;
         }
         Ok(())
     }
 
     async fn take_steps(&self, steps: &[Step], report: &mut (dyn FnMut(TakeoverProgress<'_>) + Send)) -> Result<(), Error> {
-        let BackupClient { placement, groups, keys, .. } = self.client;
-        let (metadata, mut done) = (metadata::Client::new(groups.clone(), placement.open_writer(now() + REPLY_TIMEOUT).await?), 0);
+        let BackupClient { control, groups, keys, .. } = self.client;
+        let (metadata, mut done) = (metadata::Client::new(groups.clone(), control.open_writer(now() + REPLY_TIMEOUT).await?), 0);
         while let Some(step) = steps.get(done) {
             report(TakeoverProgress::Done(done, steps.len()));
             match step {
@@ -201,18 +201,18 @@ impl TakeoverRun<'_> {
                     done += self.write_rows(&steps[done..]).await?;
                     continue;
                 }
-                Step::Key(key) => placement.import_key(key, now() + REPLY_TIMEOUT).await?,
+                Step::Key(key) => control.import_key(key, now() + REPLY_TIMEOUT).await?,
                 Step::EncryptionKey(name) => {
-                    placement.create_ring_key(&keys::object_keys::StoreKey::new(keys).draw_master(name), now() + REPLY_TIMEOUT).await?;
+                    control.create_ring_key(&keys::object_keys::StoreKey::new(keys).draw_master(name), now() + REPLY_TIMEOUT).await?;
                 }
                 Step::Bucket { name, owner, change } => {
-                    let changed = gateway::takeover::BucketChange::clone(change).apply(placement, &metadata, name, *owner).await;
+                    let changed = gateway::takeover::BucketChange::clone(change).apply(control, &metadata, name, *owner).await;
                     changed.map_err(|why| Error::Refused(format!("bucket {name}: {why}")))?;
                 }
                 Step::BucketQuota { name, quota } => {
-                    let row = control::directory::tenants::Quota::row_name(placement.bucket_now(name, now() + REPLY_TIMEOUT).await?.id);
+                    let row = control::directory::tenants::Quota::row_name(control.bucket_now(name, now() + REPLY_TIMEOUT).await?.id);
                     let write = plan::RowWrite::new(row, *quota, None);
-                    placement.edit(now() + REPLY_TIMEOUT, |directory, edit| write.add_to(directory, edit)).await?;
+                    control.edit(now() + REPLY_TIMEOUT, |directory, edit| write.add_to(directory, edit)).await?;
                 }
                 Step::Schedule(schedule) => self.client.schedule(schedule.clone()).await?,
             }
@@ -232,7 +232,7 @@ impl TakeoverRun<'_> {
             writes.push(write);
         }
         let write = |directory: &Directory, edit: &mut Edit| writes.iter().try_for_each(|write| write.add_to(directory, edit));
-        self.client.placement.edit(now() + REPLY_TIMEOUT, write).await?;
+        self.client.control.edit(now() + REPLY_TIMEOUT, write).await?;
         Ok(writes.len())
     }
 }

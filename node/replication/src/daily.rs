@@ -34,7 +34,7 @@ impl LinkVerifier {
         };
         loop {
             // The next leader answers for a search that has failed here.
-            self.placement.job(JOB).note_success();
+            self.control.job(JOB).note_success();
             until_leading_is(true).await;
             runtime::select! {
                 () = until_leading_is(false) => {}
@@ -46,7 +46,7 @@ impl LinkVerifier {
 
     async fn run_rounds(&self) {
         loop {
-            if self.placement.level() >= feature::REPLICATION
+            if self.control.level() >= feature::REPLICATION
                 && let Err(error) = self.verify_due_links().await
             {
                 tracing::debug!(%error, "replication links were not verified");
@@ -61,15 +61,15 @@ impl LinkVerifier {
         loop {
             sleep(CHANGE_CHECK).await;
             let reviews = self
-                .placement
+                .control
                 .last_directory()
                 .map(|directory| directory.all::<LinkReview>().iter().filter(|(_, it)| it.unsent_keys.is_some()).count());
-            let changes = self.placement.bucket_changes().map(|changes| (changes, reviews));
-            if self.placement.level() < feature::REPLICATION || changes.is_none() || changes == changes_seen {
+            let changes = self.control.bucket_changes().map(|changes| (changes, reviews));
+            if self.control.level() < feature::REPLICATION || changes.is_none() || changes == changes_seen {
                 continue;
             }
             let searched = self.search_changed_links().await;
-            self.placement.job(JOB).note(searched.clone());
+            self.control.job(JOB).note(searched.clone());
             if searched.is_ok() {
                 changes_seen = changes;
             } else {
@@ -81,8 +81,8 @@ impl LinkVerifier {
     /// Fails with the reason of the last search that did not reach its end.
     async fn search_changed_links(&self) -> Result<(), String> {
         let mut outcome = Ok(());
-        for link in ReplicationLink::fetch_all(&self.placement, now() + GROUP_WAIT).await.map_err(|error| error.to_string())? {
-            let directory = self.placement.directory(now() + GROUP_WAIT).await.map_err(|error| error.to_string())?;
+        for link in ReplicationLink::fetch_all(&self.control, now() + GROUP_WAIT).await.map_err(|error| error.to_string())? {
+            let directory = self.control.directory(now() + GROUP_WAIT).await.map_err(|error| error.to_string())?;
             if LinkReview::of(&directory, &link, link.bucket.attempt).unsent_keys.is_none()
                 && let Err(error) = Box::pin(self.verify(&link, PassPurpose::Unsent, &mut |_| {})).await
             {
@@ -93,8 +93,8 @@ impl LinkVerifier {
     }
 
     async fn verify_due_links(&self) -> Result<(), control::Error> {
-        let directory = self.placement.directory_now(now() + GROUP_WAIT).await?;
-        let mut links = ReplicationLink::fetch_all(&self.placement, now() + GROUP_WAIT).await?;
+        let directory = self.control.directory_now(now() + GROUP_WAIT).await?;
+        let mut links = ReplicationLink::fetch_all(&self.control, now() + GROUP_WAIT).await?;
         let names: BTreeSet<String> = links.iter().map(ReplicationLink::row_name).collect();
         let remove_stale = |_: &Directory, edit: &mut Edit| {
             let rows = directory.all::<LastVerification>();
@@ -107,7 +107,7 @@ impl LinkVerifier {
             rows.iter().filter(|(name, _)| !names.contains(name)).for_each(|(name, _)| edit.remove::<ResyncMarks>(name));
             Ok(())
         };
-        self.placement.edit(now() + GROUP_WAIT, remove_stale).await?;
+        self.control.edit(now() + GROUP_WAIT, remove_stale).await?;
 
         let last = |link: &ReplicationLink| directory.get::<LastVerification>(&link.row_name());
         links.sort_by_cached_key(|link| last(link).map(|last| last.time_ms));
@@ -120,7 +120,7 @@ impl LinkVerifier {
                         edit.put(&link.row_name(), &LastVerification { time_ms: wall_ms(), differing_keys: None });
                         Ok(())
                     };
-                    self.placement.edit(now() + GROUP_WAIT, begin).await?;
+                    self.control.edit(now() + GROUP_WAIT, begin).await?;
                 }
                 Some(last) if last.differing_keys.is_some() && wall_ms().abs_diff(last.time_ms) < interval_ms => continue,
                 Some(_) => {}

@@ -71,9 +71,9 @@ impl LinkReview {
 
 impl ReplicationLink {
     /// The links of all buckets, by the bucket's name.
-    pub async fn fetch_all(placement: &control::Client, deadline: Instant) -> Result<Vec<ReplicationLink>, control::Error> {
+    pub async fn fetch_all(control: &control::Client, deadline: Instant) -> Result<Vec<ReplicationLink>, control::Error> {
         let mut links = Vec::new();
-        for (bucket, replication) in placement.replicated_buckets(deadline).await? {
+        for (bucket, replication) in control.replicated_buckets(deadline).await? {
             links.extend(replication.remotes.into_iter().map(|remote| ReplicationLink { bucket: bucket.clone(), remote }));
         }
         Ok(links)

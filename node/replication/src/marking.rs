@@ -12,12 +12,7 @@ type MarkChange = fn(&mut ResyncMarks, &RecoveredLink);
 
 /// Calls `change` with the present state of the link in each recovered partition, and stores the marks.
 #[runtime::boxed]
-pub(crate) async fn edit_marks(
-    placement: &control::Client,
-    walks: &Walks,
-    link: &ReplicationLink,
-    change: MarkChange,
-) -> Result<(), Error> {
+pub(crate) async fn edit_marks(control: &control::Client, walks: &Walks, link: &ReplicationLink, change: MarkChange) -> Result<(), Error> {
     let ask = |visit: Visit| async move {
         let partition = visit.partition;
         let links = visit.walks.links(partition, Some(link.bucket.id), now() + GROUP_WAIT).await?;
@@ -34,5 +29,5 @@ pub(crate) async fn edit_marks(
         edit.put_unless_default(directory, &name, &marks);
         Ok(())
     };
-    Ok(placement.edit(now() + GROUP_WAIT, put).await?)
+    Ok(control.edit(now() + GROUP_WAIT, put).await?)
 }

@@ -21,7 +21,7 @@ fn is_root_restored(walks: &Walks) -> bool {
 
 /// The links that only partitions have, beside those that are `known` to the root group. Silent partitions are left out.
 pub async fn fetch_forgotten(
-    placement: &control::Client,
+    control: &control::Client,
     walks: &Walks,
     known: &[ReplicationLink],
     deadline: Instant,
@@ -30,7 +30,7 @@ pub async fn fetch_forgotten(
         return Ok(Vec::new());
     }
     let known: BTreeSet<_> = known.iter().map(|link| (link.bucket.id, link.remote.clone())).collect();
-    let partitions = Partitions::new(walks, &placement.founding(deadline).await?.partitions);
+    let partitions = Partitions::new(walks, &control.founding(deadline).await?.partitions);
     let mut remotes = BTreeMap::<BucketId, BTreeSet<String>>::new();
     // A silent partition must leave time for the root group.
     let halfway = deadline - deadline.saturating_duration_since(runtime::time::now()) / 2;
@@ -42,13 +42,13 @@ pub async fn fetch_forgotten(
     }
     let (mut forgotten, mut after) = (Vec::new(), String::new());
     while !remotes.is_empty() {
-        let page = placement.list_buckets(&after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), deadline).await?;
+        let page = control.list_buckets(&after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), deadline).await?;
         let Some(last) = page.last() else { break };
         after.clone_from(&last.name);
         for bucket in page {
             for remote in remotes.remove(&bucket.id).unwrap_or_default() {
                 let link = ReplicationLink { bucket: bucket.clone(), remote };
-                forgotten.extend(fetch_problem(placement, walks, &link, deadline).await?.map(|_| link));
+                forgotten.extend(fetch_problem(control, walks, &link, deadline).await?.map(|_| link));
             }
         }
     }
@@ -57,7 +57,7 @@ pub async fn fetch_forgotten(
 
 /// What is wrong and what to do, if the link is stranded. The text continues a sentence about the link.
 pub async fn fetch_problem(
-    placement: &control::Client,
+    control: &control::Client,
     walks: &Walks,
     link: &ReplicationLink,
     deadline: Instant,
@@ -66,14 +66,14 @@ pub async fn fetch_problem(
         return Ok(None);
     }
     let own = |rules: ReplicationRules| Vec::from_iter(rules.rules.into_iter().filter(|rule| rule.remote == link.remote));
-    let view = placement.bucket_view_now(&link.bucket.name, deadline).await?;
+    let view = control.bucket_view_now(&link.bucket.name, deadline).await?;
     let shown = own(gateway::replication::rules_of(&view.access).map_err(|error| Error::Malformed(error.to_string()))?);
     let ask = |visit: Visit| async move { visit.walks.replication_rules(visit.partition, link.bucket.id, deadline).await };
     let answers = Partitions::of_bucket(walks, &link.partitions()).cover(ask).await;
     let Some(obeyed) = answers.into_iter().flat_map(|outcome| outcome.result).flatten().map(own).find(|obeyed| *obeyed != shown) else {
         return Ok(None);
     };
-    if view.access.spreading || placement.bucket_now(&link.bucket.name, deadline).await?.attempt != view.bucket.attempt {
+    if view.access.spreading || control.bucket_now(&link.bucket.name, deadline).await?.attempt != view.bucket.attempt {
         return Ok(None);
     }
     let put = "put the bucket's replication configuration again";

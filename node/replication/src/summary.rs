@@ -55,7 +55,7 @@ pub struct LinkSummary {
 impl LinkSummary {
     /// One for each of `links`. Only a silent root group is an error.
     pub async fn fetch(
-        placement: &control::Client,
+        control: &control::Client,
         walks: &Walks,
         links: &[ReplicationLink],
         deadline: Instant,
@@ -63,11 +63,11 @@ impl LinkSummary {
         if links.is_empty() {
             return Ok(Vec::new());
         }
-        let directory = placement.directory_now(deadline).await?;
+        let directory = control.directory_now(deadline).await?;
         let lineages: BTreeSet<GroupId> = links.iter().flat_map(|link| link.bucket.partitions.clone()).collect();
         let partitions = Partitions::new(walks, &Vec::from_iter(lineages));
         let answers = partitions.cover(|visit: Visit| async move { visit.walks.links(visit.partition, None, deadline).await });
-        let problems: Vec<_> = links.iter().map(|link| fetch_problem(placement, walks, link, deadline)).collect();
+        let problems: Vec<_> = links.iter().map(|link| fetch_problem(control, walks, link, deadline)).collect();
         let (answers, problems) = futures::join!(answers, stream::iter(problems).buffered(LINKS_AT_ONCE).collect::<Vec<_>>());
         let mut reported: BTreeMap<_, LinkStatus> = BTreeMap::new();
         for outcome in &answers {

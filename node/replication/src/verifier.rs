@@ -37,7 +37,7 @@ const SETTLED_MS: u64 = 3_600_000;
 /// The clients that a node or a command verifies links with.
 pub struct LinkVerifier {
     pub rpc: Rpc,
-    pub placement: control::Client,
+    pub control: control::Client,
     pub groups: consensus::Client,
     pub secret_keys: SecretKeys,
 }
@@ -55,7 +55,7 @@ pub enum PassPurpose<'a> {
 
 /// One pass over one link.
 struct VerifyPass<'a> {
-    placement: &'a control::Client,
+    control: &'a control::Client,
     inspector: &'a KeyInspector<'a>,
     purpose: PassPurpose<'a>,
     options: VerifyOptions,
@@ -105,7 +105,7 @@ impl LinkVerifier {
         let options = if let PassPurpose::Command(options, _) = purpose { options } else { VerifyOptions::default() };
         let accepted = inspector.facts.accepted.clone();
         let mut pass = VerifyPass {
-            placement: &self.placement,
+            control: &self.control,
             inspector: &inspector,
             purpose,
             options,
@@ -124,7 +124,7 @@ impl LinkVerifier {
         let ran = Box::pin(pass.run()).await;
         // Also after a failure: an open mark would let all later changes pass for the resync's.
         if pass.has_marked {
-            edit_marks(&self.placement, &inspector.metadata.walks(), link, ResyncMarks::close).await?;
+            edit_marks(&self.control, &inspector.metadata.walks(), link, ResyncMarks::close).await?;
         }
         ran?;
         let VerifyPass { mut verdict, unsent, differing, accepted, .. } = pass;
@@ -148,7 +148,7 @@ impl LinkVerifier {
             }
             Ok(())
         };
-        self.placement.edit(now() + GROUP_WAIT, put).await?;
+        self.control.edit(now() + GROUP_WAIT, put).await?;
         verdict.totals.differing_keys = differing.keys + if accepted.contains(&GapKind::Unsent) { 0 } else { unsent.keys };
         Ok(verdict)
     }
@@ -156,10 +156,10 @@ impl LinkVerifier {
     /// Also returns what is known of the link under the bucket's present settings.
     async fn prepare<'a>(&self, link: &'a ReplicationLink, purpose: PassPurpose<'_>) -> Result<(KeyInspector<'a>, LinkReview), Error> {
         let walks = Walks::new(self.groups.clone());
-        if let Some(problem) = super::stranded::fetch_problem(&self.placement, &walks, link, now() + GROUP_WAIT).await? {
+        if let Some(problem) = super::stranded::fetch_problem(&self.control, &walks, link, now() + GROUP_WAIT).await? {
             return Err(io::Error::other(format!("it {problem}")).into());
         }
-        let view = self.placement.bucket_view_now(&link.bucket.name, now() + GROUP_WAIT).await?;
+        let view = self.control.bucket_view_now(&link.bucket.name, now() + GROUP_WAIT).await?;
         let rules = gateway::replication::rules_of(&view.access).map_err(|error| io::Error::other(error.to_string()))?;
         if view.access.spreading || view.bucket.id != link.bucket.id || rules.rules.iter().all(|rule| rule.remote != link.remote) {
             return Err(io::Error::other("the bucket's settings are changing: repeat the command").into());
@@ -168,7 +168,7 @@ impl LinkVerifier {
         if !is_enabled && matches!(purpose, PassPurpose::Command(..)) {
             return Err(io::Error::other("all its rules are disabled, so they select nothing to compare: enable one").into());
         }
-        let directory = self.placement.directory_now(now() + GROUP_WAIT).await?;
+        let directory = self.control.directory_now(now() + GROUP_WAIT).await?;
         let row = directory.get::<Remote>(&link.remote).ok_or_else(|| io::Error::other("the remote was removed"))?;
         let remote = row.open(&self.secret_keys)?;
         let (with_replicas, reading) = match purpose {
@@ -193,12 +193,12 @@ impl LinkVerifier {
             PassPurpose::Daily => review.accepted.clone(),
             PassPurpose::Unsent => Vec::new(),
         };
-        let lifecycle = self.placement.bucket_lifecycle(&link.bucket.name, now() + GROUP_WAIT).await?.set;
+        let lifecycle = self.control.bucket_lifecycle(&link.bucket.name, now() + GROUP_WAIT).await?.set;
         let restored_ms = recoveries.into_iter().flatten().map(|number| number.saturating_mul(1000)).max();
-        let writer = self.placement.open_writer(now() + GROUP_WAIT).await?;
+        let writer = self.control.open_writer(now() + GROUP_WAIT).await?;
         let metadata = metadata::Client::new(self.groups.clone(), writer);
         let reader = DigestReader::new(gateway::Cluster {
-            placement: self.placement.clone(),
+            control: self.control.clone(),
             metadata: metadata.clone(),
             storage: storage::Client::new(self.rpc.clone()),
             writer,
@@ -395,7 +395,7 @@ impl VerifyPass<'_> {
         // Before the first task exists, as a worker may take it at once.
         if needs_marks && !self.has_marked && versions.len() + changes.len() > 0 {
             self.has_marked = true;
-            edit_marks(self.placement, &walks, link, ResyncMarks::open).await?;
+            edit_marks(self.control, &walks, link, ResyncMarks::open).await?;
         }
         let queued = walks.enqueue_versions(&bucket, &link.remote, &versions, self.options.replicas, now() + GROUP_WAIT).await?
             + walks.enqueue_changes(&bucket, &link.remote, &changes, now() + GROUP_WAIT).await?;

@@ -140,7 +140,7 @@ async fn bind(address: SocketAddr, told: &watch::Sender<ListenerState>) -> io::R
 
 async fn accept(listener: TcpListener, source: Arc<Source>) {
     let looking = source.clone();
-    let _looking = spawn(source.view.placement.job("cluster-metrics").keep(move || looking.clone().look()));
+    let _looking = spawn(source.view.control.job("cluster-metrics").keep(move || looking.clone().look()));
     let mut connections: VecDeque<Task<()>> = VecDeque::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -228,7 +228,7 @@ impl Source {
         if last.as_ref().is_none_or(|last| since(last.asked) >= interval) {
             let asked = now();
             let walks = metadata::Walks::new(self.view.groups.clone());
-            let report = UsageReport::fetch(&self.view.placement, &walks, &UsageScope::All, asked + USAGE_WAIT).await.ok();
+            let report = UsageReport::fetch(&self.view.control, &walks, &UsageScope::All, asked + USAGE_WAIT).await.ok();
             if let Some((figures, report)) = figures.zip(report.as_ref()) {
                 let named = figures.read().named;
                 let sizes = report.buckets.iter().map(|bucket| (bucket.name.as_str(), bucket.usage.as_ref().map(|usage| usage.bytes)));

@@ -48,14 +48,14 @@ pub(crate) struct Splitter {
 impl Splitter {
     pub fn new(
         host: Arc<consensus::Host>,
-        placement: control::Client,
+        control: control::Client,
         desk: SplitDesk,
         follower: Arc<TableFollower>,
         figures: Arc<SplitFigures>,
         meters: LoadMeters,
     ) -> Splitter {
         let groups = host.client();
-        Splitter { tools: Arc::new(LeaderTools { host, groups, placement, desk, follower, figures, led: Arc::default() }), meters }
+        Splitter { tools: Arc::new(LeaderTools { host, groups, control, desk, follower, figures, led: Arc::default() }), meters }
     }
 
     /// Never returns.
@@ -64,7 +64,7 @@ impl Splitter {
         let round = async move |leaders: &mut Leaders| {
             self.appoint(leaders, &parts);
             let mut loads = self.meters.read(&self.tools.follower.table());
-            if self.tools.placement.level() < feature::SPLITS_BY_LOAD {
+            if self.tools.control.level() < feature::SPLITS_BY_LOAD {
                 loads.clear();
             }
             self.tools.desk.report_loads(self.tools.led.note_loads(loads));

@@ -63,7 +63,7 @@ pub struct Roles {
     /// The slots of this node.
     pub storage: Arc<storage::Server>,
     /// The client of the root group.
-    pub placement: control::Client,
+    pub control: control::Client,
     /// The client of the slots of all nodes.
     pub shards: storage::Client,
     pub rpc: Rpc,
@@ -179,7 +179,7 @@ impl Roles {
         }
         // Before the slot repairer, whose first request tells the other nodes whether deletions must wait.
         let progress_watch = launch.watch_progress(reached);
-        let copies_deferral = launch.follower.placement.defer_deletions();
+        let copies_deferral = launch.follower.control.defer_deletions();
         let expiries = launch.walk_partitions(member.is_new_cluster);
         let (repairer, shards) = launch.keep_slots(&member, &ready);
         let (reporter, view, metrics) = launch.report(&mut member, &repairer, &ready).await;
@@ -205,7 +205,7 @@ impl Roles {
         Ok(Roles {
             host,
             storage,
-            placement: follower.placement.clone(),
+            control: follower.control.clone(),
             shards,
             rpc,
             refused,
@@ -266,7 +266,7 @@ impl Roles {
             map: self.map_note().map_or_else(|| founded.map.clone(), |note| note.map.in_service()),
             partitions: founded.partitions.clone(),
             rpc: self.rpc.clone(),
-            placement: self.placement.clone(),
+            control: self.control.clone(),
             groups: self.host.client(),
         };
         (view, founded)
@@ -343,7 +343,7 @@ impl Roles {
         {
             tracing::warn!("the last lines of access logs are lost: their drive does not answer");
         }
-        if let Err(error) = self.follower.placement.write_key_uses(time::now() + departure::KEY_USES_WAIT).await {
+        if let Err(error) = self.follower.control.write_key_uses(time::now() + departure::KEY_USES_WAIT).await {
             tracing::info!(%error, "the uses of access keys on this node in its last hour may not be recorded");
         }
         let Roles { host, listener, tasks, storage, _service, follower, progress_watch, .. } = self;

@@ -37,7 +37,7 @@ pub async fn watch_root_group(contacts: Contacts) -> Infallible {
     sleep(PAUSE).await;
     let (operator, mut answered) = (Operator::at(contacts.clone()), true);
     loop {
-        let answers = operator.placement().standing(now() + ROOT_WAIT).await.is_ok();
+        let answers = operator.control().standing(now() + ROOT_WAIT).await.is_ok();
         if answered && !answers {
             let nodes = silent_nodes(&contacts).await;
             errln!("keepstone: waiting for the root group, which needs most of its nodes{nodes}");

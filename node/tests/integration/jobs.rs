@@ -67,8 +67,8 @@ fn status_and_metrics_show_a_job_that_keeps_failing_and_one_that_panics() {
             Vec::new()
         };
         let groups = node.host().client();
-        let placement = node.placement().clone();
-        let _walker = repair::carry_out_lifecycles(placement, metadata::Walks::new(groups), Duration::from_millis(10), led);
+        let control = node.control().clone();
+        let _walker = repair::carry_out_lifecycles(control, metadata::Walks::new(groups), Duration::from_millis(10), led);
         let overview = until_overview(&operator, |overview| !overview.is_well() && rounds.load(SeqCst) > 1).await;
         // The console shows these lines.
         let status: serde_json::Value = serde_json::from_str(&overview.json()).unwrap();

@@ -167,7 +167,7 @@ mod slow {
                 }
                 assert!(has_upload("abandoned").await, "it is not seven days old");
                 let (operator, deadline) = (Operator::new(&settings.configured, settings.secrets), now() + Duration::from_secs(30));
-                operator.placement().set_upload_expiry(UploadExpiry { after_ms: Some(1000) }, deadline).await.unwrap();
+                operator.control().set_upload_expiry(UploadExpiry { after_ms: Some(1000) }, deadline).await.unwrap();
                 while has_upload("abandoned").await {
                     sleep(Duration::from_secs(1)).await;
                 }

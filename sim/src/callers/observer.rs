@@ -52,10 +52,10 @@ pub async fn work(
         own.spawn(async move { cluster.operator() })
     };
     let watch = |observer: &Operator| {
-        let observer = observer.placement().clone();
+        let observer = observer.control().clone();
         own.spawn(async move { observer.watch().await })
     };
-    let look = |observer: &Operator, lookup: &Lookup| own.spawn(look_up(observer.placement().clone(), lookup.clone()));
+    let look = |observer: &Operator, lookup: &Lookup| own.spawn(look_up(observer.control().clone(), lookup.clone()));
     let mut observer = connect().await;
     let (operator, client) = (cluster.operator(), cluster.client(random.random_range(0..cluster.machines.len())).with_timeout(CALL));
     let mut watching = Some(watch(&observer));
@@ -85,7 +85,7 @@ pub async fn work(
         }
         let mut racing: Vec<_> = lookups.iter().filter(|_| trouble == 2).map(|lookup| look(&observer, lookup)).collect();
         if matches!(trouble, 4 | 5) {
-            racing.extend(lookups.iter().map(|lookup| own.spawn(held_up(look_up(observer.placement().clone(), lookup.clone())))));
+            racing.extend(lookups.iter().map(|lookup| own.spawn(held_up(look_up(observer.control().clone(), lookup.clone())))));
         }
         change(&operator, &client, &key, round, &mut random).await;
         let is_last = round == ROUNDS_MAX || healed.get().is_some();
@@ -142,9 +142,9 @@ async fn change(operator: &Operator, client: &Client, key: &str, round: usize, r
                 let _ = client.call_whole(&Request::bucket("PUT", BUCKET).query("versioning", "").source(bytes::Bytes::from(body))).await;
             }
             _ => {
-                let Ok(bucket) = operator.placement().bucket(BUCKET, deadline).await else { continue };
+                let Ok(bucket) = operator.control().bucket(BUCKET, deadline).await else { continue };
                 let part = AccessPart::Ownership(BucketAccess::default().ownership.filter(|_| is_even));
-                let _ = operator.placement().set_bucket_access(BUCKET, bucket.id, part, deadline).await;
+                let _ = operator.control().set_bucket_access(BUCKET, bucket.id, part, deadline).await;
             }
         }
     }

@@ -68,7 +68,7 @@ impl QuotaClient {
     ) -> Result<QuotaClient, String> {
         let (deadline, operator, mut target) = (now() + WAIT, cluster.operator(), QuotaTarget::Bucket(BUCKET.to_owned()));
         if quota_of_account {
-            let account = repeated(deadline, || operator.placement().create_account(BUCKET, None, deadline)).await?.id;
+            let account = repeated(deadline, || operator.control().create_account(BUCKET, None, deadline)).await?.id;
             let issued = repeated(deadline, || operator.issue_key(BUCKET, move |_| Holder::Root(account), deadline)).await?;
             let keys = Credentials::new(issued.identity.access_key, issued.secret_key);
             clients = clients.iter().map(|client| client.with_credentials(keys.clone())).collect();

@@ -36,7 +36,7 @@ async fn race(one: &Operator, other: &Operator, name: &str) -> Result<(), String
     if let (Ok(true), Ok(true)) = join!(one.create_key(name, soon()), other.create_key(name, soon())) {
         return Err(format!("both have created the encryption key {name}"));
     }
-    let account = match join!(one.placement().create_account(name, None, soon()), other.placement().create_account(name, None, soon())) {
+    let account = match join!(one.control().create_account(name, None, soon()), other.control().create_account(name, None, soon())) {
         (Ok(first), Ok(second)) if first.id != second.id => {
             return Err(format!("the accounts {} and {} are both {name}", first.id, second.id));
         }

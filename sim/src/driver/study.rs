@@ -69,7 +69,7 @@ pub fn in_own_process<R: DeserializeOwned>(trial: &impl Serialize) -> Result<R, 
 pub async fn start_cluster(seed: u64, shape: &Shape, knobs: &Knobs, buckets: Vec<String>) -> Result<Arc<Cluster>, String> {
     let (cluster, deadline) = (Cluster::start_at(Site::Run, seed, shape, knobs), time::now() + START_MAX);
     create_buckets(cluster.client(0), buckets, deadline).await?;
-    cluster.operator().placement().require_level_of(control::level::LEVEL, deadline).await.map_err(text)?;
+    cluster.operator().control().require_level_of(control::level::LEVEL, deadline).await.map_err(text)?;
     Ok(Arc::new(cluster))
 }
 

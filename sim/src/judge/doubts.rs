@@ -57,5 +57,5 @@ async fn confirm(cluster: Arc<Cluster>, nodes: BTreeSet<NodeId>) -> Result<(), c
         Doubt::unconfirmed(directory).iter().for_each(|doubt| doubt.confirm(directory, edit));
         Ok(())
     };
-    operator.placement().edit(now() + ANSWER, confirm_all).await
+    operator.control().edit(now() + ANSWER, confirm_all).await
 }

@@ -49,7 +49,7 @@ async fn fetch_blobs(cluster: &Cluster) -> Result<BTreeMap<(VolumeId, BlobId), (
             let page = visit.walks.stored(visit.partition, from, u32::MAX, now() + ANSWER).await?;
             for entry in page.entries {
                 for named in entry.blobs {
-                    let volume = inventory.placement.volume(named.volume, now() + ANSWER).await?;
+                    let volume = inventory.control.volume(named.volume, now() + ANSWER).await?;
                     blobs.insert((named.volume, named.blob), (entry.key.clone(), volume.slots.len()));
                 }
             }

@@ -196,7 +196,7 @@ impl Administrator {
             for outcome in [first, second].into_iter().filter(|outcome| !matches!(outcome, Err(operator::Error::Invalid(_)))) {
                 outcome?;
             }
-            Ok(operator.placement().seeded_map(end).await?.check_promise())
+            Ok(operator.control().seeded_map(end).await?.check_promise())
         };
         if let Err(why) = self.command([world.named(hardware), world.named(rival)], race).await? {
             world.violated("rivals-take-turns", &format!("{hardware} and {rival} were drained at once, and {why}"));

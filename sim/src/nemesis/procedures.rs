@@ -119,7 +119,7 @@ impl Procedures {
     }
 
     async fn await_level(&mut self, level: u32) -> Result<(), String> {
-        let require = move |operator: Operator| async move { Ok(operator.placement().require_level_of(level, soon()).await?) };
+        let require = move |operator: Operator| async move { Ok(operator.control().require_level_of(level, soon()).await?) };
         self.command(&format!("the rise to level {level}"), require).await
     }
 
@@ -392,7 +392,7 @@ async fn restore_copy(operator: Operator, copy: Backup) -> Result<bool, Failure>
 }
 
 async fn confirm(operator: Operator) -> Result<(), Failure> {
-    operator.placement().confirm_permissions(soon()).await?;
+    operator.control().confirm_permissions(soon()).await?;
     let review = operator.inventory(soon()).await?.review_losses().await?;
     Ok(operator.confirm_losses(&review, soon()).await?)
 }

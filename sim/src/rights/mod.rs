@@ -29,7 +29,7 @@ pub struct Rights(Vec<Asker>);
 impl Rights {
     /// Ask for `topics` through `clients`, one for each gateway. Does nothing below the highest level.
     pub async fn ask(topics: &[Topic], operator: Operator, clients: Vec<Client>, seed: u64) -> Rights {
-        if operator.placement().require_level_of(control::level::LEVEL, time::now() + LEVEL_WAIT).await.is_err() {
+        if operator.control().require_level_of(control::level::LEVEL, time::now() + LEVEL_WAIT).await.is_err() {
             return Rights(Vec::new());
         }
         let operator = Arc::new(operator);

@@ -27,7 +27,7 @@ impl Tenant {
     /// Its name is the topic's and `name`, and its email address has that before `@example.test`.
     pub async fn create(asker: &mut Asker, name: &str) -> Option<Tenant> {
         let name = format!("{}-{name}", asker.topic);
-        let made = asker.operator.placement().create_account(&name, Some(&format!("{name}@example.test")), soon()).await;
+        let made = asker.operator.control().create_account(&name, Some(&format!("{name}@example.test")), soon()).await;
         let Account { id, .. } = asker.done("account create", made)?;
         Some(Tenant { id, name, root: key(asker, Holder::Root(id)).await? })
     }
@@ -37,7 +37,7 @@ impl Tenant {
     }
 
     pub async fn role(&self, asker: &mut Asker, name: &str, trust: &[Value], policies: &[&str]) -> Option<()> {
-        let put = asker.operator.placement().put_role(self.id, name, &role(policy(trust), policies, 7200), soon()).await;
+        let put = asker.operator.control().put_role(self.id, name, &role(policy(trust), policies, 7200), soon()).await;
         asker.done("role put", put)
     }
 

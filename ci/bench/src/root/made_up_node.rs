@@ -37,7 +37,7 @@ pub struct MadeUpNode {
 /// What the node's tasks share.
 pub struct NodeLoops {
     id: NodeId,
-    pub placement: Client,
+    pub control: Client,
     groups: consensus::Client,
     state: Mutex<State>,
 }
@@ -56,10 +56,10 @@ pub struct State {
 impl MadeUpNode {
     /// Answers requests for its inventory, its report and its note.
     pub async fn listen(rpc: Rpc, groups: consensus::Client, slots: BTreeMap<DriveId, Vec<VolumeId>>) -> Outcome<MadeUpNode> {
-        let (placement, state) = (Client::new(rpc.clone(), groups.clone()), Mutex::new(State { slots, ..State::default() }));
-        let inner = Arc::new(NodeLoops { id: rpc.node(), placement, groups, state });
+        let (control, state) = (Client::new(rpc.clone(), groups.clone()), Mutex::new(State { slots, ..State::default() }));
+        let inner = Arc::new(NodeLoops { id: rpc.node(), control, groups, state });
         let (listed, reported) = (inner.clone(), inner.clone());
-        inner.placement.serve_inventory(move || ready(listed.state().inventory()).boxed());
+        inner.control.serve_inventory(move || ready(listed.state().inventory()).boxed());
         let report = move |_| {
             let mut report = serde_json::to_value(reported.state().report()).expect("text and numbers");
             // A node that does not name its level counts as one of an older release.
@@ -77,7 +77,7 @@ impl MadeUpNode {
         let (node, beating) = (self.inner.clone(), self.inner.clone());
         self.tasks.push(spawn(async move {
             sleep(Duration::from_millis(runtime::entropy::u64() % 2000)).await;
-            let _heartbeats = node.placement.heartbeat(move || beating.heartbeat());
+            let _heartbeats = node.control.heartbeat(move || beating.heartbeat());
             futures::join!(node.work(), node.tell_room(), node.watch());
         }));
     }
@@ -95,7 +95,7 @@ impl NodeLoops {
 
     async fn work(&self) {
         loop {
-            let works = self.placement.works(self.id, &[], Duration::ZERO, soon()).await.unwrap_or_default();
+            let works = self.control.works(self.id, &[], Duration::ZERO, soon()).await.unwrap_or_default();
             join_all(works.into_iter().map(|work| self.fill(work))).await;
             sleep(2 * SECOND).await;
         }
@@ -104,7 +104,7 @@ impl NodeLoops {
     async fn fill(&self, work: control::Work) {
         let Plan::Move { slot, to, .. } = work.plan;
         self.state().works.entry((work.volume, slot)).or_insert_with(Instant::now);
-        if self.placement.volume_and_work(work.volume, soon()).await.is_ok() && self.placement.filled(&work, soon()).await.is_ok() {
+        if self.control.volume_and_work(work.volume, soon()).await.is_ok() && self.control.filled(&work, soon()).await.is_ok() {
             self.state().slots.entry(to.drive).or_default().push(work.volume);
         }
     }
@@ -112,9 +112,9 @@ impl NodeLoops {
     async fn tell_room(&self) {
         for turn in 1..=u64::MAX {
             let room = self.state().room();
-            let _ = self.placement.tell_room(room, soon()).await;
+            let _ = self.control.tell_room(room, soon()).await;
             if turn.is_multiple_of(10) {
-                let _ = self.placement.removed_volumes(soon()).await;
+                let _ = self.control.removed_volumes(soon()).await;
             }
             sleep(SECOND).await;
         }
@@ -132,7 +132,7 @@ impl NodeLoops {
 
     /// One long poll, and the revision that it reaches. `fetched` is the revision of the last answer about the map.
     async fn follow(&self, since: Option<u64>, fetched: &mut Option<u64>) -> Outcome<u64> {
-        let news = self.placement.changes_after(since).await?;
+        let news = self.control.changes_after(since).await?;
         let revision = *fetched.get_or_insert(news.revision);
         let is_of_map = |(at, change): &(u64, Change)| {
             *at > revision && matches!(change, Change::Bootstrap | Change::MapAndVolumes | Change::LostDrive(_))

@@ -36,14 +36,14 @@ pub struct RunningCluster {
     voters: Vec<VoterProcess>,
     contacts: Contacts,
     groups: consensus::Client,
-    placement: Client,
+    control: Client,
 }
 
 /// Measures the voters' processes.
 pub struct LeaderMeter {
     processes: Vec<u32>,
     groups: consensus::Client,
-    placement: Client,
+    control: Client,
 }
 
 impl RunningCluster {
@@ -61,21 +61,21 @@ impl RunningCluster {
         drop(rows);
         voters.iter_mut().try_for_each(VoterProcess::start_service)?;
         nodes.iter_mut().for_each(MadeUpNode::start);
-        Ok(RunningCluster { shape: shape.clone(), nodes, voters, contacts, placement: Client::new(rpc, groups.clone()), groups })
+        Ok(RunningCluster { shape: shape.clone(), nodes, voters, contacts, control: Client::new(rpc, groups.clone()), groups })
     }
 
     pub fn meter(&self) -> LeaderMeter {
         let processes = self.voters.iter().map(VoterProcess::id).collect();
-        LeaderMeter { processes, groups: self.groups.clone(), placement: self.placement.clone() }
+        LeaderMeter { processes, groups: self.groups.clone(), control: self.control.clone() }
     }
 
     /// Until the leader has read all layouts and inventories.
     pub async fn first_census(&self) -> Outcome<Figures> {
         until(async || {
             sleep(10 * POLL).await;
-            let head = &self.placement.seeded_map(soon()).await?.head;
+            let head = &self.control.seeded_map(soon()).await?.head;
             require(head.walked == head.reshaped, "the leader has not checked all volumes")?;
-            require(self.placement.movement(soon()).await?.counted, "the leader has not counted the slots")?;
+            require(self.control.movement(soon()).await?.counted, "the leader has not counted the slots")?;
             require(self.nodes.iter().all(|node| node.inner.state().map_version > 0), "not all nodes watch the leader")
         })
         .await?;
@@ -147,7 +147,7 @@ impl RunningCluster {
     async fn slots_on(&self, drives: &[DriveId]) -> Outcome<BTreeSet<(VolumeId, SlotIndex)>> {
         let mut slots = BTreeSet::new();
         for drive in drives {
-            for volume in self.placement.volumes_on(*drive, VolumeId(0), soon()).await? {
+            for volume in self.control.volumes_on(*drive, VolumeId(0), soon()).await? {
                 slots.extend(volume.slots.iter().position(|slot| slot.drive == *drive).map(|at| (volume.id, SlotIndex(at as u8))));
             }
         }
@@ -158,10 +158,10 @@ impl RunningCluster {
     pub async fn replace_voter(&self) -> Outcome<Figures> {
         let view = self.groups.members(ROOT, soon()).await?;
         let lost = view.members.voters.iter().rfind(|voter| Some(voter.replica) != view.leader).ok_or("there is no follower")?;
-        self.placement.lose_drive(lost.drive, soon()).await?;
+        self.control.lose_drive(lost.drive, soon()).await?;
         let mut begun = Instant::now();
         until(async || {
-            let root = self.placement.groups(soon()).await?.swap_remove(0);
+            let root = self.control.groups(soon()).await?.swap_remove(0);
             if root.voters.contains(lost) && root.replacing.is_none() {
                 begun = Instant::now();
             }
@@ -173,14 +173,14 @@ impl RunningCluster {
 
     /// A node joins and adds its drives, until all nodes know of them.
     pub async fn join(&self) -> Outcome<Figures> {
-        self.until_known(self.placement.live_map_now(soon()).await?.head.version).await?;
+        self.until_known(self.control.live_map_now(soon()).await?.head.version).await?;
         let (new, before, begun) = (self.shape.newcomer(), self.map_bytes(), Instant::now());
         let newcomer = Newcomer { nonce: 1, zone: new.zone.clone(), rack: String::new(), address: new.address.to_string() };
-        let (node, mut map) = until(async || Ok(self.placement.join_node(None, newcomer.clone(), wall_ms(), soon()).await?)).await?;
+        let (node, mut map) = until(async || Ok(self.control.join_node(None, newcomer.clone(), wall_ms(), soon()).await?)).await?;
         for drive in &new.drives {
             let (uuid, label, media) = (uuid(drive.id), drive.label.clone(), String::new());
             let edit = MapEdit::AddDrive { node, uuid, label, bytes: DRIVE_BYTES, media, holds: Holds::Shards, best_effort: false };
-            map = until(async || Ok(self.placement.edit_map(None, edit.clone(), soon()).await?)).await?;
+            map = until(async || Ok(self.control.edit_map(None, edit.clone(), soon()).await?)).await?;
         }
         self.until_known(map.head.version).await?;
         Ok(vec![
@@ -203,11 +203,11 @@ impl LeaderMeter {
     pub async fn beside(&self, phase: impl Future<Output = Outcome<Figures>>) -> Outcome<Figures> {
         let (leader, begun, before) = (self.leader().await?, Instant::now(), self.cpu_s());
         let (slowest, probed) = runtime::sync::watch::channel(Duration::ZERO);
-        let placement = self.placement.clone();
+        let control = self.control.clone();
         let _probe = spawn(async move {
             loop {
                 let asked = Instant::now();
-                let _ = placement.silence(NodeId(1), soon()).await;
+                let _ = control.silence(NodeId(1), soon()).await;
                 slowest.send_modify(|slowest| *slowest = asked.elapsed().max(*slowest));
                 sleep(POLL).await;
             }
@@ -274,13 +274,13 @@ async fn write(node: Arc<NodeLoops>, time: Duration) -> Outcome<Vec<Duration>> {
     sleep(Duration::from_millis(runtime::entropy::u64() % 1000)).await;
     while waits.is_empty() || begun.elapsed() < time {
         let asked = Instant::now();
-        let volume = node.placement.volume_for_writing(&[], soon()).await?;
+        let volume = node.control.volume_for_writing(&[], soon()).await?;
         waits.push(asked.elapsed());
         if volume.state == VolumeState::Building {
             // Another writer may have built and filled it.
-            let _ = node.placement.volume_built(volume.id, soon()).await;
+            let _ = node.control.volume_built(volume.id, soon()).await;
         } else if runtime::entropy::u64().is_multiple_of(FULL_EVERY) {
-            node.placement.report_slot(volume.id, SlotIndex(0), control::messages::leader::FULL);
+            node.control.report_slot(volume.id, SlotIndex(0), control::messages::leader::FULL);
         }
         sleep(Duration::from_secs(1)).await;
     }

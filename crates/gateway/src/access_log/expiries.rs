@@ -25,7 +25,7 @@ pub(crate) async fn log(cluster: &Cluster, queue: &Queue, mut expiries: sync::Re
     let mut names = BTreeMap::new();
     while let Some((bucket, items)) = expiries.recv().await {
         let at = wall_time();
-        match fetch_log(&cluster.placement, &mut names, bucket).await {
+        match fetch_log(&cluster.control, &mut names, bucket).await {
             Ok(Some(log)) => {
                 let owner = CanonicalId::of(&cluster.secret_keys.cluster().0.to_be_bytes(), log.owner).to_string();
                 for item in items {
@@ -40,7 +40,7 @@ pub(crate) async fn log(cluster: &Cluster, queue: &Queue, mut expiries: sync::Re
 
 /// Partitions know a bucket only by its id, and the root group only by its name. `names` keeps the last listing.
 async fn fetch_log(
-    placement: &control::Client,
+    control: &control::Client,
     names: &mut BTreeMap<BucketId, String>,
     bucket: BucketId,
 ) -> Result<Option<Log>, control::Error> {
@@ -50,12 +50,12 @@ async fn fetch_log(
     }
     let mut after = String::new();
     while !names.contains_key(&bucket) {
-        let page = placement.list_buckets(&after, 1000, deadline).await?;
+        let page = control.list_buckets(&after, 1000, deadline).await?;
         let Some(last) = page.last() else { return Ok(None) };
         after.clone_from(&last.name);
         names.extend(page.into_iter().map(|listed| (listed.id, listed.name)));
     }
-    let view = placement.bucket_view(&names[&bucket], deadline).await?;
+    let view = control.bucket_view(&names[&bucket], deadline).await?;
     Ok(Log::of(&view).filter(|_| view.bucket.id == bucket))
 }
 

@@ -31,7 +31,7 @@ pub(crate) struct Recorder {
     pub queue: Arc<Queue>,
     pub trace: Arc<Trace>,
     pub buckets: Option<Arc<BucketFigures>>,
-    pub placement: control::Client,
+    pub control: control::Client,
     pub cluster: [u8; 16],
 }
 
@@ -113,13 +113,13 @@ impl LoggedRequest {
     fn log(&self) -> Option<Log> {
         match self.facts.as_ref().and_then(|facts| facts.notes.log.get()) {
             Some(noted) => noted.clone(),
-            None => Log::of(&self.recorder.placement.cached_bucket_view(self.path.as_ref()?.get_bucket_name()?)?),
+            None => Log::of(&self.recorder.control.cached_bucket_view(self.path.as_ref()?.get_bucket_name()?)?),
         }
     }
 
     fn count_for_bucket(&self, figures: &BucketFigures) {
         let Some(bucket) = self.path.as_ref().and_then(|path| path.get_bucket_name()) else { return };
-        let exists = || self.recorder.placement.cached_bucket_view(bucket).is_some();
+        let exists = || self.recorder.control.cached_bucket_view(bucket).is_some();
         let status = self.reply.as_ref().map(|reply| reply.status);
         // Not the announced length, which any client can make up.
         let received_bytes = self.facts.as_ref().map_or(0, |facts| facts.body.received_bytes());

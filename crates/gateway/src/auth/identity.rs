@@ -64,7 +64,7 @@ pub struct Identities {
 
 #[derive(Clone)]
 struct RootIdentities {
-    placement: control::Client,
+    control: control::Client,
     secret_keys: SecretKeys,
     sessions: Arc<Sessions>,
 }
@@ -84,11 +84,11 @@ impl From<Identity> for Identities {
 
 impl Identities {
     /// `own`, and those that the root group has.
-    pub fn new(own: Identity, placement: control::Client, secret_keys: SecretKeys) -> Identities {
+    pub fn new(own: Identity, control: control::Client, secret_keys: SecretKeys) -> Identities {
         Identities {
             own,
             own_caller: first_root(&secret_keys.cluster().0.to_be_bytes()),
-            of_the_root: Some(RootIdentities { placement, sessions: Arc::new(Sessions::new(&secret_keys)), secret_keys }),
+            of_the_root: Some(RootIdentities { control, sessions: Arc::new(Sessions::new(&secret_keys)), secret_keys }),
         }
     }
 
@@ -97,21 +97,21 @@ impl Identities {
         if access_key == self.own.access_key() {
             return Ok(Some(self.own.clone()));
         }
-        let Some(RootIdentities { placement, secret_keys, sessions }) = &self.of_the_root else { return Ok(None) };
+        let Some(RootIdentities { control, secret_keys, sessions }) = &self.of_the_root else { return Ok(None) };
         if sessions::is_temporary(access_key) {
             return Ok(Some(Identity::new(access_key, &sessions.keys.secret_key(access_key))));
         }
-        let row = placement.identity_even_if_new(access_key, now() + REPLY_TIMEOUT).await?.filter(|row| row.enabled);
+        let row = control.identity_even_if_new(access_key, now() + REPLY_TIMEOUT).await?.filter(|row| row.enabled);
         if let Some(row) = row.as_ref().filter(|row| row.generation == control::directory::imported_keys::GENERATION) {
-            let secret_key = imported_keys::fetch(placement, secret_keys, row, now() + REPLY_TIMEOUT).await?;
+            let secret_key = imported_keys::fetch(control, secret_keys, row, now() + REPLY_TIMEOUT).await?;
             return Ok(secret_key.map(|secret_key| Identity::new(access_key, &secret_key)));
         }
         Ok(row.map(|row| Identity::new(&row.access_key, &secret_keys.of(&row))))
     }
 
     /// The root group, unless only the node's own identity is accepted.
-    pub(crate) fn placement(&self) -> Option<&control::Client> {
-        self.of_the_root.as_ref().map(|root| &root.placement)
+    pub(crate) fn control(&self) -> Option<&control::Client> {
+        self.of_the_root.as_ref().map(|root| &root.control)
     }
 
     /// `None` if only the node's own identity is accepted.
@@ -141,7 +141,7 @@ impl Identities {
             let grant = root.sessions.keys.open(access_key, token);
             return Ok(grant.is_some_and(|grant| matches!(grant.origin, sessions::Origin::Operator(_, None))));
         }
-        let row = root.placement.identity(access_key, now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
+        let row = root.control.identity(access_key, now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
         Ok(row.is_some_and(|row| row.name.starts_with(IMPORT_KEY_LABEL)))
     }
 
@@ -162,14 +162,14 @@ impl Identities {
             return Ok(self.own_caller.clone());
         }
         let denied = || s3_error!(AccessDenied, "Access Denied");
-        let placement = self.placement().ok_or_else(denied)?;
-        let caller = placement.caller(access_key, now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?.ok_or_else(denied)?;
+        let control = self.control().ok_or_else(denied)?;
+        let caller = control.caller(access_key, now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?.ok_or_else(denied)?;
         let now_ms = wall_ms();
         // This copy is no older than the one that had the caller.
-        if placement.last_directory().is_some_and(|directory| directory.key_expiry(access_key).has_passed(now_ms)) {
+        if control.last_directory().is_some_and(|directory| directory.key_expiry(access_key).has_passed(now_ms)) {
             return Err(s3_error!(InvalidAccessKeyId, "The access key has expired."));
         }
-        placement.note_key_use(access_key, KeyUse::new(now_ms, api));
+        control.note_key_use(access_key, KeyUse::new(now_ms, api));
         Ok(caller)
     }
 
@@ -185,10 +185,10 @@ impl Identities {
             Ok(root.sessions.caller(grant, &directory, self.own.access_key()).filter(|_| !has_expired))
         };
         let deadline = now() + REPLY_TIMEOUT;
-        match find(root.placement.directory(deadline).await)? {
+        match find(root.control.directory(deadline).await)? {
             Some(caller) => Ok(caller),
             // The gateway that issued the token may have had a newer copy.
-            None => find(root.placement.directory_now(deadline).await)?.ok_or_else(ended),
+            None => find(root.control.directory_now(deadline).await)?.ok_or_else(ended),
         }
     }
 

@@ -93,11 +93,11 @@ impl Delivery {
     }
 
     fn job(&self) -> runtime::jobs::Job {
-        self.cluster.placement.job("deliver-events")
+        self.cluster.control.job("deliver-events")
     }
 
     fn has_targets(&self) -> bool {
-        self.cluster.placement.last_directory().is_some_and(|directory| !directory.all::<Target>().is_empty())
+        self.cluster.control.last_directory().is_some_and(|directory| !directory.all::<Target>().is_empty())
     }
 }
 
@@ -139,7 +139,7 @@ impl Courier {
     /// Deal with the oldest events. Returns whether there were any.
     async fn step(&mut self, cached: Option<Arc<Target>>) -> Result<bool, StdError> {
         let cluster = &self.delivery.cluster;
-        let (foreign_ids, events): (Vec<Option<String>>, Vec<Event>) = if cluster.placement.level() >= feature::FOREIGN_VERSION_IDS {
+        let (foreign_ids, events): (Vec<Option<String>>, Vec<Event>) = if cluster.control.level() >= feature::FOREIGN_VERSION_IDS {
             cluster.metadata.events_with_foreign_ids(self.partition, &self.name, time::now() + REPLY_TIMEOUT).await?.into_iter().unzip()
         } else {
             (Vec::new(), cluster.metadata.events(self.partition, &self.name, time::now() + REPLY_TIMEOUT).await?)
@@ -150,7 +150,7 @@ impl Courier {
         let target = match cached {
             Some(target) => Some(target),
             None => {
-                let directory = cluster.placement.directory_now(time::now() + REPLY_TIMEOUT).await?;
+                let directory = cluster.control.directory_now(time::now() + REPLY_TIMEOUT).await?;
                 // A recovered root group may have lost the row.
                 directory.trusted()?;
                 directory.get::<Target>(&self.name)
@@ -189,7 +189,7 @@ impl Courier {
     }
 
     fn cached_target(&self) -> Option<Arc<Target>> {
-        self.delivery.cluster.placement.last_directory()?.get(&self.name)
+        self.delivery.cluster.control.last_directory()?.get(&self.name)
     }
 }
 

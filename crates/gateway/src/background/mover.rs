@@ -48,7 +48,7 @@ type MoveKind = (Urgency, ClassName);
 
 /// The movers of one node.
 pub(crate) struct Mover {
-    placement: control::Client,
+    control: control::Client,
     walks: Walks,
     copier: Copier,
     /// Counts bytes.
@@ -103,8 +103,8 @@ impl MoveProgress {
 
 impl Mover {
     pub fn new(cluster: &Cluster, copier: Copier) -> Arc<Mover> {
-        let (placement, walks) = (cluster.placement.clone(), cluster.metadata.walks());
-        Arc::new(Mover { placement, walks, copier, copying: Semaphore::new(COPYING_BYTES as usize), state: Mutex::default() })
+        let (control, walks) = (cluster.control.clone(), cluster.metadata.walks());
+        Arc::new(Mover { control, walks, copier, copying: Semaphore::new(COPYING_BYTES as usize), state: Mutex::default() })
     }
 
     /// Serve the partitions that `led` names, for ever.
@@ -112,11 +112,11 @@ impl Mover {
         let mut copying_short: Option<Task<()>> = None;
         let mut asked_for_short = now();
         let mut tasks: BTreeMap<GroupId, Task<()>> = BTreeMap::new();
-        let (mut looked, mut walked, job) = (now(), None, self.placement.job("move-blobs"));
+        let (mut looked, mut walked, job) = (now(), None, self.control.job("move-blobs"));
         loop {
             sleep(TICK).await;
-            let mut served = if self.placement.level() >= feature::REENCODING { led() } else { Vec::new() };
-            if self.placement.level() >= feature::SHORT_ROWS
+            let mut served = if self.control.level() >= feature::REENCODING { led() } else { Vec::new() };
+            if self.control.level() >= feature::SHORT_ROWS
                 && since(asked_for_short) >= IDLE_TICK
                 && copying_short.as_ref().is_none_or(Task::is_finished)
             {
@@ -124,7 +124,7 @@ impl Mover {
                 copying_short = Some(job.spawn_part(self.clone().replace_short(served.clone())));
             }
             // The map shows when the root leader has retired the volumes of a changed class.
-            let before = std::mem::replace(&mut walked, self.placement.known_map().map(|map| map.head.walked));
+            let before = std::mem::replace(&mut walked, self.control.known_map().map(|map| map.head.walked));
             if !served.is_empty() && (!tasks.is_empty() || walked != before || since(looked) >= IDLE_TICK) {
                 looked = now();
                 if let Err(error) = self.consult_root().await {
@@ -162,8 +162,8 @@ impl Mover {
         for blobs in entry.blobs.chunks(BATCH_BLOBS) {
             let batch = StoredEntry { blobs: blobs.to_vec(), ..entry.clone() };
             let _copying = self.copying.acquire_many(copying_bytes(&batch)).await.expect("the semaphore is never closed");
-            let relocation = self.placement.relocation_for_moves(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-            let permit = self.placement.report_movers(Vec::new(), now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+            let relocation = self.control.relocation_for_moves(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+            let permit = self.control.report_movers(Vec::new(), now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
             if let Some(obstacle) = permit.obstacle(class, Urgency::Urgent) {
                 return Err(obstacle.to_owned());
             }
@@ -176,13 +176,13 @@ impl Mover {
 
     async fn consult_root(&self) -> Result<(), control::Error> {
         let asked = now();
-        let relocation = self.placement.relocation_for_moves(asked + REPLY_TIMEOUT).await?;
+        let relocation = self.control.relocation_for_moves(asked + REPLY_TIMEOUT).await?;
         self.state().relocation = relocation.clone();
         if relocation.may_have_work() {
             let reports = self.state().partitions.iter().map(|(partition, progress)| progress.report(*partition)).collect();
-            let mut permit = self.placement.report_movers(reports, asked + REPLY_TIMEOUT).await?;
+            let mut permit = self.control.report_movers(reports, asked + REPLY_TIMEOUT).await?;
             // The permit covers recoveries: the root leader hears of those of all groups.
-            if let Err(why) = self.placement.trust(Purpose::Reencoding, Basis::default(), asked + REPLY_TIMEOUT).await {
+            if let Err(why) = self.control.trust(Purpose::Reencoding, Basis::default(), asked + REPLY_TIMEOUT).await {
                 permit.defer(why.to_string());
             }
             self.state().permit = Some((asked, permit));
@@ -249,11 +249,11 @@ impl Mover {
         let begun = now();
         let blobs_max = runtime::shrinkable("mover-page", PAGE_BLOBS, 5);
         // A definition of the class holds at once, also for versions that the next hourly walk has yet to take out of their tiers.
-        let page = if self.placement.level() >= feature::INTELLIGENT_TIERING
+        let page = if self.control.level() >= feature::INTELLIGENT_TIERING
             && self.relocation().stored_as(ClassName::IntelligentTiering) == ClassName::Standard
         {
             // The map is no older than the relocation, which was read with it.
-            let weaker = self.placement.known_map().map_or_else(|| ClassName::ALL.to_vec(), |map| map.weaker_classes());
+            let weaker = self.control.known_map().map_or_else(|| ClassName::ALL.to_vec(), |map| map.weaker_classes());
             self.walks.tiered(partition, from, blobs_max, weaker, begun + REPLY_TIMEOUT).await
         } else {
             self.walks.classed(partition, from, blobs_max, begun + REPLY_TIMEOUT).await

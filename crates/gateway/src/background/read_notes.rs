@@ -25,7 +25,7 @@ const NOTE_BYTES: usize = 64;
 
 /// The reads of one gateway that no partition knows of yet.
 pub(crate) struct ReadNotes {
-    placement: control::Client,
+    control: control::Client,
     walks: Walks,
     day_ms: u64,
     unsent: Mutex<UnsentNotes>,
@@ -47,8 +47,8 @@ impl UnsentNotes {
 }
 
 impl ReadNotes {
-    pub fn new(placement: control::Client, walks: Walks, day_ms: u64) -> ReadNotes {
-        ReadNotes { placement, walks, day_ms, unsent: Mutex::default() }
+    pub fn new(control: control::Client, walks: Walks, day_ms: u64) -> ReadNotes {
+        ReadNotes { control, walks, day_ms, unsent: Mutex::default() }
     }
 
     /// A client reads the bytes of this version.
@@ -60,7 +60,7 @@ impl ReadNotes {
 
     /// Send batches for ever.
     pub async fn run(&self) {
-        let job = self.placement.job("note-reads");
+        let job = self.control.job("note-reads");
         loop {
             sleep(PAUSE).await;
             job.note(self.send_all().await);
@@ -72,13 +72,13 @@ impl ReadNotes {
         if self.unsent().rows.is_empty() {
             return Ok(());
         }
-        if self.placement.level() < feature::INTELLIGENT_TIERING
-            || self.placement.live_map(now() + REPLY_TIMEOUT).await?.cold_tiers().is_empty()
+        if self.control.level() < feature::INTELLIGENT_TIERING
+            || self.control.live_map(now() + REPLY_TIMEOUT).await?.cold_tiers().is_empty()
         {
             *self.unsent() = UnsentNotes::default();
             return Ok(());
         }
-        let clock = TierClock::new(self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?, self.day_ms);
+        let clock = TierClock::new(self.control.cluster_time_ms(now() + REPLY_TIMEOUT).await?, self.day_ms);
         let batch = std::mem::take(&mut *self.unsent()).rows;
         let sending: Vec<_> = batch.into_iter().map(|(partition, rows)| self.send(partition, Vec::from_iter(rows), clock)).collect();
         join_all(sending).await.into_iter().collect()

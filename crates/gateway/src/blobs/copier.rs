@@ -117,7 +117,7 @@ impl Copier {
 
     /// The target nodes pace these reads, so a busy one slows the mover down.
     async fn read_back(&self, copy: &BlobRef) -> Result<(), Failure> {
-        let volume = self.cluster.placement.volume(copy.volume, now() + WORK_MAX).await?;
+        let volume = self.cluster.control.volume(copy.volume, now() + WORK_MAX).await?;
         let (code, bytes) = (code_of(volume.scheme), copy.bytes as usize);
         let stripes = Stripes::all(code, bytes);
         let reads = (0..volume.slots.len()).map(|slot| {

@@ -20,7 +20,7 @@ pub(super) struct Surroundings {
 
 impl Surroundings {
     pub fn of(cluster: &Cluster) -> Surroundings {
-        Surroundings { own: cluster.storage.rpc().node(), map: cluster.placement.known_map() }
+        Surroundings { own: cluster.storage.rpc().node(), map: cluster.control.known_map() }
     }
 
     pub fn distance(&self, place: SlotPlace) -> Distance {

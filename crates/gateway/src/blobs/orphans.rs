@@ -63,7 +63,7 @@ impl OrphanQueue {
     /// Also returns the task that deletes them, and a view of its progress. Dropping the task stops it.
     pub fn new(cluster: Cluster) -> (OrphanQueue, Task<()>, FailedWrites) {
         let (sender, waiting) = channel(runtime::shrinkable("scarce-failed-writes", WAITING_MAX, 1));
-        let job = cluster.placement.job("delete-failed-writes");
+        let job = cluster.control.job("delete-failed-writes");
         let progress = FailedWrites { queue: OrphanQueue(sender.clone()), batch: Arc::default() };
         (OrphanQueue(sender), job.spawn_vital(delete_orphans(cluster, waiting, progress.batch.clone())), progress)
     }
@@ -185,7 +185,7 @@ async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, B
         }
         if !knows_partitions {
             // The caller's list is not trusted with deletions. The root group's never changes, and comes with the whole first map.
-            let Ok(founding) = cluster.placement.founding(now() + REPLY_TIMEOUT).await else { continue };
+            let Ok(founding) = cluster.control.founding(now() + REPLY_TIMEOUT).await else { continue };
             (cluster, knows_partitions) = (Cluster { partitions: founding.partitions, ..cluster }, true);
         }
         match named(&cluster, &walks, volumes.values().flatten().copied().collect()).await {
@@ -207,11 +207,11 @@ async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, B
         let mut basis = Basis::new(answered.recoveries());
         basis.has_gone_back = answered.has_gone_back();
         // A partition may have forgotten what it referenced. The blobs are then left to the audit.
-        let Ok(trust) = cluster.placement.trust(Purpose::FailedWrites(cluster.writer), basis, now() + REPLY_TIMEOUT).await else {
+        let Ok(trust) = cluster.control.trust(Purpose::FailedWrites(cluster.writer), basis, now() + REPLY_TIMEOUT).await else {
             continue;
         };
         for (id, blobs) in volumes {
-            let Ok(volume) = cluster.placement.volume(id, now() + REPLY_TIMEOUT).await else { continue };
+            let Ok(volume) = cluster.control.volume(id, now() + REPLY_TIMEOUT).await else { continue };
             match trust.permit(cluster.storage.delete_everywhere(&volume, &blobs, REPLY_TIMEOUT)).await {
                 Ok(()) => runtime::probe!("gateway: blobs that no record will name were deleted"),
                 Err((slot, error)) => tracing::debug!(volume = %id, %slot, %error, "blobs that no record will name are left to the audit"),

@@ -135,7 +135,7 @@ impl ReadPath {
 
     /// `range` of one blob, as pieces that follow one another. [`Error::Busy`] if the window has no room for it by `launch_by`.
     pub async fn fetch(&self, home: Home, blob: &BlobRef, range: Range<usize>, launch_by: Instant) -> Result<Vec<Bytes>, Error> {
-        let layout = self.cluster.placement.volume(blob.volume, now() + STALL_MAX).await.map_err(Error::Placement)?;
+        let layout = self.cluster.control.volume(blob.volume, now() + STALL_MAX).await.map_err(Error::Placement)?;
         let ticket = self.throttle.launch(range.len(), launch_by).await.ok_or(Error::Busy)?;
         self.hedges.earn();
         let mut flight = Flight { deadline: (now() + WORK_MAX).min(launch_by + (WORK_MAX - ADMISSION_MAX)), ticket: Some(ticket) };
@@ -165,7 +165,7 @@ impl ReadPath {
         flight.ticket = None;
         // The layout may have changed since it was cached: then the shards are elsewhere.
         runtime::probe!("layout-fetched-again-for-a-read");
-        let fresh = match self.cluster.placement.refresh_volume(blob.volume, (begun + STALL_MAX).max(now() + TICK)).await {
+        let fresh = match self.cluster.control.refresh_volume(blob.volume, (begun + STALL_MAX).max(now() + TICK)).await {
             Ok(fresh) => fresh,
             Err(_) => return Err(error),
         };

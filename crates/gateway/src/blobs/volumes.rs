@@ -239,7 +239,7 @@ impl Volumes {
         if counts(&self.state()) {
             return Ok(());
         }
-        match self.cluster.placement.volume_unless_busy(deadline).await {
+        match self.cluster.control.volume_unless_busy(deadline).await {
             Ok(volume) if volume.state == VolumeState::Building => self.open_in_background(Some(volume)),
             // The root leader has found drives with room, and has no volume on them yet.
             Ok(_) | Err(control::Error::Busy | control::Error::Refused(_)) => {}
@@ -271,8 +271,8 @@ impl Volumes {
     fn choose(&self, blob_bytes: usize, failed: &FailedTargets, avoid_suspects: bool) -> Option<Arc<Volume>> {
         let now = runtime::time::now();
         let mut state = self.state();
-        let placement = &self.cluster.placement;
-        state.open.retain(|open| open.since + FRESH > now && !placement.is_outdated(&open.volume));
+        let control = &self.cluster.control;
+        state.open.retain(|open| open.since + FRESH > now && !control.is_outdated(&open.volume));
         let turn = state.rotation.next_turn();
         let fits = |volume: &Volume| {
             let drive_fits =
@@ -288,7 +288,7 @@ impl Volumes {
     async fn suspected_drives(&self, deadline: Instant) -> Vec<DriveId> {
         let (mut drives, nodes) = self.suspects.present();
         if !nodes.is_empty()
-            && let Ok(map) = self.cluster.placement.map(deadline).await
+            && let Ok(map) = self.cluster.control.map(deadline).await
         {
             drives.extend(nodes.iter().filter_map(|node| map.node(*node)).flat_map(|node| node.drives.iter().map(|drive| drive.id)));
         }
@@ -302,9 +302,9 @@ impl Volumes {
         let mut avoid = avoid.to_vec();
         let mut problem = Error::Changing;
         for _ in 0..BUILDS_MAX {
-            let mut volume = self.cluster.placement.volume_of_class(self.class, &avoid, deadline).await?;
+            let mut volume = self.cluster.control.volume_of_class(self.class, &avoid, deadline).await?;
             if failed.volumes.contains(&(volume.id, volume.epoch)) {
-                volume = self.cluster.placement.refresh_volume(volume.id, deadline).await?;
+                volume = self.cluster.control.refresh_volume(volume.id, deadline).await?;
             }
             match volume.state {
                 VolumeState::Open if !failed.volumes.contains(&(volume.id, volume.epoch)) => {
@@ -364,12 +364,12 @@ impl Volumes {
             return Err((broken, Error::Build(reasons.join("; "))));
         }
         waypoint("gateway-volume-before-opening").await;
-        let placement = &self.cluster.placement;
+        let control = &self.cluster.control;
         let opened = if is_new(volume) {
-            placement.volume_built(volume.id, deadline).await
+            control.volume_built(volume.id, deadline).await
         } else {
             runtime::probe!("volume-reopened");
-            placement.volume_reopened(volume.id, volume.epoch, deadline).await
+            control.volume_reopened(volume.id, volume.epoch, deadline).await
         };
         opened.map_err(|error| (Vec::new(), error.into()))
     }
@@ -409,7 +409,7 @@ impl Volumes {
                 };
                 if let Some(horizon) = result.as_ref().err().and_then(storage::Error::removal_horizon) {
                     // A root group that was set back may be far below it. If this fails, the next volume's refusal repeats it.
-                    let _ = self.cluster.placement.skip_volumes(horizon, deadline).await;
+                    let _ = self.cluster.control.skip_volumes(horizon, deadline).await;
                 }
                 if result != Err(storage::Error::Busy) {
                     return result;
@@ -428,11 +428,11 @@ impl Volumes {
     /// A slot failed a write: suspect it, and tell the root what it must know.
     pub fn blame(&self, volume: &Volume, index: usize, place: SlotPlace, error: &storage::Error) {
         use storage::Error::*;
-        let report = |why: &str| self.cluster.placement.report_slot_at(volume.id, Some(volume.epoch), slot_index(index), why);
+        let report = |why: &str| self.cluster.control.report_slot_at(volume.id, Some(volume.epoch), slot_index(index), why);
         match error {
             Unreachable { .. } => {
                 self.suspects.suspect_node(place.node, SUSPICION);
-                self.cluster.placement.report_unreachable(place.node);
+                self.cluster.control.report_unreachable(place.node);
                 self.state().writable_until = None;
             }
             Unknown { .. } => self.suspects.suspect_drive(place.drive, SUSPICION),
@@ -486,7 +486,7 @@ impl Volumes {
             let Ok(_asking) = runtime::time::timeout_at(deadline, volumes.asking.lock()).await else { return };
             let opened = match offered {
                 // It was built while this task waited.
-                Some(volume) if volumes.cluster.placement.is_outdated(&volume) => Ok(()),
+                Some(volume) if volumes.cluster.control.is_outdated(&volume) => Ok(()),
                 Some(volume) => volumes
                     .build(&volume, SlotRoom::Ordinary, deadline)
                     .await

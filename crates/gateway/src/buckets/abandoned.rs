@@ -63,7 +63,7 @@ impl Steps {
         let mut all: Vec<Bucket> = Vec::new();
         loop {
             let after = all.last().map_or("", |bucket| bucket.name.as_str());
-            let page = self.placement.unfinished_buckets(after, time::now() + REPLY_TIMEOUT).await?;
+            let page = self.control.unfinished_buckets(after, time::now() + REPLY_TIMEOUT).await?;
             if page.is_empty() {
                 return Ok(all);
             }
@@ -82,13 +82,13 @@ impl Steps {
     /// Resolve the change under the attempt of `bucket`, if that attempt is still the latest.
     pub(super) async fn end(&self, bucket: &Bucket) -> S3Result<()> {
         let deadline = time::now() + REPLY_TIMEOUT;
-        let taken = self.placement.take_over_bucket(&bucket.name, bucket.attempt, deadline).await.map_err(error::of_placement)?;
+        let taken = self.control.take_over_bucket(&bucket.name, bucket.attempt, deadline).await.map_err(error::of_control)?;
         waypoint("bucket-taken-over").await;
         if taken.state == BucketState::Live {
             let versioning = self.set_versioning(&bucket.name, None, deadline).await;
             self.set_lifecycle(&bucket.name, None, time::now() + REPLY_TIMEOUT).await?;
             self.finish_spreading(
-                self.placement.bucket_view_now(&bucket.name, time::now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?,
+                self.control.bucket_view_now(&bucket.name, time::now() + REPLY_TIMEOUT).await.map_err(error::of_control)?,
             )
             .await?;
             return versioning.map(drop);
@@ -118,9 +118,9 @@ impl Steps {
             return Ok(false);
         }
         // The root group refuses if the rows were those of a later attempt at the same bucket.
-        match self.placement.finish_delete_bucket(&creating.name, creating.attempt, true, deadline).await {
-            Err(control::Error::NoSuchBucket) => return Err(error::of_placement(control::Error::StaleAttempt)),
-            finished => finished.map_err(error::of_placement)?,
+        match self.control.finish_delete_bucket(&creating.name, creating.attempt, true, deadline).await {
+            Err(control::Error::NoSuchBucket) => return Err(error::of_control(control::Error::StaleAttempt)),
+            finished => finished.map_err(error::of_control)?,
         }
         tracing::error!(id = %creating.id, "partitions hold a bucket that the root group has forgotten; its rows stay, and its id is skipped");
         Ok(true)

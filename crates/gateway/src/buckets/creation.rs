@@ -13,7 +13,7 @@ const WHAT: &str = "the bucket was created";
 impl Steps {
     pub(super) async fn create(&self, name: &str, owner: AccountId, settings: &BucketAccess, tags: Vec<(String, String)>) -> S3Result<()> {
         if *settings != BucketAccess::default() {
-            self.placement.require_level_of(feature::BUCKET_ACCESS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
+            self.control.require_level_of(feature::BUCKET_ACCESS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
         }
         // Once more if another creation of the same name overtook this one: it is then live, and the second attempt says so.
         let bucket = match self.try_create(name, owner, settings, now() + REPLY_TIMEOUT).await {
@@ -25,7 +25,7 @@ impl Steps {
         if tags.is_empty() {
             return Ok(());
         }
-        self.placement.bound_to(bucket.id).set_bucket_tags(name, tags, now() + REPLY_TIMEOUT).await.map_err(|error| {
+        self.control.bound_to(bucket.id).set_bucket_tags(name, tags, now() + REPLY_TIMEOUT).await.map_err(|error| {
             tracing::warn!(%error, bucket = name, "a new bucket may lack its tags");
             s3_error!(ServiceUnavailable, "The bucket was created. It is not known whether it has its tags: set them again.")
         })
@@ -33,7 +33,7 @@ impl Steps {
 
     async fn try_create(&self, name: &str, owner: AccountId, settings: &BucketAccess, deadline: Instant) -> S3Result<Bucket> {
         let bucket = loop {
-            let begun = self.placement.begin_bucket(name, owner, runtime::time::wall_ms(), settings.clone(), deadline).await;
+            let begun = self.control.begin_bucket(name, owner, runtime::time::wall_ms(), settings.clone(), deadline).await;
             let bucket = match begun {
                 Ok(bucket) => bucket,
                 Err(control::Error::BucketExists { owner: other }) if AccountId::of_bucket_owner(&other) == owner => {
@@ -42,7 +42,7 @@ impl Steps {
                         "Your previous request to create the named bucket succeeded and you already own it."
                     ));
                 }
-                Err(other) => return Err(error::of_placement(other)),
+                Err(other) => return Err(error::of_control(other)),
             };
             waypoint("bucket-creation-begun").await;
             if !self.give_up_used_id(&bucket, deadline).await.map_err(|error| half_done(error, WHAT))? {
@@ -59,10 +59,10 @@ impl Steps {
             self.send_access(&bucket, settings, deadline).await.map_err(|error| half_done(error, WHAT))?;
         }
         waypoint("bucket-creation-open-everywhere").await;
-        match self.placement.finish_create_bucket(name, bucket.attempt, deadline).await {
+        match self.control.finish_create_bucket(name, bucket.attempt, deadline).await {
             // Another creation overtook this one and what it made was deleted since, or it was taken back.
-            Err(control::Error::NoSuchBucket) => return Err(error::of_placement(control::Error::StaleAttempt)),
-            finished => finished.map_err(|error| half_done(error::of_placement(error), WHAT))?,
+            Err(control::Error::NoSuchBucket) => return Err(error::of_control(control::Error::StaleAttempt)),
+            finished => finished.map_err(|error| half_done(error::of_control(error), WHAT))?,
         }
         waypoint("bucket-creation-live").await;
         Ok(bucket)

@@ -37,9 +37,9 @@ impl Steps {
     /// Close everywhere under a new attempt, and reopen unless that proved it empty. Returns the bucket under the attempt that did.
     async fn try_close(&self, name: &str, begun: &mut bool) -> S3Result<Option<Bucket>> {
         let deadline = time::now() + REPLY_TIMEOUT;
-        let bucket = self.placement.begin_delete_bucket(name, deadline).await;
+        let bucket = self.control.begin_delete_bucket(name, deadline).await;
         *begun |= matches!(bucket, Ok(_) | Err(control::Error::Unknown(_)));
-        let bucket = bucket.map_err(error::of_placement)?;
+        let bucket = bucket.map_err(error::of_control)?;
         waypoint("bucket-deletion-begun").await;
         let empty = self.metadata.close_bucket(&reference(&bucket), bucket.attempt, deadline).await.map_err(error::of_metadata)?;
         waypoint("bucket-deletion-closed-everywhere").await;
@@ -103,9 +103,9 @@ impl Steps {
             opened => opened.map_err(error::of_metadata)?,
         }
         waypoint("bucket-deletion-reopened-everywhere").await;
-        match self.placement.finish_delete_bucket(&bucket.name, bucket.attempt, false, deadline).await {
+        match self.control.finish_delete_bucket(&bucket.name, bucket.attempt, false, deadline).await {
             Ok(()) | Err(control::Error::StaleAttempt) => Ok(()),
-            Err(error) => Err(error::of_placement(error)),
+            Err(error) => Err(error::of_control(error)),
         }
     }
 
@@ -126,7 +126,7 @@ impl Steps {
         let deadline = time::now() + REPLY_TIMEOUT;
         self.metadata.remove_bucket(&reference(empty), empty.attempt, deadline).await.map_err(error::of_metadata)?;
         waypoint("bucket-deletion-removed-everywhere").await;
-        self.placement.finish_delete_bucket(&empty.name, empty.attempt, true, deadline).await.map_err(error::of_placement)?;
+        self.control.finish_delete_bucket(&empty.name, empty.attempt, true, deadline).await.map_err(error::of_control)?;
         waypoint("bucket-deletion-done").await;
         Ok(())
     }

@@ -45,15 +45,15 @@ pub(crate) struct Buckets {
 /// The steps of the changes. They are cancelled with the future that awaits them.
 #[derive(Clone)]
 struct Steps {
-    placement: control::Client,
+    control: control::Client,
     metadata: metadata::Client,
 }
 
 impl Buckets {
     pub fn new(cluster: &Cluster) -> Buckets {
-        let steps = Steps { placement: cluster.placement.clone(), metadata: cluster.metadata.clone() };
+        let steps = Steps { control: cluster.control.clone(), metadata: cluster.metadata.clone() };
         let ending = steps.clone();
-        let _abandoned = runtime::task::spawn(cluster.placement.job("end-bucket-changes").keep(move || abandoned::end_all(ending.clone())));
+        let _abandoned = runtime::task::spawn(cluster.control.job("end-bucket-changes").keep(move || abandoned::end_all(ending.clone())));
         Buckets { steps, under_way: TaskSet::new(UNDER_WAY_MAX), _abandoned }
     }
 
@@ -83,7 +83,7 @@ impl Buckets {
 
     /// Steps that fail rather than touch a later bucket of the same name, for which no permission was asked.
     fn bound_to(&self, bucket: &Bucket) -> Steps {
-        Steps { placement: self.steps.placement.bound_to(bucket.id), ..self.steps.clone() }
+        Steps { control: self.steps.control.bound_to(bucket.id), ..self.steps.clone() }
     }
 
     /// Do `work`, whether or not the caller waits for its end.

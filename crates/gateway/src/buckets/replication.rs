@@ -27,43 +27,43 @@ pub enum SettingError {
 /// Let `access_key` write replicas or imported versions into `bucket`, where policies allow it to write. The bucket is ranked from then on.
 /// Safe to repeat. Refused for replicas unless versioning is enabled, and for imports after [`finish_import`].
 pub async fn accept(
-    placement: &control::Client,
+    control: &control::Client,
     metadata: &metadata::Client,
     bucket: &str,
     access_key: &str,
     kind: SenderKind,
 ) -> Result<(), SettingError> {
     let sender = AcceptedSender { access_key: access_key.to_owned(), kind };
-    apply(placement, metadata, &*placement.bucket_now(bucket, now() + REPLY_TIMEOUT).await?, ReplicationChange::Accept(sender)).await
+    apply(control, metadata, &*control.bucket_now(bucket, now() + REPLY_TIMEOUT).await?, ReplicationChange::Accept(sender)).await
 }
 
 /// Undo [`accept`]. Returns whether the key was accepted. Its versions stay.
 pub async fn withdraw(
-    placement: &control::Client,
+    control: &control::Client,
     metadata: &metadata::Client,
     bucket: &str,
     access_key: &str,
 ) -> Result<bool, SettingError> {
-    let view = placement.bucket_view_now(bucket, now() + REPLY_TIMEOUT).await?;
+    let view = control.bucket_view_now(bucket, now() + REPLY_TIMEOUT).await?;
     let Some(replication) = &view.access.replication else { return Ok(false) };
-    apply(placement, metadata, &view.bucket, ReplicationChange::Withdraw { access_key: access_key.to_owned() }).await?;
+    apply(control, metadata, &view.bucket, ReplicationChange::Withdraw { access_key: access_key.to_owned() }).await?;
     Ok(replication.senders.iter().any(|sender| sender.access_key == access_key))
 }
 
 /// End the import into `bucket` for good. Safe to repeat.
-pub async fn finish_import(placement: &control::Client, metadata: &metadata::Client, bucket: &str) -> Result<(), SettingError> {
-    apply(placement, metadata, &*placement.bucket_now(bucket, now() + REPLY_TIMEOUT).await?, ReplicationChange::FinishImport).await
+pub async fn finish_import(control: &control::Client, metadata: &metadata::Client, bucket: &str) -> Result<(), SettingError> {
+    apply(control, metadata, &*control.bucket_now(bucket, now() + REPLY_TIMEOUT).await?, ReplicationChange::FinishImport).await
 }
 
 async fn apply(
-    placement: &control::Client,
+    control: &control::Client,
     metadata: &metadata::Client,
     bucket: &Bucket,
     change: ReplicationChange,
 ) -> Result<(), SettingError> {
-    placement.require_level_of(feature::REPLICATION, now() + REPLY_TIMEOUT).await.map_err(SettingError::Level)?;
-    let view = placement.set_bucket_access(&bucket.name, bucket.id, part_of(change), now() + REPLY_TIMEOUT).await?;
-    let steps = Steps { placement: placement.clone(), metadata: metadata.clone() };
+    control.require_level_of(feature::REPLICATION, now() + REPLY_TIMEOUT).await.map_err(SettingError::Level)?;
+    let view = control.set_bucket_access(&bucket.name, bucket.id, part_of(change), now() + REPLY_TIMEOUT).await?;
+    let steps = Steps { control: control.clone(), metadata: metadata.clone() };
     steps.finish_spreading(view).await.map_err(|_| SettingError::Unfinished)
 }
 

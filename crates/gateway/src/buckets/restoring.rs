@@ -42,7 +42,7 @@ pub fn restoring_commands(view: &BucketView, lifecycle: &BucketLifecycle, partit
 impl Steps {
     /// Tell the partitions of a new bucket its name and owner. If one misses that, its leader makes up for it.
     pub(super) async fn send_name(&self, bucket: &Bucket, deadline: Instant) {
-        if self.placement.level() >= feature::BUCKET_NAMES {
+        if self.control.level() >= feature::BUCKET_NAMES {
             let (walks, deadline) = (self.metadata.walks(), deadline.min(now() + NAMING_WAIT));
             let send = |visit: Visit| async move { visit.walks.name_bucket(visit.partition, bucket.id, name_of(bucket), deadline).await };
             Partitions::of_bucket(&walks, &reference(bucket)).cover(send).await;

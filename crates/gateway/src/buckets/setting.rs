@@ -23,7 +23,7 @@ impl Steps {
     }
 
     async fn try_versioning(&self, name: &str, versioning: Option<Versioning>, deadline: Instant) -> S3Result<Option<Versioning>> {
-        let begun = self.placement.begin_set_versioning(name, versioning, deadline).await.map_err(error::of_placement)?;
+        let begun = self.control.begin_set_versioning(name, versioning, deadline).await.map_err(error::of_control)?;
         let Some(setting) = begun.setting else { return Ok(Some(begun.versioning)) };
         waypoint("versioning-begun").await;
         match self.metadata.set_versioning(&reference(&begun), begun.attempt, setting, deadline).await {
@@ -31,7 +31,7 @@ impl Steps {
             everywhere => everywhere.map_err(|error| half_set(&error, VERSIONING))?,
         }
         waypoint("versioning-set-everywhere").await;
-        match self.placement.finish_set_versioning(name, begun.attempt, deadline).await {
+        match self.control.finish_set_versioning(name, begun.attempt, deadline).await {
             Err(control::Error::StaleAttempt) => return Ok(None),
             finished => finished.map_err(|error| half_set(&error, VERSIONING))?,
         }
@@ -40,7 +40,7 @@ impl Steps {
     }
 
     async fn try_lifecycle(&self, name: &str, lifecycle: Option<Lifecycle>, deadline: Instant) -> S3Result<Option<Lifecycle>> {
-        let begun = self.placement.begin_set_lifecycle(name, lifecycle, deadline).await.map_err(error::of_placement)?;
+        let begun = self.control.begin_set_lifecycle(name, lifecycle, deadline).await.map_err(error::of_control)?;
         let Some(setting) = begun.setting else { return Ok(Some(begun.set)) };
         let attempt = begun.bucket.attempt;
         waypoint("lifecycle-begun").await;
@@ -49,7 +49,7 @@ impl Steps {
             everywhere => everywhere.map_err(|error| half_set(&error, LIFECYCLE))?,
         }
         waypoint("lifecycle-set-everywhere").await;
-        match self.placement.finish_set_lifecycle(name, attempt, deadline).await {
+        match self.control.finish_set_lifecycle(name, attempt, deadline).await {
             Err(control::Error::StaleAttempt) => return Ok(None),
             finished => finished.map_err(|error| half_set(&error, LIFECYCLE))?,
         }

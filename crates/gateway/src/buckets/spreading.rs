@@ -19,8 +19,8 @@ impl Buckets {
     pub async fn spread(&self, name: &str, id: BucketId, part: AccessPart) -> S3Result<()> {
         let (steps, name) = (self.steps.clone(), name.to_owned());
         self.to_the_end(async move {
-            steps.placement.require_level_of(feature::BUCKET_ACCESS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
-            let view = steps.placement.set_bucket_access(&name, id, part, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+            steps.control.require_level_of(feature::BUCKET_ACCESS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
+            let view = steps.control.set_bucket_access(&name, id, part, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
             steps.finish_spreading(view).await
         })
         .await
@@ -47,7 +47,7 @@ impl Steps {
                 Err(error) if error.code() == &S3ErrorCode::OperationAborted => {}
                 outcome => return outcome.map_err(|error| unknown(&error)),
             }
-            view = self.placement.bucket_view_now(&view.bucket.name, deadline).await.map_err(|error| unknown(&error))?;
+            view = self.control.bucket_view_now(&view.bucket.name, deadline).await.map_err(|error| unknown(&error))?;
         }
         Err(unknown(&control::Error::StaleAttempt))
     }
@@ -56,7 +56,7 @@ impl Steps {
         runtime::probe::waypoint("bucket-spreading-begun").await;
         self.send_access(&view.bucket, &view.access, deadline).await?;
         runtime::probe::waypoint("bucket-spreading-everywhere").await;
-        self.placement.finish_spreading(&view.bucket.name, view.bucket.attempt, deadline).await.map_err(error::of_placement)
+        self.control.finish_spreading(&view.bucket.name, view.bucket.attempt, deadline).await.map_err(error::of_control)
     }
 
     /// Give every partition what it keeps of `access`, under the attempt of `bucket`.

@@ -69,8 +69,8 @@ impl LinkRules {
 impl BucketChange {
     /// Changes the bucket `name`, unless another account than `owner` has it. After an error the change may still take effect.
     #[runtime::boxed]
-    pub async fn apply(self, placement: &control::Client, metadata: &metadata::Client, name: &str, owner: AccountId) -> Result<(), String> {
-        let steps = Steps { placement: placement.clone(), metadata: metadata.clone() };
+    pub async fn apply(self, control: &control::Client, metadata: &metadata::Client, name: &str, owner: AccountId) -> Result<(), String> {
+        let steps = Steps { control: control.clone(), metadata: metadata.clone() };
         steps.take_over(name, owner, self).await.map_err(|error| text_of(&error))
     }
 }
@@ -80,11 +80,11 @@ impl Steps {
         if matches!(change, BucketChange::Create) {
             return self.create(name, owner, &BucketAccess::default(), Vec::new()).await;
         }
-        let bucket = self.placement.bucket_now(name, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let bucket = self.control.bucket_now(name, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         if AccountId::of_bucket_owner(&bucket.owner) != owner {
             return Err(s3_error!(BucketAlreadyExists, "another account has a bucket of this name now"));
         }
-        let bound = Steps { placement: self.placement.bound_to(bucket.id), metadata: self.metadata.clone() };
+        let bound = Steps { control: self.control.bound_to(bucket.id), metadata: self.metadata.clone() };
         let part = match change {
             BucketChange::Create => unreachable!("it was handled above"),
             BucketChange::Versioning(versioning) => {
@@ -92,12 +92,12 @@ impl Steps {
             }
             BucketChange::Lifecycle(lifecycle) => return bound.set_lifecycle(name, Some(lifecycle), now() + REPLY_TIMEOUT).await.map(drop),
             BucketChange::Tags(tags) => {
-                return bound.placement.set_bucket_tags(name, tags, now() + REPLY_TIMEOUT).await.map_err(error::of_placement);
+                return bound.control.set_bucket_tags(name, tags, now() + REPLY_TIMEOUT).await.map_err(error::of_control);
             }
             BucketChange::Rank => part_of(ReplicationChange::Rank),
             BucketChange::Access(part) => part,
             BucketChange::Logging(setting) => {
-                let target = self.placement.bucket_now(setting.target().0, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+                let target = self.control.bucket_now(setting.target().0, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
                 AccessPart::Logging(Some(setting.encode(target.id)))
             }
             BucketChange::Links(rules) => self.check_links(&bucket, owner, rules).await?,
@@ -106,7 +106,7 @@ impl Steps {
     }
 
     async fn check_links(&self, bucket: &Bucket, owner: AccountId, rules: LinkRules) -> S3Result<AccessPart> {
-        let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let directory = self.control.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         let checked = configuration::of_document(rules.0, owner, &directory)?;
         if checked.remotes.values().any(|remote| remote.kind == RemoteKind::Keepstone) {
             self.set_part(bucket, part_of(ReplicationChange::Rank)).await?;
@@ -120,8 +120,7 @@ impl Steps {
     }
 
     async fn set_part(&self, bucket: &Bucket, part: AccessPart) -> S3Result<()> {
-        let view =
-            self.placement.set_bucket_access(&bucket.name, bucket.id, part, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let view = self.control.set_bucket_access(&bucket.name, bucket.id, part, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         self.finish_spreading(view).await
     }
 }

@@ -31,7 +31,7 @@ const VARY: &str = "Origin, Access-Control-Request-Headers, Access-Control-Reque
 
 /// What CORS needs to know of a request to a bucket or an object.
 pub struct CrossOrigin<'a> {
-    placement: &'a control::Client,
+    control: &'a control::Client,
     screen: &'a Screen,
     path: S3Path,
     is_preflight: bool,
@@ -45,21 +45,21 @@ pub struct CrossOrigin<'a> {
 
 impl<'a> CrossOrigin<'a> {
     /// `None`: the request addresses no bucket, or no rule could change its answer.
-    pub fn of(head: &request::Parts, hosts: &Hosts, placement: &'a control::Client, screen: &'a Screen) -> Option<CrossOrigin<'a>> {
+    pub fn of(head: &request::Parts, hosts: &Hosts, control: &'a control::Client, screen: &'a Screen) -> Option<CrossOrigin<'a>> {
         if !head.headers.contains_key(header::ORIGIN) && !matches!(head.method, Method::OPTIONS | Method::GET | Method::HEAD) {
             return None;
         }
         let path = read_target(hosts, &head.uri, &head.headers).ok()?.path;
         path.get_bucket_name()?;
-        Some(CrossOrigin::at(head, path, placement, screen))
+        Some(CrossOrigin::at(head, path, control, screen))
     }
 
     /// Of a request for `path`, which must name a bucket.
-    pub fn at(head: &request::Parts, path: S3Path, placement: &'a control::Client, screen: &'a Screen) -> CrossOrigin<'a> {
+    pub fn at(head: &request::Parts, path: S3Path, control: &'a control::Client, screen: &'a Screen) -> CrossOrigin<'a> {
         let origin = head.headers.get(header::ORIGIN).cloned();
         let asked = head.headers.get(header::ACCESS_CONTROL_REQUEST_METHOD).and_then(|value| Method::from_bytes(value.as_bytes()).ok());
         let (method, headers) = (asked.unwrap_or_else(|| head.method.clone()), asked_headers(&head.headers));
-        CrossOrigin { placement, screen, path, is_preflight: head.method == Method::OPTIONS, origin, method, headers }
+        CrossOrigin { control, screen, path, is_preflight: head.method == Method::OPTIONS, origin, method, headers }
     }
 
     pub fn is_preflight(&self) -> bool {
@@ -105,7 +105,7 @@ impl<'a> CrossOrigin<'a> {
             response.headers_mut().extend(rules.and_then(|rules| self.granted(&rules)).unwrap_or_default());
         }
         // Otherwise a cache would hand a script the answer that an `<img>` got without an origin.
-        let has_rules = || self.placement.cached_bucket_view(self.bucket()).is_some_and(|view| view.access.cors.is_some());
+        let has_rules = || self.control.cached_bucket_view(self.bucket()).is_some_and(|view| view.access.cors.is_some());
         if self.origin.is_some() || (response.status() < StatusCode::BAD_REQUEST && (!default_origins.is_empty() || has_rules())) {
             response.headers_mut().insert(header::VARY, HeaderValue::from_static(VARY));
         }
@@ -118,9 +118,9 @@ impl<'a> CrossOrigin<'a> {
     /// `None`: there is no such bucket.
     async fn fetch_access(&self) -> Result<Option<Arc<BucketAccess>>, Refusal> {
         let deadline = runtime::time::now() + REPLY_TIMEOUT;
-        let turn = self.screen.anonymous_turn(self.placement, self.bucket(), REPLY_TIMEOUT).await;
+        let turn = self.screen.anonymous_turn(self.control, self.bucket(), REPLY_TIMEOUT).await;
         let _turn = turn.map_err(|_| Refusal::new(S3ErrorCode::SlowDown, "Please reduce your request rate."))?;
-        match self.placement.bucket_view(self.bucket(), deadline).await {
+        match self.control.bucket_view(self.bucket(), deadline).await {
             Ok(view) => Ok(Some(view.access)),
             Err(control::Error::NoSuchBucket) => Ok(None),
             // No details: the client is not authenticated.
@@ -192,17 +192,17 @@ mod tests {
             // It does not listen and has no peers.
             let (secret, listen) = (Secret(b"secret".as_slice().into()), "127.0.0.1:0".parse().unwrap());
             let rpc = Rpc::new(Settings { node: NodeId(1), cluster: ClusterId(7), secret, listen, peers: Default::default() });
-            let placement = control::Client::new(rpc.clone(), consensus::Client::new(rpc, Vec::new()));
+            let control = control::Client::new(rpc.clone(), consensus::Client::new(rpc, Vec::new()));
             let identities = Identity::new("key", "secret").into();
             let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
             let screen = Screen::new(&gate, crate::tenants::Tenants::new(1, Default::default()));
             let mut turns = Vec::new();
-            while let Ok(turn) = screen.anonymous_turn(&placement, "other", Duration::from_millis(50)).await {
+            while let Ok(turn) = screen.anonymous_turn(&control, "other", Duration::from_millis(50)).await {
                 turns.push(turn.unwrap());
             }
             let request = request::Builder::new().method(Method::OPTIONS).uri("/bucket/key").header("host", "localhost");
             let (head, ()) = request.body(()).unwrap().into_parts();
-            let cross_origin = CrossOrigin::of(&head, &gate.hosts, &placement, &screen).unwrap();
+            let cross_origin = CrossOrigin::of(&head, &gate.hosts, &control, &screen).unwrap();
             assert_eq!(cross_origin.fetch_access().await.err().map(|refusal| refusal.code), Some(S3ErrorCode::SlowDown));
         });
     }

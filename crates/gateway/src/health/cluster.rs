@@ -49,9 +49,9 @@ impl ClusterProbe {
 
     /// Fails if the root group does not answer.
     pub(super) async fn has(&self, ability: Ability) -> Result<bool, Error> {
-        let placement = &self.cluster.placement;
-        let map = placement.live_map(now() + REPLY_TIMEOUT).await?;
-        let health = placement.health(now() + REPLY_TIMEOUT).await?;
+        let control = &self.cluster.control;
+        let map = control.live_map(now() + REPLY_TIMEOUT).await?;
+        let health = control.health(now() + REPLY_TIMEOUT).await?;
         // Volumes may still name a lost drive after it was replaced.
         let is_gone = |drive: &&MapDrive| match drive.state {
             Membership::Removed => drive.lost,
@@ -61,7 +61,7 @@ impl ClusterProbe {
         offline.extend(health.closed_drives.iter().map(|(drive, _)| *drive));
         let has_drives = match ability {
             Ability::Reads => offline.is_empty() || self.are_volumes_readable(&map, &offline).await?,
-            Ability::Writes => !placement.are_writes_paused() && self.can_place_volume(&map, &offline),
+            Ability::Writes => !control.are_writes_paused() && self.can_place_volume(&map, &offline),
         };
         Ok(has_drives && self.have_partitions_quorum().await)
     }
@@ -86,16 +86,16 @@ impl ClusterProbe {
     }
 
     async fn scan_volumes(&self, map: &LiveMap, offline: &BTreeSet<DriveId>) -> Result<bool, Error> {
-        let placement = &self.cluster.placement;
+        let control = &self.cluster.control;
         let readable = ReadableDrive { domains: None, is_reliable: true };
         let drives = map.drives.keys().filter(|drive| !offline.contains(drive)).map(|drive| (*drive, readable)).collect();
         let request = TallyRequest { drives, ..TallyRequest::default() };
-        if let Some(tally) = placement.tally(request.clone(), now() + REPLY_TIMEOUT).await? {
+        if let Some(tally) = control.tally(request.clone(), now() + REPLY_TIMEOUT).await? {
             return Ok(is_readable(&tally));
         }
         let mut after = VolumeId(0);
         loop {
-            let page = placement.volumes(after, now() + REPLY_TIMEOUT).await?;
+            let page = control.volumes(after, now() + REPLY_TIMEOUT).await?;
             let Some(last) = page.last() else { return Ok(true) };
             if !is_readable(&request.count(&page)) {
                 return Ok(false);

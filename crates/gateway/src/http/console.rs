@@ -234,7 +234,7 @@ impl ConsoleEntry {
     /// The path and query of a presigned GET that `host` accepts for `expires_s` seconds, at most a week.
     pub async fn presign(&self, caller: &ConsoleCaller, at: &ObjectAddress<'_>, host: &str, expires_s: u64) -> S3Result<String> {
         if matches!(caller, ConsoleCaller::Operator { .. }) {
-            self.placement().require_level_of(feature::OPERATOR_SHARES, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
+            self.control().require_level_of(feature::OPERATOR_SHARES, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
         }
         let signer = self.signer(caller, expires_s).await?;
         let (credential, date) = (utf8_percent_encode(&signer.credential(), SIGNED).to_string(), &signer.date);
@@ -279,7 +279,7 @@ impl ConsoleEntry {
             Err(error) if *error.code() == S3ErrorCode::InvalidAccessKeyId => return Ok(None),
             found => found?,
         };
-        let directory = self.placement().directory(now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
+        let directory = self.control().directory(now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
         directory.trusted().map_err(rights_unknown)?;
         if directory.key_expiry(access_key).has_passed(wall_ms()) {
             return Ok(None);
@@ -292,8 +292,8 @@ impl ConsoleEntry {
         &self.0.gate.identities.sessions().expect("a started gateway has a root group").keys
     }
 
-    pub(super) fn placement(&self) -> &control::Client {
-        self.0.gate.identities.placement().expect("a started gateway has a root group")
+    pub(super) fn control(&self) -> &control::Client {
+        self.0.gate.identities.control().expect("a started gateway has a root group")
     }
 }
 

@@ -54,7 +54,7 @@ impl ConsoleEntry {
         let found = directory.get::<SignOn>(name).and_then(|row| Some((row.provider(directory)?, row.voucher(name, directory)?, row)));
         let (provider, voucher, sign_on) = found.ok_or_else(|| refused("The sign-on or its provider was removed."))?;
         let mut token = Jwt::parse(&tokens.id_token).map_err(|rejection| refused(&rejection.to_string()))?;
-        self.0.sts.verify_id_token(self.placement(), directory, (&sign_on, &provider), &token).await?;
+        self.0.sts.verify_id_token(self.control(), directory, (&sign_on, &provider), &token).await?;
         sign_on.check_claims(token.claims(), &request.nonce).map_err(refused)?;
         // The session name is part of `aws:userid`, so it must not depend on whether UserInfo answers.
         let [user, session] = [SessionNames::UserName, SessionNames::of(directory, name)].map(|rule| rule.name(token.claims()));
@@ -89,9 +89,9 @@ impl ConsoleEntry {
             let directory = directory.and_then(|directory| directory.trusted().map(|()| directory)).map_err(rights_unknown)?;
             Ok(sessions.caller(&proof.grant, &directory, "").filter(|_| is_vouched(&directory, &proof.voucher)).map(Arc::new))
         };
-        match find(self.placement().directory(now() + REPLY_TIMEOUT).await)? {
+        match find(self.control().directory(now() + REPLY_TIMEOUT).await)? {
             // The node that began the session may have had a newer copy.
-            None => find(self.placement().directory_now(now() + REPLY_TIMEOUT).await),
+            None => find(self.control().directory_now(now() + REPLY_TIMEOUT).await),
             found => Ok(found),
         }
     }

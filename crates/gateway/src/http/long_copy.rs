@@ -70,7 +70,7 @@ impl Edge {
         let (sender, mut offers) = runtime::sync::channel::<EarlyAnswer>(1);
         head.extensions.insert(EarlyAnswerSender(sender));
         let cross_origin =
-            self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement, &self.dispatch.screen));
+            self.control.as_ref().and_then(|control| CrossOrigin::of(&head, &self.gate.hosts, control, &self.dispatch.screen));
         let mut responding = {
             let edge = self.clone();
             let handle = handle.clone();

@@ -65,10 +65,10 @@ pub(super) fn question(head: &request::Parts, hosts: &Hosts) -> Option<HealthChe
 }
 
 /// Whether the bucket `minio` is known to exist.
-pub(super) async fn has_bucket(placement: Option<&control::Client>, screen: &Screen) -> bool {
-    let (Some(placement), deadline) = (placement, now() + LOOKUP_WAIT) else { return false };
-    let Ok(_turn) = screen.anonymous_turn(placement, BUCKET, LOOKUP_WAIT).await else { return false };
-    placement.bucket_view(BUCKET, deadline).await.is_ok()
+pub(super) async fn has_bucket(control: Option<&control::Client>, screen: &Screen) -> bool {
+    let (Some(control), deadline) = (control, now() + LOOKUP_WAIT) else { return false };
+    let Ok(_turn) = screen.anonymous_turn(control, BUCKET, LOOKUP_WAIT).await else { return false };
+    control.bucket_view(BUCKET, deadline).await.is_ok()
 }
 
 /// The answer to a call of MinIO's admin library, in the form that it prints. `None` for any other request.

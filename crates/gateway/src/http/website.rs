@@ -104,9 +104,9 @@ fn read_address(head: &request::Parts, domains: &SiteDomains, source: Source) ->
 
 impl PageRequest<'_> {
     async fn answer(&self, asked: &Address) -> HttpResponse {
-        let Some(placement) = &self.edge.cors else { return PageError::from(error::no_such_bucket()).into_page() };
-        let cross_origin = CrossOrigin::at(self.head, S3Path::object(&asked.bucket, &asked.key), placement, &self.edge.dispatch.screen);
-        let answered = match self.fetch_website(placement, &asked.bucket).await {
+        let Some(control) = &self.edge.control else { return PageError::from(error::no_such_bucket()).into_page() };
+        let cross_origin = CrossOrigin::at(self.head, S3Path::object(&asked.bucket, &asked.key), control, &self.edge.dispatch.screen);
+        let answered = match self.fetch_website(control, &asked.bucket).await {
             Err(error) => return error.into_page(),
             Ok(_) if cross_origin.is_preflight() => return cross_origin.preflight(&self.edge.options.cors_origins).await,
             Ok(_) if !matches!(self.head.method, Method::GET | Method::HEAD) => {
@@ -120,8 +120,8 @@ impl PageRequest<'_> {
         response
     }
 
-    async fn fetch_website(&self, placement: &control::Client, bucket: &str) -> Result<Website, PageError> {
-        let view = self.edge.dispatch.screen.fetch(placement, bucket, true).await?;
+    async fn fetch_website(&self, control: &control::Client, bucket: &str) -> Result<Website, PageError> {
+        let view = self.edge.dispatch.screen.fetch(control, bucket, true).await?;
         if view.outdated {
             return Err(s3_error!(ServiceUnavailable).into());
         }

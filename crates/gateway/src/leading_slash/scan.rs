@@ -39,7 +39,7 @@ enum ScanStop {
 /// Begins the scan, and returns the rule that waits for it.
 pub(crate) fn start(cluster: &Cluster) -> Arc<SlashRule> {
     let (progress, scan) = watch::channel(SlashScan::default());
-    let scanning = cluster.placement.job("scan-leading-slashes").spawn_vital(run(cluster.clone(), progress));
+    let scanning = cluster.control.job("scan-leading-slashes").spawn_vital(run(cluster.clone(), progress));
     Arc::new(SlashRule::new(scan, scanning))
 }
 
@@ -72,7 +72,7 @@ async fn run(cluster: Cluster, progress: watch::Sender<SlashScan>) {
 
 /// One try. It skips `clean_buckets`, and adds to them.
 async fn scan_store(cluster: &Cluster, clean_buckets: &mut BTreeSet<BucketId>) -> Result<(), ScanStop> {
-    let directory = cluster.placement.directory_now(deadline()).await.map_err(failed("the policies"))?;
+    let directory = cluster.control.directory_now(deadline()).await.map_err(failed("the policies"))?;
     // A recovered root group may lack policies, which the operator puts back before confirming it.
     directory.trusted().map_err(failed("the policies"))?;
     if let Some(policy) = policies::in_directory(&directory).into_iter().next() {
@@ -80,7 +80,7 @@ async fn scan_store(cluster: &Cluster, clean_buckets: &mut BTreeSet<BucketId>) -
     }
     let mut after = String::new();
     loop {
-        let mut page = cluster.placement.list_buckets(&after, PAGE_BUCKETS_MAX, deadline()).await.map_err(failed("the list of buckets"))?;
+        let mut page = cluster.control.list_buckets(&after, PAGE_BUCKETS_MAX, deadline()).await.map_err(failed("the list of buckets"))?;
         let Some(last) = page.last() else { return Ok(()) };
         after.clone_from(&last.name);
         page.retain(|bucket| !clean_buckets.contains(&bucket.id));
@@ -124,7 +124,7 @@ async fn scan_bucket(cluster: &Cluster, bucket: Bucket, counts: Result<UsageCoun
 }
 
 async fn scan_settings(cluster: &Cluster, name: &str) -> Result<(), ScanStop> {
-    let view = match cluster.placement.bucket_view_now(name, deadline()).await {
+    let view = match cluster.control.bucket_view_now(name, deadline()).await {
         // It was deleted since it was listed, or is still being created.
         Err(control::Error::NoSuchBucket) => return Ok(()),
         fetched => fetched.map_err(failed(&format!("the settings of bucket {name}")))?,

@@ -100,7 +100,7 @@ impl Operations {
         let grants = match stated.canned() {
             Some(canned) => canned.grants(owner, bucket_owner),
             None => {
-                let owners = Owners(self.cluster.placement.directory(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?);
+                let owners = Owners(self.cluster.control.directory(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?);
                 stated.resolve(&owners, owner, bucket_owner)?
             }
         };
@@ -132,9 +132,9 @@ impl Operations {
 
     /// The accounts as last heard of. Names decide nothing, so a root group without quorum fails no listing.
     pub(super) async fn owners(&self) -> S3Result<Owners> {
-        match self.cluster.placement.last_directory() {
+        match self.cluster.control.last_directory() {
             Some(directory) => Ok(Owners(directory)),
-            None => self.cluster.placement.directory(now() + REPLY_TIMEOUT).await.map(Owners).map_err(error::of_placement),
+            None => self.cluster.control.directory(now() + REPLY_TIMEOUT).await.map(Owners).map_err(error::of_control),
         }
     }
 }

@@ -95,10 +95,10 @@ impl Operations {
             }
             None => self
                 .cluster
-                .placement
+                .control
                 .directory(now() + REPLY_TIMEOUT)
                 .await
-                .map_err(error::of_placement)?
+                .map_err(error::of_control)?
                 .account(owner)
                 .map(|account| account.new_buckets)
                 .unwrap_or_default(),
@@ -156,8 +156,7 @@ impl Operations {
         let mut found = Vec::new();
         let mut more = here;
         while more && found.len() <= max {
-            let page =
-                self.cluster.placement.buckets_of(account, &after, 1000, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+            let page = self.cluster.control.buckets_of(account, &after, 1000, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
             // Names are in order: past the prefix there are no more.
             more = page.last().is_some_and(|last| last.name.starts_with(&prefix) || last.name.as_str() < prefix.as_str());
             if let Some(last) = page.last() {
@@ -195,10 +194,10 @@ impl Operations {
     /// Those of `buckets` that the caller may list.
     async fn listable_buckets(&self, buckets: Vec<control::Bucket>) -> S3Result<Vec<control::Bucket>> {
         let judge = |bucket: control::Bucket| async move {
-            match self.cluster.placement.bucket_view(&bucket.name, now() + REPLY_TIMEOUT).await {
+            match self.cluster.control.bucket_view(&bucket.name, now() + REPLY_TIMEOUT).await {
                 Ok(view) => self.permit.may_list(&view).await.map(|may| may.then_some(bucket)),
                 Err(control::Error::NoSuchBucket) => Ok(None),
-                Err(other) => Err(error::of_placement(other)),
+                Err(other) => Err(error::of_control(other)),
             }
         };
         let judged: Vec<_> = stream::iter(buckets).map(judge).buffered(CONCURRENT_LOOKUPS_MAX).try_collect().await?;

@@ -21,11 +21,11 @@ impl Operations {
         let tags = tags::of_bucket(input.tagging.tag_set)?;
         let bucket = self.present_bucket(&input.bucket, now() + REPLY_TIMEOUT).await?;
         self.cluster
-            .placement
+            .control
             .bound_to(bucket.id)
             .set_bucket_tags(&bucket.name, tags, now() + REPLY_TIMEOUT)
             .await
-            .map_err(error::of_placement)?;
+            .map_err(error::of_control)?;
         Ok(S3Response::new(PutBucketTaggingOutput::default()))
     }
 
@@ -35,11 +35,11 @@ impl Operations {
     ) -> S3Result<S3Response<DeleteBucketTaggingOutput>> {
         let bucket = self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         self.cluster
-            .placement
+            .control
             .bound_to(bucket.id)
             .set_bucket_tags(&bucket.name, Vec::new(), now() + REPLY_TIMEOUT)
             .await
-            .map_err(error::of_placement)?;
+            .map_err(error::of_control)?;
         Ok(S3Response::new(DeleteBucketTaggingOutput::default()))
     }
 
@@ -49,7 +49,7 @@ impl Operations {
         if let Some(call) = call {
             self.check_account_id(call, &bucket)?;
         }
-        let tags = self.cluster.placement.bucket_tags(&req.input.bucket, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let tags = self.cluster.control.bucket_tags(&req.input.bucket, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         // The tags were read by name. They are this incarnation's only if it still stands.
         if self.present_bucket(&bucket.name, now() + REPLY_TIMEOUT).await?.id != bucket.id {
             return Err(error::no_such_bucket());
@@ -67,10 +67,10 @@ impl Operations {
         let bucket = self.present_bucket(name, now() + REPLY_TIMEOUT).await?;
         self.check_account_id(call, &bucket)?;
         self.require(feature::TAG_RESOURCE).await?;
-        let changed = self.cluster.placement.change_bucket_tags(name, bucket.id, added, call.tag_keys.clone(), now() + REPLY_TIMEOUT).await;
+        let changed = self.cluster.control.change_bucket_tags(name, bucket.id, added, call.tag_keys.clone(), now() + REPLY_TIMEOUT).await;
         changed.map_err(|error| match error {
             refused if refused.reason() == Some(control::Reason::TooManyTags) => tags::too_many("Bucket", BUCKET_TAGS_MAX),
-            other => error::of_placement(other),
+            other => error::of_control(other),
         })
     }
 

@@ -43,7 +43,7 @@ impl Operations {
         self.require_classes(&input.bucket).await?;
         // Cluster time lags after an outage, which would shorten the restore.
         let now_ms =
-            self.cluster.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?.max(runtime::time::wall_ms());
+            self.cluster.control.cluster_time_ms(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?.max(runtime::time::wall_ms());
         let until_ms = (now_ms + days * self.day_ms).next_multiple_of(self.day_ms);
         let (key, was_restored) = (input.key.as_str(), &AtomicBool::new(false));
         let restore = |metadata: Client, bucket: BucketRef, version, deadline| async move {

@@ -200,7 +200,7 @@ impl Operations {
         let number = check_part_number(input.part_number)?;
         let id = upload_id(&input.upload_id)?;
         let (source_bucket, source_key, source_version) = named_source(&headers, &input.copy_source)?;
-        let _arriving = self.cluster.placement.note_arriving_part(id);
+        let _arriving = self.cluster.control.note_arriving_part(id);
         let (bucket, upload) = self.upload(&input.bucket, &input.key, id).await?;
         let (source, ResolvedVersion { record, version: copied, .. }) =
             self.copy_source(&source_bucket, &source_key, source_version, false, &headers).await?;
@@ -261,10 +261,10 @@ impl Operations {
 
     /// Whether a write to `bucket` gets no version id, at the time when the result is polled. False if the root group does not say.
     fn is_never_versioned(&self, bucket: &str) -> BoxFuture<'static, bool> {
-        let placement = self.cluster.placement.clone();
+        let control = self.cluster.control.clone();
         let name = bucket.to_owned();
         Box::pin(async move {
-            let view = placement.bucket_view_now(&name, now() + REPLY_TIMEOUT).await;
+            let view = control.bucket_view_now(&name, now() + REPLY_TIMEOUT).await;
             view.is_ok_and(|view| view.bucket.versioning == Versioning::Unversioned && view.bucket.setting.is_none())
         })
     }
@@ -290,7 +290,7 @@ impl Operations {
         let reader = self.under(self.permit.for_source(key, id.as_deref()));
         let reading = Some(self.reads().begin());
         let found = reader.read_record(bucket, key, named).await;
-        let view = reader.permit.held(bucket).or_else(|| self.cluster.placement.cached_bucket_view(bucket));
+        let view = reader.permit.held(bucket).or_else(|| self.cluster.control.cached_bucket_view(bucket));
         if let (Some(facts), Some(view)) = (self.permit.facts(), view) {
             facts.notes.source(&view, key, id.as_deref(), found.as_ref().err());
         }

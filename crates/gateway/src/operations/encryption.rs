@@ -56,7 +56,7 @@ impl Operations {
     pub(super) async fn follow_key_ring(&self, name: ObjectName<'_>, extra: &mut Extra) -> S3Result<()> {
         let Some(envelope) = extra.encryption.as_deref_mut() else { return Ok(()) };
         let Some(master) = envelope.form.master() else { return Ok(()) };
-        let key = self.cluster.placement.last_directory().and_then(|directory| directory.get::<RingKey>(master.key_name()));
+        let key = self.cluster.control.last_directory().and_then(|directory| directory.get::<RingKey>(master.key_name()));
         if let Some(key) = key.filter(|key| key.current != *master && key.current.transit_key().or(master.transit_key()).is_some()) {
             let rewrapped = Box::pin(self.master_keys.rewrap(envelope, name, &key.current)).await.map_err(of_keys)?;
             *envelope = rewrapped;
@@ -169,17 +169,17 @@ impl Operations {
 
     /// The current generation of a key of the ring. The default key is created on first use.
     async fn master_key(&self, name: &str) -> S3Result<MasterKey> {
-        let placement = &self.cluster.placement;
+        let control = &self.cluster.control;
         // Any generation stays readable, so writes go on under the last known one while the root group is away.
-        let known = placement.directory(now() + REPLY_TIMEOUT).await.ok().or_else(|| placement.last_directory());
+        let known = control.directory(now() + REPLY_TIMEOUT).await.ok().or_else(|| control.last_directory());
         if let Some(key) = known.and_then(|directory| directory.get::<RingKey>(name)) {
             return Ok(key.current.clone());
         }
-        match placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?.get::<RingKey>(name) {
+        match control.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?.get::<RingKey>(name) {
             Some(key) => Ok(key.current.clone()),
             None if name == DEFAULT_KEY => {
                 tracing::warn!("encryption is now in use: back up the store secret, which `keepstone encryption-key export` prints");
-                placement.create_ring_key(&self.store_key.draw_master(name), now() + REPLY_TIMEOUT).await.map_err(error::of_placement)
+                control.create_ring_key(&self.store_key.draw_master(name), now() + REPLY_TIMEOUT).await.map_err(error::of_control)
             }
             None => Err(headers::no_such_key(name)),
         }

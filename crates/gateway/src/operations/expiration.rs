@@ -31,9 +31,9 @@ impl Operations {
     async fn fetch_expiration(&self, bucket: &str, key: &str, record: &Record, is_foreign: bool) -> Option<String> {
         let bucket = self.permit.held(bucket)?.bucket;
         let fetch = || {
-            let (placement, bucket) = (self.cluster.placement.clone(), bucket.clone());
+            let (control, bucket) = (self.cluster.control.clone(), bucket.clone());
             async move {
-                let known = placement.bucket_lifecycle(&bucket.name, now() + REPLY_TIMEOUT).await.ok()?;
+                let known = control.bucket_lifecycle(&bucket.name, now() + REPLY_TIMEOUT).await.ok()?;
                 // A pending change becomes final under the same attempt.
                 (known.bucket.id == bucket.id).then(|| known.setting.unwrap_or(known.set))
             }

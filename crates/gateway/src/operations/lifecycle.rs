@@ -44,7 +44,7 @@ impl Operations {
     ) -> S3Result<S3Response<GetBucketLifecycleConfigurationOutput>> {
         let name = req.input.bucket;
         let bucket = self.present_bucket(&name, now() + REPLY_TIMEOUT).await?;
-        let known = self.cluster.placement.bucket_lifecycle(&name, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let known = self.cluster.control.bucket_lifecycle(&name, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         if known.bucket.id != bucket.id {
             return Err(error::no_such_bucket());
         }

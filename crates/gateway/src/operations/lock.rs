@@ -48,10 +48,10 @@ impl Operations {
         }
         let bucket = crate::buckets::reference(&view.bucket);
         let Some(lineage) = bucket.lineage_of(key) else { return Ok(()) };
-        let trust = self.cluster.placement.trust(Purpose::LockedVersion(lineage), Basis::default(), deadline).await;
+        let trust = self.cluster.control.trust(Purpose::LockedVersion(lineage), Basis::default(), deadline).await;
         let Err(why) = trust else { return Ok(()) };
         Err(match why {
-            Distrust::Unknown(error) => crate::error::of_placement(error),
+            Distrust::Unknown(error) => crate::error::of_control(error),
             Distrust::Deferred => {
                 s3s::s3_error!(ServiceUnavailable, "This node is still checking its drives; nothing was deleted. Try again.")
             }

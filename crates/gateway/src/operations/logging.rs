@@ -50,7 +50,7 @@ impl Operations {
         }
         // Not by `present_access`: that would ask for the right to set the target's own logging.
         let target =
-            match self.cluster.placement.bucket_view_now(&asked.target_bucket, now() + REPLY_TIMEOUT).await.map_err(error::of_placement) {
+            match self.cluster.control.bucket_view_now(&asked.target_bucket, now() + REPLY_TIMEOUT).await.map_err(error::of_control) {
                 Ok(target) if target.owner() == source.owner() && target.bucket.state != BucketState::Creating => target,
                 Err(error) if *error.code() != S3ErrorCode::NoSuchBucket => return Err(error),
                 _ => return Err(invalid()),
@@ -68,7 +68,7 @@ impl Operations {
 
     /// Store `lines` as `object`, unless it exists. `NoSuchBucket`: its incarnation of the bucket is gone.
     pub(crate) async fn store_log(&self, object: &LogObject, lines: Vec<u8>) -> S3Result<()> {
-        let view = self.cluster.placement.bucket_view_now(&object.bucket, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let view = self.cluster.control.bucket_view_now(&object.bucket, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         if view.bucket.id != object.bucket_id || view.owner() != object.owner {
             return Err(error::no_such_bucket());
         }

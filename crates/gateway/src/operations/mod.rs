@@ -138,12 +138,12 @@ impl Operations {
         let inline = settings.inline_bytes_max.min(protocol::limits::COMMAND_BYTES_MAX / 2);
         let write = WritePath::new(cluster.clone(), admission.clone(), volumes, suspects, settings.blob_bytes, inline);
         let store_key = StoreKey::new(&cluster.secret_keys);
-        let master_keys = MasterKeys::of_node(&cluster.secret_keys, &cluster.placement);
+        let master_keys = MasterKeys::of_node(&cluster.secret_keys, &cluster.control);
         let buckets = Buckets::new(&cluster);
         let Settings { region, day_ms, .. } = settings;
         let store = Store {
-            quotas: Quotas::new(cluster.placement.clone(), cluster.metadata.walks()),
-            read_notes: ReadNotes::new(cluster.placement.clone(), cluster.metadata.walks(), day_ms),
+            quotas: Quotas::new(cluster.control.clone(), cluster.metadata.walks()),
+            read_notes: ReadNotes::new(cluster.control.clone(), cluster.metadata.walks(), day_ms),
             region,
             any_region: options.any_region,
             drops_leading_slash: options.drop_leading_slash,
@@ -246,23 +246,23 @@ impl Operations {
     async fn bucket_access(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
         match self.permit.held(name) {
             Some(view) => self.permitted(Ok(view)).await,
-            None => self.permitted(self.cluster.placement.bucket_view(name, deadline.min(now() + REPLY_TIMEOUT)).await).await,
+            None => self.permitted(self.cluster.control.bucket_view(name, deadline.min(now() + REPLY_TIMEOUT)).await).await,
         }
     }
 
     /// The same, read from the root group and not the cache. For operations that ask no partition, which would notice a stale entry.
     async fn present_access(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
-        self.permitted(self.cluster.placement.bucket_view_now(name, deadline).await).await
+        self.permitted(self.cluster.control.bucket_view_now(name, deadline).await).await
     }
 
     /// The same, after a partition did not know the incarnation. The next one may be another account's.
     async fn next_incarnation(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
-        self.cluster.placement.forget_bucket(name);
-        self.permitted(self.cluster.placement.bucket_view(name, deadline.min(now() + REPLY_TIMEOUT)).await).await
+        self.cluster.control.forget_bucket(name);
+        self.permitted(self.cluster.control.bucket_view(name, deadline.min(now() + REPLY_TIMEOUT)).await).await
     }
 
     async fn permitted(&self, fetched: Result<BucketView, control::Error>) -> S3Result<BucketView> {
-        let view = fetched.map_err(error::of_placement)?;
+        let view = fetched.map_err(error::of_control)?;
         if view.bucket.state == BucketState::Creating {
             return Err(error::no_such_bucket());
         }
@@ -281,7 +281,7 @@ impl Operations {
     /// Waits until the cluster has the level of `feature`, a constant of [`control::feature`]. Fails with 501 while a node runs a
     /// release that lacks the feature, and with 503 if the level is not reached in time.
     async fn require(&self, feature: u32) -> S3Result<()> {
-        self.cluster.placement.require_level_of(feature, now() + REPLY_TIMEOUT).await.map_err(error::of_level)
+        self.cluster.control.require_level_of(feature, now() + REPLY_TIMEOUT).await.map_err(error::of_level)
     }
 
     /// Do something in the bucket's partitions; once more if they do not know this incarnation, as it may be cached.

@@ -92,7 +92,7 @@ impl Operations {
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
         let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;
         // Below this level all callers are one owner, and partitions keep no initiator.
-        if self.cluster.placement.level() >= 2 {
+        if self.cluster.control.level() >= 2 {
             terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?, conditions);
         }
         let deadline = partition_deadline();
@@ -120,7 +120,7 @@ impl Operations {
     pub(super) async fn show_upload_to_permit(&self) -> S3Result<()> {
         let Some((name, key, id)) = self.permit.awaited_upload() else { return Ok(()) };
         let Ok(id) = upload_id(id) else { return Ok(()) };
-        let bucket = self.cluster.placement.bucket(name, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let bucket = self.cluster.control.bucket(name, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         match self.cluster.metadata.upload(&super::reference(&bucket), key, id, partition_deadline()).await {
             Ok(upload) => self.permit.learn_upload(bucket.id, upload),
             Err(metadata::Error::NoSuchUpload) => {}
@@ -143,7 +143,7 @@ impl Operations {
         let number = check_part_number(input.part_number)?;
         let id = upload_id(&input.upload_id)?;
         let bytes = content_length(input.content_length)?;
-        let _arriving = self.cluster.placement.note_arriving_part(id);
+        let _arriving = self.cluster.control.note_arriving_part(id);
         let (bucket, upload) = self.upload(&input.bucket, &input.key, id).await?;
         let (encryption, extra) =
             self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number).await?;

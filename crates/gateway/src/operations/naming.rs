@@ -19,12 +19,12 @@ pub(super) type ForeignIds = BTreeMap<(String, RankedId), String>;
 
 impl Operations {
     fn has_unique_ids(&self) -> bool {
-        self.cluster.placement.level() >= feature::UNIQUE_VERSION_IDS
+        self.cluster.control.level() >= feature::UNIQUE_VERSION_IDS
     }
 
     /// Before a bucket gets versioning. The first versions of a new cluster would otherwise get the ids of an older level.
     pub(super) async fn await_unique_ids(&self) {
-        if let Err(error) = self.cluster.placement.require_level_of(feature::UNIQUE_VERSION_IDS, now() + LEVEL_WAIT).await {
+        if let Err(error) = self.cluster.control.require_level_of(feature::UNIQUE_VERSION_IDS, now() + LEVEL_WAIT).await {
             tracing::debug!(%error, "versions of different keys may get the same id until level 8");
         }
     }

@@ -44,7 +44,7 @@ impl Operations {
 
     /// 400 unless each target exists and, with `sends_test`, accepts a test event. Only the node's log says why it did not.
     async fn check_targets(&self, rules: &EventRules, sends_test: bool) -> S3Result<()> {
-        let directory = self.cluster.placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let directory = self.cluster.control.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         let mut targets = BTreeMap::new();
         for rule in &rules.rules {
             let arn = configuration::arn(rule, &self.region);

@@ -23,7 +23,7 @@ impl Operations {
             self.require(feature::REPEATED_SID).await?;
         }
         let text = Kind::Bucket(&input.bucket).stored_form(&input.policy).into_owned();
-        if policy.text_to_store(&text, self.cluster.placement.level()).is_err() {
+        if policy.text_to_store(&text, self.cluster.control.level()).is_err() {
             self.require(feature::POLICY_EXTENSIONS).await?;
         }
         self.set_access(&view, AccessPart::Policy(Some(text))).await.map(|()| S3Response::new(Default::default()))
@@ -31,7 +31,7 @@ impl Operations {
 
     pub(super) async fn get_bucket_policy(&self, req: S3Request<GetBucketPolicyInput>) -> S3Result<S3Response<GetBucketPolicyOutput>> {
         let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
-        let shown = self.cluster.placement.shown_policy(&view, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let shown = self.cluster.control.shown_policy(&view, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         let policy = shown.ok_or_else(|| no_policy(&req.input.bucket))?;
         let headers = HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         Ok(S3Response::with_headers(GetBucketPolicyOutput { policy: Some(policy) }, headers))
@@ -146,18 +146,18 @@ impl Operations {
     pub(super) async fn set_access(&self, view: &control::BucketView, part: AccessPart) -> S3Result<()> {
         self.require(feature::BUCKET_ACCESS).await?;
         let conflict = if matches!(part, AccessPart::Acl(_)) { error::acls_disabled } else { error::acl_against_ownership };
-        match self.cluster.placement.set_bucket_access(&view.bucket.name, view.bucket.id, part, now() + REPLY_TIMEOUT).await {
+        match self.cluster.control.set_bucket_access(&view.bucket.name, view.bucket.id, part, now() + REPLY_TIMEOUT).await {
             Err(refused) if refused.reason() == Some(control::Reason::AclsDisabled) => Err(conflict()),
             Err(ref refused @ control::Error::Refused(ref why)) if refused.reason() == Some(control::Reason::InvalidPrincipal) => {
                 Err(s3_error!(MalformedPolicy, "{why}."))
             }
-            set => set.map(|_| ()).map_err(error::of_placement),
+            set => set.map(|_| ()).map_err(error::of_control),
         }
     }
 
     /// The public access block of a bucket and that of its account together.
     pub(super) async fn block(&self, owner: access::AccountId, bucket: &control::BucketAccess) -> S3Result<PublicAccessBlock> {
-        let account = self.cluster.placement.directory(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?.account(owner);
+        let account = self.cluster.control.directory(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?.account(owner);
         Ok(bucket.block.unwrap_or_default().stricter(account.map(|account| account.block).unwrap_or_default()))
     }
 }

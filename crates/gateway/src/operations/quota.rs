@@ -86,7 +86,7 @@ impl Operations {
 
     /// The same for a new bucket.
     pub(super) async fn reserve_bucket(&self, owner: AccountId, name: &str) -> S3Result<Option<OwnedMutexGuard<()>>> {
-        let directory = self.cluster.placement.directory_for_limits().await;
+        let directory = self.cluster.control.directory_for_limits().await;
         let Some(buckets_max) = directory.and_then(|directory| directory.account_quota(owner).buckets) else { return Ok(None) };
         let reserved = self.quotas.reserve_bucket(owner, name, buckets_max, now() + REPLY_TIMEOUT).await;
         reserved.map(Some).map_err(|error| self.quota_refusal(QuotaScope::Account(owner), None, error))
@@ -95,7 +95,7 @@ impl Operations {
     /// Make room for the marker that a deletion may leave. One that deletes an object always passes, and needs no other partition.
     pub(super) async fn reserve_marker(&self, name: &str, key: &str, deadline: Instant) -> S3Result<MarkerRoom> {
         let unlimited = Ok(MarkerRoom::Reserved(Vec::new()));
-        let Some(directory) = self.cluster.placement.directory_for_limits().await else { return unlimited };
+        let Some(directory) = self.cluster.control.directory_for_limits().await else { return unlimited };
         let view = self.bucket_access(name, deadline).await?;
         let quotas = quotas_of(&directory, &view);
         if quotas.is_empty() || (view.bucket.versioning == Versioning::Unversioned && view.bucket.setting.is_none()) {
@@ -131,7 +131,7 @@ impl Operations {
         named: Option<RequestedVersion>,
         tags: &[(String, String)],
     ) -> S3Result<Vec<QuotaReservation>> {
-        let Some(directory) = self.cluster.placement.directory_for_limits().await else { return Ok(Vec::new()) };
+        let Some(directory) = self.cluster.control.directory_for_limits().await else { return Ok(Vec::new()) };
         if tags.is_empty()
             || quotas_of(&directory, &self.bucket_access(name, now() + REPLY_TIMEOUT).await?).iter().all(|(_, quota)| quota.bytes.is_none())
         {
@@ -148,7 +148,7 @@ impl Operations {
 
     async fn claim(&self, name: &str, key: &str, growth: Growth, commits: bool, deadline: Instant) -> S3Result<Vec<QuotaReservation>> {
         let mut reservations = Vec::new();
-        let Some(directory) = self.cluster.placement.directory_for_limits().await else { return Ok(reservations) };
+        let Some(directory) = self.cluster.control.directory_for_limits().await else { return Ok(reservations) };
         let view = match self.permit.held(name) {
             Some(view) => view,
             None => Box::pin(self.bucket_access(name, deadline)).await?,
@@ -178,7 +178,7 @@ impl Operations {
             {
                 // Several gateways together may exceed the quota again, by more than the allowance. That then needs a new baseline.
                 // If this fails, a later write tries again.
-                let _ = Box::pin(baseline.end(&self.cluster.placement, scope, halfway_to(deadline).min(now() + BASELINE_WAIT))).await;
+                let _ = Box::pin(baseline.end(&self.cluster.control, scope, halfway_to(deadline).min(now() + BASELINE_WAIT))).await;
                 patience = patience_until(deadline);
             }
             reservations.push(reserved.map_err(refusal)?);
@@ -188,17 +188,17 @@ impl Operations {
 
     /// The load from which the [allowance](crate::tenants::allowance) is measured, for a write that `limits` have just refused.
     async fn settle_baseline(&self, scope: QuotaScope, limits: Load, stored: Option<Baseline>, deadline: Instant) -> Result<Load, Error> {
-        let placement = &self.cluster.placement;
+        let control = &self.cluster.control;
         let present = self.quotas.last_sum(scope).ok_or(Error::Unknown)?.combine(limits, u64::max);
         let Some(stored) = stored.map(Baseline::load) else {
             // It must be durable before the first write that relies on it, or the next baseline would include that write.
-            return Baseline::lower(placement, scope, present, deadline).await.map_err(|_| Error::Unknown);
+            return Baseline::lower(control, scope, present, deadline).await.map_err(|_| Error::Unknown);
         };
         if stored.is_within(present) || !self.quotas.take_baseline_turn(scope) {
             return Ok(stored);
         }
         // Otherwise all that was deleted since could be filled again with such files.
-        Ok(Baseline::lower(placement, scope, present, deadline).await.unwrap_or(stored))
+        Ok(Baseline::lower(control, scope, present, deadline).await.unwrap_or(stored))
     }
 
     /// What the write would remove; `None` if its partition does not say.

@@ -23,10 +23,9 @@ impl Operations {
         let Some(replica) = self.permit.replica() else { return Ok(()) };
         // A rank that is ahead passes to all later versions of its key, whose times may be right. From level 8 on it harms no other key.
         let rank = replica.rank.max(replica.tags_rank);
-        let rank =
-            if self.cluster.placement.level() >= feature::UNIQUE_VERSION_IDS && rank < RankedId::rank_at(u64::MAX) { 0 } else { rank };
+        let rank = if self.cluster.control.level() >= feature::UNIQUE_VERSION_IDS && rank < RankedId::rank_at(u64::MAX) { 0 } else { rank };
         let latest_ms = RankedId { rank, name: 0 }.time_ms().max(replica.modified_ms);
-        if self.clock.has_reached(latest_ms.saturating_sub(REPLICA_LEAD_MS_MAX), &self.cluster.placement, now() + REPLY_TIMEOUT).await? {
+        if self.clock.has_reached(latest_ms.saturating_sub(REPLICA_LEAD_MS_MAX), &self.cluster.control, now() + REPLY_TIMEOUT).await? {
             return Ok(());
         }
         let message = "The version is dated over a day ahead of this cluster, and was not stored. Check the clocks of both sides. \
@@ -36,11 +35,11 @@ impl Operations {
 
     /// Refuse a change that would take its rank from `time_ms` of this node's clock, if that runs ahead.
     pub(super) async fn check_own_time(&self, bucket: &str, time_ms: u64) -> S3Result<()> {
-        let placement = &self.cluster.placement;
+        let control = &self.cluster.control;
         // The bucket may have been ranked while the body arrived.
-        let view = placement.cached_bucket_view(bucket).or_else(|| self.permit.held(bucket));
+        let view = control.cached_bucket_view(bucket).or_else(|| self.permit.held(bucket));
         let takes_rank = self.permit.replica().is_none() && view.is_some_and(|view| view.access.replication.is_some());
-        if !takes_rank || self.clock.has_reached(time_ms.saturating_sub(OWN_LEAD_MS_MAX), placement, now() + REPLY_TIMEOUT).await? {
+        if !takes_rank || self.clock.has_reached(time_ms.saturating_sub(OWN_LEAD_MS_MAX), control, now() + REPLY_TIMEOUT).await? {
             return Ok(());
         }
         Err(s3_error!(
@@ -93,7 +92,7 @@ impl Operations {
         let Some(sender) = self.permit.sender() else { return Ok(HeaderMap::new()) };
         let view = self.bucket_access(bucket, now() + REPLY_TIMEOUT).await?;
         // A cluster in the middle of its upgrade must not pass for a plain store.
-        let is_ready = self.cluster.placement.level() >= feature::REPLICATION;
+        let is_ready = self.cluster.control.level() >= feature::REPLICATION;
         let has_old_rows = !is_ready
             || self.cluster.metadata.has_old_rows(&reference(&view.bucket), now() + REPLY_TIMEOUT).await.map_err(error::of_metadata)?;
         let (cluster, accepted, has_lock) = (self.cluster.secret_keys.cluster().0, sender.is_accepted(&view), view.access.lock.is_some());

@@ -27,13 +27,13 @@ impl Operations {
         &self,
         req: S3Request<PutBucketReplicationInput>,
     ) -> S3Result<S3Response<PutBucketReplicationOutput>> {
-        let (input, placement) = (req.input, &self.cluster.placement);
+        let (input, control) = (req.input, &self.cluster.control);
         let view = self.present_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
         self.require(feature::REPLICATION).await?;
         if !view.keeps_versions() {
             return Err(s3_error!(InvalidRequest, "Versioning must be 'Enabled' on the bucket to apply a replication configuration"));
         }
-        let directory = placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        let directory = control.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         let checked = configuration::of_document(input.replication_configuration, view.owner(), &directory)?;
         if !checked.rules.rules.iter().all(|rule| self.permit.may_read_all(&view, &rule.prefix)) {
             return Err(s3_error!(

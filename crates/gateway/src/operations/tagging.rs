@@ -66,7 +66,7 @@ impl Operations {
             metadata.set_tags(&bucket, key, version, tags.clone(), deadline).await
         };
         // In a ranked bucket the clock orders this change against those in other clusters.
-        let has_ranks = self.cluster.placement.level() >= feature::REPLICATION;
+        let has_ranks = self.cluster.control.level() >= feature::REPLICATION;
         let time = has_ranks.then_some(Time { cluster_ms: 0, clock_ms });
         self.change_version(bucket, key, named, Terms { time, ..Terms::default() }, set).await
     }

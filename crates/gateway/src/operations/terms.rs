@@ -37,7 +37,7 @@ impl Operations {
                 Err(Error::TimeInDoubt) if !was_in_doubt => {
                     let status = self
                         .cluster
-                        .placement
+                        .control
                         .clock_status(deadline.min(time::now() + REPLY_TIMEOUT))
                         .await
                         .map_err(|_| Error::TimeInDoubt)?;
@@ -56,7 +56,7 @@ impl Operations {
     /// `terms` for a new version, with the time if the cached bucket has a default retention. That saves a refused command.
     pub(super) async fn with_time_for_default(&self, bucket: &str, terms: Terms, deadline: Instant) -> S3Result<Terms> {
         let default =
-            self.cluster.placement.cached_bucket_view(bucket).and_then(|view| crate::values::lock::of_bucket(&view.access).ok()??.default);
+            self.cluster.control.cached_bucket_view(bucket).and_then(|view| crate::values::lock::of_bucket(&view.access).ok()??.default);
         if default.is_none() || terms.extra.lock.retention.is_some() {
             return Ok(terms);
         }
@@ -67,7 +67,7 @@ impl Operations {
     async fn fetch_time(&self, deadline: Instant) -> Result<Time, Error> {
         let deadline = deadline.min(time::now() + REPLY_TIMEOUT);
         loop {
-            let status = self.cluster.placement.stored_clock_status(deadline).await.map_err(|error| {
+            let status = self.cluster.control.stored_clock_status(deadline).await.map_err(|error| {
                 tracing::warn!(%error, "cluster time cannot be read for an object lock");
                 Error::NeedsTime
             })?;

@@ -65,7 +65,7 @@ enum Holder {
 struct Client {
     caller: Arc<Caller>,
     head: Head,
-    placement: Option<control::Client>,
+    control: Option<control::Client>,
     /// See [`PolicyWaiver`](crate::admin::PolicyWaiver).
     waives_policy: bool,
 }
@@ -86,11 +86,11 @@ impl Permit {
         Permit { holder: Holder::Store(account), ..Permit::default() }
     }
 
-    pub(super) fn of_request(caller: Arc<Caller>, head: Head, placement: Option<control::Client>, waives_policy: bool) -> Permit {
+    pub(super) fn of_request(caller: Arc<Caller>, head: Head, control: Option<control::Client>, waives_policy: bool) -> Permit {
         let (operation, key) = (head.facts.operation, head.facts.path.get_object_key());
         let mut need = Need::of(operation, key, head.query.get("versionId"), head.header("x-amz-expected-bucket-owner"));
         need.actions.extend(actions::of_headers(operation, |name| head.header(name)));
-        Permit { holder: Holder::Client(Arc::new(Client { caller, head, placement, waives_policy })), need, ..Permit::default() }
+        Permit { holder: Holder::Client(Arc::new(Client { caller, head, control, waives_policy })), need, ..Permit::default() }
     }
 
     pub(super) fn with_sender(self, sender: Option<ReplicaSender>) -> Permit {
@@ -134,7 +134,7 @@ impl Permit {
         let Some(client) = self.client() else { return self.renewed() };
         let mut head = client.head.clone();
         head.facts.operation = Operation::HeadObject;
-        Permit::of_request(client.caller.clone(), head, client.placement.clone(), false)
+        Permit::of_request(client.caller.clone(), head, client.control.clone(), false)
     }
 
     /// Whether the request is a listing with MinIO's `metadata=true`, which ListObjects version 1 does not have.
@@ -337,8 +337,8 @@ impl Permit {
             )));
         }
         // For the account's public access block.
-        if let Some(placement) = client.placement.as_ref().filter(|_| self.account() != Some(owner)) {
-            placement.directory(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        if let Some(control) = client.control.as_ref().filter(|_| self.account() != Some(owner)) {
+            control.directory(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
         }
         Ok(())
     }
@@ -456,7 +456,7 @@ impl Client {
         let mut block = access.block.unwrap_or_default();
         // Without ACLs no block binds the owner's own callers, so most requests skip the look-up.
         if self.caller.account() != Some(owner) || access.ownership_in_force().acls_count() {
-            let account = self.placement.as_ref().and_then(|placement| placement.last_directory()?.account(owner));
+            let account = self.control.as_ref().and_then(|control| control.last_directory()?.account(owner));
             let unknown = PublicAccessBlock { ignore_public_acls: true, restrict_public_buckets: true, ..block };
             block = account.map_or(unknown, |account| block.stricter(account.block));
         }
@@ -466,7 +466,7 @@ impl Client {
 
     /// Whether the headers grant full control to `owner`, and nothing else. That opens no more than `bucket-owner-full-control` does.
     fn hands_over_to(&self, owner: AccountId) -> bool {
-        let Some(directory) = self.placement.as_ref().and_then(control::Client::last_directory) else { return false };
+        let Some(directory) = self.control.as_ref().and_then(control::Client::last_directory) else { return false };
         let Ok(Some(stated @ StatedAcl::Listed { .. })) = StatedAcl::of_headers(&self.head.headers) else { return false };
         stated.resolve(&Owners(directory), owner, owner).is_ok_and(|grants| grants.iter().all(|grant| *grant == Grant::full_control(owner)))
     }

@@ -135,8 +135,8 @@ impl Screen {
         }
         // The permit takes `head`, so check now. The result counts only for a request to a bucket.
         let owners_check = check_expected_owners(&head);
-        let placement = self.identities.placement();
-        if !operation.only_reads() && placement.is_some_and(control::Client::are_writes_paused) {
+        let control = self.identities.control();
+        if !operation.only_reads() && control.is_some_and(control::Client::are_writes_paused) {
             // The metadata would refuse it too, but only after its body was stored.
             return Err(s3_error!(
                 ServiceUnavailable,
@@ -146,15 +146,15 @@ impl Screen {
             ));
         }
         let sender = ReplicaSender::of(&head, signer)?;
-        let permit = Permit::of_request(caller, head, placement.cloned(), waives_policy).with_sender(sender).with_slash_guard(slash_guard);
+        let permit = Permit::of_request(caller, head, control.cloned(), waives_policy).with_sender(sender).with_slash_guard(slash_guard);
         // A bucket that is yet to be created has no policy, so CreateBucket is judged by the account.
-        match (path.get_bucket_name().filter(|_| operation != Operation::CreateBucket), placement) {
-            (Some(name), Some(placement)) => {
+        match (path.get_bucket_name().filter(|_| operation != Operation::CreateBucket), control) {
+            (Some(name), Some(control)) => {
                 owners_check?;
-                let mut view = self.fetch(placement, name, is_anonymous).await.inspect_err(note_failure)?;
+                let mut view = self.fetch(control, name, is_anonymous).await.inspect_err(note_failure)?;
                 if permit.sender().is_some_and(|sender| !sender.is_accepted(&view)) {
                     // The key may have been accepted a moment ago.
-                    view = placement.bucket_view_now(name, time::now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+                    view = control.bucket_view_now(name, time::now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
                 }
                 if let Some(facts) = permit.facts() {
                     facts.notes.bucket(&view);
@@ -191,15 +191,15 @@ impl Screen {
         }
         let permit = extensions.get::<Arc<Permit>>().expect("it has passed");
         let bucket = permit.facts().and_then(|facts| facts.path.get_bucket_name());
-        let (Some(bucket), Some(placement)) = (bucket, self.identities.placement()) else { return Ok(false) };
-        Ok(permit.suffices(&self.fetch(placement, bucket, true).await?))
+        let (Some(bucket), Some(control)) = (bucket, self.identities.control()) else { return Ok(false) };
+        Ok(permit.suffices(&self.fetch(control, bucket, true).await?))
     }
 
     /// Count the request against its payer's rate limit and share. One that passes the screen several times counts once.
     pub(crate) async fn charge(&self, connection: &ConnectionHandle, payer: Payer) -> S3Result<()> {
-        let Some(placement) = self.identities.placement().filter(|_| connection.tenant().is_none()) else { return Ok(()) };
+        let Some(control) = self.identities.control().filter(|_| connection.tenant().is_none()) else { return Ok(()) };
         let (Payer::Signer(account) | Payer::VisitorOf(account)) = payer;
-        let directory = placement.directory_for_limits().await;
+        let directory = control.directory_for_limits().await;
         let limit = directory.as_ref().map(|directory| directory.rate_limit(account)).unwrap_or_default();
         let admitted = self.tenants.admit(payer, limit, || directory.is_some_and(|directory| directory.accounts().len() > 1)).await;
         admitted.map(|request| connection.set_request(Some(request))).map_err(|excess| match excess {
@@ -222,16 +222,16 @@ impl Screen {
     }
 
     /// The bucket, possibly cached. It checks no permission.
-    pub async fn fetch(&self, placement: &control::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
+    pub async fn fetch(&self, control: &control::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
         let deadline = time::now() + REPLY_TIMEOUT;
-        let _turn = if is_anonymous { self.anonymous_turn(placement, name, protocol::limits::PUT_WAIT).await? } else { None };
-        placement.bucket_view(name, deadline).await.map_err(error::of_placement)
+        let _turn = if is_anonymous { self.anonymous_turn(control, name, protocol::limits::PUT_WAIT).await? } else { None };
+        control.bucket_view(name, deadline).await.map_err(error::of_control)
     }
 
     /// The permit that an unauthenticated caller's look-up of bucket `name` must hold. `None` if the bucket is cached, and `SlowDown` if no
     /// permit is free within `wait`.
-    pub async fn anonymous_turn(&self, placement: &control::Client, name: &str, wait: Duration) -> S3Result<Option<SemaphorePermit<'_>>> {
-        if placement.cached_bucket(name).is_some() {
+    pub async fn anonymous_turn(&self, control: &control::Client, name: &str, wait: Duration) -> S3Result<Option<SemaphorePermit<'_>>> {
+        if control.cached_bucket(name).is_some() {
             return Ok(None);
         }
         let turn = time::timeout(wait, self.anonymous_lookups.acquire()).await.map_err(|_| error::slow_down())?;

@@ -47,9 +47,9 @@ impl SlashGuard {
         }
         // A root and an anonymous caller hold no policy.
         let account = self.caller.account().filter(|_| !self.caller.policies.is_empty());
-        let Some((account, placement)) = account.zip(self.identities.placement()) else { return Ok(()) };
+        let Some((account, control)) = account.zip(self.identities.control()) else { return Ok(()) };
         // This copy is no older than the one that had the caller.
-        let directory = placement.directory(now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
+        let directory = control.directory(now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
         if self.request.rule.has_slashed_policy(&directory, account) { Err(refusal("a policy for users and roles")) } else { Ok(()) }
     }
 

@@ -22,13 +22,13 @@ pub(crate) struct MajorityClock(Mutex<Option<(u64, Instant)>>);
 
 impl MajorityClock {
     /// Whether the clocks of most root voters have reached `time_ms`. 503 if that is not known by `deadline`.
-    pub async fn has_reached(&self, time_ms: u64, placement: &control::Client, deadline: Instant) -> S3Result<bool> {
+    pub async fn has_reached(&self, time_ms: u64, control: &control::Client, deadline: Instant) -> S3Result<bool> {
         let last = *self.reading();
         if last.is_some_and(|(read_ms, at)| Duration::from_millis(time_ms.saturating_sub(read_ms)) <= runtime::time::since(at)) {
             return Ok(true);
         }
         // Boxed, to keep the future of every write small.
-        let read_ms = Box::pin(fetch_ms(placement, deadline)).await?;
+        let read_ms = Box::pin(fetch_ms(control, deadline)).await?;
         *self.reading() = Some((read_ms, now()));
         Ok(time_ms <= read_ms)
     }
@@ -38,9 +38,9 @@ impl MajorityClock {
     }
 }
 
-async fn fetch_ms(placement: &control::Client, deadline: Instant) -> S3Result<u64> {
+async fn fetch_ms(control: &control::Client, deadline: Instant) -> S3Result<u64> {
     loop {
-        match placement.majority_clock_ms(deadline).await {
+        match control.majority_clock_ms(deadline).await {
             Ok(0) if now() + PAUSE < deadline => runtime::time::sleep(PAUSE).await,
             Ok(0) | Err(_) => {
                 return Err(s3_error!(ServiceUnavailable, "The cluster's clocks cannot be read; nothing was changed. Please try again."));

@@ -29,18 +29,14 @@ impl DigestReader {
     /// It checks no permission: `cluster` has the store secret.
     pub fn new(cluster: Cluster) -> DigestReader {
         let metadata = cluster.metadata.clone();
-        let master_keys = MasterKeys::new(&cluster.secret_keys, &cluster.placement);
+        let master_keys = MasterKeys::new(&cluster.secret_keys, &cluster.control);
         let admission = Arc::new(Admission::new(16 * READ_BYTES_MAX, READ_BYTES_MAX));
         DigestReader { metadata, master_keys, path: ReadPath::new(cluster, admission, Arc::default()) }
     }
 
     /// One that reads as the gateway of `path` does.
     pub(crate) fn with_path(cluster: &Cluster, path: Arc<ReadPath>) -> DigestReader {
-        DigestReader {
-            metadata: cluster.metadata.clone(),
-            master_keys: MasterKeys::of_node(&cluster.secret_keys, &cluster.placement),
-            path,
-        }
+        DigestReader { metadata: cluster.metadata.clone(), master_keys: MasterKeys::of_node(&cluster.secret_keys, &cluster.control), path }
     }
 
     /// The SHA-256 of the bytes that a GET would return. `None` if the version is gone or a marker. The error says why it cannot be read.

@@ -92,7 +92,7 @@ impl Baseline {
     }
 
     /// Stores `load` as the baseline of `scope`, or lowers the stored one to it. Returns the load that holds then.
-    pub async fn lower(placement: &control::Client, scope: QuotaScope, load: Load, deadline: Instant) -> Result<Load, control::Error> {
+    pub async fn lower(control: &control::Client, scope: QuotaScope, load: Load, deadline: Instant) -> Result<Load, control::Error> {
         let name = scope.row_name();
         let change = |directory: &Directory, edit: &mut Edit| {
             // The quota was removed meanwhile.
@@ -108,18 +108,18 @@ impl Baseline {
             }
             Ok(lowered.load)
         };
-        placement.edit(deadline, change).await
+        control.edit(deadline, change).await
     }
 
     /// Removes this baseline of `scope`, unless it has changed meanwhile.
-    pub async fn end(self, placement: &control::Client, scope: QuotaScope, deadline: Instant) -> Result<(), control::Error> {
+    pub async fn end(self, control: &control::Client, scope: QuotaScope, deadline: Instant) -> Result<(), control::Error> {
         let change = |directory: &Directory, edit: &mut Edit| {
             if Baseline::of(directory, scope) == Some(self) {
                 edit.remove::<Baseline>(&scope.row_name());
             }
             Ok(())
         };
-        placement.edit(deadline, change).await
+        control.edit(deadline, change).await
     }
 
     fn holds(&self, directory: &Directory, name: &str) -> bool {

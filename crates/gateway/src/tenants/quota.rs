@@ -73,7 +73,7 @@ struct OwnedBuckets {
 }
 
 pub(crate) struct Quotas {
-    placement: control::Client,
+    control: control::Client,
     walks: Walks,
     ledgers: Mutex<BTreeMap<QuotaScope, Arc<Ledger>>>,
 }
@@ -145,8 +145,8 @@ impl Patience {
 }
 
 impl Quotas {
-    pub fn new(placement: control::Client, walks: Walks) -> Quotas {
-        Quotas { placement, walks, ledgers: Mutex::default() }
+    pub fn new(control: control::Client, walks: Walks) -> Quotas {
+        Quotas { control, walks, ledgers: Mutex::default() }
     }
 
     /// Make room for `claim`. `replaced` fetches by a deadline what the write would remove, only if the whole write does not fit.
@@ -223,10 +223,10 @@ impl Quotas {
         let creating = self.ledger(QuotaScope::Account(owner)).creating.clone();
         let creating = timeout_at(deadline, creating.lock_owned()).await.map_err(|_| Error::Unknown)?;
         let buckets_max = usize::try_from(buckets_max).unwrap_or(usize::MAX);
-        if self.placement.buckets_of(owner, "", buckets_max, deadline).await.map_err(|_| Error::Unknown)?.len() < buckets_max {
+        if self.control.buckets_of(owner, "", buckets_max, deadline).await.map_err(|_| Error::Unknown)?.len() < buckets_max {
             return Ok(creating);
         }
-        match self.placement.bucket_now(name, deadline).await {
+        match self.control.bucket_now(name, deadline).await {
             Ok(bucket) if bucket.state != control::BucketState::Creating => Ok(creating),
             Ok(_) | Err(control::Error::NoSuchBucket) => Err(Error::Exceeded("buckets")),
             Err(_) => Err(Error::Unknown),
@@ -286,7 +286,7 @@ impl Quotas {
         let (asked, is_due) = (now(), ledger.state().owned.as_ref().is_none_or(|owned| since(owned.asked) >= AGE_MAX));
         let (mut buckets, mut after) = (Vec::new(), String::new());
         while is_due
-            && let Ok(part) = self.placement.buckets_of(account, &after, buckets_a_wait(), halfway_to(patience.deadline(ledger))).await
+            && let Ok(part) = self.control.buckets_of(account, &after, buckets_a_wait(), halfway_to(patience.deadline(ledger))).await
         {
             buckets.extend(part.iter().map(reference));
             let mut state = ledger.state();

@@ -22,15 +22,15 @@ fn a_name_whose_creation_was_half_taken_back_can_be_created_at_once() {
     block_on(async {
         let cluster = Cluster::start().await;
         let deadline = || time::now() + Duration::from_secs(10);
-        let begun = cluster.placement.begin_create_bucket("name", "keepstone", 1, deadline()).await.unwrap();
+        let begun = cluster.control.begin_create_bucket("name", "keepstone", 1, deadline()).await.unwrap();
         let left = metadata::BucketRef { id: begun.id, partitions: begun.partitions.clone() };
         cluster.metadata.open_bucket(&left, begun.attempt, deadline()).await.unwrap();
-        let taken = cluster.placement.take_over_bucket("name", begun.attempt, deadline()).await.unwrap();
+        let taken = cluster.control.take_over_bucket("name", begun.attempt, deadline()).await.unwrap();
         assert!(cluster.metadata.close_bucket(&left, taken.attempt, deadline()).await.unwrap());
         cluster.metadata.remove_bucket(&left, taken.attempt, deadline()).await.unwrap();
         cluster.create_bucket("name").await.unwrap();
         cluster.put("name", "key", b"x").await.unwrap();
-        assert_ne!(cluster.placement.bucket_now("name", deadline()).await.unwrap().id, begun.id, "another incarnation");
+        assert_ne!(cluster.control.bucket_now("name", deadline()).await.unwrap().id, begun.id, "another incarnation");
     });
 }
 

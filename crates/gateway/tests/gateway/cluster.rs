@@ -37,7 +37,7 @@ pub const INLINE_BYTES: usize = 8 << 10;
 
 pub struct Cluster {
     pub operations: Operations,
-    pub placement: control::Client,
+    pub control: control::Client,
     pub metadata: metadata::Client,
     pub server: Arc<storage::Server>,
     /// What `operations` was made of.
@@ -56,11 +56,11 @@ pub fn secret_keys() -> SecretKeys {
 }
 
 /// Once a volume is sealed, the root leader holds writers back for up to 3 s until each drive has named its slots with room.
-async fn report_no_room(placement: control::Client, count: u16) {
+async fn report_no_room(control: control::Client, count: u16) {
     loop {
         let drives = (0..count).map(|ordinal| control::DriveRoom { drive: DriveId::at_bootstrap(NODE, ordinal), slots: Vec::new() });
         // A report that meets an election is followed by the next.
-        let _ = placement.tell_room(drives.collect(), now() + Duration::from_secs(1)).await;
+        let _ = control.tell_room(drives.collect(), now() + Duration::from_secs(1)).await;
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -128,10 +128,10 @@ impl Cluster {
         let bootstrap =
             Bootstrap { map, partitions, scheme: Scheme::ReedSolomon { k: 4, m: 2 }, best_effort: true, region: "us-east-1".into() };
         let service = placement::Service::start(rpc.clone(), Arc::new(host), bootstrap, changes, Duration::from_secs(600));
-        let placement = control::Client::new(rpc.clone(), groups.clone());
+        let control = control::Client::new(rpc.clone(), groups.clone());
         let clock_lag_ms = Arc::new(AtomicU64::new(0));
         let (pulse, lag_ms) = (server.clone(), clock_lag_ms.clone());
-        let heart = placement.heartbeat(move || Heartbeat {
+        let heart = control.heartbeat(move || Heartbeat {
             node: NODE,
             incarnation: 1,
             drives: pulse
@@ -149,14 +149,14 @@ impl Cluster {
             to_be_replaced: Vec::new(),
             refounded: Vec::new(),
         });
-        let room_reports = runtime::task::spawn(report_no_room(placement.clone(), drive_count));
-        let writer = placement.open_writer(now() + Duration::from_secs(20)).await.unwrap();
-        placement.require_level_of(level, now() + Duration::from_secs(60)).await.unwrap();
-        let asked = placement.clone();
+        let room_reports = runtime::task::spawn(report_no_room(control.clone(), drive_count));
+        let writer = control.open_writer(now() + Duration::from_secs(20)).await.unwrap();
+        control.require_level_of(level, now() + Duration::from_secs(60)).await.unwrap();
+        let asked = control.clone();
         let clients = gateway::Cluster {
             metadata: metadata::Client::new(groups.clone(), writer),
             storage: storage::Client::new(rpc.clone()),
-            placement,
+            control,
             writer,
             partitions: Vec::new(),
             secret_keys: secret_keys(),
@@ -181,7 +181,7 @@ impl Cluster {
         let operations = Operations::new(settings, clients).on_behalf_of(access::AccountId::FIRST);
         Cluster {
             operations,
-            placement: asked,
+            control: asked,
             metadata,
             server,
             parts,
@@ -282,12 +282,12 @@ pub async fn served_with_websites() -> (Client, Arc<gateway::WebsitePort>, Task<
 
 /// The same for a cluster that the caller has started.
 pub async fn serve(cluster: Cluster) -> (Client, Arc<gateway::WebsitePort>, Task<()>) {
-    let identities = gateway::identity::Identities::new(Identity::new("key", "secret"), cluster.placement.clone(), secret_keys());
+    let identities = gateway::identity::Identities::new(Identity::new("key", "secret"), cluster.control.clone(), secret_keys());
     let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::new(&["s3.test".to_owned()]), presigned_v2: true };
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();
     let operations = cluster.operations.on_behalf_of(access::AccountId::FIRST);
-    let edge = Arc::new(Edge::new(gate, operations, Limits::default()).with_cors(cluster.placement.clone()));
+    let edge = Arc::new(Edge::new(gate, operations, Limits::default()).with_control(cluster.control.clone()));
     let websites = edge.websites().clone();
     let server = runtime::task::spawn(async move {
         // The rest of it goes on until the end of this task.

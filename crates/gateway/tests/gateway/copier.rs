@@ -32,7 +32,7 @@ async fn stored(cluster: &Cluster) -> (GroupId, StoredEntry) {
 }
 
 async fn relocate(cluster: &Cluster, gateway: &Operations, (partition, entry): &(GroupId, StoredEntry), class: ClassName) -> MoveOutcome {
-    let relocation = cluster.placement.relocation(soon()).await.unwrap();
+    let relocation = cluster.control.relocation(soon()).await.unwrap();
     gateway.copier(cluster.server.pace().clone()).relocate(*partition, entry, class, &relocation, &[]).await
 }
 
@@ -81,7 +81,7 @@ fn a_mover_that_returns_from_a_snapshot_deletes_nothing_that_it_committed_before
     block_on(async {
         let cluster = Cluster::start().await;
         let (object, (settings, mut clients)) = (stored(&cluster).await, cluster.parts.clone());
-        clients.writer = cluster.placement.open_writer(soon()).await.unwrap();
+        clients.writer = cluster.control.open_writer(soon()).await.unwrap();
         // All use the same blob ids, and some the same volume as the first.
         let lives: Vec<_> = (0..9).map(|_| Operations::new(settings.clone(), clients.clone())).collect();
         assert_eq!(relocate(&cluster, &lives[0], &object, ClassName::Standard).await.moved_bytes, BYTES as u64);
@@ -101,7 +101,7 @@ fn an_unreadable_blob_is_reported_and_the_others_move_but_only_to_a_target() {
         let (copier, no_targets) = (cluster.operations.copier(cluster.server.pace().clone()), Default::default());
         assert!(copier.relocate(object.0, &object.1, ClassName::Standard, &no_targets, &[]).await.problem.unwrap().contains("falls short"));
         let lost = object.1.blobs[0];
-        let volume = cluster.placement.volume(lost.volume, soon()).await.unwrap();
+        let volume = cluster.control.volume(lost.volume, soon()).await.unwrap();
         cluster.parts.1.storage.delete_everywhere(&volume, &[lost.blob], Duration::from_secs(20)).await.unwrap();
         let outcome = relocate(&cluster, &cluster.operations, &object, ClassName::Standard).await;
         assert!(outcome.moved_bytes == 1000 && outcome.problem.unwrap().contains("lost-objects list"));

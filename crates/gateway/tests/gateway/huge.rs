@@ -74,7 +74,7 @@ struct HugeObject {
 impl HugeObject {
     async fn begin(cluster: Cluster, parts: u16) -> HugeObject {
         cluster.create_bucket("bucket").await.unwrap();
-        let bucket = cluster.placement.bucket("bucket", soon()).await.unwrap();
+        let bucket = cluster.control.bucket("bucket", soon()).await.unwrap();
         let create = CreateMultipartUploadInput { bucket: "bucket".into(), key: "key".into(), ..Default::default() };
         let upload_id = cluster.operations.create_multipart_upload(request(create)).await.unwrap().output.upload_id.unwrap();
         HugeObject { cluster, bucket: BucketRef { id: bucket.id, partitions: bucket.partitions.clone() }, upload_id, parts }
@@ -129,8 +129,8 @@ impl HugeObject {
     /// Walks over all blobs as the mover does. Moves those that are stored, and exchanges the others a part at a time. Returns the
     /// number of blobs.
     async fn re_encode(&self, partition: GroupId) -> usize {
-        let Cluster { operations, placement, metadata, server, .. } = &self.cluster;
-        let (copier, relocation) = (operations.copier(server.pace().clone()), placement.relocation(soon()).await.unwrap());
+        let Cluster { operations, control, metadata, server, .. } = &self.cluster;
+        let (copier, relocation) = (operations.copier(server.pace().clone()), control.relocation(soon()).await.unwrap());
         let (mut blobs, mut next) = (0, Some(Default::default()));
         while let Some(from) = next {
             let page = metadata.walks().classed(partition, from, 512, soon()).await.unwrap();

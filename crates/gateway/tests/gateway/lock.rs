@@ -57,12 +57,12 @@ async fn expect_all(client: &Client, cases: Vec<(Request, u16, &str)>) {
 fn locks_are_set_shown_and_obeyed() {
     block_on(async {
         let cluster = Cluster::start().await;
-        let placement = cluster.placement.clone();
+        let control = cluster.control.clone();
         let (client, _, _server) = serve(cluster).await;
         configurations(&client).await;
         malformed_locks_store_nothing(&client).await;
         retentions_and_holds(&client).await;
-        no_version_goes_while_its_lock_may_be_lost(&client, &placement).await;
+        no_version_goes_while_its_lock_may_be_lost(&client, &control).await;
         defaults_copies_and_uploads(&client).await;
     });
 }
@@ -119,13 +119,13 @@ async fn malformed_locks_store_nothing(client: &Client) {
     expect_all(client, cases).await;
 }
 
-async fn no_version_goes_while_its_lock_may_be_lost(client: &Client, placement: &control::Client) {
+async fn no_version_goes_while_its_lock_may_be_lost(client: &Client, control: &control::Client) {
     let id = header(client, put("doubted"), "x-amz-version-id").await;
     let went_back: fn(GroupId) -> Doubt = |partition| Doubt::went_back(partition, protocol::NodeId(1), 0, 1);
-    placement.set_uncompared_groups([protocol::ROOT].into());
+    control.set_uncompared_groups([protocol::ROOT].into());
     let soon = runtime::time::now() + std::time::Duration::from_millis(200);
-    assert_eq!(placement.trust(Purpose::LockedVersion(GroupId(1)), Basis::default(), soon).await.err(), Some(Distrust::Deferred));
-    placement.set_uncompared_groups([].into());
+    assert_eq!(control.trust(Purpose::LockedVersion(GroupId(1)), Basis::default(), soon).await.err(), Some(Distrust::Deferred));
+    control.set_uncompared_groups([].into());
     for (doubt, status, part) in [(went_back, 403, "keepstone recover"), (Doubt::missing_shards as fn(GroupId) -> Doubt, 204, "")] {
         let store = |_: &Directory, edit: &mut Edit| {
             for partition in (1..=3).map(GroupId) {
@@ -134,8 +134,8 @@ async fn no_version_goes_while_its_lock_may_be_lost(client: &Client, placement: 
             Ok(())
         };
         let deadline = runtime::time::now() + std::time::Duration::from_secs(60);
-        placement.edit(deadline, store).await.unwrap();
-        placement.directory_now(deadline).await.unwrap();
+        control.edit(deadline, store).await.unwrap();
+        control.directory_now(deadline).await.unwrap();
         expect(client, object("DELETE", "doubted").query("versionId", &id), status, part).await;
     }
 }

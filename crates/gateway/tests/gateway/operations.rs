@@ -319,7 +319,7 @@ fn rot_in_two_slots_is_reconstructed_and_in_three_refused() {
         }
         // Rotten shards do not affect the next append, so the volume must not be sealed. Reports take a moment.
         runtime::time::sleep(Duration::from_secs(1)).await;
-        let health = cluster.placement.health(runtime::time::now() + Duration::from_secs(20)).await.unwrap();
+        let health = cluster.control.health(runtime::time::now() + Duration::from_secs(20)).await.unwrap();
         assert!(health.volumes_sealed == 0 && health.volumes_open > 0, "{health:?}");
     });
 }
@@ -356,7 +356,7 @@ fn a_new_bucket_skips_the_ids_of_forgotten_ones_and_leaves_their_rows() {
         }
         cluster.metadata.create_upload(&forgotten(4), "key", Default::default(), Vec::new(), None, 1, soon()).await.unwrap();
         cluster.create_bucket("bucket").await.unwrap();
-        assert_eq!(cluster.placement.bucket_now("bucket", soon()).await.unwrap().id, BucketId(5));
+        assert_eq!(cluster.control.bucket_now("bucket", soon()).await.unwrap().id, BucketId(5));
         for (id, attempt) in attempts {
             let row = walks.usage(GroupId(1), BucketId(id), soon()).await.unwrap().unwrap();
             assert_eq!((row.open, row.attempt), (true, attempt));
@@ -419,7 +419,7 @@ fn put_succeeds_after(volumes: usize, refusal: fn(protocol::Epoch) -> storage::E
         cluster.parts.1.storage = storage::Client::new(slots);
         cluster.restart_as_the_same_writer().await;
         // The map tells the gateway that its six drives are worth two open volumes.
-        cluster.parts.1.placement.live_map(runtime::time::now() + runtime::rpc::flow::WORK_MAX).await.unwrap();
+        cluster.parts.1.control.live_map(runtime::time::now() + runtime::rpc::flow::WORK_MAX).await.unwrap();
         cluster.put("bucket", "key", &noise(20_000, 1)).await.is_ok()
     })
 }

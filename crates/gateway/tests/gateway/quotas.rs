@@ -50,8 +50,8 @@ fn without_a_new_sum_only_what_fits_the_last_one_is_stored() {
             Ok(())
         };
         let deadline = runtime::time::now() + Duration::from_secs(20);
-        cluster.placement.edit(deadline, set).await.unwrap();
-        cluster.placement.directory_now(deadline).await.unwrap();
+        cluster.control.edit(deadline, set).await.unwrap();
+        cluster.control.directory_now(deadline).await.unwrap();
         for (key, is_silent, bytes, refusal) in [
             ("no sum yet", true, 1, Some("ServiceUnavailable")),
             ("first sum", false, 60, None),

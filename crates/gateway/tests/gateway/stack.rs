@@ -101,11 +101,11 @@ fn the_nodes_own_identity_wins_over_a_row_and_rows_are_taken_as_they_stand() {
     block_on(async {
         let cluster = Cluster::start().await;
         cluster.create_bucket("bucket").await.unwrap();
-        let placement = &cluster.placement;
+        let control = &cluster.control;
         let (own, other) = ("KEYOFTHENODEITSELF", "KEYOFSOMEBODYELSE0");
-        let shadow = placement.create_identity(own, "shadow", [1; 16], soon()).await.unwrap();
-        let row = placement.create_identity(other, "", [2; 16], soon()).await.unwrap();
-        let identities = Identities::new(Identity::new(own, "secret of the file"), placement.clone(), secret_keys());
+        let shadow = control.create_identity(own, "shadow", [1; 16], soon()).await.unwrap();
+        let row = control.create_identity(other, "", [2; 16], soon()).await.unwrap();
+        let identities = Identities::new(Identity::new(own, "secret of the file"), control.clone(), secret_keys());
         let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -126,8 +126,8 @@ fn the_nodes_own_identity_wins_over_a_row_and_rows_are_taken_as_they_stand() {
         assert_eq!(ask("KEYOFNOBODY", "secret of the file").await, "InvalidAccessKeyId");
 
         // This client gets no notifications, so its cache expires by age.
-        placement.set_identity_enabled(own, false, soon()).await.unwrap();
-        placement.set_identity_enabled(other, false, soon()).await.unwrap();
+        control.set_identity_enabled(own, false, soon()).await.unwrap();
+        control.set_identity_enabled(other, false, soon()).await.unwrap();
         let began = now();
         // One request at a time: it may expire between the two of `ask`.
         let client = Client::new(address, Credentials::new(other, secret_keys().of(&row)), "us-east-1");

@@ -42,12 +42,12 @@ async fn answer(request: http::Request<Incoming>) -> http::Result<http::Response
     http::Response::builder().status(status).header("connection", "close").body(answer.to_string())
 }
 
-async fn mock_engine(placement: &control::Client) -> (TransitEngine, NamedTempFile, Task<()>) {
+async fn mock_engine(control: &control::Client) -> (TransitEngine, NamedTempFile, Task<()>) {
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let token = NamedTempFile::new().unwrap();
     std::fs::write(&token, "valid\n").unwrap();
     let engine = TransitEngine::new(&format!("http://{}", listener.local_addr().unwrap()), token.path().to_str().unwrap());
-    placement.set_transit_engine(&engine, deadline()).await.unwrap();
+    control.set_transit_engine(&engine, deadline()).await.unwrap();
     let serving = spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let service = hyper::service::service_fn(answer);
@@ -59,9 +59,9 @@ async fn mock_engine(placement: &control::Client) -> (TransitEngine, NamedTempFi
 
 /// Makes `next` the current generation, and returns how many versions and uploads had to be rewrapped.
 async fn move_to(parts: &gateway::Cluster, next: &MasterKey) -> u32 {
-    parts.placement.begin_key_move(next, StoreKey::new(&parts.secret_keys).fingerprint(), deadline()).await.unwrap();
-    parts.placement.directory_now(deadline()).await.unwrap();
-    let keys = MasterKeys::new(&parts.secret_keys, &parts.placement);
+    parts.control.begin_key_move(next, StoreKey::new(&parts.secret_keys).fingerprint(), deadline()).await.unwrap();
+    parts.control.directory_now(deadline()).await.unwrap();
+    let keys = MasterKeys::new(&parts.secret_keys, &parts.control);
     let walks = parts.metadata.walks();
     let mut rewrapped = 0;
     for partition in (1..=3).map(GroupId) {
@@ -87,7 +87,7 @@ fn versions_copies_and_open_uploads_move_there_and_back_and_only_they_need_the_e
     block_on(async {
         let cluster = Cluster::start().await;
         let parts = cluster.parts.1.clone();
-        let (engine, token, _serving) = mock_engine(&parts.placement).await;
+        let (engine, token, _serving) = mock_engine(&parts.control).await;
         let (client, _, _server) = serve(cluster).await;
         let to = |method: &str, key: &str| Request::object(method, "bucket", key);
         let making = |method: &str, key: &str| to(method, key).header(METHOD, "aws:kms");
@@ -102,7 +102,7 @@ fn versions_copies_and_open_uploads_move_there_and_back_and_only_they_need_the_e
         let there = draw_master(&engine, "s3", "k").await.unwrap();
         assert_eq!(move_to(&parts, &there).await, 3);
         let back = StoreKey::new(&secret_keys()).draw_master("s3");
-        assert!(parts.placement.rotate_ring_key(&back, deadline()).await.is_err(), "a rotation moves no key");
+        assert!(parts.control.rotate_ring_key(&back, deadline()).await.is_err(), "a rotation moves no key");
 
         std::fs::write(&token, "expired").unwrap();
         expect(&client, to("GET", "key"), 503, "key service").await;
@@ -122,10 +122,10 @@ fn versions_copies_and_open_uploads_move_there_and_back_and_only_they_need_the_e
 
         std::fs::write(&token, "valid").unwrap();
         assert_eq!(move_to(&parts, &back).await, 4);
-        assert!(parts.placement.finish_key_move(&there, deadline()).await.is_err());
-        assert!(parts.placement.remove_transit_engine(deadline()).await.is_err(), "the move is unfinished");
-        parts.placement.finish_key_move(&back, deadline()).await.unwrap();
-        parts.placement.remove_transit_engine(deadline()).await.unwrap();
+        assert!(parts.control.finish_key_move(&there, deadline()).await.is_err());
+        assert!(parts.control.remove_transit_engine(deadline()).await.is_err(), "the move is unfinished");
+        parts.control.finish_key_move(&back, deadline()).await.unwrap();
+        parts.control.remove_transit_engine(deadline()).await.unwrap();
         let listed = format!("<Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part>", part.header("etag"));
         expect(&client, of_upload("POST").source(format!("<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>")), 200, "").await;
         expect(&client, to("GET", "key").query("versionId", &first), 200, "first").await;
@@ -140,7 +140,7 @@ fn a_put_that_outlasts_a_move_commits_under_the_new_generation() {
     block_on(async {
         let cluster = Cluster::start().await;
         let parts = &cluster.parts.1;
-        let (engine, _token, _serving) = mock_engine(&parts.placement).await;
+        let (engine, _token, _serving) = mock_engine(&parts.control).await;
         cluster.create_bucket("bucket").await.unwrap();
         move_to(parts, &draw_master(&engine, "s3", "k").await.unwrap()).await;
         let back = StoreKey::new(&secret_keys()).draw_master("s3");

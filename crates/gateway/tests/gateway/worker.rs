@@ -76,7 +76,7 @@ async fn serve(stream: Box<dyn Duplex>, calls: Sender<RemoteCall>, is_versioned:
 struct Link {
     client: Client,
     walks: Walks,
-    placement: control::Client,
+    control: control::Client,
     calls: Receiver<RemoteCall>,
     is_versioned: Arc<AtomicBool>,
 }
@@ -104,7 +104,7 @@ fn with_link(kind: RemoteKind, scheme: &str, test: impl AsyncFnOnce(Link)) {
         let credentials = remote::Credentials::parse("access_key=a\nsecret_key=s").unwrap();
         let row =
             Remote::new(&remote::Endpoint { url, region: "r".into(), credentials, trusted: Some(pem.chain) }, "b", kind, &secret_keys());
-        let added = cluster.placement.edit(soon(), |_, edit| {
+        let added = cluster.control.edit(soon(), |_, edit| {
             edit.put(&Remote::row_name(access::AccountId::FIRST, "dr"), &row);
             Ok(())
         });
@@ -114,7 +114,7 @@ fn with_link(kind: RemoteKind, scheme: &str, test: impl AsyncFnOnce(Link)) {
         expect(&client, Request::bucket("PUT", "bucket").header("x-amz-bucket-object-lock-enabled", "true"), 200, "").await;
         expect(&client, with_body(Request::bucket("PUT", "bucket").query("replication", ""), RULES), 200, "").await;
         let _worker = spawn(async move { gateway.replicate(|| (1..=3).map(GroupId).collect()).await });
-        let link = Link { client, walks: cluster.metadata.walks(), placement: cluster.placement.clone(), calls, is_versioned };
+        let link = Link { client, walks: cluster.metadata.walks(), control: cluster.control.clone(), calls, is_versioned };
         timeout(Duration::from_secs(120), Box::pin(test(link))).await.expect("the test hangs");
     });
 }

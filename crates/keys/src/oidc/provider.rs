@@ -59,7 +59,7 @@ impl Provider {
     pub async fn put_with(
         &self,
         token_file: Option<&TokenFile>,
-        placement: &control::Client,
+        control: &control::Client,
         account: AccountId,
         deadline: Instant,
     ) -> Result<(), Error> {
@@ -73,13 +73,13 @@ impl Provider {
         }
         let older_keys = self.keys.at_level_2();
         if token_file.is_some() || older_keys.is_none() {
-            placement.require_level_of(feature::OIDC_EXTENSIONS, deadline).await?;
+            control.require_level_of(feature::OIDC_EXTENSIONS, deadline).await?;
         }
         let row = Provider::row_name(account, &self.issuer);
         let put = |directory: &Directory, edit: &mut Edit| {
             directory.account(account).ok_or_else(|| Error::Refused(format!("there is no account {account}")))?;
             let mark = directory.get::<Provider>(&row).map_or_else(SessionMark::draw, |present| present.mark);
-            let keys = older_keys.as_ref().filter(|_| placement.level() < feature::OIDC_EXTENSIONS).unwrap_or(&self.keys).clone();
+            let keys = older_keys.as_ref().filter(|_| control.level() < feature::OIDC_EXTENSIONS).unwrap_or(&self.keys).clone();
             Provider::remove(&row, directory, edit);
             edit.put(&row, &Provider { mark, keys, ..self.clone() });
             if let Some(token_file) = token_file {
@@ -87,7 +87,7 @@ impl Provider {
             }
             Ok(())
         };
-        placement.edit(deadline, put).await
+        control.edit(deadline, put).await
     }
 
     /// Note in `edit` the removal of all that `directory` holds of the provider in the row `row_name`.

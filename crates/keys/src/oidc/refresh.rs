@@ -34,7 +34,7 @@ pub struct Refresher {
 
 impl Refresher {
     /// The provider in `row` of `directory`, with keys that are at most [`DEMAND_PAUSE`] old. `None` if they cannot be had.
-    pub async fn refreshed(&self, placement: &Client, directory: &Directory, row: &str) -> Option<Arc<Provider>> {
+    pub async fn refreshed(&self, control: &Client, directory: &Directory, row: &str) -> Option<Arc<Provider>> {
         let demand = {
             let mut demands = self.demands.lock().expect("nothing panics under this lock");
             demands.retain(|row, _| directory.get::<Provider>(row).is_some());
@@ -42,11 +42,11 @@ impl Refresher {
         };
         let mut last = time::timeout(2 * REPLY_TIMEOUT, demand.clone().lock_owned()).await.ok()?;
         if last.is_none_or(|(at, _)| time::since(at) >= DEMAND_PAUSE) {
-            let (placement, row, known) = (placement.clone(), row.to_owned(), directory.get::<Provider>(row)?);
+            let (control, row, known) = (control.clone(), row.to_owned(), directory.get::<Provider>(row)?);
             let token_file = directory.get::<TokenFile>(&row);
             // The fetch outlives a client that hangs up. Otherwise any stranger could use up each turn.
             let fetch = async move {
-                let succeeded = refresh(&placement, &row, &known, token_file.as_deref()).await;
+                let succeeded = refresh(&control, &row, &known, token_file.as_deref()).await;
                 *last = Some((time::now(), succeeded));
             };
             runtime::task::spawn(fetch).detach();
@@ -54,40 +54,40 @@ impl Refresher {
         }
         last.filter(|(_, succeeded)| *succeeded)?;
         drop(last);
-        placement.directory(time::now() + REPLY_TIMEOUT).await.ok()?.get(row)
+        control.directory(time::now() + REPLY_TIMEOUT).await.ok()?.get(row)
     }
 }
 
 /// Refresh the keys of all providers whenever it is time and `leads_root` says so, for ever. Each round warns of roles open to strangers.
-pub async fn refresh_all(placement: &Client, leads_root: impl Fn() -> bool) {
+pub async fn refresh_all(control: &Client, leads_root: impl Fn() -> bool) {
     loop {
         time::sleep(REFRESH_EVERY).await;
-        let Some(directory) = &placement.last_directory().filter(|_| leads_root()) else { continue };
+        let Some(directory) = &control.last_directory().filter(|_| leads_root()) else { continue };
         for (role, open) in directory.all::<Role>().into_iter().filter_map(|(row, role)| Some((row, role.open_trust()?))) {
             tracing::warn!(role, "{open}");
         }
         let each = |(row, provider): (String, Arc<Provider>)| async move {
-            refresh(placement, &row, &provider, directory.get::<TokenFile>(&row).as_deref()).await;
+            refresh(control, &row, &provider, directory.get::<TokenFile>(&row).as_deref()).await;
         };
         futures::stream::iter(directory.all::<Provider>()).for_each_concurrent(FETCHES_MAX, each).await;
     }
 }
 
 /// Whether it succeeded. A failure is logged.
-async fn refresh(placement: &Client, row: &str, known: &Provider, token_file: Option<&TokenFile>) -> bool {
-    let stored = store_fetched(placement, row, known, token_file).await;
+async fn refresh(control: &Client, row: &str, known: &Provider, token_file: Option<&TokenFile>) -> bool {
+    let stored = store_fetched(control, row, known, token_file).await;
     stored.inspect_err(|error| tracing::warn!(provider = row, %error, "cannot refresh the keys of an OIDC provider")).is_ok()
 }
 
 async fn store_fetched(
-    placement: &Client,
+    control: &Client,
     row: &str,
     known: &Provider,
     token_file: Option<&TokenFile>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let Some(source) = &known.source else { return Ok(()) };
     let mut keys = KeySet::parse(&source.fetch(token_file).await?)?;
-    if placement.level() < feature::OIDC_EXTENSIONS {
+    if control.level() < feature::OIDC_EXTENSIONS {
         keys = keys.at_level_2().ok_or("only keys for RS256 and ES256 can be stored until every node is upgraded")?;
     }
     if keys == known.keys {
@@ -100,5 +100,5 @@ async fn store_fetched(
         }
         Ok(())
     };
-    Ok(placement.edit(time::now() + REPLY_TIMEOUT, replace).await?)
+    Ok(control.edit(time::now() + REPLY_TIMEOUT, replace).await?)
 }

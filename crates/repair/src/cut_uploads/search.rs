@@ -71,9 +71,9 @@ pub(super) async fn find_remains(
     scope: Scope,
     known_ended: &BTreeSet<WriterId>,
 ) -> Result<Option<Remains>, Obstacle> {
-    let trusted = trust(&auditor.placement, Purpose::Unreferenced, &auditor.partitions(), losses.held_orphans()).await;
+    let trusted = trust(&auditor.control, Purpose::Unreferenced, &auditor.partitions(), losses.held_orphans()).await;
     trusted.map_err(|why| Obstacle::Distrust(why.to_string()))?;
-    let own = auditor.placement.volumes_at(|place| place.node == auditor.node, REPLY_TIMEOUT).await.map_err(failed)?;
+    let own = auditor.control.volumes_at(|place| place.node == auditor.node, REPLY_TIMEOUT).await.map_err(failed)?;
     let wants_all = scope == Scope::AllVolumes || (scope == Scope::AfterStart && own.len() <= FEW_VOLUMES);
     // A volume that is being built may be one that reopens, with all its blobs.
     let (sealed, unsealed): (Vec<Volume>, Vec<Volume>) = own.into_values().partition(|volume| volume.state == VolumeState::Sealed);

@@ -89,7 +89,7 @@ impl SlotRepairer {
 
     async fn fetch_batch(&self, volume: &Volume, slot: SlotIndex, batch: &[ListedBlob]) -> FetchedShards {
         let mut fetched = FetchedShards::new();
-        if self.placement.level() < feature::BATCHED_FILLS {
+        if self.control.level() < feature::BATCHED_FILLS {
             return fetched;
         }
         let mut wanted: BTreeMap<(SlotIndex, DriveId), (SlotPlace, Vec<BlobId>)> = BTreeMap::new();

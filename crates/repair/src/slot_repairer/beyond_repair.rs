@@ -47,15 +47,14 @@ impl SlotRepairer {
     async fn recheck(&self, slot: &Slot, after: Option<BlobId>) -> Option<BlobId> {
         let next = std::iter::successors(slot.next_beyond_repair(after), |blob| slot.next_beyond_repair(Some(*blob)));
         let (at, blobs) = (slot.address(), Vec::from_iter(next.take(BLOBS_AT_ONCE)));
-        let Ok(volume) = self.placement.refresh_volume(at.volume, now() + ANSWER_WAIT).await else { return after };
+        let Ok(volume) = self.control.refresh_volume(at.volume, now() + ANSWER_WAIT).await else { return after };
         let Ok(named) = self.named_now(blobs.clone()).await else { return after };
         for blob in &blobs {
             let found = self.find_holders(&volume, *blob).await;
             let outcome = self.shard(&volume, at.slot, &found, &FetchedShards::new()).await;
             let is_repairable = matches!(outcome, RebuildOutcome::Copied(_) | RebuildOutcome::Computed(_));
             // After a group recovery, a reference may be lost and come back.
-            if is_repairable || !named.contains(blob) && crate::references::check_trusted(&self.placement, &self.partitions()).await.is_ok()
-            {
+            if is_repairable || !named.contains(blob) && crate::references::check_trusted(&self.control, &self.partitions()).await.is_ok() {
                 slot.note_repairable(*blob);
             }
         }

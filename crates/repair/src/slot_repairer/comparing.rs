@@ -48,7 +48,7 @@ impl SlotRepairer {
     /// Compare the slots of this node's drives with the others of their volumes, each drive by itself, as long as it is polled.
     /// `at_start` is held until the drives that are open now have deferrals of their own.
     pub(crate) async fn compare_slots(self: Arc<SlotRepairer>, schedule: ComparisonSchedule, at_start: DeletionDeferral) {
-        let mut at_start = uses_short_rows(&self.placement).then_some(at_start);
+        let mut at_start = uses_short_rows(&self.control).then_some(at_start);
         let mut under_way: BTreeMap<DriveId, (Weak<Drive>, Task<()>)> = BTreeMap::new();
         loop {
             let open = self.server.open_drives();
@@ -59,7 +59,7 @@ impl SlotRepairer {
                     let here = SlotPlace { node: self.node, drive: id };
                     let (known, repairer) = (Arc::downgrade(&drive), self.clone());
                     let start = move || repairer.clone().compare_drive(drive.clone(), here, schedule);
-                    under_way.insert(id, (known, spawn(self.placement.job("compare-slots").keep(start))));
+                    under_way.insert(id, (known, spawn(self.control.job("compare-slots").keep(start))));
                 }
             }
             sleep(DRIVES_LOOK).await;
@@ -77,8 +77,8 @@ impl SlotRepairer {
         let mut is_just_mounted = true;
         while drive.disk().closed().is_none() {
             // The level may become known only after the first turn.
-            if is_just_mounted && deferral.is_none() && uses_short_rows(&self.placement) {
-                deferral = Some(self.placement.defer_deletions());
+            if is_just_mounted && deferral.is_none() && uses_short_rows(&self.control) {
+                deferral = Some(self.control.defer_deletions());
             }
             let (number, is_pending) = self.passes.present(here.drive, &drive);
             if pass.replace(number) != Some(number) {
@@ -170,7 +170,7 @@ impl SlotRepairer {
         after: VolumeId,
         absent: &mut BTreeSet<SlotAddress>,
     ) -> Result<Option<VolumeId>, Error> {
-        let page = self.placement.volumes_covering(here.drive, after, now() + REPLY_TIMEOUT).await?;
+        let page = self.control.volumes_covering(here.drive, after, now() + REPLY_TIMEOUT).await?;
         for volume in &page {
             let slots = indices(volume).map(|slot| SlotAddress { volume: volume.id, generation: volume.generation, slot });
             for at in slots.filter(|at| is_at(volume, *at, here)) {
@@ -204,7 +204,7 @@ impl SlotRepairer {
             if never_made.contains_key(&at) {
                 continue;
             }
-            match self.placement.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await {
+            match self.control.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await {
                 Ok((volume, None)) if !is_in_first_build(&volume) && is_at(&volume, at, here) => {
                     // Where a volume was given up before it was built some of its slots were never made.
                     let others: Vec<SlotIndex> = indices(&volume).filter(|index| *index != at.slot).collect();
@@ -240,7 +240,7 @@ impl SlotRepairer {
 
     /// Whether the cached layout has the slot here. Assumes so if the layout is unavailable.
     async fn is_placed(&self, at: SlotAddress, here: SlotPlace) -> bool {
-        match self.placement.volume(at.volume, now() + REPLY_TIMEOUT).await {
+        match self.control.volume(at.volume, now() + REPLY_TIMEOUT).await {
             Ok(volume) => is_at(&volume, at, here),
             Err(error) => error != Error::NoSuchVolume,
         }
@@ -248,7 +248,7 @@ impl SlotRepairer {
 
     /// Whether the root group says that the slot is no longer here. False if the root group does not answer.
     async fn has_moved(&self, at: SlotAddress, here: SlotPlace) -> bool {
-        let layout = self.placement.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await;
+        let layout = self.control.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await;
         layout.is_ok_and(|(volume, _)| !is_at(&volume, at, here))
     }
 
@@ -264,10 +264,10 @@ impl SlotRepairer {
         suspects: &mut SuspectBlobs,
     ) -> Result<SlotFinding, String> {
         // A cached layout is enough for comparing, which asks the root group before it calls a slot damaged.
-        let known = self.placement.volume(at.volume, now() + REPLY_TIMEOUT).await.ok().filter(|volume| is_at(volume, at, here));
+        let known = self.control.volume(at.volume, now() + REPLY_TIMEOUT).await.ok().filter(|volume| is_at(volume, at, here));
         let (volume, work) = match known {
             Some(volume) => ((*volume).clone(), None),
-            None => match self.placement.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await {
+            None => match self.control.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await {
                 Err(Error::NoSuchVolume) => return self.look_at_unknown(drive, at, slot.as_deref()).await,
                 known => known.map_err(|error| error.to_string())?,
             },
@@ -323,7 +323,7 @@ impl SlotRepairer {
             drive.remove_set_aside(at).await.map_err(|error| error.to_string())?;
             return Ok(SlotFinding::Whole);
         }
-        let seeks_suspects = uses_short_rows(&self.placement);
+        let seeks_suspects = uses_short_rows(&self.control);
         let missing_files = digests.iter().filter(|digest| digest.as_ref().is_err_and(storage::Error::is_missing_file)).count();
         if seeks_suspects && had_shards && missing_files > volume.scheme.parity() {
             // Drives without a file have nothing to compare, so they would never notice.
@@ -387,17 +387,17 @@ impl SlotRepairer {
         slot: Option<Arc<Slot>>,
     ) -> Result<SlotFinding, String> {
         let has = |at| has_slot(drive, at);
-        let horizon = self.placement.built_up_to(here.drive, has, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let horizon = self.control.built_up_to(here.drive, has, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         if horizon < at.volume {
             return Err(format!("volume {} is being built, and may still need a slot on this drive", horizon.0 + 1));
         }
         let purpose = self.check_needless(volume, here.drive, slot.as_deref()).await?;
-        let trust = match crate::references::trust(&self.placement, purpose, &self.partitions(), self.losses.held_orphans()).await {
+        let trust = match crate::references::trust(&self.control, purpose, &self.partitions(), self.losses.held_orphans()).await {
             Err(Distrust::Deferred) => return Ok(SlotFinding::Stray),
             trust => trust.map_err(|why| why.to_string())?,
         };
         // Ask the root group last: work that began meanwhile may use this file as a source.
-        let (then, work) = self.placement.volume_and_work(volume.id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let (then, work) = self.control.volume_and_work(volume.id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         if then.epoch != volume.epoch || work.is_some() {
             return Err("its volume is being changed".to_owned());
         }

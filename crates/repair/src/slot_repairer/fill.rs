@@ -36,17 +36,17 @@ impl SlotRepairer {
     pub(crate) async fn fill(&self, work: &Work) -> Result<(), FillError> {
         let Plan::Move { slot, to, .. } = work.plan;
         let _writing = self.loads.add(vec![to.drive]);
-        let volume = self.placement.refresh_volume(work.volume, now() + ANSWER_WAIT).await.map_err(stuck)?;
+        let volume = self.control.refresh_volume(work.volume, now() + ANSWER_WAIT).await.map_err(stuck)?;
         if volume.state != VolumeState::Sealed || volume.epoch != work.epoch {
             return Err(FillError::Over);
         }
-        let copies = reported_copies(self.placement.last_copies(work.volume, now() + ANSWER_WAIT).await).map_err(stuck)?;
+        let copies = reported_copies(self.control.last_copies(work.volume, now() + ANSWER_WAIT).await).map_err(stuck)?;
         // This holds for any slot of the volume, not only for those with last copies.
         let saves = !copies.is_empty();
         let mut sources =
             Sources::open_to_fill(self.storage.clone(), &volume, slot, copies.into_iter().chain([(slot, to)]).collect()).await;
         let (answered, needed, seen) = (sources.answered(), volume.scheme.data(), sources.epoch_seen());
-        let is_written_off = answered < needed && self.placement.is_written_off(&volume, now() + ANSWER_WAIT).await;
+        let is_written_off = answered < needed && self.control.is_written_off(&volume, now() + ANSWER_WAIT).await;
         if (answered < needed && !is_written_off) || seen > volume.epoch {
             let why = format!("{answered} slots answer, {needed} are needed: {}", sources.failures());
             return Err(FillError::Stuck(FillFailure { why, target: false, seen }));
@@ -91,7 +91,7 @@ impl SlotRepairer {
         let may_lack = saves && self.are_gone(&volume, slot, to, &sources, &missing).await?;
         let lacks_lists = !sources.are_complete() && !may_lack && !is_written_off;
         // A file that was never made has answered, but has no list either. So a volume with enough answers may be written off too.
-        if lacks_lists && !self.placement.is_written_off(&volume, now() + ANSWER_WAIT).await {
+        if lacks_lists && !self.control.is_written_off(&volume, now() + ANSWER_WAIT).await {
             self.check_lists(&volume, slot, to, &sources).await?;
         }
         for _ in 0..LATER_TRIES {
@@ -162,7 +162,7 @@ impl SlotRepairer {
 
     /// Begin or resume the slot's new file. The target must keep room for clients, unless it replaces the slot's drive.
     async fn begin_file(&self, volume: &Volume, at: SlotAddress, to: SlotPlace, sources: &Sources) -> Result<Filling, FillError> {
-        let new_drives = self.placement.new_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
+        let new_drives = self.control.new_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
         let from = volume.slots[usize::from(at.slot.0)].drive;
         let filling = self.server.resume_filling(to.drive, at, volume.epoch, volume.scheme).await.map_err(refused)?;
         if control::NewDrive::successor(&new_drives, from) == Some(to) {
@@ -179,8 +179,7 @@ impl SlotRepairer {
     /// Decide whether the slot may do with lists that can lack blobs. It may if no better list can come: its drive and all silent ones were
     /// declared lost. Waiting would leave the listed blobs without redundancy for good. Only the records show what else there was.
     async fn check_lists(&self, volume: &Volume, slot: SlotIndex, to: SlotPlace, sources: &Sources) -> Result<(), FillError> {
-        let (drive, lost) =
-            (volume.slots[usize::from(slot.0)].drive, self.placement.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?);
+        let (drive, lost) = (volume.slots[usize::from(slot.0)].drive, self.control.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?);
         if drive == to.drive || !lost.contains(&drive) || !sources.all_answered_but(slot, &lost) {
             return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
         }
@@ -200,9 +199,9 @@ impl SlotRepairer {
     ///
     /// `is_explained`: rot or a failed drive took the shards. The new slot is intact without them, so it would pass for an old snapshot.
     async fn request_search(&self, is_explained: bool) -> Result<(), FillError> {
-        let explains = is_explained && uses_short_rows(&self.placement);
+        let explains = is_explained && uses_short_rows(&self.control);
         let command = if explains { LossCommand::Explain { requests_search: true } } else { LossCommand::RequestSearch };
-        if uses_rows(&self.placement) {
+        if uses_rows(&self.control) {
             return request_searches(&self.partitions(), command, &mut BTreeSet::new(), now() + ANSWER_WAIT).await.map_err(stuck);
         }
         self.losses.seek();
@@ -235,7 +234,7 @@ impl SlotRepairer {
             report_gaps(volume.id, &named, "until the offline drives are back");
             return Ok(named);
         }
-        let lost = self.placement.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
+        let lost = self.control.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
         let is_away = sources.silent_drives().contains(&drive);
         if !sources.all_answered_but(slot, &lost) || (loses_nothing && is_away) {
             return Err(stuck(format!("{} blobs of it can be read from too few slots now: {}", named.len(), sources.failures())));
@@ -268,7 +267,7 @@ impl SlotRepairer {
         }
         let is_awaited = missing.is_gap_listed || !missing.has_gained;
         for drive in sources.silent_drives().into_iter().chain(is_awaited.then_some(drive)) {
-            if self.placement.left_on(drive, now() + ANSWER_WAIT).await.map_err(stuck)?.is_none() {
+            if self.control.left_on(drive, now() + ANSWER_WAIT).await.map_err(stuck)?.is_none() {
                 return Ok(false);
             }
         }

@@ -42,13 +42,13 @@ impl SlotRepairer {
     pub fn follow_map(self: &Arc<SlotRepairer>, list_replicas: ListReplicas) -> Task<()> {
         // Weak: the registry outlives the repairer, and must not keep its drives open.
         let (weak, repairer) = (Arc::downgrade(self), self.clone());
-        self.placement.serve_inventory(move || match weak.upgrade() {
+        self.control.serve_inventory(move || match weak.upgrade() {
             Some(repairer) => async move { repairer.list_files(list_replicas).await }.boxed(),
             None => async { Inventory::default() }.boxed(),
         });
-        let job = self.placement.job("fence-volumes");
+        let job = self.control.job("fence-volumes");
         job.clone().spawn_vital(async move {
-            let mut updates = repairer.placement.map_updates();
+            let mut updates = repairer.control.map_updates();
             let mut fencing: Option<(u64, Task<()>)> = None;
             loop {
                 let latest = updates.borrow_and_update().clone();
@@ -77,7 +77,7 @@ impl SlotRepairer {
     async fn list_files(&self, list_replicas: ListReplicas) -> Inventory {
         let each = self.server.open_drives().into_iter().map(|(id, drive)| self.inventory_of(id, drive, list_replicas));
         let drives = join_all(each).await.into_iter().flatten().collect();
-        let trust = crate::references::trust(&self.placement, Purpose::References, &self.partitions(), self.losses.held_orphans()).await;
+        let trust = crate::references::trust(&self.control, Purpose::References, &self.partitions(), self.losses.held_orphans()).await;
         Inventory { drives, keeps_strays: trust.is_err() }
     }
 
@@ -104,7 +104,7 @@ impl SlotRepairer {
     async fn fence_all(&self, map: &LiveMap, version: u64, fenced: &mut BTreeSet<VolumeId>) -> Result<(), Error> {
         let mut outcome = Ok(());
         for drive in map.drives_of(self.node).map(|drive| drive.id).collect::<Vec<_>>() {
-            let mut page = self.placement.volumes_on(drive, VolumeId(0), now() + WAIT).await?;
+            let mut page = self.control.volumes_on(drive, VolumeId(0), now() + WAIT).await?;
             while let Some(last) = page.last().map(|last| last.id) {
                 page.retain(|volume| !fenced.contains(&volume.id));
                 for volume in &page {
@@ -112,12 +112,12 @@ impl SlotRepairer {
                     fenced.extend(done.is_ok().then_some(volume.id));
                     outcome = outcome.and(done);
                 }
-                page = self.placement.volumes_on(drive, last, now() + WAIT).await?;
+                page = self.control.volumes_on(drive, last, now() + WAIT).await?;
             }
         }
         outcome?;
         runtime::probe::waypoint("repair-volumes-fenced").await;
-        self.placement.edit_map(None, MapEdit::Fenced { node: self.node, version }, now() + WAIT).await.map(drop)
+        self.control.edit_map(None, MapEdit::Fenced { node: self.node, version }, now() + WAIT).await.map(drop)
     }
 
     /// Fence the volume's slots on other nodes. One is enough, because a blob needs all its slots.
@@ -128,7 +128,7 @@ impl SlotRepairer {
         let mut known = Arc::new(volume.clone());
         // The change sealed all volumes. A gateway may have opened this one again before it learned the address.
         while known.state != VolumeState::Sealed {
-            known = self.placement.seal_volume(known.id, known.epoch, now() + WAIT).await?;
+            known = self.control.seal_volume(known.id, known.epoch, now() + WAIT).await?;
         }
         let mut fences = Vec::new();
         for (place, slot) in known.slots.iter().zip(indices(&known)).filter(|(place, _)| place.node != self.node) {

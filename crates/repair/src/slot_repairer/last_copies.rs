@@ -74,7 +74,7 @@ impl SlotRepairer {
     async fn certain_garbage(&self, volume: VolumeId) -> BTreeSet<BlobId> {
         let mut garbage = self.fetch_garbage(volume).await.blobs;
         // A command that a group recovery has lost may have locked their objects.
-        if !garbage.is_empty() && crate::references::check_trusted(&self.placement, &self.partitions()).await.is_err() {
+        if !garbage.is_empty() && crate::references::check_trusted(&self.control, &self.partitions()).await.is_err() {
             garbage.clear();
         }
         garbage
@@ -91,7 +91,7 @@ impl SlotRepairer {
 
     /// Report last copies while there are any, and send one empty report afterwards.
     pub(crate) async fn tell_last_copies(self: Arc<SlotRepairer>) {
-        let job = self.placement.job("report-last-copies");
+        let job = self.control.job("report-last-copies");
         let round = async move |told: &mut bool| {
             let open: Vec<DriveId> = self.server.open_drives().into_iter().map(|(id, _)| id).collect();
             let slots: Vec<LastCopy> = {
@@ -103,7 +103,7 @@ impl SlotRepairer {
             };
             let any = !slots.is_empty();
             if any || *told {
-                self.placement.tell_last_copies(slots, now() + ANSWER_WAIT).await?;
+                self.control.tell_last_copies(slots, now() + ANSWER_WAIT).await?;
             }
             *told = any;
             Ok(())

@@ -53,7 +53,7 @@ impl SlotRepairer {
             is_in_doubt = !is_exact && !needed.is_empty();
         }
         // After a group recovery, an unreferenced blob may be all that is left of an acknowledged write.
-        match trust(&self.placement, Purpose::References, &self.partitions(), 0).await {
+        match trust(&self.control, Purpose::References, &self.partitions(), 0).await {
             Ok(_) => {}
             Err(Distrust::Unknown(error)) => return Err(stuck(error)),
             Err(_) => return Ok(blobs),

@@ -65,7 +65,7 @@ const SEEK_PAUSE: Duration = Duration::from_secs(10);
 /// Walks over the partitions that this node leads.
 #[derive(Clone)]
 struct Prover {
-    placement: control::Client,
+    control: control::Client,
     storage: storage::Client,
     walks: Walks,
     /// All partitions of the cluster.
@@ -78,11 +78,11 @@ struct Prover {
 impl SlotRepairer {
     /// Walk over each partition that `led` says this node leads once in `round`, until the task is dropped.
     pub fn prove_records(&self, round: Duration, led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static) -> Task<()> {
-        let SlotRepairer { placement, storage, walks, losses, .. } = self;
-        let (placement, storage, walks) = (placement.clone(), storage.clone(), walks.clone());
-        let prover = Prover { placement, storage, walks, all: self.partitions(), round, losses: losses.clone() };
+        let SlotRepairer { control, storage, walks, losses, .. } = self;
+        let (control, storage, walks) = (control.clone(), storage.clone(), walks.clone());
+        let prover = Prover { control, storage, walks, all: self.partitions(), round, losses: losses.clone() };
         spawn(async move {
-            let job = prover.placement.job("check-records");
+            let job = prover.control.job("check-records");
             let keeping = job.clone().keep(|| prover.keep_rows(&job, &led));
             join3(job.clone().keep(|| prover.walk_on(&job, &led)), job.clone().keep(|| prover.look_again()), keeping).await;
         })
@@ -183,7 +183,7 @@ impl Prover {
 
     /// The number of the pending search, unless the partitions' leaders carry it out.
     fn own_search(&self) -> Option<u64> {
-        self.losses.sought().filter(|_| !uses_rows(&self.placement))
+        self.losses.sought().filter(|_| !uses_rows(&self.control))
     }
 
     /// If a search is pending, find the lost objects of all partitions.
@@ -258,7 +258,7 @@ impl Prover {
             if let Some(first) = stored.blobs.iter().find(|named| seen.lost.contains_key(&named.blob)) {
                 let drives = stored.blobs.iter().filter_map(|named| seen.lost.get(&named.blob)).flatten().copied().collect();
                 probe::tell("repair-tells-a-loss", &[first.blob.writer.0, first.blob.counter]);
-                let bucket = buckets.fetch(&self.placement, stored.bucket, now() + REPLY_TIMEOUT).await;
+                let bucket = buckets.fetch(&self.control, stored.bucket, now() + REPLY_TIMEOUT).await;
                 self.tell(partition, &stored.at, *first, LostObject { bucket, key: stored.key.clone(), drives }).await?;
             }
             living.push(stored);
@@ -274,7 +274,7 @@ impl Prover {
     /// Fails if the partition should record the loss and does not. This node then remembers it.
     async fn tell(&self, partition: GroupId, at: &StoredPosition, blob: BlobRef, object: LostObject) -> Result<(), String> {
         let (LostObject { bucket, key, drives }, mut recorded) = (object.clone(), Ok(None));
-        if uses_rows(&self.placement) {
+        if uses_rows(&self.control) {
             recorded = self
                 .walks
                 .change_losses(partition, LossCommand::Record { at: at.clone(), blob, drives }, now() + REPLY_TIMEOUT)
@@ -318,7 +318,7 @@ impl Prover {
             return Ok(false);
         };
         let is_lost = self.is_unreadable(&stored).await?;
-        if is_lost && uses_rows(&self.placement) {
+        if is_lost && uses_rows(&self.control) {
             self.judge(&self.walks, partition, vec![stored], CheckDepth::Reading).await?;
         }
         Ok(is_lost)
@@ -368,7 +368,7 @@ impl Prover {
         if volumes.is_empty() {
             return Ok(all);
         }
-        let gone = self.placement.lost_drives(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let gone = self.control.lost_drives(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         let looks = iter(volumes).map(async |(id, blobs)| (id, self.look_at(id, &blobs, &gone, care).await));
         let seen: Vec<_> = looks.buffer_unordered(VOLUMES_AT_ONCE).collect().await;
         for (volume, seen) in seen {
@@ -385,7 +385,7 @@ impl Prover {
             return Ok(BlobFindings { lost: blobs.iter().map(|named| (named.blob, BTreeSet::new())).collect(), ..BlobFindings::default() });
         }
         let volume = match care {
-            CheckDepth::Quick => (*self.placement.volume(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?).clone(),
+            CheckDepth::Quick => (*self.control.volume(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?).clone(),
             CheckDepth::Exact | CheckDepth::ReadingIncomplete | CheckDepth::Reading => self.at_rest(id).await?,
         };
         let mut seen = BlobFindings::default();
@@ -437,7 +437,7 @@ impl Prover {
                 for (at, place, intact, _) in without {
                     if *intact {
                         seen.lacking.entry(*at).or_insert((*place, Vec::new())).1.push(named.blob);
-                    } else if uses_short_rows(&self.placement) {
+                    } else if uses_short_rows(&self.control) {
                         seen.unsettled.insert(named.blob);
                     }
                 }
@@ -448,7 +448,7 @@ impl Prover {
                 }
             } else {
                 // Stray slots may hold it, and will then move back.
-                match reported_copies(self.placement.last_copies(volume.id, now() + REPLY_TIMEOUT).await) {
+                match reported_copies(self.control.last_copies(volume.id, now() + REPLY_TIMEOUT).await) {
                     Ok(copies) if copies.is_empty() => {
                         seen.lost.insert(named.blob, away.clone());
                         if missing_files + without.len() > volume.scheme.parity() {
@@ -470,24 +470,24 @@ impl Prover {
     /// Whether the volume is gone for good: it was removed, or a confirmed recovery of the root group has found no file of it. Only a
     /// partition that has lost commands still references such a volume.
     async fn was_removed(&self, id: VolumeId) -> bool {
-        if self.placement.level() < feature::REENCODING || !self.is_unknown(id).await {
+        if self.control.level() < feature::REENCODING || !self.is_unknown(id).await {
             return false;
         }
         let of_root = self.walks.recoveries(&[]);
         // A confirmation adopts volumes first, so the volume is looked up again behind it.
-        self.placement.removed_volumes(now() + REPLY_TIMEOUT).await.is_ok_and(|removed| removed.contains(id))
+        self.control.removed_volumes(now() + REPLY_TIMEOUT).await.is_ok_and(|removed| removed.contains(id))
             || (!of_root.is_empty()
-                && self.placement.are_confirmed(of_root, now() + REPLY_TIMEOUT).await == Ok(true)
+                && self.control.are_confirmed(of_root, now() + REPLY_TIMEOUT).await == Ok(true)
                 && self.is_unknown(id).await)
     }
 
     async fn is_unknown(&self, id: VolumeId) -> bool {
-        self.placement.volume(id, now() + REPLY_TIMEOUT).await == Err(control::Error::NoSuchVolume)
+        self.control.volume(id, now() + REPLY_TIMEOUT).await == Err(control::Error::NoSuchVolume)
     }
 
     /// The volume, if there is no work on it.
     async fn at_rest(&self, id: VolumeId) -> Result<Volume, String> {
-        match self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
+        match self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await {
             Ok((volume, None)) => Ok(volume),
             Ok((_, Some(_))) => Err("its layout changes".to_owned()),
             Err(error) => Err(error.to_string()),

@@ -17,7 +17,7 @@ use storage::{Blocks, Filling, Refusal, Slot};
 
 impl SlotRepairer {
     pub(super) fn moves_remains(&self) -> bool {
-        self.placement.level() >= feature::MOVING_REMAINS
+        self.control.level() >= feature::MOVING_REMAINS
     }
 
     /// Add to `filling`, on the drive `to`, what the slot's current file has of the `lost` blobs.
@@ -61,7 +61,7 @@ impl SlotRepairer {
     ) -> Result<(), String> {
         let is_draining = self.moves_remains() && self.followed().shedding.contains(&drive);
         let Some(stray) = stray.filter(|_| is_draining) else { return Err(flaw) };
-        if LossSurvey::fetch(&self.placement, &self.walks, &self.partitions, now() + ANSWER_WAIT).await.lost.is_empty() {
+        if LossSurvey::fetch(&self.control, &self.walks, &self.partitions, now() + ANSWER_WAIT).await.lost.is_empty() {
             return Err(flaw);
         }
         let mut after = None;

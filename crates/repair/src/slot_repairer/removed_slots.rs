@@ -26,11 +26,11 @@ const PAUSE_PER_RANGE: Duration = Duration::from_millis(10);
 
 impl SlotRepairer {
     pub(super) async fn delete_removed_slots(self: Arc<SlotRepairer>) {
-        let job = self.placement.job(JOB);
+        let job = self.control.job(JOB);
         let round = async move |ranges: &mut u32| {
             sleep((PAUSE_PER_RANGE * *ranges).saturating_sub(PAUSE)).await;
-            self.placement.job(JOB).note_page();
-            let removed = self.placement.removed_volumes(now() + REPLY_TIMEOUT).await?;
+            self.control.job(JOB).note_page();
+            let removed = self.control.removed_volumes(now() + REPLY_TIMEOUT).await?;
             *ranges = u32::try_from(removed.range_count()).unwrap_or(u32::MAX);
             let each = self.server.open_drives().into_iter().map(|(id, drive)| self.delete_on(id, drive, &removed));
             timeout(PASS_MAX, join_all(each)).await.into_iter().flatten().collect()
@@ -45,16 +45,16 @@ impl SlotRepairer {
             return Ok(());
         }
         let has = |at| !matches!(drive.slot(at), Err(storage::Refusal::NotFound));
-        let horizon = self.placement.built_up_to(id, has, now() + REPLY_TIMEOUT).await?;
+        let horizon = self.control.built_up_to(id, has, now() + REPLY_TIMEOUT).await?;
         for (at, slot) in slots {
             slot.iter().for_each(|slot| slot.note_stray(true));
             if at.volume > horizon || self.may_be_needed(slot.as_deref()).await? {
                 continue;
             }
             probe::waypoint("repair-before-removing-a-stray").await;
-            let trust = match trust(&self.placement, Purpose::Unreferenced, &self.partitions(), self.losses.held_orphans()).await {
+            let trust = match trust(&self.control, Purpose::Unreferenced, &self.partitions(), self.losses.held_orphans()).await {
                 Err(distrust @ (Distrust::Deferred | Distrust::ManyOrphans)) => {
-                    self.placement.job(JOB).note_skipped(distrust);
+                    self.control.job(JOB).note_skipped(distrust);
                     return Ok(());
                 }
                 trust => trust?,

@@ -50,7 +50,7 @@ impl SlotRepairer {
             unchecked.clear();
             if !live.is_empty() {
                 tracing::warn!(blobs = live.len(), "objects may lack shards that no rebuild can supply; searching all records");
-                self.losses.suspect(&self.placement);
+                self.losses.suspect(&self.control);
                 searched.extend(live.into_iter().take(BLOBS_MAX.saturating_sub(searched.len())));
             }
         }

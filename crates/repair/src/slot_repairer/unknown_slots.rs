@@ -16,7 +16,7 @@ use storage::{Drive, Slot};
 impl SlotRepairer {
     /// The root group has just answered that it has no volume for the slot `at`. `slot` is `None` if its file cannot be read.
     pub(super) async fn look_at_unknown(&self, drive: &Drive, at: SlotAddress, slot: Option<&Slot>) -> Result<SlotFinding, String> {
-        if self.placement.is_removed(at.volume, now() + REPLY_TIMEOUT).await {
+        if self.control.is_removed(at.volume, now() + REPLY_TIMEOUT).await {
             return Ok(SlotFinding::Removed);
         }
         let has_shards = slot.is_some_and(|slot| slot.usage().0 > 0);

@@ -61,7 +61,7 @@ impl SlotRepairer {
     }
 
     pub(super) async fn tell_waste(self: Arc<SlotRepairer>) {
-        let job = self.placement.job("report-waste");
+        let job = self.control.job("report-waste");
         let round = async move |due: &mut BTreeMap<(DriveId, SlotAddress), DueSlot>| {
             let (before, mut told) = (std::mem::take(due), Vec::new());
             let mut must_withdraw = false;
@@ -90,7 +90,7 @@ impl SlotRepairer {
                 // The leader would otherwise go on with the last report.
                 must_withdraw |= ready.iter().any(|(_, slot)| slot.space().is_pinned);
             }
-            if told.is_empty() && !must_withdraw { Ok(()) } else { Ok(self.placement.tell_waste(told, now() + ANSWER_WAIT).await?) }
+            if told.is_empty() && !must_withdraw { Ok(()) } else { Ok(self.control.tell_waste(told, now() + ANSWER_WAIT).await?) }
         };
         job.repeat(JobPace::every(ASK_EVERY), round).await;
     }

@@ -58,7 +58,7 @@ struct Viewer {
 }
 
 pub async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
-    let (viewer, placement, prefix) = (Viewer::of(call).await?, call.operator().placement(), call.text("prefix"));
+    let (viewer, control, prefix) = (Viewer::of(call).await?, call.operator().control(), call.text("prefix"));
     let account = match (&viewer.user, call.optional("account")) {
         (Some(_), Some(_)) => return Err(Fault::forbidden("only an operator can choose the account")),
         (Some((caller, _)), None) => caller.account(),
@@ -67,12 +67,12 @@ pub async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
     };
     let (mut after, mut views) = (call.text("after").to_owned(), Vec::new());
     'pages: loop {
-        let mut page = placement.list_buckets(&after, LISTED_AT_ONCE, now() + ANSWER_WAIT).await?;
+        let mut page = control.list_buckets(&after, LISTED_AT_ONCE, now() + ANSWER_WAIT).await?;
         let Some(last) = page.last() else { break };
         after = last.name.clone();
         page.retain(|bucket| bucket.name.starts_with(prefix) && account.is_none_or(|id| id == AccountId::of_bucket_owner(&bucket.owner)));
         for some in page.chunks(FETCHED_AT_ONCE) {
-            let fetches: Vec<_> = some.iter().map(|bucket| placement.bucket_view(&bucket.name, now() + ANSWER_WAIT)).collect();
+            let fetches: Vec<_> = some.iter().map(|bucket| control.bucket_view(&bucket.name, now() + ANSWER_WAIT)).collect();
             for fetched in join_all(fetches).await {
                 match fetched {
                     Err(control::Error::NoSuchBucket) => {}
@@ -90,7 +90,7 @@ pub async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
 
 pub async fn get_bucket(call: &Call) -> Outcome<BucketRow> {
     let (viewer, view) =
-        (Viewer::of(call).await?, call.operator().placement().bucket_view_now(call.text("bucket"), now() + ANSWER_WAIT).await?);
+        (Viewer::of(call).await?, call.operator().control().bucket_view_now(call.text("bucket"), now() + ANSWER_WAIT).await?);
     if !viewer.sees(&view) {
         return Err(Fault::forbidden("this key may not list the bucket"));
     }
@@ -103,7 +103,7 @@ impl Viewer {
             Rights::User(caller) => Some((caller.clone(), call.state.gateway()?.circumstances(&call.client, &call.headers).1)),
             Rights::Operator(_) => None,
         };
-        Ok(Viewer { directory: call.operator().placement().directory(now() + ANSWER_WAIT).await?, user })
+        Ok(Viewer { directory: call.operator().control().directory(now() + ANSWER_WAIT).await?, user })
     }
 
     fn may(&self, action: Action, view: Option<&BucketView>) -> bool {

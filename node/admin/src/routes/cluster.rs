@@ -118,9 +118,9 @@ pub async fn get_backups(call: &Call) -> Outcome<BackupList> {
 }
 
 pub async fn get_hardware(call: &Call) -> Outcome<HardwareAnswer> {
-    let placement = call.operator().placement();
-    let (overview, movement) = futures::join!(call.state.overview(), placement.movement(now() + BRIEF_WAIT));
-    let map = placement.known_map();
+    let control = call.operator().control();
+    let (overview, movement) = futures::join!(call.state.overview(), control.movement(now() + BRIEF_WAIT));
+    let map = control.known_map();
     let drives = overview.drives().into_iter().map(|listed| {
         let membership = map.as_ref().and_then(|map| Some(format!("{:?}", map.drives.get(&listed.drive)?.state).to_lowercase()));
         DriveRow { listed, membership }
@@ -151,7 +151,7 @@ pub async fn get_traffic(call: &Call) -> Outcome<TrafficAnswer> {
 }
 
 pub async fn list_nodes(call: &Call) -> Outcome<Page<NodeRow<DriveId>>> {
-    let map = call.operator().placement().live_map_now(now() + ANSWER_WAIT).await?;
+    let map = call.operator().control().live_map_now(now() + ANSWER_WAIT).await?;
     let rows = map.members().map(|node| NodeRow::new(node, map.drives_of(node.id).map(|drive| drive.id).collect()));
     Ok(call.page(rows, |row| sortable(row.node.0)))
 }

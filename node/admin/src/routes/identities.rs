@@ -42,8 +42,8 @@ pub async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> {
     let identities = call.operator().identities(now() + ANSWER_WAIT).await?.0;
     let rights: BTreeMap<String, KeyRights> =
         call.operator().accounts(now() + ANSWER_WAIT).await?.into_iter().flat_map(|listed| listed.keys).collect();
-    let directory = call.operator().placement().directory_now(now() + ANSWER_WAIT).await?;
-    let uses = call.operator().placement().last_key_uses(None, now() + ANSWER_WAIT).await?;
+    let directory = call.operator().control().directory_now(now() + ANSWER_WAIT).await?;
+    let uses = call.operator().control().last_key_uses(None, now() + ANSWER_WAIT).await?;
     let rows = identities.into_iter().map(|identity| {
         let rights = rights.get(&identity.access_key);
         AccessKeyRow::new(identity, rights).with_details(&directory, uses.as_ref())

@@ -63,7 +63,7 @@ async fn authenticate(call: &Call, name: &str) -> Result<Option<Login>, Fault> {
             return Err(Fault::unavailable("the first operator is not stored yet: try again, or see `keepstone status`"));
         }
         operator.check_store_secret(now() + ANSWER_WAIT).await.map_err(unchecked)?;
-        let directory = operator.placement().directory(now() + ANSWER_WAIT).await.map_err(unchecked)?;
+        let directory = operator.control().directory(now() + ANSWER_WAIT).await.map_err(unchecked)?;
         directory.trusted().map_err(unchecked)?;
         Ok((directory.get::<OperatorLogin>(name), logins.turn().await?))
     };

@@ -76,7 +76,7 @@ pub async fn test_policy(call: &Call) -> Outcome<AccessAnswer> {
 
 pub async fn list_roles(call: &Call) -> Outcome<Page<RoleRow>> {
     let roles = call.operator().roles(now() + ANSWER_WAIT).await?;
-    let directory = call.operator().placement().directory(now() + ANSWER_WAIT).await?;
+    let directory = call.operator().control().directory(now() + ANSWER_WAIT).await?;
     Ok(call.page(roles.iter().filter_map(|role| RoleRow::new(role, &directory)), |row| format!("{}/{}", row.name, row.account)))
 }
 

@@ -115,7 +115,7 @@ pub async fn log_out(call: &Call) -> Outcome<Done> {
     let id = session.id.ok_or_else(|| Fault::invalid("a stored token is no session: `keepstone token remove` ends it"))?;
     call.state.logins.admit_change(&session.author(), wall_ms())?;
     let audited = audit::AuditedChange::begin(session.author(), call.source, "logout".to_owned());
-    let outcome = done(sign_outs::end(call.operator().placement(), &session.realm(), id).await);
+    let outcome = done(sign_outs::end(call.operator().control(), &session.realm(), id).await);
     audited.end(outcome.as_ref().map_or_else(|fault| fault.0, |_| http::StatusCode::OK));
     outcome
 }
@@ -137,7 +137,7 @@ pub async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
     };
     if let Rights::User(caller) = &session.rights {
         let (directory, account) =
-            (call.operator().placement().directory(now() + ANSWER_WAIT).await?, caller.account().expect("a key has an account"));
+            (call.operator().control().directory(now() + ANSWER_WAIT).await?, caller.account().expect("a key has an account"));
         let owner = directory.get::<KeyOwner>(&session.name);
         let user = owner.as_ref().and_then(|owner| directory.get::<User>(&owner.user_row()?));
         let others = directory.all::<KeyOwner>().into_iter().filter(|(key, other)| Some(other) == owner.as_ref() && *key != session.name);

@@ -75,7 +75,7 @@ struct OfferedSession {
 }
 
 pub async fn name_sign_ons(call: &Call) -> Outcome<SignOnNames> {
-    let directory = call.operator().placement().directory(now() + BRIEF_WAIT).await.map_err(unchecked)?;
+    let directory = call.operator().control().directory(now() + BRIEF_WAIT).await.map_err(unchecked)?;
     let usable = directory.all::<SignOn>().into_iter().filter(|(_, sign_on)| sign_on.provider(&directory).is_some());
     Ok(SignOnNames { names: usable.map(|(name, _)| name).collect() })
 }
@@ -149,8 +149,7 @@ async fn identify(call: &Call) -> Result<SignedOnUser, Fault> {
 /// The sign-on that the path names, and its voucher.
 async fn find(call: &Call) -> Result<(Arc<Directory>, Arc<SignOn>, String), Fault> {
     // Concurrent callers share one query.
-    let (directory, name) =
-        (call.operator().placement().directory_now(now() + ANSWER_WAIT).await.map_err(unchecked)?, call.text("sign_on"));
+    let (directory, name) = (call.operator().control().directory_now(now() + ANSWER_WAIT).await.map_err(unchecked)?, call.text("sign_on"));
     directory.trusted().map_err(unchecked)?;
     let found = directory.get::<SignOn>(name).and_then(|sign_on| Some((sign_on.voucher(name, &directory)?, sign_on)));
     let (voucher, sign_on) = found.ok_or_else(|| Fault::not_found("there is no such sign-on, or its provider was removed"))?;

@@ -67,7 +67,7 @@ pub struct CreatedAccount {
 
 pub async fn list_accounts(call: &Call) -> Outcome<Page<AccountWithUsage>> {
     let accounts = call.operator().accounts(now() + ANSWER_WAIT).await?;
-    let directory = call.operator().placement().directory(now() + ANSWER_WAIT).await?;
+    let directory = call.operator().control().directory(now() + ANSWER_WAIT).await?;
     let report = call.operator().detailed_usage(&UsageScope::All, now() + 2 * BRIEF_WAIT).await;
     let used: BTreeMap<&str, _> = report.iter().flat_map(|report| &report.accounts).map(|one| (one.account.as_str(), one)).collect();
     let rows = accounts.iter().map(|listed| {
@@ -89,7 +89,7 @@ pub async fn get_account(call: &Call) -> Outcome<Allowance> {
         Rights::Operator(_) => call.account().await?,
         Rights::User(caller) => own_account(call, caller).await?,
     };
-    let directory = call.operator().placement().directory_now(now() + ANSWER_WAIT).await?;
+    let directory = call.operator().control().directory_now(now() + ANSWER_WAIT).await?;
     let name = directory.account(id).ok_or_else(|| Fault::not_found("the account has been removed"))?.name.clone();
     let report = call.operator().detailed_usage(&UsageScope::Account(id), now() + 2 * BRIEF_WAIT).await;
     let used = report.ok().and_then(|report| report.accounts.into_iter().next());
@@ -100,7 +100,7 @@ pub async fn get_account(call: &Call) -> Outcome<Allowance> {
 /// The account that the input names, if `caller` manages it. Any other gets the same refusal, whether it exists or not.
 async fn own_account(call: &Call, caller: &Caller) -> Result<AccountId, Fault> {
     let named =
-        call.operator().placement().directory(now() + ANSWER_WAIT).await?.account_named(call.text("account")).map(|account| account.id);
+        call.operator().control().directory(now() + ANSWER_WAIT).await?.account_named(call.text("account")).map(|account| account.id);
     let id = named.filter(|id| caller.account() == Some(*id)).ok_or_else(|| Fault::forbidden("a user can see only its own account"))?;
     let (arn, values) = (format!("arn:aws:iam::{id}:user/"), call.state.gateway()?.circumstances(&call.client, &call.headers).1);
     if !access::decide_iam(caller, &IamAsk::new(IamAction::ListUsers, &arn, &values)).allowed {

@@ -150,7 +150,7 @@ impl BackupClient {
             let copy = match retried(|| Backup::read(store, self.keys.clone(), name)).await {
                 Ok(copy) => copy,
                 Err(Error::WrongSecret { .. }) => {
-                    let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
+                    let directory = self.control.directory_now(now() + REPLY_TIMEOUT).await?;
                     directory.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
                     continue;
                 }

@@ -35,7 +35,7 @@ impl CopyKeeper {
     }
 
     async fn count_garbage(&self, check: &RecordCheck, enough_bytes: u64) -> Option<GarbageCount> {
-        let control = &self.client.placement;
+        let control = &self.client.control;
         let walks = metadata::Walks::new(self.client.groups.clone());
         let founding = control.founding(now() + REPLY_TIMEOUT).await.ok()?;
         Some(GarbageCount::fetch(control, &walks, &founding.partitions, check, enough_bytes, now() + REPLY_TIMEOUT).await)

@@ -155,7 +155,7 @@ impl CopyKeeper {
             if working.iter().all(|health| state.is_compared(health.drive)) {
                 state.deferral = None;
             } else if state.deferral.is_none() {
-                state.deferral = Some(self.client.placement.defer_deletions());
+                state.deferral = Some(self.client.control.defer_deletions());
             }
             false
         });

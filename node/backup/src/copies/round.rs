@@ -69,7 +69,7 @@ impl CopyKeeper {
                 is_early = self.has_garbage().await;
             }
             let is_pressed = rested_at.is_some_and(|at| now() >= at) && self.is_log_passing_a_copy();
-            if !leads_root() || self.client.placement.level() < feature::METADATA_COPY {
+            if !leads_root() || self.client.control.level() < feature::METADATA_COPY {
                 self.note_failure(None);
                 if leads_root() && pause.is_over() {
                     // This level has no copies.
@@ -115,18 +115,18 @@ impl CopyKeeper {
 
     /// False while one of them still compares its drives. It may find them set back, and the former copy may be needed then.
     async fn have_all_nodes_just_started(&self) -> bool {
-        let holds = self.client.placement.garbage_holds(now() + POLL_INTERVAL).await;
+        let holds = self.client.control.garbage_holds(now() + POLL_INTERVAL).await;
         holds.is_ok_and(|holds| !holds.is_deferred && holds.gateway_age.is_some())
     }
 
     /// Adjusts `hold` between two rounds, in which a command may have renewed the copies, or turned them off or on.
     async fn follow_commands(&self, hold: &CopyHold, lacked_room: bool) -> Result<(), Error> {
-        let BackupClient { rpc, placement, .. } = &self.client;
-        if CopySetting::of(&*placement.directory_now(now() + REPLY_TIMEOUT).await?).is_off {
+        let BackupClient { rpc, control, .. } = &self.client;
+        if CopySetting::of(&*control.directory_now(now() + REPLY_TIMEOUT).await?).is_off {
             hold.set(None);
             return Ok(());
         }
-        let nodes = Vec::from_iter(placement.seeded_map(now() + REPLY_TIMEOUT).await?.members().map(|node| node.id));
+        let nodes = Vec::from_iter(control.seeded_map(now() + REPLY_TIMEOUT).await?.members().map(|node| node.id));
         let begun = now();
         let clock_ms = self.client.fetch_clock_ms().await?;
         let survey = report::survey(rpc, &nodes, now() + REPLY_TIMEOUT).await;
@@ -144,7 +144,7 @@ impl CopyKeeper {
 impl BackupClient {
     /// Renews the copies now, and returns them. While they are turned off, it deletes them instead, and returns none.
     pub async fn copy_metadata(&self, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<DriveCopy>, Error> {
-        self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
+        self.control.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
         Round {
             client: self,
             report,
@@ -160,8 +160,8 @@ impl BackupClient {
 
     /// Turns copies on or off, from the next round on.
     pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), control::Error> {
-        self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
-        let setting = self.placement.edit(now() + REPLY_TIMEOUT, |directory, edit| {
+        self.control.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
+        let setting = self.control.edit(now() + REPLY_TIMEOUT, |directory, edit| {
             edit.put_unless_default(directory, CopySetting::NAME, &CopySetting { is_off: !is_on });
             Ok(())
         });
@@ -171,10 +171,10 @@ impl BackupClient {
 
 impl Round<'_> {
     async fn run(&mut self) -> Result<Vec<DriveCopy>, Error> {
-        let BackupClient { rpc, placement, .. } = self.client;
+        let BackupClient { rpc, control, .. } = self.client;
         let (is_off, map) = (
-            CopySetting::of(&*placement.directory_now(now() + REPLY_TIMEOUT).await?).is_off,
-            placement.seeded_map(now() + REPLY_TIMEOUT).await?,
+            CopySetting::of(&*control.directory_now(now() + REPLY_TIMEOUT).await?).is_off,
+            control.seeded_map(now() + REPLY_TIMEOUT).await?,
         );
         let nodes = Vec::from_iter(map.members().map(|node| node.id));
         let survey = report::survey(rpc, &nodes, now() + REPLY_TIMEOUT).await;
@@ -187,7 +187,7 @@ impl Round<'_> {
         }
         self.client.fetch_confirmed_holds().await?;
         let voters =
-            placement.groups(now() + REPLY_TIMEOUT).await?.into_iter().flat_map(|group| group.voters).map(|voter| voter.drive).collect();
+            control.groups(now() + REPLY_TIMEOUT).await?.into_iter().flat_map(|group| group.voters).map(|voter| voter.drive).collect();
         // Without this guess, each drive still refuses a copy for which it has no room.
         let state_bytes = self.client.fetch_state_bytes().await.unwrap_or(0);
         let (mut candidates, has_low_drives) = candidates(&map, &survey, &voters, state_bytes);

@@ -59,7 +59,7 @@ impl CopyKeeper {
             let _ = timeout(RETRY_EVERY, states.changed()).await;
             self.defer_until_compared();
             let used = self.copies();
-            let known = self.client.placement.last_directory();
+            let known = self.client.control.last_directory();
             let has_rows = |drive| known.as_ref().is_some_and(|directory| !rows_of(directory, drive).is_empty());
             let drives =
                 Vec::from_iter(self.drive_table.drives().into_iter().filter(|drive| used.contains_key(&drive.0) || has_rows(*drive)));
@@ -167,7 +167,7 @@ impl CopyKeeper {
     }
 
     async fn fetch_rows(&self, drive: DriveId) -> Result<Vec<DivergedReplica>, Error> {
-        Ok(rows_of(&*self.client.placement.directory_now(now() + REPLY_TIMEOUT).await?, drive))
+        Ok(rows_of(&*self.client.control.directory_now(now() + REPLY_TIMEOUT).await?, drive))
     }
 
     async fn edit_rows(&self, rows: &[DivergedReplica], change: fn(&mut Edit, &DivergedReplica)) -> Result<(), Error> {
@@ -176,7 +176,7 @@ impl CopyKeeper {
                 some.iter().for_each(|row| change(edit, row));
                 Ok(())
             };
-            self.client.placement.edit(now() + REPLY_TIMEOUT, change_all).await?;
+            self.client.control.edit(now() + REPLY_TIMEOUT, change_all).await?;
         }
         Ok(())
     }

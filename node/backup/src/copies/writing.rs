@@ -35,13 +35,13 @@ impl BackupClient {
         log_is_passing: bool,
         verified: Verified<'_>,
     ) -> Result<(), Error> {
-        let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
+        let directory = self.control.directory_now(now() + REPLY_TIMEOUT).await?;
         directory.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
         if CopySetting::of(&directory).is_off {
             return Err(Error::Refused("the metadata copy was turned off".into()));
         }
         let (bootstrap, map) =
-            (self.placement.founding(now() + REPLY_TIMEOUT).await?, (*self.placement.seeded_map(now() + REPLY_TIMEOUT).await?).clone());
+            (self.control.founding(now() + REPLY_TIMEOUT).await?, (*self.control.seeded_map(now() + REPLY_TIMEOUT).await?).clone());
         let (cluster, level) = (bootstrap.map.cluster, directory.level());
         self.check_not_ahead(drive_table, &disk, cluster, None).await?;
         let store = Store::for_new_copy(disk.clone());
@@ -92,7 +92,7 @@ impl BackupClient {
 
     /// The size of all partitions' state files, with one replica of each.
     pub(super) async fn fetch_state_bytes(&self) -> Result<u64, Error> {
-        let partitions = self.placement.partition_statuses(now() + REPLY_TIMEOUT).await?;
+        let partitions = self.control.partition_statuses(now() + REPLY_TIMEOUT).await?;
         Ok(partitions.iter().filter_map(|partition| partition.bytes).sum())
     }
 

@@ -39,7 +39,7 @@ impl ClusterView {
     async fn add_objects(&self, sum: &mut ObjectCount, deadline: Instant) -> Option<()> {
         let (walks, mut after) = (metadata::Walks::new(self.groups.clone()), String::new());
         loop {
-            let page = self.placement.list_buckets(&after, BUCKET_PAGE, deadline).await.ok()?;
+            let page = self.control.list_buckets(&after, BUCKET_PAGE, deadline).await.ok()?;
             let Some(last) = page.last() else { return Some(()) };
             after.clone_from(&last.name);
             let buckets = Vec::from_iter(page.into_iter().map(|bucket| BucketRef { id: bucket.id, partitions: bucket.partitions }));

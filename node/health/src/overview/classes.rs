@@ -26,14 +26,14 @@ pub(super) struct ClassSurvey {
 
 impl ClassSurvey {
     #[runtime::boxed]
-    pub async fn fetch(placement: &control::Client, map: &LiveMap, deadline: Instant) -> Result<ClassSurvey, Error> {
+    pub async fn fetch(control: &control::Client, map: &LiveMap, deadline: Instant) -> Result<ClassSurvey, Error> {
         if map.head.mark.is_none() {
             return Ok(ClassSurvey::default());
         }
         Ok(ClassSurvey {
             // Read first, so that the progress covers all these retirements.
-            uses: placement.relocation(deadline).await?,
-            reencoding: Some(placement.reencoding(deadline).await?),
+            uses: control.relocation(deadline).await?,
+            reencoding: Some(control.reencoding(deadline).await?),
             suggested: map.suggested_scheme(),
             of_classes: map.defined_classes().map(|(_, class)| class.scheme).collect(),
             is_redefining: map.head.walked < map.head.redefined,

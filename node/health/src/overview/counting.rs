@@ -23,9 +23,9 @@ impl ClusterView {
         root: &mut Root,
         deadline: Instant,
     ) -> Result<bool, Error> {
-        let waits = self.placement.waits(deadline).await?;
+        let waits = self.control.waits(deadline).await?;
         if let Some(unreliable) = unreliable {
-            match self.placement.tally(root.tally_request(present, &unreliable, &waits), deadline).await {
+            match self.control.tally(root.tally_request(present, &unreliable, &waits), deadline).await {
                 Ok(Some(tally)) => {
                     root.add_tally(tally, unreliable, &waits);
                     return Ok(true);
@@ -39,7 +39,7 @@ impl ClusterView {
         }
         let mut after = VolumeId(0);
         loop {
-            let page = match self.placement.volumes(after, deadline).await {
+            let page = match self.control.volumes(after, deadline).await {
                 Ok(page) => page,
                 Err(_) if after != VolumeId(0) => return Ok(false),
                 Err(error) => return Err(error),

@@ -26,7 +26,7 @@ impl ClusterView {
     ) -> BTreeSet<VolumeId> {
         let mut emptied = BTreeSet::new();
         let mut after = VolumeId(0);
-        while let Ok(page) = self.placement.volumes(after, deadline).await
+        while let Ok(page) = self.control.volumes(after, deadline).await
             && let Some(last) = page.last()
         {
             after = last.id;

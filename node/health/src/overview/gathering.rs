@@ -81,7 +81,7 @@ impl ClusterView {
             root,
             garbage,
             objects: None,
-            undecodable: self.placement.last_directory().iter().flat_map(|directory| directory.undecodable_tables()).collect(),
+            undecodable: self.control.last_directory().iter().flat_map(|directory| directory.undecodable_tables()).collect(),
             links,
             losses,
             added_troubles: Vec::new(),
@@ -104,7 +104,7 @@ impl ClusterView {
     }
 
     fn last_map(&self) -> ClusterMap {
-        self.placement.known_map().map_or_else(|| self.map.clone(), |live| self.in_service(&live))
+        self.control.known_map().map_or_else(|| self.map.clone(), |live| self.in_service(&live))
     }
 
     /// A founder may have its address only in the cluster file.
@@ -120,7 +120,7 @@ impl ClusterView {
         let all: Vec<NodeId> = self.last_map().nodes.iter().map(|node| node.id).collect();
         let brief_deadline = || deadline.min(now() + SUSPECT_WAIT);
         let health = if all.len() > runtime::shrinkable("many-nodes", FEW_NODES_MAX, 1) {
-            self.placement.health(brief_deadline()).await.ok()
+            self.control.health(brief_deadline()).await.ok()
         } else {
             None
         };
@@ -133,8 +133,8 @@ impl ClusterView {
     }
 
     async fn root(&self, survey: &mut NodeSurvey, stopping: Option<&[NodeId]>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
-        let mut health = self.placement.health(deadline).await?;
-        let live = self.placement.live_map_now(deadline).await?;
+        let mut health = self.control.health(deadline).await?;
+        let live = self.control.live_map_now(deadline).await?;
         let mut map = self.in_service(&live);
         survey.answers.retain(|node, _| map.node(*node).is_some());
         let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !survey.answers.contains_key(node)).collect();
@@ -142,11 +142,11 @@ impl ClusterView {
         let unrecorded_addresses = reach::unrecorded_addresses(&live, survey);
         let NodeSurvey { answers: nodes, addenda, facts, .. } = survey;
         // The level tells whether a leader that refuses a question can be an older release.
-        let standing = self.placement.standing(deadline).await?;
-        let mut reach = self.placement.reachability(deadline).await?;
+        let standing = self.control.standing(deadline).await?;
+        let mut reach = self.control.reachability(deadline).await?;
         reach::discount_older_nodes(&mut reach, nodes, facts, standing.level);
         reach::discount_one_way_nodes(&mut reach, nodes);
-        let lost = self.placement.lost_drives(deadline).await?;
+        let lost = self.control.lost_drives(deadline).await?;
         let growth = growth::Growth::new(&live);
         let present = Availability::new(&map, nodes, &health, &lost);
         let mut layout = present.layout(&map, live.head.class.scheme, nodes, &lost).writing_to(&live);
@@ -162,12 +162,12 @@ impl ClusterView {
         let away = health.closed_drives.iter().map(|(drive, _)| *drive);
         let is_of_member = |drive: &DriveId| live.drives.get(drive).is_none_or(|drive| !live.nodes[&drive.node].removed);
         let leaving = self.leaving(lost.iter().copied().filter(is_of_member).chain(away).collect(), &groups, deadline).await?;
-        let rebuilding = self.placement.rebuilds(deadline).await?.len();
-        let upgrade = if standing.level < LEVEL { Some(self.placement.upgrade_status(standing.level, deadline).await?) } else { None };
+        let rebuilding = self.control.rebuilds(deadline).await?.len();
+        let upgrade = if standing.level < LEVEL { Some(self.control.upgrade_status(standing.level, deadline).await?) } else { None };
         let obstacle = upgrade.as_ref().and_then(|upgrade| upgrade.obstacle);
         let can_confirm = standing.level >= feature::RECOVERY_CONFIRMATION;
-        let directory = self.placement.directory_now(deadline).await?;
-        let clock = match self.placement.clock_status(deadline).await {
+        let directory = self.control.directory_now(deadline).await?;
+        let clock = match self.control.clock_status(deadline).await {
             Err(Error::Malformed(_)) if standing.level < feature::CLOCK_STATUS => None,
             status => Some(status?),
         };
@@ -177,7 +177,7 @@ impl ClusterView {
             followers: self.survey_followers(&groups, &present, nodes, facts, deadline).await,
             doubts: control::Doubt::unconfirmed(&directory),
             missed_restores: MissedRestore::unconfirmed(&directory),
-            recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
+            recovered: if can_confirm { self.control.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
             standing,
             obstacle,
             upgrade,
@@ -209,7 +209,7 @@ impl ClusterView {
             voters_move: groups.iter().any(|group| group.replacing.is_some() || group.doubtful),
             layout,
             growth: growth.with_groups(&live, &groups, obstacle),
-            classes: classes::ClassSurvey::fetch(&self.placement, &live, deadline).await?,
+            classes: classes::ClassSurvey::fetch(&self.control, &live, deadline).await?,
             backups: BackupSummary::default(),
             is_copy_off: node_backup::CopySetting::of(&directory).is_off,
             splits: self.survey_partitions(&groups, &table, nodes, deadline).await?,
@@ -229,13 +229,13 @@ impl ClusterView {
             }
         }
         // A rebuild or check that has ended meanwhile may have left its volume at risk. Only a later count has that volume.
-        match self.placement.health(deadline).await {
+        match self.control.health(deadline).await {
             Ok(later) => root.health.volumes_at_risk = later.volumes_at_risk,
             Err(_) => root.uncounted = true,
         }
         root.forget_rebuilt_drives(&present);
         let partitions = metadata::Partitions::new(&metadata::Walks::new(self.groups.clone()), &self.partitions);
-        root.backups = BackupList::fetch_holds(&directory, &self.placement, &self.groups, &partitions, now() + DELETED_WAIT).await.summary;
+        root.backups = BackupList::fetch_holds(&directory, &self.control, &self.groups, &partitions, now() + DELETED_WAIT).await.summary;
         Ok((map, root))
     }
 
@@ -248,7 +248,7 @@ impl ClusterView {
     ) -> Result<BTreeMap<DriveId, (Option<u64>, usize)>, Error> {
         let mut volumes = Vec::new();
         for batch in drives.chunks(DRIVES_AT_ONCE) {
-            volumes.extend(try_join_all(batch.iter().map(|drive| self.placement.left_on(*drive, deadline))).await?);
+            volumes.extend(try_join_all(batch.iter().map(|drive| self.control.left_on(*drive, deadline))).await?);
         }
         let replicas = |drive| groups.iter().filter(|group| group.voters.iter().any(|voter| voter.drive == drive)).count();
         let left = drives.into_iter().zip(volumes).map(|(drive, volumes)| (drive, (volumes, replicas(drive))));
@@ -258,10 +258,10 @@ impl ClusterView {
     /// Asked after the nodes and the root group: a node forgets a loss, and a rebuild ends, only once the partitions know.
     async fn losses(&self, level: u32, deadline: Instant) -> Option<repair::LossSurvey> {
         let walks = (level >= feature::LOSS_ROWS).then(|| metadata::Walks::new(self.groups.clone()))?;
-        let mut survey = repair::LossSurvey::fetch(&self.placement, &walks, &self.partitions, deadline).await;
+        let mut survey = repair::LossSurvey::fetch(&self.control, &walks, &self.partitions, deadline).await;
         // The survey of the root group has just read it.
-        if let Some(directory) = self.placement.last_directory() {
-            survey.set_acknowledged_apart(&self.placement, &walks, &directory, now() + DELETED_WAIT).await;
+        if let Some(directory) = self.control.last_directory() {
+            survey.set_acknowledged_apart(&self.control, &walks, &directory, now() + DELETED_WAIT).await;
         }
         Some(survey)
     }
@@ -269,21 +269,21 @@ impl ClusterView {
     async fn count_garbage(&self, deadline: Instant) -> GarbageCount {
         let walks = metadata::Walks::new(self.groups.clone());
         // No check: the garbage that waits for one is returning too, because it yields to refused writes.
-        GarbageCount::fetch(&self.placement, &walks, &self.partitions, &repair::RecordCheck::default(), 0, deadline).await
+        GarbageCount::fetch(&self.control, &walks, &self.partitions, &repair::RecordCheck::default(), 0, deadline).await
     }
 
     /// What a write that a full store has refused needs to know. It asks only for the evidence of [`SpaceAccount`], within a few seconds.
     #[runtime::boxed]
     pub async fn space_outlook(&self) -> SpaceOutlook {
         let deadline = now() + DELETED_WAIT;
-        let backups = BackupList::fetch(&self.placement, &self.groups, &self.partitions, deadline);
+        let backups = BackupList::fetch(&self.control, &self.groups, &self.partitions, deadline);
         let (garbage, survey, backups) = futures::join!(self.count_garbage(deadline), self.ask_nodes(deadline), backups);
         let reports = Vec::from_iter(survey.answers.values().filter_map(|answer| match answer {
             ReportAnswer::Said(report, _) => Some(&**report),
             _ => None,
         }));
         let has_closed_drive = reports.iter().flat_map(|report| &report.drives).any(|drive| drive.closed.is_some());
-        let live = self.placement.known_map();
+        let live = self.control.known_map();
         let evidence = SpaceEvidence {
             garbage: &garbage,
             has_absence: has_closed_drive || reports.len() < survey.answers.len(),

@@ -58,7 +58,7 @@ pub(super) fn discount_one_way_nodes(reach: &mut Reachability, answers: &mut BTr
 impl ClusterView {
     /// Where the nodes of `map` are dialled. `map` itself has no host names.
     pub fn addresses(&self, map: &ClusterMap) -> BTreeMap<NodeId, String> {
-        let (mut dialled, live) = (self.rpc.peer_addresses(), self.placement.known_map());
+        let (mut dialled, live) = (self.rpc.peer_addresses(), self.control.known_map());
         let mapped = |node: &Node| live.as_ref()?.nodes.get(&node.id)?.address.clone();
         let address =
             |node: &Node| (node.id, dialled.remove(&node.id).or_else(|| mapped(node)).unwrap_or_else(|| node.address.to_string()));

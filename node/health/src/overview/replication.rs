@@ -14,19 +14,19 @@ use std::collections::BTreeMap;
 
 impl ClusterView {
     pub fn link_verifier(&self, secret_keys: &SecretKeys) -> LinkVerifier {
-        let (rpc, placement, groups) = (self.rpc.clone(), self.placement.clone(), self.groups.clone());
-        LinkVerifier { rpc, placement, groups, secret_keys: secret_keys.clone() }
+        let (rpc, control, groups) = (self.rpc.clone(), self.control.clone(), self.groups.clone());
+        LinkVerifier { rpc, control, groups, secret_keys: secret_keys.clone() }
     }
 
     /// `None` if the root group does not answer.
     pub(super) async fn links(&self, deadline: Instant) -> Option<Vec<LinkSummary>> {
-        if self.placement.level() < feature::REPLICATION {
+        if self.control.level() < feature::REPLICATION {
             return Some(Vec::new());
         }
         let (mut links, walks) =
-            (ReplicationLink::fetch_all(&self.placement, deadline).await.ok()?, metadata::Walks::new(self.groups.clone()));
-        links.extend(stranded::fetch_forgotten(&self.placement, &walks, &links, deadline).await.ok()?);
-        LinkSummary::fetch(&self.placement, &walks, &links, deadline).await.ok()
+            (ReplicationLink::fetch_all(&self.control, deadline).await.ok()?, metadata::Walks::new(self.groups.clone()));
+        links.extend(stranded::fetch_forgotten(&self.control, &walks, &links, deadline).await.ok()?);
+        LinkSummary::fetch(&self.control, &walks, &links, deadline).await.ok()
     }
 }
 

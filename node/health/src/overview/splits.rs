@@ -50,11 +50,11 @@ impl ClusterView {
     /// left its first nodes. Unless it `is_exact`, the table may lack a first split that began in the last seconds.
     #[runtime::boxed]
     pub async fn learn_groups(&self, is_exact: bool, deadline: Instant) -> Result<(Vec<Group>, Arc<PartitionTable>), Error> {
-        let groups = self.placement.groups(deadline).await?;
+        let groups = self.control.groups(deadline).await?;
         let has_children = groups.iter().any(|row| row.group != ROOT && !self.partitions.contains(&row.group));
         let table = match is_exact || has_children {
-            true => self.placement.partition_table_now(deadline).await?,
-            false => self.placement.partition_table(deadline).await?,
+            true => self.control.partition_table_now(deadline).await?,
+            false => self.control.partition_table(deadline).await?,
         };
         groups.iter().for_each(|row| presume(&self.groups, row));
         Ok((groups, table))
@@ -63,7 +63,7 @@ impl ClusterView {
     /// [`PartitionRow::all`], with the ages of open splits.
     #[runtime::boxed]
     pub async fn partition_rows(&self, groups: &[Group], table: &PartitionTable, deadline: Instant) -> Result<Vec<PartitionRow>, Error> {
-        let now_ms = if table.open().next().is_some() { self.placement.cluster_time_ms(deadline).await? } else { 0 };
+        let now_ms = if table.open().next().is_some() { self.control.cluster_time_ms(deadline).await? } else { 0 };
         // After a long stop, cluster time catches up much faster than time passes.
         Ok(PartitionRow::all(groups, table, if wall_ms().saturating_sub(now_ms) > LAG_MS_MAX { 0 } else { now_ms }))
     }
@@ -96,7 +96,7 @@ impl ClusterView {
     }
 
     async fn add_sizes(&self, survey: &mut PartitionSurvey, deadline: Instant) -> Result<(), Error> {
-        PartitionRow::add_statuses(&mut survey.rows, &self.placement.partition_statuses(deadline).await?);
+        PartitionRow::add_statuses(&mut survey.rows, &self.control.partition_statuses(deadline).await?);
         survey.is_sized = true;
         Ok(())
     }

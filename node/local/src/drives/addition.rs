@@ -81,7 +81,7 @@ async fn is_formatted_as(disk: &Arc<dyn Disk>, id: DriveId) -> bool {
 /// Enters the folder at position `place` into the map, and formats it. After any error but `Refused` the request is tried again.
 pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Disk>, request: &AdditionRequest) -> Result<Intake, Error> {
     let (node, label, open) = (follower.rpc.node(), disk.label(), follower.drive_table.drives());
-    let map = follower.placement.live_map_now(now() + ANSWER_WAIT).await?;
+    let map = follower.control.live_map_now(now() + ANSWER_WAIT).await?;
     if !follower.adopt(&map).await {
         return Err(Error::Unavailable("this node is not in the map yet".to_owned()));
     }
@@ -96,7 +96,7 @@ pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Dis
     if requested(disk).await.as_ref() != Some(request) {
         return Err(Error::Unavailable("the request was withdrawn".to_owned()));
     }
-    let map = follower.placement.edit_map(None, request.edit(node, label.to_owned(), bytes), now() + ANSWER_WAIT).await?;
+    let map = follower.control.edit_map(None, request.edit(node, label.to_owned(), bytes), now() + ANSWER_WAIT).await?;
     let added = map.drive_by_uuid(request.uuid).filter(|drive| drive.state != Membership::Removed && label.starts_with(&drive.label));
     let added = added.filter(|drive| drive.node == node && !open.contains(&drive.id));
     let id = added.ok_or_else(|| Error::Refused("this request was used before: run `keepstone drive add` again".to_owned()))?.id;

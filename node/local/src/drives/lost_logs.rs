@@ -23,7 +23,7 @@ pub fn renew(
 ) -> Task<()> {
     let drives = mounted.iter().map(|drive| (drive.identity.drive, drive.disk.clone()));
     let mut left: Vec<_> = drives.filter(|(drive, _)| logless.iter().any(|logless| logless.drive == *drive)).collect();
-    let (partitions, placement) = (inventory.partitions(), inventory.placement);
+    let (partitions, control) = (inventory.partitions(), inventory.control);
     spawn(async move {
         if !left.is_empty() && host.status().is_empty() {
             tracing::error!(
@@ -40,7 +40,7 @@ pub fn renew(
             }
             for (drive, disk) in std::mem::take(&mut left) {
                 let is_confirmed =
-                    async { placement.trust(Purpose::StateFiles(drive), Basis::new(partitions.recoveries()), now() + PAUSE).await.is_ok() };
+                    async { control.trust(Purpose::StateFiles(drive), Basis::new(partitions.recoveries()), now() + PAUSE).await.is_ok() };
                 match host.renew_log(drive, disk.clone(), is_confirmed).await {
                     Ok(()) => {
                         table.note_new_log(drive);

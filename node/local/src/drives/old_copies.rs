@@ -27,9 +27,9 @@ enum Discrepancy {
 }
 
 /// Ends once the replicas agree with the rows. Drives are exchanged only while a node is stopped, so they then stay so.
-pub async fn compare(node: NodeId, host: Arc<Host>, placement: control::Client, missing: watch::Sender<MissingVoters>) {
+pub async fn compare(node: NodeId, host: Arc<Host>, control: control::Client, missing: watch::Sender<MissingVoters>) {
     loop {
-        if let Ok(rows) = placement.groups(now() + PAUSE).await {
+        if let Ok(rows) = control.groups(now() + PAUSE).await {
             // After the rows: each of their voters was created before they were read.
             let (replicas, mut found) = (host.status(), MissingVoters::new());
             let mut agree = rows.iter().all(|row| !row.doubtful);

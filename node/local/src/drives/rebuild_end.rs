@@ -49,10 +49,10 @@ impl RebuildEnd {
 
     /// The text of the drive's progress note, given what the nodes have just answered. `None` if the rebuild is complete.
     pub async fn note(&mut self, map: &LiveMap, heard: &BTreeMap<NodeId, ReportAnswer>, repairer: &Arc<SlotRepairer>) -> Option<String> {
-        let (reports, repair::Inventory { placement, walks, partitions, .. }) = (reports_in(heard), repairer.inventory());
-        if placement.level() >= feature::LOSS_ROWS {
+        let (reports, repair::Inventory { control, walks, partitions, .. }) = (reports_in(heard), repairer.inventory());
+        if control.level() >= feature::LOSS_ROWS {
             let are_checked = self.row_check.as_ref().is_some_and(Task::is_finished);
-            let survey = LossSurvey::fetch(&placement, &walks, &partitions, now() + SURVEY_WAIT).await;
+            let survey = LossSurvey::fetch(&control, &walks, &partitions, now() + SURVEY_WAIT).await;
             if !survey.lost.is_empty() && !are_checked {
                 self.row_check.get_or_insert_with(|| spawn(check_rows(repairer.inventory(), survey)));
                 return Some(SEARCHING.to_owned());

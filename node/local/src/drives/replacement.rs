@@ -110,7 +110,7 @@ pub struct DriveReplacer {
     pub founding: Bootstrap,
     pub open: OpenFolder,
     pub drive_table: Arc<DriveTable>,
-    pub placement: control::Client,
+    pub control: control::Client,
     pub storage: Arc<storage::Server>,
     pub host: Arc<consensus::Host>,
     pub rpc: Rpc,
@@ -159,7 +159,7 @@ impl DriveReplacer {
             // A drive that waits for space is not missing, so no request may replace it.
             let mut taken = self.drive_table.drives();
             taken.extend(full.values().map(|(intake, _)| intake.id));
-            let replaced = replace(self.node, &self.founding, &self.placement, &taken, asked, &mut causes).await;
+            let replaced = replace(self.node, &self.founding, &self.control, &taken, asked, &mut causes).await;
             if self.follower.note().is_some_and(|note| note.map.head.voters == 2) {
                 let stopped = causes.values_mut().filter(|why| why.starts_with(NO_ROOT_GROUP));
                 stopped.for_each(|why| why.push_str(". The metadata is on two drives: first run `keepstone drive failover`"));
@@ -251,19 +251,19 @@ impl DriveReplacer {
         // Asked first, so that the count runs while the root leader still counts what is left.
         let warning = self.spares.warning().map_or(String::new(), |warning| format!("{warning}\n"));
         let until = now() + ANSWER_WAIT;
-        let Ok(groups) = self.placement.groups(until).await else { return };
+        let Ok(groups) = self.control.groups(until).await else { return };
         // After a failover the former drive has no voter, and the mirror is still to be restored.
         let lacks_its_mirror = |group: &control::Group| group.wanted == 2 && group.is_short();
         let is_left = |group: &&control::Group| lacks_its_mirror(group) || group.voters.iter().any(|voter| former.contains(&voter.drive));
         let replicas = groups.iter().filter(is_left).count();
         let mut volumes = 0;
         for drive in &former {
-            let Ok(Some(left)) = self.placement.left_on(*drive, until).await else { return };
+            let Ok(Some(left)) = self.control.left_on(*drive, until).await else { return };
             volumes += left;
         }
         let left = match (volumes, replicas) {
             (0, 0) => {
-                let Ok(map) = self.placement.live_map_now(until).await else { return };
+                let Ok(map) = self.control.live_map_now(until).await else { return };
                 let end = rebuilds.ended.entry(former).or_insert_with(|| RebuildEnd::new(rebuilds.whole_at.get(disk.label()).copied()));
                 let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
                 end.note(&map, &report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await, &self.repairer).await
@@ -289,7 +289,7 @@ impl DriveReplacer {
         if let Some(noted) = REPLACES.read(disk).await.intact() {
             return Some(noted);
         }
-        let known = self.placement.new_drives(now() + ANSWER_WAIT).await.ok()?;
+        let known = self.control.new_drives(now() + ANSWER_WAIT).await.ok()?;
         Some(with_predecessors(id, &known).split_off(1)).filter(|former| !former.is_empty())
     }
 }
@@ -299,7 +299,7 @@ impl DriveReplacer {
 pub async fn replace(
     node: NodeId,
     founding: &Bootstrap,
-    placement: &control::Client,
+    control: &control::Client,
     taken: &BTreeSet<DriveId>,
     asked: Vec<(Arc<dyn Disk>, Request)>,
     causes: &mut Causes,
@@ -308,7 +308,7 @@ pub async fn replace(
     if asked.is_empty() {
         return ready;
     }
-    let known = futures::future::try_join(placement.new_drives(now() + ANSWER_WAIT), placement.live_map_now(now() + ANSWER_WAIT)).await;
+    let known = futures::future::try_join(control.new_drives(now() + ANSWER_WAIT), control.live_map_now(now() + ANSWER_WAIT)).await;
     let (known, map) = match known {
         Ok(known) => known,
         Err(why) => {
@@ -316,7 +316,7 @@ pub async fn replace(
             return ready;
         }
     };
-    if placement.stands_aside() {
+    if control.stands_aside() {
         causes.extend(asked.iter().map(|(_, request)| (request.place, MAY_BE_A_CLONE.to_owned())));
         return ready;
     }
@@ -342,7 +342,7 @@ pub async fn replace(
             Some(at) => {
                 let (former, _) = missing.remove(at);
                 match mark_begun(&disk, request).await {
-                    Ok(true) => make(&disk, founding, placement, former, &known).await,
+                    Ok(true) => make(&disk, founding, control, former, &known).await,
                     Ok(false) | Err(disk::Error::NotFound { .. }) => continue,
                     Err(error) => Err(ReplacementFailure::Passing(unusable(&error.to_string()))),
                 }
@@ -394,11 +394,11 @@ pub fn is_pending(text: &str) -> bool {
 async fn make(
     disk: &Arc<dyn Disk>,
     founding: &Bootstrap,
-    placement: &control::Client,
+    control: &control::Client,
     former: DriveId,
     known: &[NewDrive],
 ) -> Result<DriveId, ReplacementFailure> {
-    let new = placement.replace_drive(former, true, now() + ANSWER_WAIT).await.map_err(|error| match error {
+    let new = control.replace_drive(former, true, now() + ANSWER_WAIT).await.map_err(|error| match error {
         control::Error::Refused(why) => ReplacementFailure::Refused(why),
         error => ReplacementFailure::Passing(error.to_string()),
     })?;

@@ -33,10 +33,10 @@ pub async fn read(drives: &[MountedDrive]) -> u32 {
 }
 
 /// Writes the note of each level that is reached, also on drives that come later. A drive that fails to take it gets it at the next start.
-pub async fn keep(placement: control::Client, table: Arc<DriveTable>) {
+pub async fn keep(control: control::Client, table: Arc<DriveTable>) {
     let mut noted = BTreeMap::new();
     loop {
-        let reached = placement.level().min(LEVEL);
+        let reached = control.level().min(LEVEL);
         for (drive, disk) in table.open().into_iter().filter(|(_, disk)| !times(disk).is_hung()) {
             for level in noted.insert(drive, reached).map_or(LEVEL_2, |last| last + 1)..=reached {
                 let own = disk.clone();
@@ -50,17 +50,17 @@ pub async fn keep(placement: control::Client, table: Arc<DriveTable>) {
 }
 
 /// Tells `gate` each level that is reached. It runs apart from [`keep`], which may wait for a drive.
-pub async fn allow_versions(placement: control::Client, gate: LevelGate) {
-    while placement.level() < LEVEL {
-        gate.learn_level(placement.level());
+pub async fn allow_versions(control: control::Client, gate: LevelGate) {
+    while control.level() < LEVEL {
+        gate.learn_level(control.level());
         sleep(POLL_INTERVAL).await;
     }
     gate.learn_level(LEVEL);
 }
 
 /// Allows large slots at level 7. Until then an older node may have to rebuild any slot.
-pub async fn allow_large_slots(placement: control::Client, storage: Weak<storage::Server>) {
-    while placement.level() < feature::LARGE_SLOTS {
+pub async fn allow_large_slots(control: control::Client, storage: Weak<storage::Server>) {
+    while control.level() < feature::LARGE_SLOTS {
         sleep(POLL_INTERVAL).await;
     }
     if let Some(storage) = storage.upgrade() {

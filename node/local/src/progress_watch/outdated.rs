@@ -34,7 +34,7 @@ impl NotedLosses {
 pub async fn accept_losses(follower: &MapFollower, accepted: &NotedLosses) -> Result<(), String> {
     let progress_watch = follower.groups.annex::<OwnWatch>().0.get().and_then(Weak::upgrade).ok_or("it is starting or stopping")?;
     let mut rounds = progress_watch.rounds.lock().await;
-    let directory = follower.placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+    let directory = follower.control.directory_now(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
     if directory.level() >= feature::DOUBTS {
         return Err("the cluster's level has risen, so the loss is confirmed like any other".to_owned());
     }

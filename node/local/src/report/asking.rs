@@ -163,12 +163,12 @@ mod tests {
 
     #[test]
     fn only_a_node_that_shows_that_it_knows_no_levels_is_an_older_release() {
-        let (placement, reports) = (3, crate::report::SERVICE);
+        let (control, reports) = (3, crate::report::SERVICE);
         runtime::process::block_on(async {
             assert!(matches!(heard(&[]).await, (ReportAnswer::Silent(_), Some(NoReport::Starting))));
             assert!(matches!(heard(&[(reports, "[")]).await, (ReportAnswer::Silent(_), Some(NoReport::Unreadable))));
             assert!(matches!(heard(&[(reports, r#"{"version":"0.1.0"}"#)]).await, (ReportAnswer::Said(..), None)));
-            assert_eq!(heard(&[(placement, "no such method")]).await, (ReportAnswer::Older, None));
+            assert_eq!(heard(&[(control, "no such method")]).await, (ReportAnswer::Older, None));
         });
     }
 }

@@ -153,7 +153,7 @@ impl LateSettings {
             }
         }
         if self.quota_bytes.is_some() {
-            let directory = operator.placement().directory_now(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)?;
+            let directory = operator.control().directory_now(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)?;
             match view.and_then(|view| directory.bucket_quota(view.bucket.id).bytes) {
                 None => missing.push(QUOTA),
                 present if present == self.quota_bytes => {}

@@ -43,8 +43,8 @@ impl<'a> ImportDestination<'a> {
     pub async fn open(operator: &'a Operator, node: NodeId, account: Option<&str>) -> Result<Self, Error> {
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
         let port = operator.s3_port(node, now() + REPLY_TIMEOUT).await.map_err(no_port)?;
-        operator.placement().require_level_of(feature::IMPORTS, now() + REPLY_TIMEOUT).await?;
-        if let Err(error) = operator.placement().require_level_of(feature::FOREIGN_VERSION_IDS, now() + REPLY_TIMEOUT).await {
+        operator.control().require_level_of(feature::IMPORTS, now() + REPLY_TIMEOUT).await?;
+        if let Err(error) = operator.control().require_level_of(feature::FOREIGN_VERSION_IDS, now() + REPLY_TIMEOUT).await {
             tracing::warn!(%error, "the cluster is below level 8, so the copies will not show the version ids of the source");
         }
         let (account, metadata) =
@@ -72,7 +72,7 @@ impl<'a> ImportDestination<'a> {
     /// Removes the keys of other passes over this bucket, whenever those were killed. With `also_unnamed`, also those that name no bucket.
     pub async fn remove_other_keys(&self, bucket: &str, also_unnamed: bool) -> Attempt<()> {
         let labels = [label(bucket), export_label(bucket)];
-        for identity in self.operator.placement().identities(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)? {
+        for identity in self.operator.control().identities(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)? {
             let is_left = labels.contains(&identity.name) || (also_unnamed && identity.name == LABEL);
             if is_left && self.access_key.as_ref() != Some(&identity.access_key) {
                 self.remove_key(&identity.access_key).await.map_err(ImportObstacle::failed)?;
@@ -83,7 +83,7 @@ impl<'a> ImportDestination<'a> {
 
     /// The bucket of this name, if it exists. Fails if it is another account's.
     pub async fn find(&self, name: &str) -> Attempt<Option<BucketView>> {
-        match self.operator.placement().bucket_view_now(name, now() + REPLY_TIMEOUT).await {
+        match self.operator.control().bucket_view_now(name, now() + REPLY_TIMEOUT).await {
             Ok(view) if view.owner() == self.account => Ok(Some(view)),
             Ok(view) => Err(ImportObstacle::Failed(format!("it exists here in account {}: name that with --account", view.owner()))),
             Err(control::Error::NoSuchBucket) => Ok(None),
@@ -93,7 +93,7 @@ impl<'a> ImportDestination<'a> {
 
     /// Whether the bucket is known to exist, in any account.
     pub async fn has(&self, name: &str) -> bool {
-        self.operator.placement().bucket_view_now(name, now() + REPLY_TIMEOUT).await.is_ok()
+        self.operator.control().bucket_view_now(name, now() + REPLY_TIMEOUT).await.is_ok()
     }
 
     pub async fn create(&self, name: &str) -> Attempt<BucketView> {
@@ -104,26 +104,26 @@ impl<'a> ImportDestination<'a> {
 
     /// Lets this import write into the bucket, and no other.
     pub async fn take_over(&self, view: &BucketView) -> Attempt<()> {
-        let (placement, name) = (self.operator.placement(), &view.bucket.name);
+        let (control, name) = (self.operator.control(), &view.bucket.name);
         for other in view.access.replication.iter().flat_map(|row| &row.senders).filter(|sender| sender.kind == SenderKind::Import) {
-            withdraw(placement, &self.metadata, name, &other.access_key).await.map_err(ImportObstacle::failed)?;
+            withdraw(control, &self.metadata, name, &other.access_key).await.map_err(ImportObstacle::failed)?;
         }
         let access_key = self.access_key.as_deref().expect("an import that writes has a key");
-        accept(placement, &self.metadata, name, access_key, SenderKind::Import).await.map_err(ImportObstacle::failed)
+        accept(control, &self.metadata, name, access_key, SenderKind::Import).await.map_err(ImportObstacle::failed)
     }
 
     /// Undoes [`Self::take_over`], if that happened.
     pub async fn release(&self, name: &str) -> Attempt<()> {
         let (Some(access_key), Some(view)) = (&self.access_key, self.find(name).await?) else { return Ok(()) };
         if view.access.replication.as_ref().is_some_and(|row| row.accepts(access_key, SenderKind::Import)) {
-            withdraw(self.operator.placement(), &self.metadata, name, access_key).await.map_err(ImportObstacle::failed)?;
+            withdraw(self.operator.control(), &self.metadata, name, access_key).await.map_err(ImportObstacle::failed)?;
         }
         Ok(())
     }
 
     /// No import writes into the bucket afterwards.
     pub async fn finish(&self, name: &str) -> Attempt<()> {
-        finish_import(self.operator.placement(), &self.metadata, name).await.map_err(ImportObstacle::failed)
+        finish_import(self.operator.control(), &self.metadata, name).await.map_err(ImportObstacle::failed)
     }
 
     #[runtime::boxed(?Send)]

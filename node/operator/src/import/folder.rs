@@ -178,7 +178,7 @@ impl FolderImport {
         if self.buckets.is_empty() && view.policy.as_deref().is_some_and(access::Policy::is_public) {
             return Err(ImportObstacle::failed(PUBLIC_HERE));
         }
-        if origin::is_claimed(destination.operator.placement(), view.bucket.id).await? {
+        if origin::is_claimed(destination.operator.control(), view.bucket.id).await? {
             warn("its import from another store is not finished. A further pass of that may replace or delete these copies.");
         }
         // Suspended versioning takes imported versions too, but no locks.

@@ -234,7 +234,7 @@ impl Import {
             view = Some(destination.create(name).await?);
         }
         if let Some(view) = &view {
-            origin::claim(destination.operator.placement(), view.bucket.id, &self.origin, options).await?;
+            origin::claim(destination.operator.control(), view.bucket.id, &self.origin, options).await?;
         }
         if let Some(view) = view.as_ref().filter(|_| !options.dry_run) {
             destination.remove_other_keys(name, options.finish).await?;
@@ -272,7 +272,7 @@ impl Import {
             destination.finish(name).await?;
             log.state().report.finished = true;
             // A row that stays does no harm.
-            let _ = origin::forget(destination.operator.placement(), bucket.id).await;
+            let _ = origin::forget(destination.operator.control(), bucket.id).await;
         }
         Ok(())
     }

@@ -24,8 +24,8 @@ impl Row for ImportSource {
 }
 
 /// Stores `origin` as the bucket's source, except in a dry run. Fails if it has another, unless the operator says that both are one store.
-pub(super) async fn claim(placement: &Client, bucket: BucketId, origin: &str, options: ImportOptions) -> Attempt<()> {
-    let (name, stale) = (bucket.0.to_string(), rows_to_evict(placement).await.map_err(ImportObstacle::failed)?);
+pub(super) async fn claim(control: &Client, bucket: BucketId, origin: &str, options: ImportOptions) -> Attempt<()> {
+    let (name, stale) = (bucket.0.to_string(), rows_to_evict(control).await.map_err(ImportObstacle::failed)?);
     let put = |directory: &Directory, edit: &mut Edit| {
         match directory.get::<ImportSource>(&name) {
             Some(known) if known.origin == origin => {}
@@ -38,7 +38,7 @@ pub(super) async fn claim(placement: &Client, bucket: BucketId, origin: &str, op
         }
         Ok(None)
     };
-    let Some(known) = placement.edit(now() + REPLY_TIMEOUT, put).await.map_err(ImportObstacle::failed)? else { return Ok(()) };
+    let Some(known) = control.edit(now() + REPLY_TIMEOUT, put).await.map_err(ImportObstacle::failed)? else { return Ok(()) };
     Err(ImportObstacle::Failed(format!(
         "it is being imported from {known}, and a pass from another store could replace or delete those copies. \
          Nothing was changed: if {origin} is the same store, give --same-source"
@@ -46,27 +46,27 @@ pub(super) async fn claim(placement: &Client, bucket: BucketId, origin: &str, op
 }
 
 /// Whether an import from another store has begun, and is not finished.
-pub(super) async fn is_claimed(placement: &Client, bucket: BucketId) -> Attempt<bool> {
-    let directory = placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)?;
+pub(super) async fn is_claimed(control: &Client, bucket: BucketId) -> Attempt<bool> {
+    let directory = control.directory_now(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)?;
     Ok(directory.get::<ImportSource>(&bucket.0.to_string()).is_some())
 }
 
 /// Call it once the import is finished.
-pub(super) async fn forget(placement: &Client, bucket: BucketId) -> Result<(), control::Error> {
+pub(super) async fn forget(control: &Client, bucket: BucketId) -> Result<(), control::Error> {
     let remove = |_: &Directory, edit: &mut Edit| {
         edit.remove::<ImportSource>(&bucket.0.to_string());
         Ok(())
     };
-    placement.edit(now() + REPLY_TIMEOUT, remove).await
+    control.edit(now() + REPLY_TIMEOUT, remove).await
 }
 
 /// The rows of deleted buckets, if the table is full.
-async fn rows_to_evict(placement: &Client) -> Result<Vec<String>, control::Error> {
-    let rows = placement.directory_now(now() + REPLY_TIMEOUT).await?.all::<ImportSource>();
+async fn rows_to_evict(control: &Client) -> Result<Vec<String>, control::Error> {
+    let rows = control.directory_now(now() + REPLY_TIMEOUT).await?.all::<ImportSource>();
     if rows.len() < ImportSource::ROWS_MAX {
         return Ok(Vec::new());
     }
-    let live: BTreeSet<String> = placement.all_buckets(now() + REPLY_TIMEOUT).await?.iter().map(|bucket| bucket.id.0.to_string()).collect();
+    let live: BTreeSet<String> = control.all_buckets(now() + REPLY_TIMEOUT).await?.iter().map(|bucket| bucket.id.0.to_string()).collect();
     Ok(rows.into_iter().map(|(name, _)| name).filter(|name| !live.contains(name)).collect())
 }
 

@@ -41,7 +41,7 @@ impl Operator {
     #[runtime::boxed]
     pub async fn account_id(&self, named: Option<&str>, deadline: Instant) -> Result<AccountId, Error> {
         let Some(named) = named else { return Ok(AccountId::FIRST) };
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         let account = directory.account_named(named);
         Ok(account.ok_or_else(|| Error::NotFound(format!("there is no account {named:?}: see `keepstone account list`")))?.id)
     }
@@ -51,21 +51,21 @@ impl Operator {
     pub async fn create_account(&self, name: &str, settings: &AccountChange, deadline: Instant) -> Result<ListedAccount, control::Error> {
         let mut pattern = Account { name: name.to_owned(), ..Account::first() };
         settings.apply(&mut pattern);
-        let directory = self.placement.directory_now(deadline).await?;
-        let account = self.placement.create_account_like(&pattern, deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
+        let account = self.control.create_account_like(&pattern, deadline).await?;
         Ok(ListedAccount { canonical_id: CanonicalId::of(directory.cluster(), account.id), account, keys: Vec::new() })
     }
 
     /// All accounts, by number.
     #[runtime::boxed]
     pub async fn accounts(&self, deadline: Instant) -> Result<Vec<ListedAccount>, control::Error> {
-        Ok(ListedAccount::all(&*self.placement.directory_now(deadline).await?))
+        Ok(ListedAccount::all(&*self.control.directory_now(deadline).await?))
     }
 
     /// Renames an account and returns it. Its number and canonical id stay. Refused if the name is invalid or taken.
     #[runtime::boxed]
     pub async fn rename_account(&self, id: AccountId, name: &str, deadline: Instant) -> Result<Account, control::Error> {
-        self.placement.change_account(id, |account| name.clone_into(&mut account.name), deadline).await
+        self.control.change_account(id, |account| name.clone_into(&mut account.name), deadline).await
     }
 
     /// Changes the settings of an account and returns it.
@@ -86,19 +86,19 @@ impl Operator {
             account.name = name.unwrap_or(&account.name).to_owned();
             change.apply(account);
         };
-        self.placement.change_account(id, apply, deadline).await
+        self.control.change_account(id, apply, deadline).await
     }
 
     /// Removes an account with its users, groups and policies. Refused for the first account, and for one that still owns anything else.
     #[runtime::boxed]
     pub async fn remove_account(&self, id: AccountId, deadline: Instant) -> Result<(), control::Error> {
-        self.placement.remove_account(id, deadline).await
+        self.control.remove_account(id, deadline).await
     }
 
     /// The owner and policies of an access key; `None` if the root group records no owner.
     #[runtime::boxed]
     pub async fn key_rights(&self, access_key: &str, deadline: Instant) -> Result<Option<KeyRights>, control::Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         Ok(directory.get::<KeyOwner>(access_key).map(|owner| KeyRights::of(&directory, &owner)))
     }
 }

@@ -31,12 +31,12 @@ impl Operator {
     /// [`Error::Invalid`] if the version is not locked, or not known to be unreadable. Safe to repeat.
     #[runtime::boxed]
     pub async fn acknowledge_loss(&self, bucket: &str, key: &str, version_id: &str) -> Result<AcknowledgedLoss, Error> {
-        self.placement.require_level_of(feature::LOSS_ROWS, now() + STEP_WAIT).await?;
+        self.control.require_level_of(feature::LOSS_ROWS, now() + STEP_WAIT).await?;
         self.learn_groups(now() + STEP_WAIT).await?;
-        let view = self.placement.bucket_view(bucket, now() + STEP_WAIT).await?;
+        let view = self.control.bucket_view(bucket, now() + STEP_WAIT).await?;
         let (version, extra) = self.fetch_locked_version(&view.bucket, key, version_id).await?;
         // Read before the losses, so that an acknowledgement which another command adds meanwhile is not taken for outdated.
-        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        let directory = self.control.directory_now(now() + STEP_WAIT).await?;
         let recorded = self.fetch_all_recorded_losses().await?;
 
         let of_key = recorded.iter().filter(|(_, loss)| loss.bucket == view.bucket.id && loss.key == key);
@@ -59,7 +59,7 @@ impl Operator {
             edit.put(&name, &loss);
             Ok(())
         };
-        self.placement.edit(now() + STEP_WAIT, store).await?;
+        self.control.edit(now() + STEP_WAIT, store).await?;
         Ok(loss)
     }
 
@@ -75,7 +75,7 @@ impl Operator {
             Err(error) => return Err(failed(error)),
         };
         let shown_id = gateway::version_id(bucket.id, found.extra.version_id(found.version.as_ref().ok_or_else(missing)?));
-        let now_ms = self.placement.stored_clock_status(now() + STEP_WAIT).await?.reached_ms.min(wall_ms());
+        let now_ms = self.control.stored_clock_status(now() + STEP_WAIT).await?.reached_ms.min(wall_ms());
         let lock = found.extra.lock;
         if lock.hold != Some(true) && lock.retention.is_none_or(|retention| retention.until_ms <= now_ms) {
             return Err(Error::Invalid("no lock keeps this version: if it is lost, delete it by its id".into()));
@@ -105,7 +105,7 @@ impl Operator {
         // With a wrong secret, every version would seem undecryptable.
         directory.check_fingerprint(self.store_key().fingerprint())?;
         let object = ObjectName { bucket: &version.bucket.name, key: version.key };
-        if !proves_loss(MasterKeys::new(&self.secret_keys, &self.placement).check_decryptable(envelope, object).await)? {
+        if !proves_loss(MasterKeys::new(&self.secret_keys, &self.control).check_decryptable(envelope, object).await)? {
             return Ok(None);
         }
         let key_name = ring_key.current.key_name();

@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 impl Operator {
     /// An operator within a node, which shares that node's connections and caches.
     pub fn of_node(view: ClusterView, founded: Bootstrap, secret_keys: SecretKeys) -> Operator {
-        let (map, groups, placement) = (view.map.clone(), view.groups.clone(), view.placement.clone());
-        Operator { map, groups, placement, secret_keys, founded, view, _following: None }
+        let (map, groups, control) = (view.map.clone(), view.groups.clone(), view.control.clone());
+        Operator { map, groups, control, secret_keys, founded, view, _following: None }
     }
 
     /// The nodes whose addresses are known at present.

@@ -78,7 +78,7 @@ impl Operator {
     /// Ends the schedule, if there is one. Backups keep their files and holds.
     #[runtime::boxed]
     pub async fn unschedule_backups(&self, deadline: Instant) -> Result<(), control::Error> {
-        let ending = self.placement.edit_backups(deadline, |catalog, _| {
+        let ending = self.control.edit_backups(deadline, |catalog, _| {
             (catalog.schedule, catalog.failure) = (None, None);
             Ok(())
         });
@@ -88,7 +88,7 @@ impl Operator {
     /// The backups that the cluster knows of. It does not look at their files.
     #[runtime::boxed]
     pub async fn backups(&self, deadline: Instant) -> Result<BackupList, control::Error> {
-        BackupList::fetch(&self.placement, &self.groups, &self.inventory(deadline).await?.partitions, deadline).await
+        BackupList::fetch(&self.control, &self.groups, &self.inventory(deadline).await?.partitions, deadline).await
     }
 
     /// Ends the holds of `chosen`, or of all backups, for good, and returns those that had one. Files stay. Safe to repeat.
@@ -134,7 +134,7 @@ impl Operator {
 
     async fn backup_client(&self) -> Result<BackupClient, control::Error> {
         // That call learns where all nodes and groups are now.
-        let placement = self.inventory(now() + WAIT).await?.placement;
-        Ok(BackupClient { rpc: self.view.rpc.clone(), placement, groups: self.groups.clone(), keys: self.secret_keys.clone() })
+        let control = self.inventory(now() + WAIT).await?.control;
+        Ok(BackupClient { rpc: self.view.rpc.clone(), control, groups: self.groups.clone(), keys: self.secret_keys.clone() })
     }
 }

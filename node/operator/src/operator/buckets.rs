@@ -76,9 +76,9 @@ impl Operator {
     #[runtime::boxed]
     pub async fn bucket_summaries(&self, scope: &UsageScope, wait: Duration) -> Result<Vec<BucketSummary>, Error> {
         let used = self.detailed_usage(scope, now() + wait).await?.buckets;
-        let (directory, mut summaries) = (self.placement.directory_now(now() + wait).await?, Vec::new());
+        let (directory, mut summaries) = (self.control.directory_now(now() + wait).await?, Vec::new());
         for some in used.chunks(FETCHED_AT_ONCE) {
-            let fetches: Vec<_> = some.iter().map(|bucket| self.placement.bucket_view_now(&bucket.name, now() + wait)).collect();
+            let fetches: Vec<_> = some.iter().map(|bucket| self.control.bucket_view_now(&bucket.name, now() + wait)).collect();
             for (fetched, bucket) in join_all(fetches).await.into_iter().zip(some) {
                 match fetched {
                     Err(control::Error::NoSuchBucket) => {}
@@ -94,7 +94,7 @@ impl Operator {
     #[runtime::boxed]
     pub async fn create_bucket(&self, account: AccountId, name: &str, object_lock: bool, wait: Duration) -> Result<(), Error> {
         // S3's first region would answer as if it had just been created.
-        match self.placement.bucket_now(name, now() + wait).await {
+        match self.control.bucket_now(name, now() + wait).await {
             Ok(_) => Err(Error::Invalid(format!("the bucket {name} exists already: see `keepstone bucket show {name}`"))),
             Err(control::Error::NoSuchBucket) => self.request(account, name, BucketRequest::Create { object_lock }, wait).await,
             Err(error) => Err(error.into()),
@@ -115,7 +115,7 @@ impl Operator {
     }
 
     pub(super) async fn fetch_owner(&self, name: &str, wait: Duration) -> Result<AccountId, Error> {
-        match self.placement.bucket_now(name, now() + wait).await {
+        match self.control.bucket_now(name, now() + wait).await {
             Err(control::Error::NoSuchBucket) => Err(Error::NotFound(format!("there is no bucket {name:?}: see `keepstone bucket list`"))),
             found => Ok(AccountId::of_bucket_owner(&found?.owner)),
         }

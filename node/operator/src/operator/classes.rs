@@ -74,8 +74,8 @@ impl Operator {
     /// All classes, STANDARD first. It reads all volumes, and needs level 5.
     #[runtime::boxed]
     pub async fn classes(&self, deadline: Instant) -> Result<Vec<ListedClass>, Error> {
-        let map = self.placement.seeded_map(deadline).await?;
-        let stored = self.placement.stored_bytes(deadline).await?;
+        let map = self.control.seeded_map(deadline).await?;
+        let stored = self.control.stored_bytes(deadline).await?;
         Ok(ClassName::ALL.map(|name| listed(&map, name, &stored)).into())
     }
 
@@ -89,8 +89,8 @@ impl Operator {
         dry_run: bool,
         deadline: Instant,
     ) -> Result<(ClassChange, MapChange), Error> {
-        self.placement.seeded_map(deadline).await?;
-        let (name, stored) = (request.class, self.placement.stored_bytes(deadline).await?);
+        self.control.seeded_map(deadline).await?;
+        let (name, stored) = (request.class, self.control.stored_bytes(deadline).await?);
         let was_done = self.reencoding(deadline).await?.is_done();
         let change = self.change_map_by(|map| request.edit(map), dry_run, deadline).await?;
         let (before, after) = (change.before.clone(), change.after.clone());
@@ -113,7 +113,7 @@ impl Operator {
     /// A line for people if drives share a disk, on the nodes that answer by `deadline`.
     #[runtime::boxed]
     pub async fn shared_disks(&self, deadline: Instant) -> Option<String> {
-        let nodes: Vec<NodeId> = self.placement.live_map(deadline).await.ok()?.members().map(|node| node.id).collect();
+        let nodes: Vec<NodeId> = self.control.live_map(deadline).await.ok()?.members().map(|node| node.id).collect();
         let survey = report::survey(&self.view.rpc, &nodes, deadline).await;
         traced_shared_disks(&survey.answers, &survey.facts)
     }
@@ -121,7 +121,7 @@ impl Operator {
     /// What is left to re-encode, in all classes. It needs level 5.
     #[runtime::boxed]
     pub async fn reencoding(&self, deadline: Instant) -> Result<Reencoding, Error> {
-        Ok(self.placement.reencoding(deadline).await?)
+        Ok(self.control.reencoding(deadline).await?)
     }
 }
 

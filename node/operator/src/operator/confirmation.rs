@@ -32,7 +32,7 @@ impl Operator {
     /// The permissions that wait for a confirmation; `None` if they are in force.
     #[runtime::boxed]
     pub async fn unconfirmed_permissions(&self, deadline: Instant) -> Result<Option<UnconfirmedPermissions>, Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         Ok(directory.trusted().is_err().then(|| UnconfirmedPermissions {
             accounts: ListedAccount::all(&directory),
             roles: ListedRole::all(&directory),
@@ -43,7 +43,7 @@ impl Operator {
     /// The permissions of the bucket `name`, confirmed or not, or [`Error::NoSuchBucket`].
     #[runtime::boxed]
     pub async fn bucket_permissions(&self, name: &str, deadline: Instant) -> Result<BucketPermissions, Error> {
-        let view = self.placement.bucket_view_now(name, deadline).await?;
+        let view = self.control.bucket_view_now(name, deadline).await?;
         Ok(BucketPermissions {
             owner: view.owner(),
             is_public: view.access.acl.is_public() || view.policy.as_ref().is_some_and(|policy| policy.is_public()),
@@ -55,23 +55,23 @@ impl Operator {
     /// Replaces a bucket's policy by one that denies everything, until a root of its account sets another. The former policy is lost.
     #[runtime::boxed]
     pub async fn close_bucket(&self, name: &str, deadline: Instant) -> Result<(), Error> {
-        let id = self.placement.bucket_now(name, deadline).await?.id;
+        let id = self.control.bucket_now(name, deadline).await?.id;
         let resources = [format!("arn:aws:s3:::{name}"), format!("arn:aws:s3:::{name}/*")];
         let denial = json!({ "Sid": "ClosedAfterRecovery", "Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": resources });
         let policy = json!({ "Version": "2012-10-17", "Statement": [denial] }).to_string();
-        self.placement.set_bucket_access(name, id, AccessPart::Policy(Some(policy)), deadline).await.map(drop)
+        self.control.set_bucket_access(name, id, AccessPart::Policy(Some(policy)), deadline).await.map(drop)
     }
 
     /// The backup whose takeover has begun and not ended, for people. Some of its rights and restrictions are missing then.
     #[runtime::boxed]
     pub async fn unfinished_takeover(&self, deadline: Instant) -> Result<Option<String>, Error> {
-        Ok(UnfinishedTakeover::of(&*self.placement.directory_now(deadline).await?).map(|takeover| takeover.source.clone()))
+        Ok(UnfinishedTakeover::of(&*self.control.directory_now(deadline).await?).map(|takeover| takeover.source.clone()))
     }
 
     /// Puts the permissions in force again, and gives up an unfinished takeover. Safe to repeat.
     #[runtime::boxed]
     pub async fn confirm_permissions(&self, deadline: Instant) -> Result<(), Error> {
-        self.placement.end_takeover(deadline).await?;
-        self.placement.confirm_permissions(deadline).await
+        self.control.end_takeover(deadline).await?;
+        self.control.confirm_permissions(deadline).await
     }
 }

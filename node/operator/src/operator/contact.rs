@@ -48,7 +48,7 @@ impl Operator {
     /// The addresses that an invitation would name. Fails if the cluster cannot take a node.
     #[runtime::boxed]
     pub async fn addresses_to_join(&self, deadline: Instant) -> Result<Vec<String>, Error> {
-        self.placement.seeded_map(deadline).await?;
+        self.control.seeded_map(deadline).await?;
         let replies = discovery::ask(&self.view.rpc, &self.view.rpc.known_peers(), u64::MAX, deadline.min(now() + NOTES_WAIT)).await;
         if replies.is_empty() {
             return Err(Error::Unavailable("no node told its address in time".to_owned()));
@@ -66,7 +66,7 @@ impl Operator {
     pub async fn invite(&self, zone: Option<String>, uses: u32, lifetime: Duration, deadline: Instant) -> Result<Token, Error> {
         let (token, hash) = Token::draw(self.founded.map.cluster, self.addresses_to_join(deadline).await?, self.view.rpc.public_key());
         let expires_ms = wall_ms().saturating_add(lifetime.as_millis().try_into().unwrap_or(u64::MAX));
-        self.placement.invite(hash, Invitation { zone, expires_ms, uses }, deadline).await?;
+        self.control.invite(hash, Invitation { zone, expires_ms, uses }, deadline).await?;
         Ok(token)
     }
 
@@ -74,13 +74,13 @@ impl Operator {
     /// the token. It needs level 9. [`Error::Refused`] unless the node is a member with drives.
     #[runtime::boxed]
     pub async fn invite_to_adopt(&self, node: NodeId, lifetime: Duration, deadline: Instant) -> Result<Token, Error> {
-        self.placement.require_level_of(feature::NODE_ADOPTION, deadline).await?;
-        if self.placement.live_map_now(deadline).await?.drives_of(node).next().is_none() {
+        self.control.require_level_of(feature::NODE_ADOPTION, deadline).await?;
+        if self.control.live_map_now(deadline).await?.drives_of(node).next().is_none() {
             return Err(Error::Refused(format!("the cluster has no node {node} with drives: see `keepstone node list`")));
         }
         let (token, hash) = Token::draw(self.founded.map.cluster, self.addresses_to_join(deadline).await?, self.view.rpc.public_key());
         let expires_ms = wall_ms().saturating_add(lifetime.as_millis().try_into().unwrap_or(u64::MAX));
-        self.placement.invite(Token::bind(hash, node), Invitation { zone: None, expires_ms, uses: 0 }, deadline).await?;
+        self.control.invite(Token::bind(hash, node), Invitation { zone: None, expires_ms, uses: 0 }, deadline).await?;
         Ok(token)
     }
 }

@@ -52,11 +52,11 @@ impl Operator {
     pub async fn status(&self, deadline: Instant) -> Result<ClusterStatus, Error> {
         let (rows, table) = self.learn_groups(deadline).await?;
         let children = unlisted_children(&rows, &table).into_iter().cloned().collect();
-        let lost = self.placement.lost_drives(deadline).await?.into_iter().collect();
+        let lost = self.control.lost_drives(deadline).await?.into_iter().collect();
         let views = rows.iter().map(|row| self.groups.members(row.group, deadline));
         let views = futures::future::join_all(views).await;
         let groups = rows.into_iter().zip(views).map(|(row, view)| GroupStatus { row, view: view.ok() }).collect();
-        let map = self.placement.live_map(deadline).await.map_or_else(|_| self.map.clone(), |live| live.in_service());
+        let map = self.control.live_map(deadline).await.map_or_else(|_| self.map.clone(), |live| live.in_service());
         let nodes: Vec<_> = map.nodes.iter().map(|node| node.id).collect();
         let mut hosts = ReplicaHosts::default();
         for answer in report::ask(&self.view.rpc, &nodes, deadline).await.into_values() {
@@ -71,7 +71,7 @@ impl Operator {
     /// Declares a drive permanently lost, so that its replicas are replaced. Returns once that is durable.
     #[runtime::boxed]
     pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), Error> {
-        self.placement.lose_drive(drive, deadline).await
+        self.control.lose_drive(drive, deadline).await
     }
 
     /// Waits until all replicas on the lost `drive` are replaced. `progress` gets the number left, at first and whenever it changes.

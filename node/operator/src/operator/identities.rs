@@ -59,7 +59,7 @@ impl Operator {
     ) -> Result<IssuedKeys, super::Error> {
         let is_plain = owner == RequestedOwner::default() && description.is_empty();
         let description = KeyDescription::new(description).map_err(super::Error::Invalid)?;
-        if is_plain && self.placement.require_level_of(feature::ACCOUNTS, now() + LEVEL_WAIT).await.is_err() {
+        if is_plain && self.control.require_level_of(feature::ACCOUNTS, now() + LEVEL_WAIT).await.is_err() {
             return Ok(self.create_identity(name, now() + wait).await?);
         }
         let RequestedOwner { account, root, user, policies } = owner;
@@ -73,28 +73,28 @@ impl Operator {
             true => Holder::Root(account),
             false => Holder::User { account, name: user.unwrap_or_else(|| access_key.clone()), policies },
         };
-        Ok(self.issued(self.placement.issue_described_key(&access_key, name, &description, salt, &holder, now() + wait).await?))
+        Ok(self.issued(self.control.issue_described_key(&access_key, name, &description, salt, &holder, now() + wait).await?))
     }
 
     /// Says what a key is for, in one line of at most 256 bytes. An empty text removes the description. Requires level 10.
     #[runtime::boxed]
     pub async fn describe_identity(&self, access_key: &str, description: &str, deadline: Instant) -> Result<(), super::Error> {
         let description = KeyDescription::new(description).map_err(super::Error::Invalid)?;
-        Ok(self.placement.describe_key(access_key, &description, deadline).await?)
+        Ok(self.control.describe_key(access_key, &description, deadline).await?)
     }
 
     /// Creates an identity with the label `name`, which may do everything in the first account.
     pub async fn create_identity(&self, name: &str, deadline: Instant) -> Result<IssuedKeys, Error> {
         self.check_store_secret(deadline).await?;
         let (access_key, salt) = draw();
-        Ok(self.issued(self.placement.create_identity(&access_key, name, salt, deadline).await?))
+        Ok(self.issued(self.control.create_identity(&access_key, name, salt, deadline).await?))
     }
 
     /// Creates an identity with the label `name`. `holder` is given the new access key, and says whose it is.
     pub async fn issue_key(&self, name: &str, holder: impl FnOnce(&str) -> Holder, deadline: Instant) -> Result<IssuedKeys, Error> {
         self.check_store_secret(deadline).await?;
         let (access_key, salt) = draw();
-        Ok(self.issued(self.placement.issue_key(&access_key, name, salt, &holder(&access_key), deadline).await?))
+        Ok(self.issued(self.control.issue_key(&access_key, name, salt, &holder(&access_key), deadline).await?))
     }
 
     /// Another secret key for an identity; the former one is refused from then on.
@@ -103,13 +103,13 @@ impl Operator {
         self.check_store_secret(deadline).await?;
         let mut salt = [0; _];
         runtime::entropy::fill(&mut salt);
-        Ok(self.issued(self.placement.rotate_identity(access_key, salt, deadline).await?))
+        Ok(self.issued(self.control.rotate_identity(access_key, salt, deadline).await?))
     }
 
     /// Enables or disables an identity.
     #[runtime::boxed]
     pub async fn set_identity_enabled(&self, access_key: &str, enabled: bool, deadline: Instant) -> Result<Identity, Error> {
-        self.placement.set_identity_enabled(access_key, enabled, deadline).await
+        self.control.set_identity_enabled(access_key, enabled, deadline).await
     }
 
     /// Leaves an identity only these policies and its denials, and moves it to `user` if one is given. A root's key becomes a user's for
@@ -123,26 +123,26 @@ impl Operator {
         policies: &[String],
         deadline: Instant,
     ) -> Result<(), Error> {
-        self.placement.restrict_key(access_key, user, policies, deadline).await
+        self.control.restrict_key(access_key, user, policies, deadline).await
     }
 
     /// Ends the sessions that an access key began. `is_node_key`: it comes from a node's credentials file, so the root group does not know
     /// it. Any other unknown key is an error.
     #[runtime::boxed]
     pub async fn end_identity_sessions(&self, access_key: &str, is_node_key: bool, deadline: Instant) -> Result<(), Error> {
-        self.placement.end_key_sessions(access_key, is_node_key, deadline).await
+        self.control.end_key_sessions(access_key, is_node_key, deadline).await
     }
 
     /// Removes an identity for good, and ends its sessions. From level 3 on its user stays, unless it is named after the key.
     #[runtime::boxed]
     pub async fn remove_identity(&self, access_key: &str, deadline: Instant) -> Result<(), Error> {
-        self.placement.remove_identity(access_key, deadline).await
+        self.control.remove_identity(access_key, deadline).await
     }
 
     /// All identities of the root group.
     #[runtime::boxed]
     pub async fn identities(&self, deadline: Instant) -> Result<IdentityList, Error> {
-        self.placement.identities(deadline).await.map(IdentityList)
+        self.control.identities(deadline).await.map(IdentityList)
     }
 
     fn issued(&self, identity: Identity) -> IssuedKeys {

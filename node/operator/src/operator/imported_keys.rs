@@ -35,7 +35,7 @@ impl Operator {
         imported_keys::check(&access_key, &secret_key).map_err(invalid)?;
         self.check_store_secret(deadline).await?;
         let account = self.account_id(owner.account.as_deref(), deadline).await?;
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         if let Some(present) = directory.get::<KeyOwner>(&access_key) {
             return match self.is_imported(&directory, &access_key, &secret_key) && present.account == account {
                 true => Ok(false),
@@ -58,7 +58,7 @@ impl Operator {
             RequestedOwner { policies, .. } => Holder::User { account, name, policies },
         };
         let secret = imported_keys::encrypt(&self.secret_keys, &access_key, &secret_key);
-        self.placement.import_key(&ImportedKey { access_key, label, enabled, secret, holder }, deadline).await?;
+        self.control.import_key(&ImportedKey { access_key, label, enabled, secret, holder }, deadline).await?;
         Ok(true)
     }
 }

@@ -48,13 +48,13 @@ impl Operator {
     /// Refused if the operator's store secret is not the store's.
     #[runtime::boxed]
     pub async fn check_store_secret(&self, deadline: Instant) -> Result<(), Error> {
-        self.placement.directory_now(deadline).await?.check_fingerprint(self.store_key().fingerprint())
+        self.control.directory_now(deadline).await?.check_fingerprint(self.store_key().fingerprint())
     }
 
     /// All keys. This works with a wrong store secret too.
     #[runtime::boxed]
     pub async fn key_ring(&self, deadline: Instant) -> Result<KeyRing, Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         Ok(KeyRing { keys: directory.all(), fingerprint: directory.fingerprint() })
     }
 
@@ -62,16 +62,16 @@ impl Operator {
     #[runtime::boxed]
     pub async fn create_key(&self, name: &str, deadline: Instant) -> Result<bool, Error> {
         let first = self.store_key().draw_master(name);
-        Ok(self.placement.create_ring_key(&first, deadline).await? == first)
+        Ok(self.control.create_ring_key(&first, deadline).await? == first)
     }
 
     /// Begins a new generation of the key `name`, wrapped where the current one is.
     #[runtime::boxed]
     pub async fn rotate_key(&self, name: &str, deadline: Instant) -> Result<(), Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         let current = self.current_generation(&directory, name)?;
         let next = self.draw_generation(&directory, name, current.transit_key()).await?;
-        self.placement.rotate_ring_key(&next, deadline).await
+        self.control.rotate_ring_key(&next, deadline).await
     }
 
     /// Refused if there is no such key, or if the operator's store secret is not the store's.
@@ -92,7 +92,7 @@ impl Operator {
     #[runtime::boxed]
     pub async fn adopt_store_secret(&self, lost: Fingerprint, deadline: Instant) -> Result<(), Error> {
         let key = self.store_key();
-        self.placement.adopt_store_secret(lost, key.fingerprint(), |name| key.draw_master(name), deadline).await
+        self.control.adopt_store_secret(lost, key.fingerprint(), |name| key.draw_master(name), deadline).await
     }
 
     /// Walks until nothing is under a former generation of the key `name`, and returns how many versions and uploads were rewrapped.
@@ -107,7 +107,7 @@ impl Operator {
     /// `is_move_back`: the operator has asked to take the key's objects out of the Transit engine.
     #[runtime::boxed]
     pub(super) async fn retire_to_current(&self, name: &str, is_move_back: bool) -> Result<u64, super::Error> {
-        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        let directory = self.control.directory_now(now() + STEP_WAIT).await?;
         let current = self.current_generation(&directory, name)?;
         let is_transit = current.transit_key().is_some() || directory.moving_keys().iter().any(|moving| moving == name);
         let mut rewrapped = 0;
@@ -131,9 +131,9 @@ impl Operator {
             }
             if walk.found == 0 {
                 if is_transit {
-                    self.placement.finish_key_move(&current, now() + STEP_WAIT).await?;
+                    self.control.finish_key_move(&current, now() + STEP_WAIT).await?;
                 }
-                self.placement.forget_lost_secret(name, self.store_key().fingerprint(), now() + STEP_WAIT).await?;
+                self.control.forget_lost_secret(name, self.store_key().fingerprint(), now() + STEP_WAIT).await?;
                 return Ok(rewrapped);
             }
         }
@@ -149,7 +149,7 @@ impl Operator {
     }
 
     async fn walk_generations(&self, name: &str, is_move_back: bool) -> Result<RetirementWalk, Error> {
-        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        let directory = self.control.directory_now(now() + STEP_WAIT).await?;
         let current = self.current_generation(&directory, name)?;
         // Teaches the client where groups are that have moved.
         self.status(now() + STEP_WAIT).await?;
@@ -169,9 +169,9 @@ impl Operator {
         let name = current.key_name();
         let failed = |error: metadata::Error| Error::Unavailable(format!("a partition failed, so run the command again: {error}"));
         let walks = Walks::new(self.groups.clone());
-        let master_keys = MasterKeys::new(&self.secret_keys, &self.placement);
+        let master_keys = MasterKeys::new(&self.secret_keys, &self.control);
         let mut walk = RetirementWalk::default();
-        let mut undecryptable = UndecryptableTally::new(&self.placement, directory, current);
+        let mut undecryptable = UndecryptableTally::new(&self.control, directory, current);
         let mut has_spared = false;
         let mut cover = Partitions::new(&walks, &self.founded.partitions).cover_in_turn();
         while let Some(metadata::Visit { partition, walks, .. }) = cover.next_visit().map_err(failed)? {
@@ -226,7 +226,7 @@ impl Operator {
                     // A walk that a later move has overtaken would undo it. A move waits as long as this deadline before its last walk.
                     let deadline = now() + STEP_WAIT;
                     if involves_transit {
-                        let directory = self.placement.directory_now(deadline).await?;
+                        let directory = self.control.directory_now(deadline).await?;
                         if self.current_generation(&directory, name)? != *current {
                             return Err(Error::Refused(format!(
                                 "another command gave key {name} a new generation, so this one has stopped: see `keepstone \

@@ -36,7 +36,7 @@ impl Operator {
         for control::Bucket { id, partitions, name, .. } in self.buckets(REPLY_TIMEOUT).await? {
             let unread = |error: metadata::Error| Error::Incomplete(format!("cannot read bucket {name}: {error}"));
             let bucket = BucketRef { id, partitions };
-            let mut has_more = self.placement.bucket_view(&name, now() + REPLY_TIMEOUT).await?.access.lock.is_some();
+            let mut has_more = self.control.bucket_view(&name, now() + REPLY_TIMEOUT).await?.access.lock.is_some();
             let mut last = None;
             while has_more {
                 let (after_key, after) = last.take().unzip();

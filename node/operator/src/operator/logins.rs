@@ -43,14 +43,14 @@ impl Operator {
             edit.put(name, &login);
             Ok(())
         };
-        Ok(self.placement.edit(deadline, put).await?)
+        Ok(self.control.edit(deadline, put).await?)
     }
 
     /// Stores a login of the scope admin, unless this has succeeded before in the cluster, or the name is taken. Safe to repeat.
     /// Refused for good after a recovery of the root group, which may have lost the change of this password.
     #[runtime::boxed]
     pub async fn create_first_login(&self, name: &str, password: &str, deadline: Instant) -> Result<(), Error> {
-        if self.placement.directory_now(deadline).await?.get::<FirstLogin>(MADE).is_some() {
+        if self.control.directory_now(deadline).await?.get::<FirstLogin>(MADE).is_some() {
             return Ok(());
         }
         let login = self.new_login(name, AdminScope::Admin, password, deadline).await?;
@@ -65,7 +65,7 @@ impl Operator {
             Ok(is_trusted)
         };
         let recovered = || control::Error::Refused("after a recovery or a takeover, the first password may be a retired one".to_owned());
-        Ok(self.placement.edit(deadline, put).await?.then_some(()).ok_or_else(recovered)?)
+        Ok(self.control.edit(deadline, put).await?.then_some(()).ok_or_else(recovered)?)
     }
 
     /// Replaces a password, which ends the login's sessions and the links that they shared. Returns the new [voucher](is_vouched).
@@ -82,14 +82,14 @@ impl Operator {
             edit.put(name, &login);
             Ok(())
         };
-        self.placement.edit(deadline, put).await?;
+        self.control.edit(deadline, put).await?;
         Ok(voucher)
     }
 
     /// All logins, by name.
     #[runtime::boxed]
     pub async fn logins(&self, deadline: Instant) -> Result<Vec<ListedLogin>, control::Error> {
-        let rows = self.placement.directory_now(deadline).await?.all::<OperatorLogin>();
+        let rows = self.control.directory_now(deadline).await?.all::<OperatorLogin>();
         Ok(rows.into_iter().map(|(name, login)| ListedLogin { name, scope: login.scope, password_set_ms: login.password_set_ms }).collect())
     }
 
@@ -101,14 +101,14 @@ impl Operator {
             edit.remove::<OperatorLogin>(name);
             Ok(())
         };
-        self.placement.edit(deadline, remove).await
+        self.control.edit(deadline, remove).await
     }
 
     async fn new_login(&self, name: &str, scope: AdminScope, password: &str, deadline: Instant) -> Result<OperatorLogin, Error> {
         if !access::is_valid_name(name) {
             return Err(Error::Invalid("an operator's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
         }
-        self.placement.require_level_of(feature::CONSOLE_LOGINS, deadline).await?;
+        self.control.require_level_of(feature::CONSOLE_LOGINS, deadline).await?;
         self.check_store_secret(deadline).await?;
         let (keys, password) = (self.secret_keys.clone(), password.to_owned());
         let hash = runtime::task::compute(move || PasswordHash::new(&keys, &password)).await;

@@ -43,7 +43,7 @@ impl Operator {
     pub async fn list_partitions(&self, deadline: Instant) -> Result<(Vec<PartitionRow>, Arc<PartitionTable>), control::Error> {
         let (groups, table) = self.learn_groups(deadline).await?;
         let mut rows = self.view.partition_rows(&groups, &table, deadline).await?;
-        PartitionRow::add_statuses(&mut rows, &self.placement.partition_statuses(deadline).await?);
+        PartitionRow::add_statuses(&mut rows, &self.control.partition_statuses(deadline).await?);
         Ok((rows, table))
     }
 
@@ -60,10 +60,10 @@ impl Operator {
                 false => step("activating", format!("waiting: partition {child} does not serve its keys yet; see `keepstone status`")),
             });
         }
-        let status = self.placement.request_split(partition, Some(last_child).filter(|child| *child != ROOT), deadline).await?;
+        let status = self.control.request_split(partition, Some(last_child).filter(|child| *child != ROOT), deadline).await?;
         // The split may have ended since the table was read. Then the obstacle is that of a further one.
         if let Some(wait) = status.waits_for.as_ref().filter(|wait| wait.is_final())
-            && self.placement.partition_table_now(deadline).await?.last_active_child(partition).unwrap_or(ROOT) == last_child
+            && self.control.partition_table_now(deadline).await?.last_active_child(partition).unwrap_or(ROOT) == last_child
         {
             return Err(control::Error::Refused(format!("partition {partition} was not split, as {wait}")).into());
         }
@@ -118,9 +118,9 @@ impl Operator {
         if partition == ROOT {
             return Err(Error::Invalid("group 0 is the root group, which cannot be split: see `keepstone partition list`".to_owned()));
         }
-        let table = self.placement.partition_table_now(deadline).await?;
+        let table = self.control.partition_table_now(deadline).await?;
         let is_known = table.active().any(|row| row.child == partition) || self.founded.partitions.contains(&partition);
-        if !is_known && !self.placement.founding(deadline).await?.partitions.contains(&partition) {
+        if !is_known && !self.control.founding(deadline).await?.partitions.contains(&partition) {
             return Err(Error::NotFound(format!("there is no partition {partition}: see `keepstone partition list`")));
         }
         match last_child.unwrap_or_else(|| table.last_active_child(partition).unwrap_or(ROOT)) {

@@ -10,14 +10,14 @@ impl Operator {
     /// Creates or replaces a policy. Refused if `text` is not a JSON identity policy, or `name` is that of a ready-made one.
     #[runtime::boxed]
     pub async fn put_policy(&self, name: &str, text: &str, deadline: Instant) -> Result<(), control::Error> {
-        self.placement.put_policy(name, text, deadline).await
+        self.control.put_policy(name, text, deadline).await
     }
 
     /// The JSON text of a stored or ready-made policy, or [`Error::NotFound`]. A tenant's own is named `ACCOUNT/NAME`, and an inline one
     /// `ACCOUNT/KIND/HOLDER/NAME`, where `KIND` is `user`, `group` or `role`.
     #[runtime::boxed]
     pub async fn policy(&self, name: &str, deadline: Instant) -> Result<String, Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         let entity = |account: &str, kind, name: &str| Some(Entity::new(directory.account_named(account)?.id, kind, name));
         let text = match name.split('/').collect::<Vec<_>>()[..] {
             [account, own] => entity(account, EntityKind::Policy, own)
@@ -35,13 +35,13 @@ impl Operator {
     /// The names of the stored policies, in order.
     #[runtime::boxed]
     pub async fn policy_names(&self, deadline: Instant) -> Result<Vec<String>, control::Error> {
-        Ok(self.placement.directory_now(deadline).await?.all::<StoredPolicy>().into_iter().map(|(name, _)| name).collect())
+        Ok(self.control.directory_now(deadline).await?.all::<StoredPolicy>().into_iter().map(|(name, _)| name).collect())
     }
 
     /// Removes a stored policy. Refused while a role or group has it, or a user with a key. See [`control::Client::remove_policy`].
     #[runtime::boxed]
     pub async fn remove_policy(&self, name: &str, deadline: Instant) -> Result<(), control::Error> {
-        self.placement.remove_policy(name, deadline).await
+        self.control.remove_policy(name, deadline).await
     }
 
     /// Attaches a policy to a user, or detaches one that the user has. Refused if there is no such user or policy.
@@ -54,6 +54,6 @@ impl Operator {
         attached: bool,
         deadline: Instant,
     ) -> Result<(), control::Error> {
-        self.placement.set_attached(account, user, policy, attached, deadline).await
+        self.control.set_attached(account, user, policy, attached, deadline).await
     }
 }

@@ -36,14 +36,14 @@ impl Operator {
         deadline: Instant,
     ) -> Result<String, control::Error> {
         let provider = Provider { issuer: issuer.to_owned(), audiences, keys, source, mark: SessionMark::default() };
-        provider.put_with(token_file.as_ref(), &self.placement, account, deadline).await?;
+        provider.put_with(token_file.as_ref(), &self.control, account, deadline).await?;
         Ok(Provider::arn(&Provider::row_name(account, issuer)))
     }
 
     /// The providers of all accounts.
     #[runtime::boxed]
     pub async fn providers(&self, deadline: Instant) -> Result<Vec<ListedProvider>, control::Error> {
-        Ok(ListedProvider::all(&*self.placement.directory_now(deadline).await?))
+        Ok(ListedProvider::all(&*self.control.directory_now(deadline).await?))
     }
 
     /// Removes a provider, which ends its sessions for good. Refused if the account has none with this issuer.
@@ -57,7 +57,7 @@ impl Operator {
             Provider::remove(&row, directory, edit);
             Ok(())
         };
-        self.placement.edit(deadline, remove).await
+        self.control.edit(deadline, remove).await
     }
 }
 

@@ -74,10 +74,10 @@ impl Operator {
         question: &AccessQuestion<'_>,
         deadline: Instant,
     ) -> Result<AccessAnswer, Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         let caller = self.caller(signer, &directory, deadline).await?;
         let view = match question.bucket() {
-            Some(name) => match self.placement.bucket_view_now(name, deadline).await {
+            Some(name) => match self.control.bucket_view_now(name, deadline).await {
                 Err(NoSuchBucket) => None,
                 found => Some(found?),
             },
@@ -103,7 +103,7 @@ impl Operator {
             SigningIdentity::Anonymous => Ok(Caller::anonymous()),
             SigningIdentity::NodeKey => Ok(Caller::new(Principal::Root { account: AccountId::FIRST }, directory.cluster(), Vec::new())),
             SigningIdentity::Stored(access_key) => {
-                if !self.placement.identity_even_if_new(access_key, deadline).await?.ok_or(NoSuchIdentity)?.enabled {
+                if !self.control.identity_even_if_new(access_key, deadline).await?.ok_or(NoSuchIdentity)?.enabled {
                     return Err(Error::Invalid("the access key is disabled, so all of its requests are refused".to_owned()));
                 }
                 if directory.key_expiry(access_key).has_passed(wall_ms()) {

@@ -13,14 +13,14 @@ impl Operator {
     #[runtime::boxed]
     pub async fn inventory(&self, deadline: Instant) -> Result<Inventory, control::Error> {
         // This machine's copy of the map may lack nodes, whose drives would count as away.
-        let (map, known) = (self.placement.live_map_now(deadline).await?, self.view.rpc.known_peers());
+        let (map, known) = (self.control.live_map_now(deadline).await?, self.view.rpc.known_peers());
         for node in map.members().filter(|node| !known.contains(&node.id)) {
             node.address.iter().for_each(|address| self.view.rpc.introduce_at(node.id, address));
         }
         self.learn_groups(deadline).await?;
         Ok(Inventory {
-            partitions: self.placement.founding(deadline).await?.partitions,
-            placement: self.placement.clone(),
+            partitions: self.control.founding(deadline).await?.partitions,
+            control: self.control.clone(),
             storage: storage::Client::new(self.view.rpc.clone()),
             walks: metadata::Walks::new(self.groups.clone()),
         })
@@ -30,7 +30,7 @@ impl Operator {
     /// the [metadata copies](DivergedReplica::is_copy) that are ahead.
     #[runtime::boxed]
     pub async fn diverged_replicas(&self, deadline: Instant) -> Result<Vec<DivergedReplica>, control::Error> {
-        Ok(DivergedReplica::unconfirmed(&*self.placement.directory_now(deadline).await?))
+        Ok(DivergedReplica::unconfirmed(&*self.control.directory_now(deadline).await?))
     }
 
     /// Gives up for good what only these replicas hold. Call [`confirm_recoveries`](Self::confirm_recoveries) first, which saves moved
@@ -42,7 +42,7 @@ impl Operator {
                 some.iter().for_each(|one| one.confirm(directory, edit));
                 Ok(())
             };
-            self.placement.edit(deadline, confirm).await?;
+            self.control.edit(deadline, confirm).await?;
         }
         Ok(())
     }
@@ -50,7 +50,7 @@ impl Operator {
     /// The evidence of lost writes that no operator has confirmed.
     #[runtime::boxed]
     pub async fn doubts(&self, deadline: Instant) -> Result<Vec<Doubt>, control::Error> {
-        Ok(Doubt::unconfirmed(&*self.placement.directory_now(deadline).await?))
+        Ok(Doubt::unconfirmed(&*self.control.directory_now(deadline).await?))
     }
 
     /// As [`confirm_recoveries`](Self::confirm_recoveries), and also confirms the doubts of `review`. From level 10 on, audits may delete
@@ -63,7 +63,7 @@ impl Operator {
             Some(new) => Err(control::Error::Refused(format!("more is lost than was counted, so repeat the command: {new}"))),
             None => Ok(()),
         };
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         check_current(&directory)?;
         let can_name_orphans = directory.level() >= feature::DOUBTS;
         let unnamed = if can_name_orphans { 0 } else { review.counts.orphans };
@@ -71,17 +71,17 @@ impl Operator {
         if can_name_orphans {
             // Only now: moved data was among the orphans until it was reattached.
             let store = |directory: &Directory, edit: &mut Edit| check_current(directory).map(|()| review.orphans.store(directory, edit));
-            self.placement.edit(now() + wait, store).await?;
+            self.control.edit(now() + wait, store).await?;
         }
         for volume in &review.open_volumes {
-            self.placement.seal_volume(volume.id, volume.epoch, now() + wait).await?;
+            self.control.seal_volume(volume.id, volume.epoch, now() + wait).await?;
         }
         for some in review.doubts.chunks(CONFIRMED_AT_ONCE) {
             let confirm = |directory: &Directory, edit: &mut Edit| {
                 some.iter().for_each(|doubt| doubt.confirm(directory, edit));
                 check_current(directory)
             };
-            self.placement.edit(now() + wait, confirm).await?;
+            self.control.edit(now() + wait, confirm).await?;
         }
         Ok(())
     }
@@ -102,6 +102,6 @@ impl Operator {
         let confirmed = self.confirm_restores(&review.unconfirmed).await;
         confirmed.map_err(|error| Error::Incomplete(format!("not all restores were confirmed; repeat the command: {error}")))?;
         let (orphans, deadline) = (review.orphans.saturating_sub(found.blobs), deadline + runtime::time::since(begun));
-        Ok(self.placement.confirm_recoveries(review.unconfirmed.clone(), orphans, deadline).await?)
+        Ok(self.control.confirm_recoveries(review.unconfirmed.clone(), orphans, deadline).await?)
     }
 }

@@ -113,7 +113,7 @@ impl Operator {
         if !access::is_valid_name(name) {
             return Err(invalid("a remote's name has 1 to 64 letters, digits and characters of +=,.@_-"));
         }
-        self.placement.require_level_of(feature::REMOTES, deadline).await?;
+        self.control.require_level_of(feature::REMOTES, deadline).await?;
         let (row, bytes_per_second) = (owner.row_name(name), checked_rate(owner, settings.bytes_per_second.flatten())?);
         let mut remote = self.probe_remote(owner, settings, deadline).await?;
         remote.bytes_per_second = bytes_per_second;
@@ -132,7 +132,7 @@ impl Operator {
             edit.put_unless_default(directory, &row, &options);
             Ok(remote.kind)
         };
-        Ok(self.placement.edit(deadline, put).await?)
+        Ok(self.control.edit(deadline, put).await?)
     }
 
     /// Changes a remote, also one in use. Unless only the rate changes, it is probed first. [`Error::Invalid`] if it is another bucket now.
@@ -146,7 +146,7 @@ impl Operator {
         options: &RemoteOptionsChange,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let (row, directory) = (owner.row_name(name), self.placement.directory_now(deadline).await?);
+        let (row, directory) = (owner.row_name(name), self.control.directory_now(deadline).await?);
         let (old, old_options) = (directory.get::<Remote>(&row).ok_or_else(|| no_remote(name))?, RemoteOptions::of(&directory, &row));
         let options = options.applied(old_options.clone(), owner, old.kind)?;
         self.require_level_for(&options, deadline).await?;
@@ -169,12 +169,12 @@ impl Operator {
             edit.put_unless_default(directory, &row, &options);
             Ok(())
         };
-        Ok(self.placement.edit(deadline, put).await?)
+        Ok(self.control.edit(deadline, put).await?)
     }
 
     /// Whether a remote's store says that it is MinIO, which leaves some keys out of its listings. False if it does not answer in time.
     pub async fn is_remote_minio(&self, owner: RemoteOwner, name: &str, deadline: Instant) -> Result<bool, Error> {
-        let remote = self.placement.directory_now(deadline).await?.get::<Remote>(&owner.row_name(name)).ok_or_else(|| no_remote(name))?;
+        let remote = self.control.directory_now(deadline).await?.get::<Remote>(&owner.row_name(name)).ok_or_else(|| no_remote(name))?;
         let bucket = remote.open(&self.secret_keys).map_err(invalid)?;
         let answer = timeout_at(deadline, bucket.client().send(bucket.request(http::Method::HEAD, ""))).await;
         Ok(matches!(answer, Ok(Ok(head)) if head.header("server").is_some_and(|server| server.starts_with("MinIO"))))
@@ -183,8 +183,8 @@ impl Operator {
     /// The remotes of all accounts, then those for backups.
     #[runtime::boxed]
     pub async fn remotes(&self, deadline: Instant) -> Result<Vec<ListedRemote>, control::Error> {
-        let (links, mut listed) = (ReplicationLink::fetch_all(&self.placement, deadline).await?, Vec::new());
-        for (row, remote) in self.placement.directory_now(deadline).await?.all::<Remote>() {
+        let (links, mut listed) = (ReplicationLink::fetch_all(&self.control, deadline).await?, Vec::new());
+        for (row, remote) in self.control.directory_now(deadline).await?.all::<Remote>() {
             let (owner, name) = row.split_once('/').unwrap_or_default();
             listed.push(ListedRemote {
                 owner: owner.to_owned(),
@@ -201,7 +201,7 @@ impl Operator {
     /// The same with their options.
     #[runtime::boxed]
     pub async fn remotes_with_options(&self, deadline: Instant) -> Result<Vec<(ListedRemote, RemoteOptions)>, control::Error> {
-        let (remotes, directory) = (self.remotes(deadline).await?, self.placement.directory_now(deadline).await?);
+        let (remotes, directory) = (self.remotes(deadline).await?, self.control.directory_now(deadline).await?);
         let with_options = |remote: ListedRemote| {
             let options = RemoteOptions::of(&directory, &format!("{}/{}", remote.owner, remote.name));
             (remote, options)
@@ -213,7 +213,7 @@ impl Operator {
     #[runtime::boxed]
     pub async fn remove_remote(&self, owner: RemoteOwner, name: &str, deadline: Instant) -> Result<(), Error> {
         let row = owner.row_name(name);
-        self.placement.directory_now(deadline).await?.get::<Remote>(&row).ok_or_else(|| no_remote(name))?;
+        self.control.directory_now(deadline).await?.get::<Remote>(&row).ok_or_else(|| no_remote(name))?;
         // The root group itself refuses to remove one that a rule names.
         let remove = |directory: &Directory, edit: &mut Edit| {
             if control::directory::backups::uses_remote(directory, &row) {
@@ -223,12 +223,12 @@ impl Operator {
             edit.put_unless_default(directory, &row, &RemoteOptions::default());
             Ok(())
         };
-        Ok(self.placement.edit(deadline, remove).await?)
+        Ok(self.control.edit(deadline, remove).await?)
     }
 
     /// An older node's worker would ignore the options.
     async fn require_level_for(&self, options: &RemoteOptions, deadline: Instant) -> Result<(), control::Error> {
-        if *options == RemoteOptions::default() { Ok(()) } else { self.placement.require_level_of(feature::REMOTE_OPTIONS, deadline).await }
+        if *options == RemoteOptions::default() { Ok(()) } else { self.control.require_level_of(feature::REMOTE_OPTIONS, deadline).await }
     }
 
     /// `change`, with the values of `old` where it has none.
@@ -251,7 +251,7 @@ impl Operator {
         let (endpoint, name) = endpoint_of(settings)?;
         let bucket = remote::Client::new(&endpoint).map_err(invalid)?.bucket(&name);
         self.check_store_secret(deadline).await?;
-        let own_cluster = self.placement.directory(deadline).await.map(|directory| u128::from_be_bytes(*directory.cluster()))?;
+        let own_cluster = self.control.directory(deadline).await.map(|directory| u128::from_be_bytes(*directory.cluster()))?;
         let probed = timeout_at(deadline, fetch_traits(&bucket)).await.map_err(|_| invalid("the remote did not answer in time"))?;
         let (is_versioned, peer) = probed.map_err(|error| {
             let is_untrusted = runtime::fetch::Reason::decode(&error.to_string()) == Some(runtime::fetch::Reason::Certificate);

@@ -93,20 +93,20 @@ impl Operator {
     /// What is left on `hardware`. [`Error::Invalid`] if one of its drives is neither draining, waiting nor lost.
     #[runtime::boxed]
     pub async fn remainder(&self, hardware: &Hardware, deadline: Instant) -> Result<Remainder, Error> {
-        self.remainder_in(&*self.placement.seeded_map(deadline).await?, hardware, false, deadline).await
+        self.remainder_in(&*self.control.seeded_map(deadline).await?, hardware, false, deadline).await
     }
 
     /// Removes `hardware` if it is empty, unless this is a `dry_run`. Repeating it gives the same answer. With `accept_loss`, volumes that
     /// cannot be rebuilt without lost drives are not waited for. Fails as [`Operator::remainder`] does.
     #[runtime::boxed]
     pub async fn remove(&self, hardware: &Hardware, accept_loss: bool, dry_run: bool, deadline: Instant) -> Result<Removal, Error> {
-        let map = self.placement.seeded_map(deadline).await?;
+        let map = self.control.seeded_map(deadline).await?;
         let (nodes, drives) = hardware.parts(&map)?;
         let mut left = self.remainder_in(&map, hardware, accept_loss, deadline).await?;
         let done = Removal::Done(drives.iter().map(|id| map.drives[id].clone()).collect());
         // A removed node cannot bring back the drives that the root group forgot.
         let ends_a_node = nodes.iter().any(|node| !map.nodes[node].removed && !map.drives_of(*node).any(|drive| drive.lost));
-        if ends_a_node && self.placement.unconfirmed_recoveries(deadline).await?.contains(&ROOT) {
+        if ends_a_node && self.control.unconfirmed_recoveries(deadline).await?.contains(&ROOT) {
             let why = format!("the root group was recovered, and may have forgotten drives of {hardware}");
             return Err(refused(format!("{why}. Start all nodes that still exist, and run `keepstone metadata-group confirm`")));
         }
@@ -117,7 +117,7 @@ impl Operator {
         if left.is_empty() {
             runtime::probe::waypoint("removal-found-empty").await;
             // The version proves that the drives have taken nothing since they were asked.
-            match self.placement.edit_map(Some(map.head.version), edit, deadline).await {
+            match self.control.edit_map(Some(map.head.version), edit, deadline).await {
                 Ok(_) => return Ok(done),
                 Err(control::Error::StaleAttempt) => {}
                 Err(control::Error::Refused(why)) => _ = left.blocked.insert(why),
@@ -131,10 +131,10 @@ impl Operator {
     /// a group or, without `accept_loss`, a volume cannot do without them.
     #[runtime::boxed]
     pub async fn give_up(&self, hardware: &Hardware, accept_loss: bool, dry_run: bool, deadline: Instant) -> Result<(), Error> {
-        let map = self.placement.seeded_map(deadline).await?;
+        let map = self.control.seeded_map(deadline).await?;
         let (_, mut drives) = hardware.parts(&map)?;
         drives.retain(|id| map.drives[id].state != Membership::Removed);
-        let health = self.placement.health(deadline).await?;
+        let health = self.control.health(deadline).await?;
         let mut gone = map.lost();
         gone.extend(drives.iter().chain(health.closed_drives.iter().map(|(drive, _)| drive)));
         gone.extend(health.suspected_nodes.iter().flat_map(|node| map.drives_of(*node)).map(|drive| drive.id));
@@ -157,7 +157,7 @@ impl Operator {
         }
         self.change_map(&MapEdit::Drain { drives: drives.clone(), cancel: false }, dry_run, deadline).await?;
         for drive in drives.into_iter().filter(|_| !dry_run) {
-            self.placement.lose_drive(drive, deadline).await?;
+            self.control.lose_drive(drive, deadline).await?;
         }
         Ok(())
     }

@@ -38,21 +38,21 @@ impl Operator {
     #[runtime::boxed]
     pub async fn accept_replicas(&self, bucket: &str, access_key: &str, deadline: Instant) -> Result<(), Error> {
         let metadata = self.metadata_writer(deadline).await?;
-        gateway::replication::accept(&self.placement, &metadata, bucket, access_key, SenderKind::Replication).await.map_err(of_setting)
+        gateway::replication::accept(&self.control, &metadata, bucket, access_key, SenderKind::Replication).await.map_err(of_setting)
     }
 
     /// Undoes [`Operator::accept_replicas`], and returns whether the key was accepted. Its replicas stay.
     #[runtime::boxed]
     pub async fn revoke_replicas(&self, bucket: &str, access_key: &str, deadline: Instant) -> Result<bool, Error> {
         let metadata = self.metadata_writer(deadline).await?;
-        gateway::replication::withdraw(&self.placement, &metadata, bucket, access_key).await.map_err(of_setting)
+        gateway::replication::withdraw(&self.control, &metadata, bucket, access_key).await.map_err(of_setting)
     }
 
     /// Each bucket that accepts replicas, with each access key that may write them.
     #[runtime::boxed]
     pub async fn accepted_keys(&self, deadline: Instant) -> Result<Vec<(String, String)>, control::Error> {
         let mut accepted = Vec::new();
-        for (bucket, replication) in self.placement.replicated_buckets(deadline).await? {
+        for (bucket, replication) in self.control.replicated_buckets(deadline).await? {
             let senders = replication.senders.into_iter().filter(|sender| sender.kind == SenderKind::Replication);
             accepted.extend(senders.map(|sender| (bucket.name.clone(), sender.access_key)));
         }
@@ -64,10 +64,10 @@ impl Operator {
     #[runtime::boxed]
     pub async fn replication_links(&self, bucket: Option<&str>, deadline: Instant) -> Result<Vec<ReplicationLink>, control::Error> {
         if let Some(bucket) = bucket {
-            self.placement.bucket_now(bucket, deadline).await?;
+            self.control.bucket_now(bucket, deadline).await?;
         }
-        let mut links = ReplicationLink::fetch_all(&self.placement, deadline).await?;
-        links.extend(stranded::fetch_forgotten(&self.placement, &Walks::new(self.groups.clone()), &links, deadline).await?);
+        let mut links = ReplicationLink::fetch_all(&self.control, deadline).await?;
+        links.extend(stranded::fetch_forgotten(&self.control, &Walks::new(self.groups.clone()), &links, deadline).await?);
         links.retain(|link| bucket.is_none_or(|name| name == link.bucket.name));
         Ok(links)
     }
@@ -75,7 +75,7 @@ impl Operator {
     /// The progress of each link. A silent partition is no error: see [`LinkSummary::all_counted`].
     #[runtime::boxed]
     pub async fn link_summaries(&self, links: &[ReplicationLink], deadline: Instant) -> Result<Vec<LinkSummary>, control::Error> {
-        LinkSummary::fetch(&self.placement, &Walks::new(self.groups.clone()), links, deadline).await
+        LinkSummary::fetch(&self.control, &Walks::new(self.groups.clone()), links, deadline).await
     }
 
     /// Calls `found` for each version that could not be sent.
@@ -115,7 +115,7 @@ impl Operator {
                     }
                     Ok(())
                 };
-                self.placement.edit(deadline, forget).await?;
+                self.control.edit(deadline, forget).await?;
             }
         }
         let set = Walks::new(self.groups.clone()).set_link_paused(&link.partitions(), &link.remote, is_paused, deadline).await;
@@ -144,8 +144,8 @@ impl Operator {
         mut waiting: impl FnMut(&LinkSummary) + Send,
     ) -> Result<(), Error> {
         self.wait_for_queue(link, deadline, &mut waiting).await?;
-        let attempt = self.placement.bucket_now(&link.bucket.name, now() + STEP_WAIT).await?.attempt;
-        let review = LinkReview::of(&*self.placement.directory_now(now() + STEP_WAIT).await?, link, attempt);
+        let attempt = self.control.bucket_now(&link.bucket.name, now() + STEP_WAIT).await?.attempt;
+        let review = LinkReview::of(&*self.control.directory_now(now() + STEP_WAIT).await?, link, attempt);
         let summary = LinkSummary { backfilling: true, ..LinkSummary::of(link, &self.link_parts(link).await?, None) };
         if review.unsent_keys == Some(0) && !summary.paused_by_recovery {
             return Ok(());
@@ -178,7 +178,7 @@ impl Operator {
     /// counts them. [`Error::Incomplete`] if the search fails, or does not end by `deadline`.
     #[runtime::boxed]
     pub async fn search_link(&self, link: &ReplicationLink, deadline: Instant) -> Result<(), Error> {
-        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        let directory = self.control.directory_now(now() + STEP_WAIT).await?;
         if LinkReview::of(&directory, link, link.bucket.attempt).unsent_keys.is_some() {
             return Ok(());
         }
@@ -239,7 +239,7 @@ impl Operator {
     }
 
     async fn check_not_stranded(&self, link: &ReplicationLink) -> Result<(), Error> {
-        let problem = stranded::fetch_problem(&self.placement, &Walks::new(self.groups.clone()), link, now() + STEP_WAIT).await?;
+        let problem = stranded::fetch_problem(&self.control, &Walks::new(self.groups.clone()), link, now() + STEP_WAIT).await?;
         problem.map_or(Ok(()), |problem| Err(Error::Incomplete(format!("{link} {problem}"))))
     }
 

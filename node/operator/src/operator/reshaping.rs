@@ -112,12 +112,12 @@ impl Operator {
         deadline: Instant,
     ) -> Result<MapChange, Error> {
         loop {
-            let before = self.placement.seeded_map(deadline).await?;
+            let before = self.control.seeded_map(deadline).await?;
             let edit = &edit_of(&before)?;
             let (after, resizing) = planned(&before, edit)?;
             let after = Arc::new(after);
             if resizing.is_some() {
-                self.placement.require_level_of(feature::VOTER_RESIZING, deadline).await?;
+                self.control.require_level_of(feature::VOTER_RESIZING, deadline).await?;
                 self.check_no_outage(&after, deadline).await?;
             }
             check_names(&before, &after).map_err(refused)?;
@@ -135,8 +135,8 @@ impl Operator {
                 return Ok(MapChange { before, after, moving_bytes });
             }
             let outcome = match resizing {
-                Some(resizing) => self.placement.resize_map(before.head.version, resizing, edit.clone(), deadline).await,
-                None => self.placement.edit_map(Some(before.head.version), edit.clone(), deadline).await,
+                Some(resizing) => self.control.resize_map(before.head.version, resizing, edit.clone(), deadline).await,
+                None => self.control.edit_map(Some(before.head.version), edit.clone(), deadline).await,
             };
             match outcome {
                 Err(control::Error::StaleAttempt) => sleep(POLL_INTERVAL).await,
@@ -168,7 +168,7 @@ impl Operator {
 
     /// Groups shrink, and a drain takes waiting drives in, only while all drives that are to be in use work.
     async fn check_no_outage(&self, after: &LiveMap, deadline: Instant) -> Result<(), Error> {
-        let health = self.placement.health(deadline).await?;
+        let health = self.control.health(deadline).await?;
         let is_closed = |drive: &MapDrive| health.closed_drives.iter().any(|(closed, _)| *closed == drive.id);
         let is_away = |drive: &&MapDrive| drive.lost || is_closed(drive) || health.suspected_nodes.contains(&drive.node);
         let Some(drive) = after.drives.values().filter(|drive| drive.state == Membership::In).find(is_away) else { return Ok(()) };
@@ -182,7 +182,7 @@ impl Operator {
             if report::survey(&self.view.rpc, &[node], until.min(now() + SILENCE_MIN)).await.has_reached(node) {
                 break;
             }
-            if self.placement.silence(node, deadline).await? >= SILENCE_MIN {
+            if self.control.silence(node, deadline).await? >= SILENCE_MIN {
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;
@@ -225,7 +225,7 @@ impl Operator {
     pub(super) async fn visit_volumes(&self, drives: &[DriveId], mut visit: impl FnMut(&Volume), deadline: Instant) -> Result<(), Error> {
         for drive in drives {
             let mut after = VolumeId(0);
-            while let page @ [.., last] = &self.placement.volumes_on(*drive, after, deadline).await?[..] {
+            while let page @ [.., last] = &self.control.volumes_on(*drive, after, deadline).await?[..] {
                 page.iter().for_each(&mut visit);
                 after = last.id;
             }
@@ -235,7 +235,7 @@ impl Operator {
 
     pub(super) async fn counted_movement(&self, deadline: Instant) -> Result<Movement, Error> {
         while now() < deadline {
-            match self.placement.movement(deadline).await? {
+            match self.control.movement(deadline).await? {
                 movement if movement.counted => return Ok(movement),
                 _ => sleep(POLL_INTERVAL).await,
             }

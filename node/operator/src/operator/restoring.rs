@@ -92,7 +92,7 @@ impl Operator {
     /// The nodes that came back with replicas from before a restore, unless an operator has confirmed that.
     #[runtime::boxed]
     pub async fn missed_restores(&self, deadline: Instant) -> Result<Vec<MissedRestore>, control::Error> {
-        Ok(MissedRestore::unconfirmed(&*self.placement.directory_now(deadline).await?))
+        Ok(MissedRestore::unconfirmed(&*self.control.directory_now(deadline).await?))
     }
 
     /// Accepts the loss of what the former replicas of `missed` have acknowledged. Safe to repeat.
@@ -102,7 +102,7 @@ impl Operator {
             missed.iter().for_each(|missed| missed.confirm(directory, edit));
             Ok(())
         };
-        self.placement.edit(deadline, confirm).await
+        self.control.edit(deadline, confirm).await
     }
 
     /// Has one node search all partitions for unreadable objects now, so that the status names them. False if no node agrees by `deadline`.

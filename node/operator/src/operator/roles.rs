@@ -28,14 +28,14 @@ impl Operator {
         deadline: Instant,
     ) -> Result<String, control::Error> {
         let role = Role { trust, policies, duration_s_max, mark: SessionMark::default() };
-        self.placement.put_role(account, name, &role, deadline).await?;
+        self.control.put_role(account, name, &role, deadline).await?;
         Ok(Resource::Role(account, name).to_string())
     }
 
     /// The role of this name, with its trust policy [as a reader gets it](Directory::shown_policy), or [`Error::NotFound`].
     #[runtime::boxed]
     pub async fn role(&self, account: AccountId, name: &str, deadline: Instant) -> Result<Arc<Role>, Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         let shown = |role: &Role| Role { trust: directory.shown_policy(&role.trust, directory.trust_bound(account, name)), ..role.clone() };
         let role = directory.get::<Role>(&Role::row_name(account, name)).map(|role| Arc::new(shown(&role)));
         role.ok_or_else(|| Error::NotFound(format!("account {account} has no role {name:?}: see `keepstone role list`")))
@@ -44,19 +44,19 @@ impl Operator {
     /// The roles of all accounts.
     #[runtime::boxed]
     pub async fn roles(&self, deadline: Instant) -> Result<Vec<ListedRole>, control::Error> {
-        Ok(ListedRole::all(&*self.placement.directory_now(deadline).await?))
+        Ok(ListedRole::all(&*self.control.directory_now(deadline).await?))
     }
 
     /// Ends the present sessions of a role; new ones can begin. Refused if there is no such role.
     #[runtime::boxed]
     pub async fn end_role_sessions(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), control::Error> {
-        self.placement.end_role_sessions(account, name, deadline).await
+        self.control.end_role_sessions(account, name, deadline).await
     }
 
     /// Removes a role, which ends its sessions for good. Refused if there is no such role.
     #[runtime::boxed]
     pub async fn remove_role(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), control::Error> {
-        self.placement.remove_role(account, name, deadline).await
+        self.control.remove_role(account, name, deadline).await
     }
 }
 

@@ -89,11 +89,11 @@ impl Operator {
         unconfirmed: &RecoveryNumbers,
         found: &mut SetAsideObjects,
     ) -> Result<Vec<(GroupId, ReplicaPlace)>, Error> {
-        let directory = self.placement.directory_now(now() + WAIT).await?;
+        let directory = self.control.directory_now(now() + WAIT).await?;
         let missed = MissedRestore::unconfirmed(&directory);
         let diverged = DivergedReplica::unconfirmed(&directory).into_iter().filter(|one| one.group != ROOT && !one.is_copy());
         let mut replicas = Vec::from_iter(diverged.map(|one| (one.group, one.place)));
-        let map = self.placement.live_map_now(now() + WAIT).await?;
+        let map = self.control.live_map_now(now() + WAIT).await?;
         let drives = map.drives.values().filter(|drive| drive.state != Membership::Removed && !unconfirmed.is_empty());
         let nodes = BTreeSet::from_iter(drives.map(|drive| drive.node).chain(missed.iter().map(MissedRestore::node)));
         let ask = |node| async move { (node, fetch_replicas(&self.view.rpc, node, now() + WAIT).await) };

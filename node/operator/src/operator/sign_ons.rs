@@ -62,8 +62,8 @@ impl Operator {
         settings.check(name).map_err(Error::Invalid)?;
         let SignOnSettings { issuer, client_id, client_secret, consoles, scopes, operators, session_names } = settings;
         let level = if session_names == Some(SessionNames::Sub) { feature::SESSION_NAMES_FROM_SUB } else { feature::CONSOLE_LOGINS };
-        self.placement.require_level_of(level, deadline).await?;
-        let provider = self.placement.directory_now(deadline).await?.get::<Provider>(&Provider::row_name(account, &issuer));
+        self.control.require_level_of(level, deadline).await?;
+        let provider = self.control.directory_now(deadline).await?.get::<Provider>(&Provider::row_name(account, &issuer));
         let Some(provider) = provider.filter(|provider| provider.issuer == issuer && provider.audiences.contains(&client_id)) else {
             let first = format!("keepstone oidc put {issuer} --account {account} --audience {client_id}");
             return Err(Error::Invalid(format!("the account has no such provider with this client as an audience: first run `{first}`")));
@@ -82,13 +82,13 @@ impl Operator {
             edit.put_unless_default(directory, name, &session_names);
             Ok(ListedSignOn { session_names, ..ListedSignOn::of(name, &sign_on, directory) })
         };
-        Ok(self.placement.edit(deadline, put).await?)
+        Ok(self.control.edit(deadline, put).await?)
     }
 
     /// All sign-ons, by name.
     #[runtime::boxed]
     pub async fn sign_ons(&self, deadline: Instant) -> Result<Vec<ListedSignOn>, control::Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         Ok(directory.all::<SignOn>().iter().map(|(name, sign_on)| ListedSignOn::of(name, sign_on, &directory)).collect())
     }
 
@@ -102,7 +102,7 @@ impl Operator {
             edit.put_unless_default(directory, name, &SessionNames::default());
             Ok(())
         };
-        self.placement.edit(deadline, remove).await
+        self.control.edit(deadline, remove).await
     }
 }
 

@@ -43,7 +43,7 @@ impl Operator {
             edit.put(&row, &target);
             Ok(())
         };
-        self.placement.edit(deadline, put).await?;
+        self.control.edit(deadline, put).await?;
         Ok(Target::arn("sqs", &region, &row))
     }
 
@@ -51,7 +51,7 @@ impl Operator {
     #[runtime::boxed]
     pub async fn targets(&self, deadline: Instant) -> Result<Vec<ListedTarget>, control::Error> {
         let region = self.founding(deadline).await?.region;
-        let rows = self.placement.directory_now(deadline).await?.all::<Target>();
+        let rows = self.control.directory_now(deadline).await?.all::<Target>();
         Ok(rows.iter().map(|(row, target)| ListedTarget { arn: Target::arn("sqs", &region, row), host: target.host.clone() }).collect())
     }
 
@@ -66,6 +66,6 @@ impl Operator {
             edit.remove::<Target>(&row);
             Ok(())
         };
-        self.placement.edit(deadline, remove).await
+        self.control.edit(deadline, remove).await
     }
 }

@@ -33,7 +33,7 @@ impl Operator {
     #[runtime::boxed]
     pub async fn detailed_usage(&self, scope: &UsageScope, deadline: Instant) -> Result<UsageReport<DetailedUsage>, Error> {
         self.learn_groups(deadline).await?;
-        UsageReport::fetch(&self.placement, &metadata::Walks::new(self.groups.clone()), scope, deadline).await.map_err(of_lookup)
+        UsageReport::fetch(&self.control, &metadata::Walks::new(self.groups.clone()), scope, deadline).await.map_err(of_lookup)
     }
 
     /// Replaces a quota; the default removes it. Fails as [`Operator::change_quota`] does.
@@ -48,10 +48,10 @@ impl Operator {
             QuotaTarget::Account(account) => return self.change_row(*account, |quota| Ok(change(quota)), deadline).await,
             QuotaTarget::Bucket(name) => name,
         };
-        self.placement.require_level_of(feature::QUOTAS, deadline).await?;
+        self.control.require_level_of(feature::QUOTAS, deadline).await?;
         // Rows first: the bucket of each one is then listed, unless it was deleted.
-        let mut stale = self.placement.directory_now(deadline).await?.all::<Quota>();
-        let buckets = self.placement.all_buckets(deadline).await?;
+        let mut stale = self.control.directory_now(deadline).await?.all::<Quota>();
+        let buckets = self.control.all_buckets(deadline).await?;
         let id = buckets.iter().find(|bucket| bucket.name == *name).ok_or_else(|| of_lookup(control::Error::NoSuchBucket))?.id;
         let present: BTreeSet<BucketId> = buckets.iter().map(|bucket| bucket.id).collect();
         stale.retain(|(row, _)| Quota::bucket_of(row).is_some_and(|bucket| !present.contains(&bucket)));
@@ -64,7 +64,7 @@ impl Operator {
             edit.put_unless_default(directory, &Quota::row_name(id), &quota);
             Ok(quota)
         };
-        self.placement.edit(deadline, |directory, edit| Ok(put(directory, edit))).await?
+        self.control.edit(deadline, |directory, edit| Ok(put(directory, edit))).await?
     }
 
     /// Replaces an account's rate limit; the default removes it. Fails as [`Operator::change_limit`] does.
@@ -86,14 +86,14 @@ impl Operator {
     where
         R: Row + Copy + Default + PartialEq,
     {
-        self.placement.require_level_of(feature::QUOTAS, deadline).await?;
+        self.control.require_level_of(feature::QUOTAS, deadline).await?;
         let put = |directory: &Directory, edit: &mut Edit| {
             directory.account(account).ok_or_else(|| Error::NotFound(format!("there is no account {account}")))?;
             let row = change(directory.get::<R>(&account.to_string()).map(|row| *row).unwrap_or_default())?;
             edit.put_unless_default(directory, &account.to_string(), &row);
             Ok(row)
         };
-        self.placement.edit(deadline, |directory, edit| Ok(put(directory, edit))).await?
+        self.control.edit(deadline, |directory, edit| Ok(put(directory, edit))).await?
     }
 }
 

@@ -20,7 +20,7 @@ impl Operator {
         if !access::is_valid_name(name) {
             return Err(Error::Invalid("a token's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
         }
-        self.placement.require_level_of(feature::STORED_TOKENS, deadline).await?;
+        self.control.require_level_of(feature::STORED_TOKENS, deadline).await?;
         let mut random = [0; 32];
         runtime::entropy::fill(&mut random);
         let (secret, created_ms) = (format!("{}{}", AdminToken::PREFIX, hex::encode(random)), wall_ms());
@@ -33,14 +33,14 @@ impl Operator {
             edit.put(&row, &token);
             Ok(())
         };
-        self.placement.edit(deadline, put).await?;
+        self.control.edit(deadline, put).await?;
         Ok(secret)
     }
 
     /// All tokens by name, expired ones too.
     #[runtime::boxed]
     pub async fn tokens(&self, deadline: Instant) -> Result<Vec<AdminToken>, control::Error> {
-        let rows = self.placement.directory_now(deadline).await?.all::<AdminToken>();
+        let rows = self.control.directory_now(deadline).await?.all::<AdminToken>();
         let mut tokens: Vec<AdminToken> = rows.iter().map(|(_, token)| AdminToken::clone(token)).collect();
         tokens.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(tokens)
@@ -54,7 +54,7 @@ impl Operator {
             edit.remove::<AdminToken>(&row_of(directory, name).ok_or_else(missing)?);
             Ok(())
         };
-        self.placement.edit(deadline, remove).await
+        self.control.edit(deadline, remove).await
     }
 }
 

@@ -26,14 +26,14 @@ impl Operator {
     /// The Transit engine, if one is set.
     #[runtime::boxed]
     pub async fn transit_engine(&self, deadline: Instant) -> Result<Option<TransitEngine>, Error> {
-        Ok(self.placement.directory_now(deadline).await?.transit_engine().as_deref().cloned())
+        Ok(self.control.directory_now(deadline).await?.transit_engine().as_deref().cloned())
     }
 
     /// Tells all nodes where the engine is. Refused if the token cannot be read here, or if `engine` unwraps none of the keys that need it.
     #[runtime::boxed]
     pub async fn set_transit_engine(&self, engine: &TransitEngine, deadline: Instant) -> Result<(), Error> {
         transit::check_engine(engine).await.map_err(refused)?;
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         directory.check_fingerprint(self.store_key().fingerprint())?;
         // One key proves that it is the same engine. Another may have been revoked on purpose.
         let mut proof = Ok(());
@@ -44,14 +44,14 @@ impl Operator {
             }
         }
         proof.map_err(|error| Error::Refused(format!("nothing was changed, because these settings unwrap no key of the ring: {error}")))?;
-        self.placement.set_transit_engine(engine, deadline).await
+        self.control.set_transit_engine(engine, deadline).await
     }
 
     /// Forgets the engine. Refused while it wraps a key or an object of one, or a move is unfinished.
     /// It walks all partitions once for each key, so `deadline` bounds only its first step.
     #[runtime::boxed]
     pub async fn remove_transit_engine(&self, deadline: Instant) -> Result<(), Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         let is_known_in_use = !directory.transit_generations().is_empty() || !directory.moving_keys().is_empty();
         if directory.transit_engine().is_some()
             && !is_known_in_use
@@ -61,7 +61,7 @@ impl Operator {
                 "objects of key {name} still need the Transit engine: run `keepstone encryption-key move {name} --to-store-secret` first"
             )));
         }
-        self.placement.remove_transit_engine(now() + STEP_WAIT).await
+        self.control.remove_transit_engine(now() + STEP_WAIT).await
     }
 
     /// What to show before permissions are confirmed, since the root group may have forgotten a move to the engine.
@@ -80,7 +80,7 @@ impl Operator {
     /// Partitions are asked by a key's name, so a key that the ring lacks is found only if it is the default one.
     #[runtime::boxed]
     async fn find_forgotten_move(&self) -> Result<Option<String>, Error> {
-        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        let directory = self.control.directory_now(now() + STEP_WAIT).await?;
         let mut masters = Vec::from_iter(directory.all::<RingKey>().into_iter().map(|(_, key)| key.current.clone()));
         if directory.get::<RingKey>(DEFAULT_KEY).is_none() {
             // No object has this generation, so the partitions list all that have its name.
@@ -112,7 +112,7 @@ impl Operator {
     /// Then goes on as [`retire_key`](Self::retire_key). Safe to interrupt and to repeat.
     #[runtime::boxed]
     pub async fn move_key(&self, name: &str, transit_key: Option<&str>) -> Result<u64, super::Error> {
-        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        let directory = self.control.directory_now(now() + STEP_WAIT).await?;
         let key = directory.get::<RingKey>(name);
         if key.is_none() && name != DEFAULT_KEY {
             return Err(super::Error::NotFound(format!("there is no key {name:?}: see `keepstone encryption-key list`")));
@@ -124,7 +124,7 @@ impl Operator {
             {
                 return Err(super::Error::Invalid(format!("key {name} was not moved, because node {node} could not use it: {why}")));
             }
-            self.placement.begin_key_move(&next, self.store_key().fingerprint(), now() + STEP_WAIT).await?;
+            self.control.begin_key_move(&next, self.store_key().fingerprint(), now() + STEP_WAIT).await?;
         }
         self.retire_to_current(name, transit_key.is_none()).await
     }
@@ -148,7 +148,7 @@ impl Operator {
     }
 
     async fn ask_members(&self, question: &KeyQuestion) -> Result<KeyObjections, Error> {
-        let map = self.placement.live_map_now(now() + STEP_WAIT).await?;
+        let map = self.control.live_map_now(now() + STEP_WAIT).await?;
         let nodes = Vec::from_iter(map.members().map(|node| node.id));
         Ok(ask(&self.view.rpc, &nodes, question).await)
     }

@@ -19,7 +19,7 @@ const FORGOTTEN_AT_ONCE: usize = 1000;
 
 /// The undecryptable versions and uploads that one walk has met.
 pub(super) struct UndecryptableTally<'a> {
-    placement: &'a control::Client,
+    control: &'a control::Client,
     /// As it was when the walk began.
     directory: &'a Directory,
     current: &'a MasterKey,
@@ -29,8 +29,8 @@ pub(super) struct UndecryptableTally<'a> {
 }
 
 impl<'a> UndecryptableTally<'a> {
-    pub fn new(placement: &'a control::Client, directory: &'a Directory, current: &'a MasterKey) -> UndecryptableTally<'a> {
-        UndecryptableTally { placement, directory, current, has_unacknowledged: false, acknowledged: BTreeSet::new() }
+    pub fn new(control: &'a control::Client, directory: &'a Directory, current: &'a MasterKey) -> UndecryptableTally<'a> {
+        UndecryptableTally { control, directory, current, has_unacknowledged: false, acknowledged: BTreeSet::new() }
     }
 
     /// The version or upload in `row` cannot be decrypted. Returns whether that is acknowledged.
@@ -72,7 +72,7 @@ impl<'a> UndecryptableTally<'a> {
                 batch.iter().for_each(|(name, _)| edit.remove::<AcknowledgedLoss>(name));
                 Ok(())
             };
-            self.placement.edit(now() + EDIT_WAIT, forget).await?;
+            self.control.edit(now() + EDIT_WAIT, forget).await?;
         }
         if self.has_unacknowledged {
             return Ok(());
@@ -91,6 +91,6 @@ impl<'a> UndecryptableTally<'a> {
             }
             Ok(())
         };
-        self.placement.edit(now() + EDIT_WAIT, store).await
+        self.control.edit(now() + EDIT_WAIT, store).await
     }
 }

@@ -21,7 +21,7 @@ impl Operator {
     /// The users of all accounts, by account number and name.
     #[runtime::boxed]
     pub async fn users(&self, deadline: Instant) -> Result<Vec<ListedUser>, Error> {
-        let directory = self.placement.directory_now(deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
         let mut keys = directory.keys_of_users();
         let listed = directory.all::<User>().into_iter().filter_map(|(row, user)| {
             let (account, name) = row.split_once('/')?;
@@ -35,12 +35,12 @@ impl Operator {
     /// Creates a user without a key, and returns whether it is new. Refused if it exists with other policies, or if a policy is unknown.
     #[runtime::boxed]
     pub async fn create_user(&self, account: AccountId, name: &str, policies: &[String], deadline: Instant) -> Result<bool, Error> {
-        self.placement.create_user(account, name, policies, deadline).await
+        self.control.create_user(account, name, policies, deadline).await
     }
 
     /// Removes a user. A later user of its name inherits nothing. Refused if there is no such user, or while it has a key.
     #[runtime::boxed]
     pub async fn remove_user(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), Error> {
-        self.placement.remove_user(account, name, deadline).await
+        self.control.remove_user(account, name, deadline).await
     }
 }

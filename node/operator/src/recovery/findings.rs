@@ -162,7 +162,7 @@ impl Recovery<'_> {
             }
         }
         if found.groups.is_none() {
-            map = self.operator.placement().live_map_now(now() + ANSWER_WAIT).await.ok().map(|map| LiveMap::clone(&map));
+            map = self.operator.control().live_map_now(now() + ANSWER_WAIT).await.ok().map(|map| LiveMap::clone(&map));
         }
         if let Some(map) = map {
             self.find_drives(&mut found, &map, &overview).await;
@@ -270,7 +270,7 @@ impl Recovery<'_> {
 
     /// Giving drives up helps if others can take their place, or if a confirmation waits for them.
     async fn expendable(&self, found: &Findings) -> Vec<DriveId> {
-        let Ok(health) = self.operator.placement().health(now() + ANSWER_WAIT).await else { return Vec::new() };
+        let Ok(health) = self.operator.control().health(now() + ANSWER_WAIT).await else { return Vec::new() };
         // This machine alone may be cut off from a node.
         let is_missed = |away: &&AwayDrive| !away.drive.lost && (away.why.is_some() || health.suspected_nodes.contains(&away.drive.node));
         let drives: Vec<DriveId> = found.away.iter().filter(is_missed).map(|away| away.drive.id).collect();

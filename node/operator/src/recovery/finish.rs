@@ -53,7 +53,7 @@ impl Recovery<'_> {
         if let Some(source) = self.operator.unfinished_takeover(now() + ANSWER_WAIT).await? {
             return Err(format!("the takeover of {source} is not complete: repeat `keepstone backup take-over`").into());
         }
-        let recovered = self.operator.placement().groups(now() + ANSWER_WAIT).await?.first().map(|root| root.era);
+        let recovered = self.operator.control().groups(now() + ANSWER_WAIT).await?.first().map(|root| root.era);
         plan.causes.push("the permissions may be outdated, so only the access keys in the nodes' own files work".to_owned());
         let (content, public) = self.hash_permissions().await?;
         plan.causes
@@ -79,7 +79,7 @@ impl Recovery<'_> {
     async fn hash_permissions(&self) -> Result<(Vec<u8>, Vec<String>), Failure> {
         let (operator, mut hash, mut public) = (self.operator, Sha256::new(), Vec::new());
         // Accounts, users, roles, policies, logins and tokens are all in the directory.
-        hash.update(operator.placement().standing(now() + ANSWER_WAIT).await?.edited.to_be_bytes());
+        hash.update(operator.control().standing(now() + ANSWER_WAIT).await?.edited.to_be_bytes());
         let identities = operator.identities(now() + ANSWER_WAIT).await?.0;
         hash.update(protocol::wire::encode(&identities));
         let read =
@@ -98,7 +98,7 @@ impl Recovery<'_> {
         // Before the review, so that it counts the orphan blobs of these nodes.
         let (missed, diverged) =
             (operator.missed_restores(now() + ANSWER_WAIT).await?, operator.diverged_replicas(now() + ANSWER_WAIT).await?);
-        let earlier = operator.placement().confirmed_recoveries(now() + ANSWER_WAIT).await?;
+        let earlier = operator.control().confirmed_recoveries(now() + ANSWER_WAIT).await?;
         let reviewed = operator.inventory(now() + ANSWER_WAIT).await?.review_losses().await.map_err(|error| error.to_string())?;
         let review = &reviewed.counts;
         if reviewed.adopted > 0 {
@@ -123,7 +123,7 @@ impl Recovery<'_> {
         offer_back(&set_aside, plan);
         let save = "See what is lost, and save the data that has no name any more. Set lost object ACLs, locks and lifecycle rules again.";
         plan.advise(StepKind::Review, save, &["lost-objects list", "lost-objects salvage DIR"]);
-        if !diverged.is_empty() && operator.placement().level() < control::feature::SHORT_ROWS {
+        if !diverged.is_empty() && operator.control().level() < control::feature::SHORT_ROWS {
             let text = "See which objects lack shards because their deletion was undone. Upload them again, or delete them.";
             plan.advise(StepKind::Review, text, &["metadata-group confirm"]);
         }

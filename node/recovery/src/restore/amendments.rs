@@ -107,7 +107,7 @@ impl RestoreRun<'_> {
     /// The root group runs by now.
     pub(super) async fn amend_partitions(&mut self, plans: &[GroupPlan], catalogs: &Catalogs) -> Result<(), String> {
         self.plans.retain(|plan| plan.group() != ROOT);
-        let (named, placement, leases) = (self.fetch_buckets().await?, &self.view.placement, self.leases);
+        let (named, control, leases) = (self.fetch_buckets().await?, &self.view.control, self.leases);
         let is_removed = |id: &BucketId| catalogs.get(id).is_some_and(|entries| entries.values().any(CatalogEntry::is_removed));
         let table = &self.survey.table;
         let ranges: Vec<_> =
@@ -119,15 +119,15 @@ impl RestoreRun<'_> {
             if own.is_empty() || bucket.state == control::BucketState::Creating || is_removed(&bucket.id) {
                 continue;
             }
-            let view = placement.bucket_view_now(&bucket.name, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
-            let lifecycle = placement.bucket_lifecycle(&bucket.name, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+            let view = control.bucket_view_now(&bucket.name, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+            let lifecycle = control.bucket_lifecycle(&bucket.name, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
             for (plan, lineage, _) in own {
                 let commands = gateway::restoring_commands(&view, &lifecycle, *lineage).map_err(|error| error.to_string())?;
                 leases.ask::<()>(plan.node(), &Step::AmendPartition(plan.group(), PartitionAmendment::Settings(commands))).await?;
             }
         }
         let of_root = metadata::Walks::new(self.view.groups.clone()).recoveries(&[]);
-        let is_root_trusted = placement.are_confirmed(of_root, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+        let is_root_trusted = control.are_confirmed(of_root, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
         for plan in plans {
             let (group, mut deleted) = (plan.group(), Vec::new());
             for (id, entries) in catalogs {

@@ -156,7 +156,7 @@ impl RestoreRun<'_> {
         if plans.is_empty() {
             // Until a drive that hangs is noticed, its groups answer reads.
             self.view
-                .placement
+                .control
                 .open_writer(now() + ANSWER_WAIT)
                 .await
                 .map_err(|error| format!("the root group takes no write ({error}); a drive may hang"))?;
@@ -183,8 +183,8 @@ impl RestoreRun<'_> {
 
     /// Waits a while until the node has [confirmed](node_health::mirror) `failovers`. The status shows it if that takes longer.
     async fn until_confirmed(&mut self, failovers: Failovers) {
-        let (placement, end) = (&self.view.placement, now() + ANSWER_WAIT);
-        while now() < end && !placement.confirmed_recoveries(end).await.is_ok_and(|done| due_confirmations(&failovers, &done).is_empty()) {
+        let (control, end) = (&self.view.control, now() + ANSWER_WAIT);
+        while now() < end && !control.confirmed_recoveries(end).await.is_ok_and(|done| due_confirmations(&failovers, &done).is_empty()) {
             sleep(PROBE_WAIT / 10).await;
         }
     }

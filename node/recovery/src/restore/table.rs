@@ -135,9 +135,9 @@ impl RestoreRun<'_> {
         if table.is_empty() {
             return Ok(());
         }
-        let placement = &self.view.placement;
-        placement.offer_partition_table(&table, now() + ANSWER_WAIT).await.map_err(|error| of(ROOT, error))?;
-        let stored = placement.partition_table_now(now() + ANSWER_WAIT).await.map_err(|error| of(ROOT, error))?;
+        let control = &self.view.control;
+        control.offer_partition_table(&table, now() + ANSWER_WAIT).await.map_err(|error| of(ROOT, error))?;
+        let stored = control.partition_table_now(now() + ANSWER_WAIT).await.map_err(|error| of(ROOT, error))?;
         self.spread(PartitionTable::clone(&stored)).await?;
         self.learn_unless_replanned(&stored)
     }

@@ -25,7 +25,7 @@ const MEDIAN_AGE_MAX: Duration = Duration::from_secs(300);
 
 pub(super) struct SplitStarter {
     walks: Walks,
-    placement: control::Client,
+    control: control::Client,
     partition: GroupId,
     median: Option<(Median, Instant)>,
     /// The median is that of the load, and not of the bytes.
@@ -41,8 +41,8 @@ struct FoundObstacle {
 }
 
 impl SplitStarter {
-    pub fn new(walks: Walks, placement: control::Client, partition: GroupId) -> SplitStarter {
-        SplitStarter { walks, placement, partition, median: None, is_for_load: false, obstacle: None }
+    pub fn new(walks: Walks, control: control::Client, partition: GroupId) -> SplitStarter {
+        SplitStarter { walks, control, partition, median: None, is_for_load: false, obstacle: None }
     }
 
     /// Whether the root group now has an open split of the partition.
@@ -73,7 +73,7 @@ impl SplitStarter {
                 return Ok(false);
             }
         };
-        match self.placement.begin_split(partition, facts.recovery_number, low, now() + WAIT).await {
+        match self.control.begin_split(partition, facts.recovery_number, low, now() + WAIT).await {
             Ok(row) => tracing::info!(%partition, child = %row.child, "a partition begins to split"),
             Err(control::Error::Refused(why)) => {
                 probe!("split-put-off-by-the-root");

@@ -38,7 +38,7 @@ const PRUNE_REST: u32 = 4;
 pub(super) struct LeaderTools {
     pub host: Arc<consensus::Host>,
     pub groups: consensus::Client,
-    pub placement: control::Client,
+    pub control: control::Client,
     pub desk: SplitDesk,
     pub follower: Arc<TableFollower>,
     pub figures: Arc<SplitFigures>,
@@ -68,7 +68,7 @@ enum NextRound {
 impl PartitionLeader {
     pub fn new(tools: Arc<LeaderTools>, partition: GroupId, term: u64) -> PartitionLeader {
         let walks = Walks::new(tools.groups.clone());
-        let starter = SplitStarter::new(walks.clone(), tools.placement.clone(), partition);
+        let starter = SplitStarter::new(walks.clone(), tools.control.clone(), partition);
         PartitionLeader { tools, walks, partition, term, starter, learners: None, frozen: None, activated: None }
     }
 
@@ -140,9 +140,9 @@ impl PartitionLeader {
             }
             SplitStep::ClaimRange(ownership) => {
                 // Below this level nothing has split, and the root group takes no claim.
-                if self.tools.placement.standing(now() + REPLY_TIMEOUT).await?.level >= feature::PARTITION_SPLITS {
+                if self.tools.control.standing(now() + REPLY_TIMEOUT).await?.level >= feature::PARTITION_SPLITS {
                     let high = ownership.range.high.as_ref().map(border);
-                    self.tools.placement.claim_range(partition, facts.recovery_number, high, now() + REPLY_TIMEOUT).await?;
+                    self.tools.control.claim_range(partition, facts.recovery_number, high, now() + REPLY_TIMEOUT).await?;
                 }
                 self.set_range(facts.recovery_number, ownership).await?;
             }
@@ -225,7 +225,7 @@ impl PartitionLeader {
         }
         waypoint("split-learners-ready").await;
         tools
-            .placement
+            .control
             .advance_split(row.child, SplitEvidence::LearnersReady { recovery_number: facts.recovery_number }, now() + REPLY_TIMEOUT)
             .await?;
         waypoint("split-forking").await;
@@ -343,7 +343,7 @@ impl PartitionLeader {
     }
 
     async fn record(&self, child: GroupId, evidence: SplitEvidence) -> Result<(), RoundFailure> {
-        let state = self.tools.placement.advance_split(child, evidence, now() + REPLY_TIMEOUT).await?;
+        let state = self.tools.control.advance_split(child, evidence, now() + REPLY_TIMEOUT).await?;
         if matches!(evidence, SplitEvidence::ParentRecovered { .. } | SplitEvidence::ChildBarred { .. }) {
             probe!("split-ended-after-a-recovery");
             tracing::warn!(partition = %self.partition, %child, %state, "ended a split that a recovery had interrupted");

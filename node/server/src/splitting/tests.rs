@@ -58,7 +58,7 @@ impl StateMachine for RecoverablePartition {
 struct OnlyNode {
     rpc: Rpc,
     host: Arc<Host>,
-    placement: control::Client,
+    control: control::Client,
     walks: Walks,
     drive: DriveId,
     service: Service,
@@ -106,24 +106,24 @@ impl OnlyNode {
         assert!(failed.is_empty(), "{failed:?}");
         let host = Arc::new(host);
         let service = Service::start(rpc.clone(), host.clone(), bootstrap, changes, Duration::from_secs(600));
-        let (placement, walks) = (control::Client::new(rpc.clone(), host.client()), Walks::new(host.client()));
-        let heartbeats = placement.heartbeat(move || {
+        let (control, walks) = (control::Client::new(rpc.clone(), host.client()), Walks::new(host.client()));
+        let heartbeats = control.heartbeat(move || {
             let drives = vec![DriveHealth { drive, closed: None, without_replicas: false, free_bytes: 1 << 40, total_bytes: 1 << 41 }];
             Heartbeat { node: NODE, incarnation: 1, drives, clock_ms: wall_ms(), to_be_replaced: Vec::new(), refounded: Vec::new() }
         });
-        until("the level rises", async || placement.require_level_of(control::level::LEVEL_8, soon()).await.is_ok()).await;
-        placement.seeded_map(soon()).await.unwrap();
+        until("the level rises", async || control.require_level_of(control::level::LEVEL_8, soon()).await.is_ok()).await;
+        control.seeded_map(soon()).await.unwrap();
         until("it leads the partition", async || host.leads(PARENT).is_some()).await;
-        OnlyNode { rpc, host, placement, walks, drive, service, _tasks: [listening, heartbeats], _folder: folder }
+        OnlyNode { rpc, host, control, walks, drive, service, _tasks: [listening, heartbeats], _folder: folder }
     }
 
     /// The job of a node whose drives have noted no split.
     fn splitter(&self) -> Splitter {
         let drive_table = DriveTable::new(Vec::new(), &[], &[], &[]);
-        let follower = TableFollower::new(self.placement.clone(), &self.host, drive_table, &PartitionTable::default());
+        let follower = TableFollower::new(self.control.clone(), &self.host, drive_table, &PartitionTable::default());
         Splitter::new(
             self.host.clone(),
-            self.placement.clone(),
+            self.control.clone(),
             self.service.split_desk(),
             Arc::new(follower),
             Arc::default(),
@@ -141,7 +141,7 @@ impl OnlyNode {
         let mut row =
             ChildRow::new(CHILD, PARENT, PARENT, border(&middle()), vec![ReplicaPlace { replica, node: NODE, drive: self.drive }], 0);
         row.state = state;
-        self.placement.offer_partition_table(&PartitionTable::from_iter([row.clone()]), soon()).await.unwrap();
+        self.control.offer_partition_table(&PartitionTable::from_iter([row.clone()]), soon()).await.unwrap();
         row
     }
 
@@ -187,7 +187,7 @@ fn old_copies_of_a_frozen_parent_do_not_abandon_its_active_child() {
         let hash = node.fork().await;
         node.walks.activate(CHILD, hash, soon()).await.unwrap();
         let _leader = spawn(PartitionLeader::new(node.splitter().tools, PARENT, node.host.leads(PARENT).unwrap()).run());
-        let state = async || node.placement.partition_table_now(soon()).await.unwrap().row(CHILD).unwrap().state;
+        let state = async || node.control.partition_table_now(soon()).await.unwrap().row(CHILD).unwrap().state;
         until("the split ends", async || !state().await.is_open()).await;
         assert_eq!(state().await, ChildState::Active);
     });
@@ -218,7 +218,7 @@ fn a_forgotten_child_cannot_take_the_keys_that_its_recovered_parent_serves() {
         let _job = node.run(&node.splitter());
         until("it serves", async || !node.state().await.awaits_range).await;
         node.tell_root(ChildState::Active).await;
-        let table = node.placement.partition_table_now(soon()).await.unwrap();
+        let table = node.control.partition_table_now(soon()).await.unwrap();
         assert_eq!(table.row(CHILD).map(|row| row.state), Some(ChildState::Abandoned));
     });
 }
@@ -236,7 +236,7 @@ fn a_backup_finds_a_child_by_the_range_in_its_parents_file() {
 
         let (folder, keys) = (tempfile::tempdir().unwrap(), SecretKeys::new(&secret(), CLUSTER));
         let store = Store::folder(runtime::disk::open_folder(folder.path()).unwrap());
-        let client = BackupClient { rpc: node.rpc.clone(), placement: node.placement.clone(), groups, keys };
+        let client = BackupClient { rpc: node.rpc.clone(), control: node.control.clone(), groups, keys };
         let request = BackupRequest { hold: Duration::from_secs(3600), keep: None };
         let taken = client.take(&store, request, false, &|_: &GroupFile| {}).await.unwrap();
         assert_eq!(taken.manifest.groups.iter().map(|file| file.group).collect::<Vec<_>>(), [PARENT, CHILD, ROOT]);

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REPEAT_EVERY: Duration = Duration::from_secs(600);
 
 pub(crate) struct FingerprintCheck {
-    pub placement: control::Client,
+    pub control: control::Client,
     pub reporter: Arc<Reporter>,
     /// Of this node's store secret.
     pub held: Fingerprint,
@@ -32,7 +32,7 @@ impl FingerprintCheck {
     pub async fn before(self, serve: impl Future<Output = ()>) {
         let mut logged = None;
         loop {
-            match self.placement.directory_now(time::now() + TRY).await {
+            match self.control.directory_now(time::now() + TRY).await {
                 Ok(directory) if self.compare(&directory, "S3 is not served", &mut logged) => break,
                 Ok(_) => time::sleep(POLL_INTERVAL).await,
                 Err(error) => {
@@ -51,10 +51,10 @@ impl FingerprintCheck {
     async fn follow(&self) {
         let mut logged = None;
         loop {
-            if let Some(directory) = self.placement.last_directory() {
+            if let Some(directory) = self.control.last_directory() {
                 self.compare(&directory, "encrypted objects and access keys are not served", &mut logged);
                 if directory.fingerprint().is_none()
-                    && self.placement.level() >= 2
+                    && self.control.level() >= 2
                     && let Err(error) = self.record().await
                 {
                     tracing::debug!(%error, "the store secret's fingerprint is not recorded yet");
@@ -66,8 +66,8 @@ impl FingerprintCheck {
 
     /// Existing identities may derive from another secret than this node's. Then the first key of the ring records the fingerprint.
     async fn record(&self) -> Result<(), Error> {
-        if self.is_shared || self.placement.identities(time::now() + TRY).await?.is_empty() {
-            self.placement.record_fingerprint(self.held, time::now() + TRY).await?;
+        if self.is_shared || self.control.identities(time::now() + TRY).await?.is_empty() {
+            self.control.record_fingerprint(self.held, time::now() + TRY).await?;
         }
         Ok(())
     }

@@ -70,14 +70,14 @@ impl<'a> Launch<'a> {
         mirror: MirrorNote,
     ) -> Launch<'a> {
         let Stores { host, storage, without_replicas, noted, .. } = stores;
-        let placement = control::Client::new(member.rpc.clone(), host.client());
-        placement.learn_level(member.level);
+        let control = control::Client::new(member.rpc.clone(), host.client());
+        control.learn_level(member.level);
         let job = |name| member.rpc.jobs().job(name);
         let drive_table = DriveTable::new(take(&mut member.places), &member.mounted, &member.refused, without_replicas);
         let mut tasks = vec![
-            job("follow-level").spawn_vital(level_note::keep(placement.clone(), drive_table.clone())),
-            job("follow-level").spawn_vital(level_note::allow_versions(placement.clone(), stores.level_gate.clone())),
-            job("follow-level").spawn_vital(level_note::allow_large_slots(placement.clone(), Arc::downgrade(storage))),
+            job("follow-level").spawn_vital(level_note::keep(control.clone(), drive_table.clone())),
+            job("follow-level").spawn_vital(level_note::allow_versions(control.clone(), stores.level_gate.clone())),
+            job("follow-level").spawn_vital(level_note::allow_large_slots(control.clone(), Arc::downgrade(storage))),
         ];
         // The first heartbeat must know the free space.
         stores.spaces.iter().for_each(|(drive, space)| drive_table.note_space(*drive, *space));
@@ -90,19 +90,19 @@ impl<'a> Launch<'a> {
             member.loss_notes.clone(),
         );
         tasks.push(task::spawn(watching));
-        tasks.push(placement.publish_key_uses());
-        placement.publish_arriving_parts();
+        tasks.push(control.publish_key_uses());
+        control.publish_arriving_parts();
         let (found, missing) = watch::channel(MissingVoters::new());
-        tasks.push(job("start").spawn_vital(old_copies::compare(settings.node, host.clone(), placement.clone(), found.clone())));
-        tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone(), missing)));
-        let table_follower = Arc::new(TableFollower::new(placement.clone(), host, drive_table.clone(), noted));
-        tasks.push(placement.watch());
+        tasks.push(job("start").spawn_vital(old_copies::compare(settings.node, host.clone(), control.clone(), found.clone())));
+        tasks.push(control.heartbeat(pulse(settings.node, drive_table.clone(), host.clone(), missing)));
+        let table_follower = Arc::new(TableFollower::new(control.clone(), host, drive_table.clone(), noted));
+        tasks.push(control.watch());
         let follower = Arc::new(MapFollower {
             founding: member.founded.clone(),
             local,
             state_folder,
             rpc: member.rpc.clone(),
-            placement,
+            control,
             groups: host.client(),
             drive_table,
             host: Arc::downgrade(host),
@@ -117,7 +117,7 @@ impl<'a> Launch<'a> {
         });
         tasks.push(job("follow-map").spawn_vital(follower.clone().run()));
         let splitter =
-            Splitter::new(host.clone(), follower.placement.clone(), desk, table_follower, follower.splits.clone(), stores.meters.clone());
+            Splitter::new(host.clone(), follower.control.clone(), desk, table_follower, follower.splits.clone(), stores.meters.clone());
         tasks.push(task::spawn(splitter.clone().run(job("split-partitions"))));
         Launch { settings, stores, follower, splitter, missing_voters: found, tasks }
     }
@@ -134,11 +134,11 @@ impl<'a> Launch<'a> {
         let (every, day_ms) = (self.settings.lifecycle_every, self.settings.gateway.day_ms);
         let drive_table = self.follower.drive_table.clone();
         let disks = move || drive_table.disks_for_notes();
-        let (walker, expiries) = repair::walk_for_expiry(self.placement(), self.walks(), every, day_ms, self.led(), disks);
+        let (walker, expiries) = repair::walk_for_expiry(self.control(), self.walks(), every, day_ms, self.led(), disks);
         self.tasks.push(walker);
-        self.tasks.push(task::spawn(repair::seed_usage(self.placement(), self.walks(), self.led())));
+        self.tasks.push(task::spawn(repair::seed_usage(self.control(), self.walks(), self.led())));
         if is_new_cluster {
-            self.tasks.push(self.job("start").spawn_vital(self.placement().seed_upload_expiry()));
+            self.tasks.push(self.job("start").spawn_vital(self.control().seed_upload_expiry()));
         }
         expiries
     }
@@ -150,18 +150,18 @@ impl<'a> Launch<'a> {
         let reading = move || served.borrow().iter().flatten().map(|served: &S3Endpoint| served.reads.report()).next().unwrap_or_default();
         let (node, partitions) = (settings.node, &member.founded.partitions);
         let repairer =
-            repair::SlotRepairer::new(node, self.placement(), shards.clone(), storage.clone(), walks.clone(), partitions.clone(), reading);
+            repair::SlotRepairer::new(node, self.control(), shards.clone(), storage.clone(), walks.clone(), partitions.clone(), reading);
         member.loss_notes.follow(repairer.losses());
         let auditor = repair::Auditor {
             node,
-            placement: self.placement(),
+            control: self.control(),
             storage: shards.clone(),
             walks: walks.clone(),
             partitions: partitions.clone(),
             round: settings.scrub_within,
             after: settings.audit_after,
         };
-        let access = roll_call::node_access(member.rpc.clone(), self.placement(), self.follower.drive_table.clone());
+        let access = roll_call::node_access(member.rpc.clone(), self.control(), self.follower.drive_table.clone());
         self.tasks.push(auditor.clone().delete_cut_uploads(repairer.losses().clone(), access));
         self.tasks.push(auditor.run_and_report(repairer.losses().clone()));
         self.tasks.push(repairer.inventory().adopt_volumes(leads_root(host)));
@@ -180,14 +180,13 @@ impl<'a> Launch<'a> {
         self.tasks.push(task::spawn(diverged::watch(self.job("watch-diverged-replicas"), self.follower.clone())));
         self.tasks.push(task::spawn(repairer.inventory().name_buckets(self.led())));
         let drive_table = self.follower.drive_table.clone();
-        self.tasks.push(repairer.take_first_look(roll_call::check_access(member.rpc.clone(), self.placement(), drive_table, self.led())));
+        self.tasks.push(repairer.take_first_look(roll_call::check_access(member.rpc.clone(), self.control(), drive_table, self.led())));
         self.tasks.push(repairer.prove_records(settings.scrub_within, self.led()));
         let served = ready.clone();
         let failed_reads = move || served.borrow().iter().flatten().flat_map(|served: &S3Endpoint| served.reads.take_failed()).collect();
         self.tasks.push(repairer.check_failed_reads(failed_reads));
         let check = repairer.record_check().clone();
-        let collector =
-            repair::Collector { placement: self.placement(), storage: shards.clone(), walks, after: settings.collect_after, check };
+        let collector = repair::Collector { control: self.control(), storage: shards.clone(), walks, after: settings.collect_after, check };
         self.tasks.push(collector.run(self.led(), BTreeSet::new));
         self.tasks
             .push(repairer.run(repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after.drive }));
@@ -208,7 +207,7 @@ impl<'a> Launch<'a> {
         let rounds = Arc::<storage::Rounds>::default();
         self.tasks.push(storage::scrub(storage.clone(), settings.scrub_within, rounds.clone()));
         let reporter = Reporter::new(self.follower.drive_table.clone(), host, storage, repairer, rounds, take(&mut member.not_in_force));
-        reporter.note_placement(self.placement());
+        reporter.note_control(self.control());
         reporter.note_stand_ins(settings.stand_ins);
         reporter.note_state_folder(Arc::downgrade(&self.follower.state_folder));
         reporter.note_address_overrides(self.follower.local.addresses.overrides.clone());
@@ -268,7 +267,7 @@ impl<'a> Launch<'a> {
             founding: self.follower.founding.clone(),
             open: self.settings.open_folder.clone(),
             drive_table: self.follower.drive_table.clone(),
-            placement: self.placement(),
+            control: self.control(),
             storage: self.stores.storage.clone(),
             host: self.stores.host.clone(),
             rpc: self.follower.rpc.clone(),
@@ -282,13 +281,13 @@ impl<'a> Launch<'a> {
     /// Holds the master keys that the Transit engine unwraps. Nothing of the start waits for that.
     pub fn renew_keys(&mut self, reporter: &Reporter, keys: &SecretKeys) {
         reporter.note_transit_keys(keys.transit_keys().clone());
-        self.tasks.push(node_local::transit::start(&self.follower.rpc, self.placement(), keys.transit_keys().clone()));
+        self.tasks.push(node_local::transit::start(&self.follower.rpc, self.control(), keys.transit_keys().clone()));
     }
 
     /// Verifies replication links and takes scheduled backups, while the node leads the root group.
     pub fn guard_copies(&mut self, view: ClusterView, keys: &SecretKeys) {
         let host = &self.stores.host;
-        let backups = BackupClient { rpc: view.rpc.clone(), placement: self.placement(), groups: host.client(), keys: keys.clone() };
+        let backups = BackupClient { rpc: view.rpc.clone(), control: self.control(), groups: host.client(), keys: keys.clone() };
         let (keys, leads) = (keys.clone(), leads_root(host));
         let is_leader = leads.clone();
         self.tasks.push(task::spawn(self.job("verify-replicas").keep(move || view.link_verifier(&keys).verify_daily(is_leader.clone()))));
@@ -306,7 +305,7 @@ impl<'a> Launch<'a> {
         is_new_cluster: bool,
     ) {
         let (follower, host) = (&self.follower, &self.stores.host);
-        let client = BackupClient { rpc: follower.rpc.clone(), placement: self.placement(), groups: host.client(), keys: keys.clone() };
+        let client = BackupClient { rpc: follower.rpc.clone(), control: self.control(), groups: host.client(), keys: keys.clone() };
         let keeper = CopyKeeper::start(client, follower.founding.map.cluster, follower.drive_table.clone(), host.log_meter(), deferral);
         let asked = Arc::downgrade(&keeper);
         let progress_watch = Arc::downgrade(progress_watch);
@@ -328,7 +327,7 @@ impl<'a> Launch<'a> {
 
     /// Compares the bootstrap record on `mounted` with the root group's, once that answers.
     pub fn confirm_founding(&mut self, mounted: Vec<MountedDrive>) {
-        self.tasks.push(self.job("start").spawn_vital(confirm(self.placement(), self.follower.founding.clone(), mounted)));
+        self.tasks.push(self.job("start").spawn_vital(confirm(self.control(), self.follower.founding.clone(), mounted)));
     }
 
     /// Admits new nodes. Serves S3 once the map has this node and its drives, and the store secret is the cluster's.
@@ -357,8 +356,8 @@ impl<'a> Launch<'a> {
         let held = gateway::encryption::keys::StoreKey::new(&keys).fingerprint();
         let admissions = Admissions::start(self.follower.clone(), settings, held);
         let check =
-            FingerprintCheck { placement: self.placement(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
-        let serving = serve_s3(settings.gateway.clone(), self.placement(), host.client(), shards, keys, local, ready);
+            FingerprintCheck { control: self.control(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
+        let serving = serve_s3(settings.gateway.clone(), self.control(), host.client(), shards, keys, local, ready);
         self.tasks.push(self.job("serve-s3").spawn_vital(async move {
             if let Some((follower, pending)) = joined {
                 follower.until_listed().await;
@@ -373,8 +372,8 @@ impl<'a> Launch<'a> {
         self.follower.rpc.jobs().job(name)
     }
 
-    fn placement(&self) -> control::Client {
-        self.follower.placement.clone()
+    fn control(&self) -> control::Client {
+        self.follower.control.clone()
     }
 
     fn view(&self, member: &Membership) -> ClusterView {
@@ -382,7 +381,7 @@ impl<'a> Launch<'a> {
             map: member.map.clone(),
             partitions: member.founded.partitions.clone(),
             rpc: member.rpc.clone(),
-            placement: self.placement(),
+            control: self.control(),
             groups: self.stores.host.client(),
         }
     }
@@ -408,9 +407,9 @@ async fn report_edits(follower: Arc<MapFollower>, reporter: Arc<Reporter>, confi
 }
 
 /// Compares this node's bootstrap record with the root group's, and corrects it.
-async fn confirm(placement: control::Client, founded: Bootstrap, mut drives: Vec<MountedDrive>) {
+async fn confirm(control: control::Client, founded: Bootstrap, mut drives: Vec<MountedDrive>) {
     let stored = loop {
-        match placement.founding(time::now() + WRITER_TRY).await {
+        match control.founding(time::now() + WRITER_TRY).await {
             Ok(stored) => break stored,
             Err(_) => time::sleep(VERIFY_INTERVAL).await,
         }

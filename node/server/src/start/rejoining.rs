@@ -119,7 +119,7 @@ impl Rejoiner {
         }
         let partitions = self.follower.table_follower.clone();
         lost_logs::renew(self.host.clone(), table, partitions, self.repairer.inventory(), &[drive], logless.as_slice()).await;
-        old_copies::compare(self.follower.rpc.node(), self.host, self.follower.placement.clone(), self.missing_voters).await;
+        old_copies::compare(self.follower.rpc.node(), self.host, self.follower.control.clone(), self.missing_voters).await;
     }
 
     /// Returns the drive, and why its log is damaged, if it is.
@@ -178,7 +178,7 @@ impl Rejoiner {
 
     async fn obey_notes(&self, drives: &[MountedDrive]) -> Result<(), String> {
         // It may have the node's only note of the level, which a restore needs while the root group is lost.
-        self.follower.placement.learn_level(level_note::read(drives).await);
+        self.follower.control.learn_level(level_note::read(drives).await);
         let fences = fence_note::read_copies(drives).await.merge(None)?;
         self.follower.raise_fences(fences).await;
         self.follower.adopt_table(&table_note::read_all(drives).await).await;

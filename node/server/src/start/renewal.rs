@@ -52,9 +52,9 @@ pub(super) async fn renew(settings: &Settings, local: &LocalSettings, contacts: 
             Ok(founded) => {
                 port = None;
                 let groups = consensus::Client::new(rpc.clone(), raft_groups::groups(&founded));
-                let placement = control::Client::new(rpc.clone(), groups);
+                let control = control::Client::new(rpc.clone(), groups);
                 let (asked, taken) = (replacement::requests(drives).await, replacement::formatted(drives).await);
-                replacement::replace(node, &founded, &placement, &taken, asked, &mut causes).await;
+                replacement::replace(node, &founded, &control, &taken, asked, &mut causes).await;
             }
             Err(why) => {
                 if port.is_none() && settings.listens != ListenPolicy::Never {

@@ -21,41 +21,41 @@ use std::time::Duration;
 /// How long the root group, and then all nodes together, may take to answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) fn node_access(rpc: Rpc, placement: control::Client, drive_table: Arc<DriveTable>) -> NodeAccess {
+pub(super) fn node_access(rpc: Rpc, control: control::Client, drive_table: Arc<DriveTable>) -> NodeAccess {
     let table = drive_table.clone();
     let full_drives = move || {
         let health = table.last_health(&BTreeSet::new());
         let open = health.iter().filter(|drive| drive.closed.is_none());
         open.filter(|drive| is_full(drive.free_bytes, drive.total_bytes)).map(|drive| drive.drive).collect()
     };
-    NodeAccess::new(move || call_roll(rpc.clone(), placement.clone()).boxed(), full_drives, move || drive_table.disks_for_notes())
+    NodeAccess::new(move || call_roll(rpc.clone(), control.clone()).boxed(), full_drives, move || drive_table.disks_for_notes())
 }
 
 pub(super) fn check_access(
     rpc: Rpc,
-    placement: control::Client,
+    control: control::Client,
     drive_table: Arc<DriveTable>,
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
 ) -> CheckAccess {
     CheckAccess {
         led: Box::new(led),
         disks: Box::new(move || drive_table.disks_for_notes()),
-        are_writes_refused: Box::new(move || are_writes_refused(rpc.clone(), placement.clone()).boxed()),
+        are_writes_refused: Box::new(move || are_writes_refused(rpc.clone(), control.clone()).boxed()),
     }
 }
 
 /// Unlike a roll call, it does not need all nodes: one that refuses writes is enough.
-async fn are_writes_refused(rpc: Rpc, placement: control::Client) -> bool {
-    let nodes: Vec<NodeId> = placement.known_map().map(|map| map.members().map(|node| node.id).collect()).unwrap_or_default();
+async fn are_writes_refused(rpc: Rpc, control: control::Client) -> bool {
+    let nodes: Vec<NodeId> = control.known_map().map(|map| map.members().map(|node| node.id).collect()).unwrap_or_default();
     survey(&rpc, &nodes, now() + REPLY_TIMEOUT).await.facts.values().any(|facts| facts.has_refused_writes == Some(true))
 }
 
-async fn call_roll(rpc: Rpc, placement: control::Client) -> Result<RollCall, String> {
+async fn call_roll(rpc: Rpc, control: control::Client) -> Result<RollCall, String> {
     // A large cluster nearly always has a silent node. One request finds that out, and spares the others.
-    if let Some(node) = placement.health(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?.suspected_nodes.first() {
+    if let Some(node) = control.health(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?.suspected_nodes.first() {
         return Err(format!("node {node} is silent"));
     }
-    let map = placement.live_map_now(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+    let map = control.live_map_now(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
     let in_use =
         |node| map.drives_of(node).filter(|drive| drive.state != Membership::Waiting && !drive.lost).map(|drive| drive.id).collect();
     let members: BTreeMap<NodeId, Vec<DriveId>> = map.members().map(|node| (node.id, in_use(node.id))).collect();

@@ -82,7 +82,7 @@ impl HeldBytes {
 /// Get a writer id, then serve S3 for as long as the node lives.
 pub(crate) async fn serve_s3(
     mut settings: gateway::Settings,
-    placement: control::Client,
+    control: control::Client,
     groups: consensus::Client,
     storage: storage::Client,
     secret_keys: keys::secret_keys::SecretKeys,
@@ -90,7 +90,7 @@ pub(crate) async fn serve_s3(
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
-        match placement.open_writer(time::now() + WRITER_TRY).await {
+        match control.open_writer(time::now() + WRITER_TRY).await {
             Ok(writer) => break writer,
             Err(error) => tracing::warn!(%error, "waiting for the root group"),
         }
@@ -99,7 +99,7 @@ pub(crate) async fn serve_s3(
     reporter.note_writer(writer);
     // Every gateway serves the region of the bootstrap record, whatever its configuration says.
     let control::Bootstrap { region, partitions, .. } = loop {
-        match placement.founding(time::now() + WRITER_TRY).await {
+        match control.founding(time::now() + WRITER_TRY).await {
             Ok(founding) => break founding,
             Err(error) => tracing::warn!(%error, "waiting for the bootstrap record"),
         }
@@ -112,8 +112,8 @@ pub(crate) async fn serve_s3(
     identity.confirmed_soon().await;
     NotedProgress::until_rights_compared(&groups).await;
     let metadata = metadata::Client::new(groups, writer);
-    let jobs = placement.clone();
-    let cluster = gateway::Cluster { placement, metadata, storage, writer, partitions, secret_keys };
+    let jobs = control.clone();
+    let cluster = gateway::Cluster { control, metadata, storage, writer, partitions, secret_keys };
     let tls = settings.tls.clone();
     match gateway::Gateway::start_with(settings, options, cluster).await {
         Ok(gateway) => {

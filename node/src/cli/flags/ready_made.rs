@@ -9,7 +9,7 @@ pub async fn warn_of_missing_buckets(operator: &Operator, policies: &[String]) {
     let deadline = now() + ANSWER_WAIT;
     for policy in policies {
         let Some(bucket) = access::bucket_of_ready_made(policy) else { continue };
-        match operator.placement().bucket_now(bucket, deadline).await {
+        match operator.control().bucket_now(bucket, deadline).await {
             Ok(_) => {}
             Err(control::Error::NoSuchBucket) => {
                 errln!("warning: there is no bucket {bucket}. Check the name in {policy}, or create the bucket");

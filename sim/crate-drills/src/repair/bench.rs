@@ -69,7 +69,7 @@ pub struct Bench {
     pub slot: SlotIndex,
     pub others: Vec<File>,
     pub blobs: BTreeMap<BlobId, EncodedBlob>,
-    pub placement: control::Client,
+    pub control: control::Client,
     pub storage: storage::Client,
     pub walks: Walks,
     pub keeper: Arc<Keeper>,
@@ -119,11 +119,11 @@ impl Bench {
         }
         let spec = |group| GroupSpec { group, voters: vec![ReplicaPlace { replica: ReplicaId(1), node: NODE, drive: HOME }] };
         let groups = consensus::Client::new(rpc.clone(), [ROOT].into_iter().chain(PARTITIONS).map(spec).collect());
-        let placement = control::Client::new(rpc.clone(), groups.clone());
+        let control = control::Client::new(rpc.clone(), groups.clone());
         let (storage, walks) = (storage::Client::new(rpc.clone()), Walks::new(groups.clone()));
         let reads = ReadAges { unnamed: Duration::from_millis(READING_MS), ..ReadAges::default() };
         let reading = move || ReadReport { reads: reads.clone(), gateway_age: Duration::MAX };
-        let keeper = Keeper::new(NODE, placement.clone(), storage.clone(), servers[0].clone(), walks.clone(), PARTITIONS.to_vec(), reading);
+        let keeper = Keeper::new(NODE, control.clone(), storage.clone(), servers[0].clone(), walks.clone(), PARTITIONS.to_vec(), reading);
 
         let mut others: Vec<File> = (0..scheme.total() as u8).map(|index| (DriveId(u64::from(index) + 1), SlotIndex(index))).collect();
         let volume = VolumeId(random.random_range(2..=12));
@@ -149,7 +149,7 @@ impl Bench {
             slot,
             others,
             blobs,
-            placement,
+            control,
             storage,
             walks,
             keeper,

@@ -42,7 +42,7 @@ type Node = watch::Sender<Option<RollCall>>;
 impl Bench {
     /// Remains in a sealed and an open volume stay until `hurdle` is taken. The running uploads beside them stay throughout.
     pub async fn deletes_cut_uploads(&mut self, hurdle: Hurdle) -> Verdict {
-        self.placement.learn_level(feature::DOUBTS);
+        self.control.learn_level(feature::DOUBTS);
         self.state().directory = Some(Default::default());
         let layout = self.layout();
         // Each volume alone is within the bulk limit.
@@ -75,7 +75,7 @@ impl Bench {
         self.beside_an_upload(2 * DAY, &mut counter).await?;
 
         roll.full_drives.insert(layout[0].0);
-        let deferral = (hurdle == Hurdle::Deferral).then(|| self.placement.defer_deletions());
+        let deferral = (hurdle == Hurdle::Deferral).then(|| self.control.defer_deletions());
         match hurdle {
             Hurdle::FullDrive | Hurdle::Confirmation => {}
             Hurdle::DayOverRestart => drop(std::mem::replace(&mut job, runtime::task::spawn(async {}))),
@@ -156,8 +156,8 @@ impl Bench {
     }
 
     fn auditor(&self) -> Auditor {
-        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
-        Auditor { node: NODE, placement, storage, walks, partitions: PARTITIONS.to_vec(), round: secs(NEVER), after: secs(DAY) }
+        let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
+        Auditor { node: NODE, control, storage, walks, partitions: PARTITIONS.to_vec(), round: secs(NEVER), after: secs(DAY) }
     }
 
     fn start_job(&self, node: &Node, disk: &Arc<dyn Disk>) -> (Task<()>, Arc<Losses>) {

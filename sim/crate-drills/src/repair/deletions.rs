@@ -53,7 +53,7 @@ impl Bench {
 
     pub fn collector(&self) -> Collector {
         Collector {
-            placement: self.placement.clone(),
+            control: self.control.clone(),
             storage: self.storage.clone(),
             walks: self.walks.clone(),
             after: secs(GRACE),
@@ -63,9 +63,9 @@ impl Bench {
 
     /// Starts the auditor. Both times are in seconds.
     pub fn audit(&mut self, round: u64, after: u64) {
-        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
+        let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
         let (partitions, round, after) = (PARTITIONS.to_vec(), secs(round), secs(after));
-        self.tasks.push(Auditor { node: NODE, placement, storage, walks, partitions, round, after }.run());
+        self.tasks.push(Auditor { node: NODE, control, storage, walks, partitions, round, after }.run());
     }
 
     /// Entries that must stay hold up no others, even if they fill all pages of a round. Their volume is tried again after 5 s, and the

@@ -68,7 +68,7 @@ impl Bench {
         };
         let slot = done("the filled slot", self.drive(HOME).await.slot(self.address(self.slot)))?;
         same("its epoch and fence", slot.fence_state(), (EPOCH, true))?;
-        let may_batch = self.placement.level() >= control::feature::BATCHED_FILLS;
+        let may_batch = self.control.level() >= control::feature::BATCHED_FILLS;
         demand(may_batch || self.state().count(Call::Batch) == 0, || "a batch is asked for below its level".to_owned())?;
         let (mut shards, mut bytes) = (0, 0);
         for (blob, encoded) in &self.blobs {
@@ -443,7 +443,7 @@ impl Bench {
         self.hold(Call::Headers).await?;
         // The fill needs no group from here on, and the script cannot answer the other jobs of this level.
         self.state().are_groups_silent = true;
-        self.placement.learn_level(control::feature::BATCHED_FILLS);
+        self.control.learn_level(control::feature::BATCHED_FILLS);
         self.release();
         self.ends(Filled(&[])).await?;
         let state = self.state();
@@ -461,7 +461,7 @@ impl Bench {
         self.state().damaged.insert(layout[0].0);
         let is_refused = was_open && self.maybe("the root refuses", 4);
         self.state().refused.extend(is_refused.then_some((Call::Seal, None)));
-        match repair::seal(&self.placement, &self.storage, self.volume, now() + secs(10)).await {
+        match repair::seal(&self.control, &self.storage, self.volume, now() + secs(10)).await {
             Err(repair::Error::Placement { .. }) if is_refused => return same("the fences", self.state().count(Call::Fence), 0),
             Err(repair::Error::TooFew { fenced: got, needed, .. }) if fenced < self.k => {
                 same("the counts", (got, needed), (fenced, self.k))?

@@ -29,8 +29,8 @@ impl Bench {
             }
         }
         let away = self.lose_own(false);
-        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
-        let (inventory, mut named) = (repair::Inventory { placement, storage, walks, partitions: PARTITIONS.to_vec() }, Vec::new());
+        let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
+        let (inventory, mut named) = (repair::Inventory { control, storage, walks, partitions: PARTITIONS.to_vec() }, Vec::new());
         let silent = done("the search", inventory.find_missing_shards(|entry| named.push(entry.blobs[0].blob)).await)?;
         same("the blobs of the named objects, and the silent drives", (named, silent), (vec![short], BTreeSet::from([away])))
     }
@@ -40,7 +40,7 @@ impl Bench {
         self.state().time_ms = 1;
         self.state().lifecycles.insert(of, Lifecycle { due: [0].into(), ..Lifecycle::default() });
         self.recover(of.0);
-        self.tasks.push(repair::carry_out_lifecycles(self.placement.clone(), self.walks.clone(), secs(1), move || vec![of.0]));
+        self.tasks.push(repair::carry_out_lifecycles(self.control.clone(), self.walks.clone(), secs(1), move || vec![of.0]));
         // While cluster time stands, a round takes 50 s.
         self.throughout(60, "nothing expires", |bench| !bench.state().lifecycles[&of].due.is_empty()).await?;
         self.lift_obstacles();

@@ -28,7 +28,7 @@ impl Bench {
     /// Garbage, an orphan, a due row, an empty volume and the file of a removed one stay while `cause` stands, and then go.
     pub async fn deletes_only_with_trust(&mut self, cause: Cause) -> Verdict {
         let partition = PARTITIONS[0];
-        let deferral = (cause == Cause::OwnDeferral).then(|| self.placement.defer_deletions());
+        let deferral = (cause == Cause::OwnDeferral).then(|| self.control.defer_deletions());
         match cause {
             Cause::PartitionWentBack => self.store_row(&Doubt::went_back(partition, NODE, 0, 1)),
             Cause::RootWentBack => self.store_row(&Doubt::went_back(ROOT, NODE, 0, 1)),
@@ -55,7 +55,7 @@ impl Bench {
         self.state().removed.push(removed);
 
         self.tasks.push(self.collector().run(move || vec![partition], BTreeSet::new));
-        self.tasks.push(repair::carry_out_lifecycles(self.placement.clone(), self.walks.clone(), secs(1), move || vec![partition]));
+        self.tasks.push(repair::carry_out_lifecycles(self.control.clone(), self.walks.clone(), secs(1), move || vec![partition]));
         self.tasks.push(self.keeper.inventory().remove_volumes(self.keeper.losses().clone(), || true));
         self.audit(10, 4);
         self.keep(NEVER, NEVER).await;
@@ -78,10 +78,10 @@ impl Bench {
     /// A drive that cannot be compared defers deletions, also after the deferral of the start has ended.
     pub async fn defers_until_compared(&mut self) -> Verdict {
         self.state().are_groups_silent = true;
-        self.placement.learn_level(control::feature::SHORT_ROWS);
+        self.control.learn_level(control::feature::SHORT_ROWS);
         self.keep(NEVER, NEVER).await;
         sleep(secs(5)).await;
-        let trust = self.placement.trust(Purpose::Unreferenced, Basis::default(), now() + secs(1)).await;
+        let trust = self.control.trust(Purpose::Unreferenced, Basis::default(), now() + secs(1)).await;
         same("why deletions wait", trust.err(), Some(Distrust::Deferred))
     }
 

@@ -205,7 +205,7 @@ impl BackupTrial {
 
 /// Gives both confirmations of a restore.
 pub async fn confirm(operator: &Operator) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    operator.placement().confirm_permissions(soon()).await?;
+    operator.control().confirm_permissions(soon()).await?;
     let review = operator.inventory(soon()).await?.review_losses().await?;
     Ok(operator.confirm_losses(&review, soon()).await?)
 }

@@ -135,13 +135,13 @@ impl BlockTrial {
     async fn root_rots(&mut self) -> Verdict {
         self.take_last_copy().await?;
         let operator = self.store.cluster.following_operator();
-        done("a new account", operator.placement().create_account("after-the-copy", None, soon()).await)?;
+        done("a new account", operator.control().create_account("after-the-copy", None, soon()).await)?;
         self.write(6).await?;
         self.stop().await;
         self.rot_state(&self.drive(), ROOT)?;
         self.loses_nothing().await?;
         let operator = self.store.cluster.following_operator();
-        let directory = repeated("reading the accounts", || operator.placement().directory_now(soon())).await?;
+        let directory = repeated("reading the accounts", || operator.control().directory_now(soon())).await?;
         demand(directory.account_named("after-the-copy").is_some(), || "an account in the root group's log is lost".to_owned())
     }
 

@@ -115,7 +115,7 @@ impl Trial {
 
     async fn create_buckets(&mut self) -> Verdict {
         create_buckets(self.client(), vec![BUCKET.to_owned()], time::now() + PATIENCE).await?;
-        let level = self.cluster.operator().placement().require_level_of(control::level::LEVEL, time::now() + PATIENCE).await;
+        let level = self.cluster.operator().control().require_level_of(control::level::LEVEL, time::now() + PATIENCE).await;
         level.map_err(|error| error.to_string())?;
         self.send(Request::bucket("PUT", VAULT).header("x-amz-bucket-object-lock-enabled", "true")).await?;
         for (bucket, setting, body) in [(VAULT, "object-lock", DEFAULT), (VAULT, "lifecycle", RULES), (BUCKET, "lifecycle", RULES)] {
@@ -171,7 +171,7 @@ impl Trial {
     }
 
     async fn status(&self) -> Result<ClockStatus, String> {
-        self.cluster.operator().placement().clock_status(time::now() + PATIENCE).await.map_err(|error| error.to_string())
+        self.cluster.operator().control().clock_status(time::now() + PATIENCE).await.map_err(|error| error.to_string())
     }
 
     fn client(&mut self) -> Client {

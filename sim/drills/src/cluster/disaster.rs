@@ -155,7 +155,7 @@ impl Disaster {
         }
         // Partitions learn the name of a bucket at once only from a gateway that knows of the risen level. Otherwise their leaders make up
         // for it, perhaps after the metadata copy. Without the root group, the bucket would then rightly return under a substitute name.
-        let sends_names = |index: usize| store.cluster.node(index).is_some_and(|node| node.placement().level() >= feature::BUCKET_NAMES);
+        let sends_names = |index: usize| store.cluster.node(index).is_some_and(|node| node.control().level() >= feature::BUCKET_NAMES);
         let lagging_node = || (0..store.cluster.machines.len()).find(|index| !sends_names(*index));
         until(|| Ok(lagging_node().map(|index| format!("node {} does not know the level", index + 1)))).await?;
         create_buckets(store.client(), vec![BUCKET.to_owned()], end).await?;

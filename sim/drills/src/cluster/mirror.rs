@@ -327,7 +327,7 @@ impl MirrorTrial<'_> {
         self.faults().during(sleep(PAUSE * 2)).await;
         self.until_status("the status is not well", Overview::is_well).await?;
         sim::judge::served_records_are_whole(&self.store.cluster).await?;
-        let groups = done("listing groups", self.store.cluster.operator().placement().groups(now() + PATIENCE).await)?;
+        let groups = done("listing groups", self.store.cluster.operator().control().groups(now() + PATIENCE).await)?;
         demand(groups.iter().all(|group| group.voters.len() == 2), || format!("the status is well with {groups:?}"))?;
         until(|| {
             let stored = |ordinal| done("listing replicas", consensus::inspect::stored_replicas(self.drive(ordinal).inspect().as_ref()));

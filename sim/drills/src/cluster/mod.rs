@@ -105,7 +105,7 @@ impl Store {
     pub async fn await_level(&self) -> Verdict {
         self.cluster
             .operator()
-            .placement()
+            .control()
             .require_level_of(control::level::LEVEL, time::now() + PATIENCE)
             .await
             .map_err(|error| error.to_string())

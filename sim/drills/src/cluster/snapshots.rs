@@ -83,7 +83,7 @@ async fn audits_wait(store: &Store) -> Verdict {
         edit.put(&row.name(), &row);
         Ok(())
     };
-    done("recording a diverged replica", operator.placement().edit(soon(), record).await)?;
+    done("recording a diverged replica", operator.control().edit(soon(), record).await)?;
     sleep(AUDITS / 4).await;
     let inventory = done("the inventory", operator.inventory(soon()).await)?;
     let before = done("the review", inventory.review().await)?.orphans;
@@ -107,16 +107,16 @@ async fn a_confirmation_covers_no_later_doubt(store: &Store) -> Verdict {
     let inventory = done("the inventory", operator.inventory(soon()).await)?;
     let earlier = done("the review", inventory.review_losses().await)?;
     let doubt = Doubt::went_back(protocol::ROOT, protocol::NodeId(u64::MAX), 0, 1).with_lost_rights();
-    done("raising a doubt", operator.placement().raise_doubt(doubt, soon()).await)?;
+    done("raising a doubt", operator.control().raise_doubt(doubt, soon()).await)?;
     demand(operator.confirm_losses(&earlier, soon()).await.is_err(), || "an outdated review is confirmed".to_owned())?;
     let review = done("the review", inventory.review_losses().await)?;
     done("the confirmation", operator.confirm_losses(&review, soon()).await)?;
     // The permissions have their own confirmation, and a witness that repeats itself undoes neither.
     for are_suspended in [true, false] {
-        done("raising it again", operator.placement().raise_doubt(doubt, soon()).await)?;
-        let directory = done("the directory", operator.placement().directory_now(soon()).await)?;
+        done("raising it again", operator.control().raise_doubt(doubt, soon()).await)?;
+        let directory = done("the directory", operator.control().directory_now(soon()).await)?;
         same("confirmed, and suspended", (doubt.is_confirmed_in(&directory), directory.trusted().is_err()), (true, are_suspended))?;
-        done("confirming the permissions", operator.placement().confirm_permissions(soon()).await)?;
+        done("confirming the permissions", operator.control().confirm_permissions(soon()).await)?;
     }
-    done("retiring the doubt", operator.placement().retire_doubt(doubt, soon()).await)
+    done("retiring the doubt", operator.control().retire_doubt(doubt, soon()).await)
 }

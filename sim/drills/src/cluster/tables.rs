@@ -127,7 +127,7 @@ impl Bench {
     }
 
     async fn await_level(&self, level: u32) -> Result<(), String> {
-        let reached = self.cluster.operator().placement().require_level_of(level, time::now() + PATIENCE).await;
+        let reached = self.cluster.operator().control().require_level_of(level, time::now() + PATIENCE).await;
         reached.map_err(|error| format!("the cluster does not reach level {level}: {error}"))?;
         self.await_service().await;
         Ok(())

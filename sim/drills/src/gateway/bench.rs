@@ -81,11 +81,11 @@ pub fn settings(number: u8) -> Settings {
 
 /// Clients of all services, as a new writer.
 pub async fn connect((rpc, groups): (Rpc, consensus::Client), secret_keys: SecretKeys) -> Result<gateway::Cluster, String> {
-    let placement = control::Client::new(rpc.clone(), groups.clone());
-    let writer = placement.open_writer(soon()).await.map_err(text)?;
-    let partitions = placement.founding(soon()).await.map_err(text)?.partitions;
+    let control = control::Client::new(rpc.clone(), groups.clone());
+    let writer = control.open_writer(soon()).await.map_err(text)?;
+    let partitions = control.founding(soon()).await.map_err(text)?.partitions;
     let (metadata, storage) = (metadata::Client::new(groups, writer), storage::Client::new(rpc));
-    Ok(gateway::Cluster { placement, metadata, storage, writer, partitions, secret_keys })
+    Ok(gateway::Cluster { control, metadata, storage, writer, partitions, secret_keys })
 }
 
 impl Bench {
@@ -97,7 +97,7 @@ impl Bench {
         let (line, secret_keys, chosen) = (cluster.root_clients(), operator.secret_keys().clone(), settings.clone());
         let starting = machine.spawn(async move {
             let clients = connect(line(), secret_keys).await?;
-            let watch = clients.placement.watch();
+            let watch = clients.control.watch();
             Ok::<_, String>((Gateway::start(chosen, clients.clone()).await.map_err(text)?, clients, watch))
         });
         let (gateway, clients, _watch) = starting.await.inspect_err(|_| machine.kill())?;
@@ -156,7 +156,7 @@ impl Bench {
     pub async fn record(&self, key: &str) -> Result<(Record, Extra), String> {
         let (clients, name, key) = (self.clients.clone(), self.bucket.clone(), key.to_owned());
         let reading = self.machine.spawn(async move {
-            let bucket = clients.placement.bucket(&name, soon()).await.map_err(text)?;
+            let bucket = clients.control.bucket(&name, soon()).await.map_err(text)?;
             let bucket = BucketRef { id: bucket.id, partitions: bucket.partitions.clone() };
             let (found, _) = clients.metadata.get_seen(&bucket, &key, None, soon()).await.map_err(text)?;
             let Some(Version::Object(record)) = found.version else { return Err(format!("{key} has no record")) };

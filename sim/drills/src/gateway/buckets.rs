@@ -87,7 +87,7 @@ pub async fn changes_end(bench: Bench, store: &Store) -> Verdict {
             same(&format!("whether a write after {stage:?} has a version"), has_version, stage == VersioningBegun)?;
         }
     }
-    let set = dead.placement.bucket_lifecycle(&name(LifecycleBegun), soon()).await.map_err(text)?.set;
+    let set = dead.control.bucket_lifecycle(&name(LifecycleBegun), soon()).await.map_err(text)?.set;
     same("the lifecycle that was finished", set, lifecycle())
 }
 
@@ -132,7 +132,7 @@ async fn reach(
     stage: ChangeStage,
     name: &str,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let gateway::Cluster { placement, metadata, .. } = dead;
+    let gateway::Cluster { control, metadata, .. } = dead;
     let is_creation = matches!(stage, CreationBegun | CreationOpened | CreationHalfRemoved);
     if !is_creation {
         bench.elsewhere(Request::bucket("PUT", name)).await?;
@@ -141,21 +141,21 @@ async fn reach(
         bench.elsewhere(Request::object("PUT", name, "kept")).await?;
     }
     let Bucket { id, partitions, attempt, .. } = match stage {
-        _ if is_creation => placement.begin_bucket(name, access::AccountId::FIRST, 0, Default::default(), soon()).await?,
-        VersioningBegun => placement.begin_set_versioning(name, Some(Versioning::Enabled), soon()).await?,
-        LifecycleBegun => placement.begin_set_lifecycle(name, Some(lifecycle()), soon()).await?.bucket,
+        _ if is_creation => control.begin_bucket(name, access::AccountId::FIRST, 0, Default::default(), soon()).await?,
+        VersioningBegun => control.begin_set_versioning(name, Some(Versioning::Enabled), soon()).await?,
+        LifecycleBegun => control.begin_set_lifecycle(name, Some(lifecycle()), soon()).await?.bucket,
         SpreadingBegun => {
-            let id = placement.bucket_now(name, soon()).await?.id;
-            Bucket::clone(&placement.set_bucket_access(name, id, AccessPart::Encryption(None), soon()).await?.bucket)
+            let id = control.bucket_now(name, soon()).await?.id;
+            Bucket::clone(&control.set_bucket_access(name, id, AccessPart::Encryption(None), soon()).await?.bucket)
         }
-        _ => placement.begin_delete_bucket(name, soon()).await?,
+        _ => control.begin_delete_bucket(name, soon()).await?,
     };
     let (half, all) = (BucketRef { id, partitions: partitions[..1].to_vec() }, BucketRef { id, partitions });
     if matches!(stage, CreationOpened | CreationHalfRemoved) {
         metadata.open_bucket(&all, attempt, soon()).await?;
     }
     if matches!(stage, CreationHalfRemoved | EmptyClosed | FullClosed | FullHalfReopened | EmptyHalfRemoved) {
-        let attempt = if is_creation { placement.take_over_bucket(name, attempt, soon()).await?.attempt } else { attempt };
+        let attempt = if is_creation { control.take_over_bucket(name, attempt, soon()).await?.attempt } else { attempt };
         metadata.close_bucket(&all, attempt, soon()).await?;
         match stage {
             FullHalfReopened => metadata.open_bucket(&half, attempt, soon()).await?,
@@ -174,7 +174,7 @@ impl ChangeStage {
 
 /// The attempts of this trial's unfinished changes, by bucket.
 async fn unfinished(clients: &gateway::Cluster) -> Result<BTreeMap<String, u64>, String> {
-    let all = clients.placement.unfinished_buckets("", soon()).await.map_err(text)?;
+    let all = clients.control.unfinished_buckets("", soon()).await.map_err(text)?;
     Ok(all.into_iter().filter(|bucket| bucket.name.starts_with("left-")).map(|bucket| (bucket.name, bucket.attempt)).collect())
 }
 

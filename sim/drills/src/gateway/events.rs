@@ -80,7 +80,7 @@ async fn set_target(bench: &Bench, name: &str, url: Option<String>) -> Verdict {
     let webhook = url.map(|url| Webhook { url, token: None, trusted: Some(certificate()) });
     let target = webhook.map(|webhook| Target::new(&webhook, bench.operator.secret_keys())).transpose().map_err(text)?;
     let row = Target::row_name(AccountId::FIRST, name);
-    let change = bench.operator.placement().edit(soon(), |_, edit| {
+    let change = bench.operator.control().edit(soon(), |_, edit| {
         match &target {
             Some(target) => edit.put(&row, target),
             None => edit.remove::<Target>(&row),

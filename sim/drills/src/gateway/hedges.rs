@@ -50,7 +50,7 @@ pub async fn slots_are_blamed(mut bench: Bench, store: &Store) -> Verdict {
         // A shorter suspicion does not cut a longer one short.
         suspects.suspect_drive(place.drive, Duration::from_millis(1));
         pause(3_000).await;
-        let present = clients.placement.refresh_volume(volume.id, soon()).await.map_err(text)?;
+        let present = clients.control.refresh_volume(volume.id, soon()).await.map_err(text)?;
         let seen = (suspects.suspected(place), !is_same(&present));
         same(&format!("whether {error:?} gets its drive avoided and its volume sealed"), seen, (is_avoided, is_sealed))?;
         for _ in 0..3 {
@@ -79,7 +79,7 @@ pub async fn slots_are_blamed(mut bench: Bench, store: &Store) -> Verdict {
 /// The next build of a volume avoids the drives that failed this one, although nothing was reported. Six of eight leave too few.
 async fn failed_drives_are_passed_over(bench: &Bench, store: &Store) -> Verdict {
     loop {
-        let volume = bench.operator.placement().volume_for_writing(&[], soon()).await.map_err(text)?;
+        let volume = bench.operator.control().volume_for_writing(&[], soon()).await.map_err(text)?;
         if volume.state != VolumeState::Open {
             break;
         }
@@ -125,8 +125,8 @@ async fn frozen_slots_are_named(bench: &Bench, store: &Store) -> Verdict {
     let (machine, drives) = (&store.cluster.machines[0], &store.cluster.bootstrap.map.nodes[0].drives);
     for (method, request, most_ms) in [(READ, bench.object("GET", "key"), 9_000), (APPEND, bench.put("never", 9_000), 5_300)] {
         bench.expect(bench.put("key", 9_000), "200").await?;
-        let placement = bench.clients.placement.clone();
-        bench.machine.spawn(async move { placement.map(soon()).await }).await.map_err(text)?;
+        let control = bench.clients.control.clone();
+        bench.machine.spawn(async move { control.map(soon()).await }).await.map_err(text)?;
         let _held = bench.hold(method, 0..usize::MAX, 300);
         let freezing = async {
             pause(250).await;

@@ -44,7 +44,7 @@ pub async fn on_demand(mut bench: Bench) -> Verdict {
     let trust = json!({ "Version": "2012-10-17", "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRoleWithWebIdentity",
         "Principal": { "Federated": "arn:aws:iam::000000000001:oidc-provider/issuer.test" } }] });
     let role = Role { trust: trust.to_string(), policies: Vec::new(), duration_s_max: 3600, mark: SessionMark::default() };
-    bench.operator.placement().put_role(AccountId::FIRST, "job", &role, soon()).await.map_err(text)?;
+    bench.operator.control().put_role(AccountId::FIRST, "job", &role, soon()).await.map_err(text)?;
     pause(1_000).await;
     let fetched = |count: usize| same("the number of fetches", server.visits(PATH).len(), count);
 
@@ -71,8 +71,7 @@ pub async fn on_demand(mut bench: Bench) -> Verdict {
 
 /// The root group's leader fetches the keys every ten minutes, so that a withdrawn one goes.
 pub async fn regularly(bench: &Bench) -> Verdict {
-    let (server, account) =
-        (Server::start().await?, bench.operator.placement().create_account("regular", None, soon()).await.map_err(text)?);
+    let (server, account) = (Server::start().await?, bench.operator.control().create_account("regular", None, soon()).await.map_err(text)?);
     server.set(PATH, &[200], 0, &set_of("curve"));
     put(bench, account.id, provider("rsa", Some(source(&server)))).await?;
     pause(605_000).await;
@@ -127,11 +126,11 @@ async fn assume(bench: &Bench, token: &str, outcome: &str) -> Verdict {
 }
 
 async fn put(bench: &Bench, account: AccountId, provider: Provider) -> Verdict {
-    provider.put(bench.operator.placement(), account, soon()).await.map_err(text)
+    provider.put(bench.operator.control(), account, soon()).await.map_err(text)
 }
 
 async fn stored(bench: &Bench, account: AccountId) -> Result<Option<(KeySet, Option<KeySource>)>, String> {
-    let directory = bench.operator.placement().directory_now(soon()).await.map_err(text)?;
+    let directory = bench.operator.control().directory_now(soon()).await.map_err(text)?;
     Ok(directory.get::<Provider>(&Provider::row_name(account, ISSUER)).map(|provider| (provider.keys.clone(), provider.source.clone())))
 }
 

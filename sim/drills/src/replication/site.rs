@@ -74,7 +74,7 @@ impl JudgedSite {
 
     pub async fn create_bucket(&self) -> Finding {
         let level = control::level::LEVEL;
-        self.operate("the level", move |operator| async move { operator.placement().require_level_of(level, now() + PATIENCE).await })
+        self.operate("the level", move |operator| async move { operator.control().require_level_of(level, now() + PATIENCE).await })
             .await?;
         let created = create_buckets(self.clients[0].clone(), vec![BUCKET.to_owned()], now() + PATIENCE).await;
         created.map_err(|error| unserved("CreateBucket", error))

@@ -277,7 +277,7 @@ impl History {
             require("verdict-is-fair", again.is_none() && behind_s <= ahead_ms.div_ceil(1000), text)?;
         }
         let confirm = |operator: Operator| async move {
-            operator.placement().confirm_permissions(soon()).await?;
+            operator.control().confirm_permissions(soon()).await?;
             let review = operator.inventory(soon()).await?.review_losses().await?;
             operator.confirm_losses(&review, soon()).await?;
             // A metadata copy that is newer than the backup holds changes that the restore has given up.

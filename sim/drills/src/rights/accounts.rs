@@ -21,9 +21,9 @@ const POLICIES: [(&str, [u8; 8]); 7] = [
 
 pub async fn work(asker: &mut Asker) -> Option<()> {
     let (home, operator) = (Tenant::furnished(asker).await?, asker.operator.clone());
-    let (placement, id) = (operator.placement(), home.id);
+    let (control, id) = (operator.control(), home.id);
     let own_folder = policy(&[statement("Allow", "s3:*", &home.resource("/${aws:username}/*"))]);
-    asker.done("policy put", placement.put_policy("own-folder", &own_folder, soon()).await)?;
+    asker.done("policy put", control.put_policy("own-folder", &own_folder, soon()).await)?;
     let [first, second, third] = <[_; 3]>::try_from(asker.some(3, POLICIES)).ok()?;
     let user = |name: &str, policies: Option<&[&str]>| Holder::User { account: id, name: name.to_owned(), policies: policies.map(names) };
 
@@ -31,22 +31,22 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     let (lost, ann) = (home.user(asker, "ann", &[first.0]).await?, key(asker, user("ann", None)).await?);
     let refused = operator.issue_key("third", |_| user("ann", Some(&[second.0])), soon()).await;
     asker.refused("a key with other policies than its user's", refused);
-    let refused = placement.restrict_key(ann.access_key(), None, &names(&[second.0]), soon()).await;
+    let refused = control.restrict_key(ann.access_key(), None, &names(&[second.0]), soon()).await;
     asker.refused("restricting a key whose user has another", refused);
     asker.done("identity remove", operator.remove_identity(lost.access_key(), soon()).await)?;
-    asker.done("policy attach", placement.set_attached(id, "ann", second.0, true, soon()).await)?;
+    asker.done("policy attach", control.set_attached(id, "ann", second.0, true, soon()).await)?;
     let bob = key(asker, Holder::Root(id)).await?;
-    asker.done("identity restrict", placement.restrict_key(bob.access_key(), Some("bob"), &names(&[third.0]), soon()).await)?;
+    asker.done("identity restrict", control.restrict_key(bob.access_key(), Some("bob"), &names(&[third.0]), soon()).await)?;
     let former = home.user(asker, "cyd", &["own-folder"]).await?;
-    asker.refused("removing an attached policy", placement.remove_policy("own-folder", soon()).await);
+    asker.refused("removing an attached policy", control.remove_policy("own-folder", soon()).await);
     let trusts_cyd = [with(home.trusted(), "Principal", json!({ "AWS": home.arn("user/cyd") }))];
     home.role(asker, "of-cyd", &trusts_cyd, &[]).await?;
-    asker.refused("removing a user with a key", placement.remove_user(id, "cyd", soon()).await);
+    asker.refused("removing a user with a key", control.remove_user(id, "cyd", soon()).await);
     asker.done("identity remove", operator.remove_identity(former.access_key(), soon()).await)?;
-    asker.done("user remove", placement.remove_user(id, "cyd", soon()).await)?;
-    asker.refused("trusting a removed user", placement.put_role(id, "other", &role(policy(&trusts_cyd), &[], 3600), soon()).await);
+    asker.done("user remove", control.remove_user(id, "cyd", soon()).await)?;
+    asker.refused("trusting a removed user", control.put_role(id, "other", &role(policy(&trusts_cyd), &[], 3600), soon()).await);
     let cyd = key(asker, user("cyd", None)).await?;
-    asker.done("account set", placement.change_account(id, |account| account.new_buckets = Ownership::ObjectWriter, soon()).await)?;
+    asker.done("account set", control.change_account(id, |account| account.new_buckets = Ownership::ObjectWriter, soon()).await)?;
 
     // Each of two commands at once would be right by itself.
     let issue = |policy| operator.issue_key(policy, move |_| user("dan", Some(&[policy])), soon());
@@ -54,16 +54,16 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     asker.refused("one of two keys with different policies for a new user", one.and(other));
 
     let trust = policy(&[home.trusted()]);
-    asker.refused("a name twice", placement.create_account(&home.name, None, soon()).await);
-    asker.refused("a number as a name", placement.create_account("123", None, soon()).await);
-    asker.refused("an address twice", placement.create_account("accounts-other", Some("Accounts-Home@example.test"), soon()).await);
-    asker.refused("removing the first account", placement.remove_account(AccountId::FIRST, soon()).await);
-    asker.refused("replacing a ready-made policy", placement.put_policy("full", &own_folder, soon()).await);
-    asker.refused("a malformed policy", placement.put_policy("malformed", &trust, soon()).await);
-    asker.refused("attaching an unknown policy", placement.set_attached(id, "ann", "unknown", true, soon()).await);
-    asker.refused("detaching what is not attached", placement.set_attached(id, "cyd", "read-only", false, soon()).await);
-    asker.refused("a role with an unknown policy", placement.put_role(id, "other", &role(trust.clone(), &["unknown"], 3600), soon()).await);
-    asker.refused("a role with short sessions", placement.put_role(id, "other", &role(trust, &[], 899), soon()).await);
+    asker.refused("a name twice", control.create_account(&home.name, None, soon()).await);
+    asker.refused("a number as a name", control.create_account("123", None, soon()).await);
+    asker.refused("an address twice", control.create_account("accounts-other", Some("Accounts-Home@example.test"), soon()).await);
+    asker.refused("removing the first account", control.remove_account(AccountId::FIRST, soon()).await);
+    asker.refused("replacing a ready-made policy", control.put_policy("full", &own_folder, soon()).await);
+    asker.refused("a malformed policy", control.put_policy("malformed", &trust, soon()).await);
+    asker.refused("attaching an unknown policy", control.set_attached(id, "ann", "unknown", true, soon()).await);
+    asker.refused("detaching what is not attached", control.set_attached(id, "cyd", "read-only", false, soon()).await);
+    asker.refused("a role with an unknown policy", control.put_role(id, "other", &role(trust.clone(), &["unknown"], 3600), soon()).await);
+    asker.refused("a role with short sessions", control.put_role(id, "other", &role(trust, &[], 899), soon()).await);
     asker.refused("a key of no account", operator.issue_key("none", |_| Holder::Root(AccountId(2)), soon()).await);
 
     // An account goes only when it has nothing left.
@@ -78,7 +78,7 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     if keeps != "key" {
         asker.done("identity remove", operator.remove_identity(leaver.root.access_key(), soon()).await)?;
     }
-    match (keeps, placement.remove_account(leaver.id, soon()).await) {
+    match (keeps, control.remove_account(leaver.id, soon()).await) {
         ("nothing", removed) => asker.done("account remove", removed)?,
         (_, removed) => asker.refused(&format!("removing an account with a {keeps}"), removed),
     }

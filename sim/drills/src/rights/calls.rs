@@ -30,7 +30,7 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     });
     home.role(asker, "page", &[with(home.trusted(), "Condition", sender)], &[]).await?;
     home.role(asker, "all", &[home.trusted()], &["full"]).await?;
-    let put = asker.operator.placement().put_role(home.id, "short", &role(policy(&[home.trusted()]), &[], 900), soon()).await;
+    let put = asker.operator.control().put_role(home.id, "short", &role(policy(&[home.trusted()]), &[], 900), soon()).await;
     asker.done("role put", put)?;
     asker.settle().await;
     asker.expect(&home.root, home.bucket("PUT"), OK).await;

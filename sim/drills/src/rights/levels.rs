@@ -36,13 +36,13 @@ pub async fn before(asker: &mut Asker) -> Option<[SelectedUser; 2]> {
         (iam("GetPolicy", &[("PolicyArn", "arn:aws:iam::aws:policy/ReadOnlyAccess")]), (404, "NoSuchEntity")),
     ];
     asker.expect_all(&home.root, early).await;
-    let placement = asker.operator.placement().clone();
-    asker.refused("policy put", placement.put_policy("early", &foreign, soon()).await);
-    asker.refused("policy attach", placement.set_attached(home.id, "ann", "ReadOnlyAccess", true, soon()).await);
+    let control = asker.operator.control().clone();
+    asker.refused("policy put", control.put_policy("early", &foreign, soon()).await);
+    asker.refused("policy attach", control.set_attached(home.id, "ann", "ReadOnlyAccess", true, soon()).await);
     // The ready-made policy of this name must not take its place.
     let own = policy(&[statement("Allow", "s3:ListAllMyBuckets", "*")]);
-    asker.done("policy put", placement.put_policy("AdministratorAccess", &own, soon()).await)?;
-    asker.done("policy attach", placement.set_attached(home.id, "ann", "AdministratorAccess", true, soon()).await)?;
+    asker.done("policy put", control.put_policy("AdministratorAccess", &own, soon()).await)?;
+    asker.done("policy attach", control.set_attached(home.id, "ann", "AdministratorAccess", true, soon()).await)?;
     Some(users)
 }
 
@@ -59,7 +59,7 @@ pub async fn after(asker: &mut Asker, [kept, mut renewed]: [SelectedUser; 2]) ->
     let mut job = Role::clone(&*asker.operator.role(kept.home.id, "job", soon()).await.ok()?);
     // As `role get` prints it.
     (job.trust, job.duration_s_max) = (format!("{}\n", job.trust), 7200);
-    let put = asker.operator.placement().put_role(kept.home.id, "job", &job, soon()).await;
+    let put = asker.operator.control().put_role(kept.home.id, "job", &job, soon()).await;
     asker.done("role put", put)?;
     for (user, outcome) in [("user/stuff/ann", (400, "MalformedPolicy")), ("user/staff/ann", DONE)] {
         let by_path = with(statement("Allow", "s3:GetObject", "*"), "Principal", json!({ "AWS": renewed.home.arn(user) }));
@@ -102,7 +102,7 @@ impl SelectedUser {
     }
 
     async fn put_policies(&mut self, asker: &mut Asker, has_risen: bool) -> Option<()> {
-        let (home, placement) = (&self.home, asker.operator.placement().clone());
+        let (home, control) = (&self.home, asker.operator.control().clone());
         let by_path = json!({ "ArnLike": { "aws:PrincipalArn": home.arn("user/staff/*") } });
         let drawn = asker.one(&[by_path.clone(), json!({ "StringEquals": { "aws:PrincipalTag/team": "red" } })]);
         let of_iam = if has_risen { &drawn } else { &by_path };
@@ -111,8 +111,8 @@ impl SelectedUser {
         let to_ann = |statement| with(statement, "Principal", json!({ "AWS": home.arn("user/ann") }));
         let (of_bucket, stored) = (policy(&[to_ann(allow("/bucket", &drawn))]), policy(&[allow("/stored", &drawn)]));
         asker.expect(&home.root, home.setting("PUT", "policy").source(of_bucket.clone()), DONE).await;
-        asker.done("policy put", placement.put_policy(&home.name, &stored, soon()).await)?;
-        asker.done("policy attach", placement.set_attached(home.id, "ann", &home.name, true, soon()).await)?;
+        asker.done("policy put", control.put_policy(&home.name, &stored, soon()).await)?;
+        asker.done("policy attach", control.set_attached(home.id, "ann", &home.name, true, soon()).await)?;
         home.role(asker, "job", &[to_ann(with(home.trusted(), "Condition", drawn.clone()))], &[]).await?;
         let (inline, managed) = ([("UserName", "ann"), ("PolicyName", "inline")], home.arn("policy/managed"));
         let version = iam("CreatePolicyVersion", &[("PolicyArn", &managed), ("SetAsDefault", "true")]);

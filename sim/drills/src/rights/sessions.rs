@@ -101,42 +101,42 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
 async fn uses_are_noted(asker: &mut Asker, home: &Tenant) -> Option<()> {
     let idle = home.user(asker, "idle", &[]).await?;
     let operator = asker.operator.clone();
-    let placement = operator.placement();
+    let control = operator.control();
     asker.settle().await;
     let list = || Request::new("GET", "/");
     let spoilt = list().tamper(Tamper { signature: true, ..Tamper::default() });
     for (request, outcome, expected) in [(spoilt, (403, "SignatureDoesNotMatch"), None), (list(), DENIED, Some(SignedApi::S3))] {
         let answer = asker.expect(&idle, request, outcome).await;
-        let uses = asker.done("access-key list", placement.last_key_uses(None, soon()).await)?;
+        let uses = asker.done("access-key list", control.last_key_uses(None, soon()).await)?;
         if let Some(uses) = uses.filter(|uses| uses.silent_nodes.is_empty() && answer.is(outcome)) {
             asker.same(&answer, "the last use", uses.by_key.get(idle.access_key()).map(|used| used.api), expected);
         }
     }
     // As the hourly write of a node, which has also seen a key that is removed by now. The model of the root group judges it.
     for access_key in [idle.access_key(), "KSREMOVEDMEANWHILE"] {
-        placement.note_key_use(access_key, KeyUse::new(time::wall_ms(), SignedApi::Sts));
+        control.note_key_use(access_key, KeyUse::new(time::wall_ms(), SignedApi::Sts));
     }
-    asker.done("noting the uses of keys", placement.write_key_uses(soon()).await)
+    asker.done("noting the uses of keys", control.write_key_uses(soon()).await)
 }
 
 /// One drawn change. `ann` began the first session, and another key the second, which is of the role `accounts`.
 async fn end(asker: &mut Asker, home: &Tenant, ann: &Signer, [of_ann, of_role]: [Signer; 2]) -> Option<()> {
     let by_ann = session(asker, ann, home.assume("accounts")).await;
     let (operator, key, trust) = (asker.operator.clone(), ann.access_key(), policy(&[home.trusted()]));
-    let placement = operator.placement();
+    let control = operator.control();
     let (of_key, of_roles) = ([UNKNOWN_KEY, UNKNOWN_KEY, OK], [OK, UNKNOWN_KEY, UNKNOWN_KEY]);
     let (change, done, outcomes) = match asker.draws.one_of(8) {
-        0 => ("identity end-sessions", placement.end_key_sessions(key, false, soon()).await, of_key),
+        0 => ("identity end-sessions", control.end_key_sessions(key, false, soon()).await, of_key),
         1 => ("identity rotate", operator.rotate_identity(key, soon()).await.map(drop), of_key),
         2 => ("identity disable", operator.set_identity_enabled(key, false, soon()).await.map(drop), of_key),
         3 => ("identity remove", operator.remove_identity(key, soon()).await, of_key),
-        4 => ("role end-sessions", placement.end_role_sessions(home.id, "accounts", soon()).await, of_roles),
+        4 => ("role end-sessions", control.end_role_sessions(home.id, "accounts", soon()).await, of_roles),
         5 => {
-            asker.done("role remove", placement.remove_role(home.id, "accounts", soon()).await)?;
-            ("role remove and put", placement.put_role(home.id, "accounts", &role(trust, &["full"], 3600), soon()).await, of_roles)
+            asker.done("role remove", control.remove_role(home.id, "accounts", soon()).await)?;
+            ("role remove and put", control.put_role(home.id, "accounts", &role(trust, &["full"], 3600), soon()).await, of_roles)
         }
-        6 => ("role put", placement.put_role(home.id, "accounts", &role(trust, &[], 3600), soon()).await, [OK, DENIED, DENIED]),
-        _ => ("policy detach", placement.set_attached(home.id, "ann", "full", false, soon()).await, [DENIED, OK, OK]),
+        6 => ("role put", control.put_role(home.id, "accounts", &role(trust, &[], 3600), soon()).await, [OK, DENIED, DENIED]),
+        _ => ("policy detach", control.set_attached(home.id, "ann", "full", false, soon()).await, [DENIED, OK, OK]),
     };
     asker.done(change, done)?;
     asker.settle().await;

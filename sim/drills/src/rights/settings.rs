@@ -30,14 +30,14 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
         edit.put(&row, &target);
         Ok(())
     };
-    let added = asker.operator.placement().edit(soon(), put).await;
+    let added = asker.operator.control().edit(soon(), put).await;
     asker.done("target add", added);
     events(asker, &home).await;
     let remove = |_: &Directory, edit: &mut Edit| {
         edit.remove::<Target>(&row);
         Ok(())
     };
-    let removed = asker.operator.placement().edit(soon(), remove).await;
+    let removed = asker.operator.control().edit(soon(), remove).await;
     asker.done("target remove", removed)
 }
 

@@ -89,7 +89,7 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
             edit.remove::<Provider>(&row);
             Ok(())
         };
-        let removed = asker.operator.placement().edit(soon(), remove).await;
+        let removed = asker.operator.control().edit(soon(), remove).await;
         asker.done("oidc remove", removed)?;
     }
     put(asker, &home, &[audience]).await?;
@@ -102,7 +102,7 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
 async fn put(asker: &mut Asker, home: &Tenant, audiences: &[&str]) -> Option<()> {
     let keys = KeySet::parse(KEYS.as_bytes()).expect("the key set is valid");
     let provider = Provider { issuer: ISSUER.to_owned(), audiences: names(audiences), keys, source: None, mark: SessionMark::default() };
-    let put = provider.put(asker.operator.placement(), home.id, soon()).await;
+    let put = provider.put(asker.operator.control(), home.id, soon()).await;
     asker.done("oidc put", put)
 }
 

@@ -188,11 +188,11 @@ async fn fail(world: Arc<World>, place: DriveAddress) {
 async fn make_volumes(cluster: &Cluster, count: usize) -> Result<(), String> {
     let line = cluster.line();
     let groups = consensus::Client::new(line.clone(), node::inspect::groups(&cluster.bootstrap));
-    let (placement, storage) = (control::Client::new(line.clone(), groups), storage::Client::new(line));
+    let (control, storage) = (control::Client::new(line.clone(), groups), storage::Client::new(line));
     let until = time::now() + run::START_MAX * 2;
     let mut made: BTreeSet<VolumeId> = BTreeSet::new();
     while made.len() < count {
-        let outcome = make_volume(&placement, &storage, until).await;
+        let outcome = make_volume(&control, &storage, until).await;
         if time::now() >= until {
             return Err(format!("only {} volumes were made in time: {outcome:?}", made.len()));
         }
@@ -203,16 +203,16 @@ async fn make_volumes(cluster: &Cluster, count: usize) -> Result<(), String> {
     Ok(())
 }
 
-async fn make_volume(placement: &control::Client, storage: &storage::Client, until: Instant) -> Result<VolumeId, String> {
-    let volume = placement.volume_for_writing(&[], until).await.map_err(|error| error.to_string())?;
+async fn make_volume(control: &control::Client, storage: &storage::Client, until: Instant) -> Result<VolumeId, String> {
+    let volume = control.volume_for_writing(&[], until).await.map_err(|error| error.to_string())?;
     if volume.state == VolumeState::Building {
         for (place, slot) in volume.slots.iter().zip(0..) {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
             storage.create_slot(*place, at, volume.epoch, volume.scheme, until).await.map_err(|error| error.to_string())?;
         }
-        placement.volume_built(volume.id, until).await.map_err(|error| error.to_string())?;
+        control.volume_built(volume.id, until).await.map_err(|error| error.to_string())?;
     }
-    placement.seal_volume(volume.id, volume.epoch, until).await.map_err(|error| error.to_string())?;
+    control.seal_volume(volume.id, volume.epoch, until).await.map_err(|error| error.to_string())?;
     Ok(volume.id)
 }
 

@@ -23,7 +23,7 @@ const REBUILD_MAX: Duration = Duration::from_secs(4 * 3600);
 const APPENDING_BYTES_MAX: usize = 256 << 10;
 
 pub struct Victim {
-    placement: control::Client,
+    control: control::Client,
     volumes: Vec<Volume>,
     content: VolumeContent,
 }
@@ -45,34 +45,34 @@ impl Victim {
     /// Writes a volume for each of the `layouts`, which all include [`Victim::place`].
     pub async fn write(cluster: &Cluster, layouts: Vec<Vec<SlotPlace>>, content: VolumeContent) -> Result<Victim, String> {
         let (line, groups) = cluster.root_clients()();
-        let placement = control::Client::new(line.clone(), groups.clone());
+        let control = control::Client::new(line.clone(), groups.clone());
         let storage = storage::Client::new(line);
         // The victim is by far the fullest drive. Balance would take slots off it, whose bytes would still count as rebuilt.
-        placement.edit_map(None, MapEdit::PauseBalance(true), soon()).await.map_err(text)?;
+        control.edit_map(None, MapEdit::PauseBalance(true), soon()).await.map_err(text)?;
         let mut volumes = Vec::new();
         for batch in layouts.chunks(8) {
             let mut writes = Vec::new();
             for layout in batch {
                 let volume = create(&groups, content.scheme, layout.clone()).await?;
-                writes.push(content.write(&placement, &storage, volume));
+                writes.push(content.write(&control, &storage, volume));
             }
             volumes.extend(try_join_all(writes).await?);
         }
-        Ok(Victim { placement, volumes, content })
+        Ok(Victim { control, volumes, content })
     }
 
     /// Fails the drive, declares it lost, and waits until no layout names it.
     pub async fn rebuild(&self, cluster: &Cluster) -> Result<(), String> {
         let drive = Victim::place(&cluster.bootstrap.map).drive;
         for volume in &self.volumes {
-            if self.placement.volume_and_work(volume.id, soon()).await.map_err(text)?.0.slots != volume.slots {
+            if self.control.volume_and_work(volume.id, soon()).await.map_err(text)?.0.slots != volume.slots {
                 return Err(format!("a slot of volume {} moved before the drive failed, so the rate would be wrong", volume.id));
             }
         }
         let begun = time::now();
         cluster.machines.last().and_then(|machine| machine.drives().last()).expect("a cluster has drives").fail_for_good("it failed");
-        self.placement.lose_drive(drive, soon()).await.map_err(text)?;
-        while !self.placement.volumes_on(drive, VolumeId(0), soon()).await.is_ok_and(|left| left.is_empty()) {
+        self.control.lose_drive(drive, soon()).await.map_err(text)?;
+        while !self.control.volumes_on(drive, VolumeId(0), soon()).await.is_ok_and(|left| left.is_empty()) {
             if time::since(begun) > REBUILD_MAX {
                 return Err(format!("the drive is not rebuilt after {REBUILD_MAX:?}"));
             }
@@ -96,7 +96,7 @@ impl Victim {
     /// Fails if a slot of its volumes lacks shards. A client may have added some.
     pub async fn verify(&self, cluster: &Cluster) -> Result<(), String> {
         for volume in &self.volumes {
-            let volume = self.placement.volume_and_work(volume.id, soon()).await.map_err(text)?.0;
+            let volume = self.control.volume_and_work(volume.id, soon()).await.map_err(text)?.0;
             for (place, at) in addresses(&volume) {
                 let drives = cluster.machines[place.node.0 as usize - 1].drives().iter().filter(|drive| !drive.has_failed());
                 if drives.map(|drive| slots::living_bytes(drive.inspect().as_ref(), at).0).max() < Some(self.content.blobs) {
@@ -110,7 +110,7 @@ impl Victim {
 
 impl VolumeContent {
     /// Builds a new volume, appends its blobs and seals it.
-    async fn write(self, placement: &control::Client, storage: &storage::Client, volume: Volume) -> Result<Volume, String> {
+    async fn write(self, control: &control::Client, storage: &storage::Client, volume: Volume) -> Result<Volume, String> {
         let blob = Content::repeating(volume.id.0, self.blob_bytes as u64).bytes();
         let blob_checksum = erasure::checksum(&blob);
         let shards = erasure::encode(self.code(), &[blob]);
@@ -129,7 +129,7 @@ impl VolumeContent {
                 try_join_all((first..self.blobs.min(first + at_once as u64)).map(&append)).await.map_err(text)?;
             }
         }
-        placement.seal_volume(volume.id, volume.epoch, soon()).await.map_err(text)?;
+        control.seal_volume(volume.id, volume.epoch, soon()).await.map_err(text)?;
         Ok(volume)
     }
 

@@ -42,7 +42,7 @@ pub struct Writers {
 impl Writers {
     /// The bucket must exist.
     pub async fn new(cluster: &Cluster, bucket: &str, seed: u64) -> Result<Writers, String> {
-        let bucket = cluster.operator().placement().bucket_now(bucket, time::now() + Duration::from_secs(30)).await.map_err(text)?;
+        let bucket = cluster.operator().control().bucket_now(bucket, time::now() + Duration::from_secs(30)).await.map_err(text)?;
         let clients = (0..cluster.machines.len()).map(|index| cluster.client(index)).collect();
         Ok(Writers { seed, bucket, clients, sent: AtomicU64::new(0), failed: AtomicU64::new(0), stored: Mutex::default() })
     }

@@ -60,7 +60,7 @@ async fn read(cluster: &Cluster, gateway: usize, content: Content) -> Result<(),
     // A new leader knows nothing at first. The check of the queues judges one that never does.
     while since(begun) < STEP {
         let age = since(begun);
-        if let Ok(Some(said)) = operator.placement().reading(now() + STEP).await {
+        if let Ok(Some(said)) = operator.control().reading(now() + STEP).await {
             if said + SLACK < age {
                 return Err(format!("a read began {age:?} ago, and the root leader knows of none older than {said:?}"));
             }

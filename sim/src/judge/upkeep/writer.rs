@@ -46,7 +46,7 @@ impl Judge {
         };
         let (cluster, bucket) = (self.cluster.clone(), BucketRef { id: bucket.id, partitions: bucket.partitions });
         let writing = async move {
-            let writer = cluster.operator().placement().open_writer(now() + ANSWER).await.ok()?;
+            let writer = cluster.operator().control().open_writer(now() + ANSWER).await.ok()?;
             let storage = storage::Client::new(cluster.line());
             let each = (1..=BLOBS).map(|counter| store(&storage, &volume, &bucket, BlobId { writer, counter }));
             let blobs = try_join_all(each).await.ok()?;

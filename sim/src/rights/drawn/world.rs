@@ -44,7 +44,7 @@ pub enum StatedAcl {
 impl World {
     pub async fn create(asker: &mut Asker) -> Option<World> {
         let (home, guest) = (Tenant::create(asker, "home").await?, Tenant::create(asker, "guest").await?);
-        let put = asker.operator.placement().put_policy(STORED, &policy(&[allow_all().to_json()]), soon()).await;
+        let put = asker.operator.control().put_policy(STORED, &policy(&[allow_all().to_json()]), soon()).await;
         asker.done("policy put", put)?;
         let (ann, bob) = (home.user(asker, "ann", &[STORED]).await?, home.user(asker, "bob", &[]).await?);
         let (gus, of_role) = (guest.user(asker, "gus", &[STORED]).await?, asker.one(&[HOME, GUEST]));
@@ -108,7 +108,7 @@ impl World {
     /// Draw all permissions anew, and wait until they hold.
     pub async fn change(&mut self, asker: &mut Asker) -> Option<()> {
         let stored = self.draw_policy(asker, false);
-        let put = asker.operator.placement().put_policy(STORED, &document(&stored), soon()).await;
+        let put = asker.operator.control().put_policy(STORED, &document(&stored), soon()).await;
         asker.done("policy put", put)?;
         self.holders.iter().for_each(|holder| self.callers[*holder].1.policies.clone_from(&stored));
 
@@ -139,7 +139,7 @@ impl World {
         // Last, because gateways hear of it late.
         let [block_public_acls, ignore_public_acls, block_public_policy, restrict_public_buckets] = on_account;
         let block = PublicAccessBlock { block_public_acls, ignore_public_acls, block_public_policy, restrict_public_buckets };
-        let set = asker.operator.placement().change_account(home.id, move |account| account.block = block, soon()).await;
+        let set = asker.operator.control().change_account(home.id, move |account| account.block = block, soon()).await;
         asker.done("account set", set)?;
         self.bucket.account_blocks = SWITCHES.into_iter().zip(on_account).filter_map(|(name, on)| on.then_some(name)).collect();
         self.bucket.blocks = [on_bucket, self.bucket.account_blocks.clone()].concat();

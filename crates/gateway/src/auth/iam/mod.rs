@@ -121,25 +121,25 @@ impl Iam {
         let (account, arn) = (holder.account().expect("a signer has an account"), notes.requester.get_or_init(|| holder.principal.arn()));
         connection.keep();
         screen.charge(connection, Payer::Signer(account)).await?;
-        let (placement, secret_keys) = self.identities.placement().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
+        let (control, secret_keys) = self.identities.control().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
         let deadline = now() + REPLY_TIMEOUT;
-        placement.require_level_of(feature::IAM_API, deadline).await.map_err(of_level)?;
+        control.require_level_of(feature::IAM_API, deadline).await.map_err(of_level)?;
         let run = |directory: &Directory, edit: &mut Edit, identities: &[Identity]| -> Result<(String, Option<KeyChange>), Fault> {
             let caller = self.caller(&signer, directory, received.now_ms)?;
             let (action, given, now_ms) = (received.action, received.parameters.clone(), received.now_ms);
             actions::run(Call { action, given, caller: &caller, account, directory, edit, identities, now_ms, key: None }, received)
         };
-        let directory = placement.directory_now(deadline).await.map_err(rights_unknown)?;
+        let directory = control.directory_now(deadline).await.map_err(rights_unknown)?;
         directory.trusted().map_err(rights_unknown)?;
         // Every call is tried first, so that one that is refused waits for no turn and fetches nothing more.
         let (result, _) = run(&directory, &mut Edit::default(), &[])?;
         if received.action == IamAction::ListAccessKeys {
-            let identities = placement.identities(deadline).await.map_err(rights_unknown)?;
+            let identities = control.identities(deadline).await.map_err(rights_unknown)?;
             return Ok(run(&directory, &mut Edit::default(), &identities)?.0);
         }
         if received.action == IamAction::GetAccessKeyLastUsed {
             let access_key = received.parameters.peek("AccessKeyId").unwrap_or_default();
-            let uses = placement.last_key_uses(Some(access_key), deadline).await.map_err(rights_unknown)?;
+            let uses = control.last_key_uses(Some(access_key), deadline).await.map_err(rights_unknown)?;
             let uses = uses.ok_or_else(|| keys::needs_level_10("GetAccessKeyLastUsed"))?;
             return Ok(result + &keys::last_use(uses.by_key.get(access_key), &self.region));
         }
@@ -155,7 +155,7 @@ impl Iam {
             }
             changed
         };
-        let outcome = placement.edit_account(account, deadline, change).await.map_err(of_change).flatten();
+        let outcome = control.edit_account(account, deadline, change).await.map_err(of_change).flatten();
         audited.end(outcome.as_ref().map_or_else(|fault| fault.status, |_| StatusCode::OK));
         let (result, identity) = outcome?;
         Ok(match identity {

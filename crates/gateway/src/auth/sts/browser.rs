@@ -20,7 +20,7 @@ impl Sts {
     /// Fails unless `provider` signed the token and it is valid now. Keys that are not known are fetched.
     pub(crate) async fn verify_id_token(
         &self,
-        placement: &Client,
+        control: &Client,
         directory: &Directory,
         (sign_on, provider): (&SignOn, &Provider),
         token: &Jwt<'_>,
@@ -28,7 +28,7 @@ impl Sts {
         let now_s = runtime::time::wall_ms() / 1000;
         let verified = match token.verify(provider, now_s) {
             Err(Rejection::Signature) if provider.source.is_some() => {
-                let refreshed = self.refresher.refreshed(placement, directory, &Provider::row_name(sign_on.account, &sign_on.issuer)).await;
+                let refreshed = self.refresher.refreshed(control, directory, &Provider::row_name(sign_on.account, &sign_on.issuer)).await;
                 let unknown = || SignOnError::Unavailable("No known key verifies the ID token, and no keys can be fetched.".to_owned());
                 token.verify(&*refreshed.ok_or_else(unknown)?, now_s)
             }

@@ -205,8 +205,8 @@ impl Sts {
     /// The signer, if it may begin a session.
     async fn applicant(&self, received: &Received<'_>) -> Result<(Applicant, Arc<Directory>), Fault> {
         let (signer, caller) = self.authenticate(received).await?;
-        let (placement, Sessions { keys, .. }) = self.root()?;
-        placement.require_level_of(feature::TEMPORARY_CREDENTIALS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
+        let (control, Sessions { keys, .. }) = self.root()?;
+        control.require_level_of(feature::TEMPORARY_CREDENTIALS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
         let (access_key, directory) = (signer.access_key().to_owned(), self.directory().await?);
         let session = sessions::token_of(&received.head.headers).and_then(|token| keys.open(&access_key, token));
         let parent = match &session {
@@ -244,7 +244,7 @@ impl Sts {
     }
 
     fn root(&self) -> Result<(&control::Client, &Sessions), Fault> {
-        let root = self.identities.placement().zip(self.identities.sessions());
+        let root = self.identities.control().zip(self.identities.sessions());
         root.ok_or_else(|| Fault::not_implemented("This gateway issues no temporary credentials."))
     }
 }

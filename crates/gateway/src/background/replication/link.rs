@@ -155,7 +155,7 @@ impl LinkWorker {
         let sender = self.sender.clone();
         let (Resources { walks, cluster, .. }, partition, link) = (&*sender.resources, sender.partition, sender.link);
         let status = self.statuses.borrow_and_update().clone();
-        let directory = cluster.placement.directory(now() + LOCAL_PAUSE).await.ok().or_else(|| cluster.placement.last_directory());
+        let directory = cluster.control.directory(now() + LOCAL_PAUSE).await.ok().or_else(|| cluster.control.last_directory());
         let row =
             directory.and_then(|directory| Some((directory.get::<Remote>(&status.remote)?, RemoteOptions::of(&directory, &status.remote))));
         if row != self.row || status.retry_through != self.status.retry_through {
@@ -203,7 +203,7 @@ impl LinkWorker {
         let recoveries = walks.recoveries(&[self.sender.partition]);
         // Confirmed recoveries are left out, or each step would cost a query.
         let basis = if recoveries == self.confirmed { Basis::default() } else { Basis::new(recoveries.clone()) };
-        let trust = cluster.placement.trust(Purpose::Replication(self.sender.partition), basis, now() + REPLY_TIMEOUT).await;
+        let trust = cluster.control.trust(Purpose::Replication(self.sender.partition), basis, now() + REPLY_TIMEOUT).await;
         match &trust {
             Ok(_) => self.confirmed = recoveries,
             Err(why) => self.problem = Some((why.to_string(), now())),

@@ -46,22 +46,22 @@ type ReplicatedBuckets = BTreeMap<BucketId, Arc<Bucket>>;
 
 /// Serve the partitions that `led` names, for ever.
 pub(crate) async fn run(resources: Arc<Resources>, led: impl Fn() -> Vec<GroupId>) {
-    let placement = &resources.cluster.placement;
+    let control = &resources.cluster.control;
     let (buckets, _) = watch::channel(ReplicatedBuckets::new());
     let (mut partitions, mut changes_seen) = (BTreeMap::<GroupId, Task<()>>::new(), None);
     loop {
         sleep(TICK).await;
-        let served = if placement.level() >= feature::REPLICATION { led() } else { Vec::new() };
+        let served = if control.level() >= feature::REPLICATION { led() } else { Vec::new() };
         partitions.retain(|partition, task| served.contains(partition) && !task.is_finished());
         for partition in served {
-            partitions.entry(partition).or_insert_with(|| {
-                placement.job("replicate").spawn_part(serve_partition(resources.clone(), partition, buckets.subscribe()))
-            });
+            partitions
+                .entry(partition)
+                .or_insert_with(|| control.job("replicate").spawn_part(serve_partition(resources.clone(), partition, buckets.subscribe())));
         }
-        let changes = placement.bucket_changes();
+        let changes = control.bucket_changes();
         if !partitions.is_empty()
             && (changes.is_none() || changes != changes_seen)
-            && let Ok(found) = placement.replicated_buckets(now() + REPLY_TIMEOUT).await
+            && let Ok(found) = control.replicated_buckets(now() + REPLY_TIMEOUT).await
         {
             let sending = found.into_iter().filter(|(_, replication)| !replication.remotes.is_empty());
             buckets.send_replace(sending.map(|(bucket, _)| (bucket.id, Arc::new(bucket))).collect());
@@ -90,7 +90,7 @@ async fn serve_partition(resources: Arc<Resources>, partition: GroupId, mut buck
             } else if link::has_work(&status) {
                 let (sender, receiver) = watch::channel(status);
                 let worker = LinkWorker::new(resources.clone(), partition, bucket, receiver);
-                workers.insert(id, (sender, resources.cluster.placement.job("replicate").spawn_part(worker.run())));
+                workers.insert(id, (sender, resources.cluster.control.job("replicate").spawn_part(worker.run())));
             }
         }
         drop(former);

@@ -137,7 +137,7 @@ impl RestoredTask<'_> {
             return Ok(false);
         }
         // A cached directory may lack the mark of a resync that has just begun, and a refused task is not retried.
-        let directory = self.sender.resources.cluster.placement.directory_now(now() + REPLY_TIMEOUT).await;
+        let directory = self.sender.resources.cluster.control.directory_now(now() + REPLY_TIMEOUT).await;
         let directory = directory.map_err(|error| SendFault::Local(error.to_string()))?;
         let marks = directory.get::<ResyncMarks>(&link_row_name(status.bucket, &status.remote));
         Ok(marks.is_some_and(|marks| marks.covers(&self.link, change)))

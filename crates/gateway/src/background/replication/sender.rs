@@ -39,7 +39,7 @@ pub(crate) struct Resources {
 impl Resources {
     pub fn new(cluster: Cluster, read: Arc<ReadPath>, admission: Arc<Admission>) -> Arc<Resources> {
         let walks = cluster.metadata.walks();
-        let master_keys = MasterKeys::of_node(&cluster.secret_keys, &cluster.placement);
+        let master_keys = MasterKeys::of_node(&cluster.secret_keys, &cluster.control);
         let (transfers, streams) = (Semaphore::new(NODE_TRANSFERS_MAX), Semaphore::new(NODE_STREAMS_MAX));
         Arc::new(Resources { cluster, walks, read, admission, master_keys, transfers, streams })
     }
@@ -65,9 +65,9 @@ impl LinkSender {
     pub fn new(resources: Arc<Resources>, partition: GroupId, link: LinkRef, bucket: Arc<Bucket>, remote: String) -> LinkSender {
         let (reports, waiting) = channel(BATCH_MAX);
         let _committing =
-            resources.cluster.placement.job("replicate").spawn_vital(commit_reports(resources.walks.clone(), partition, link, waiting));
-        let (rate, placement) = (Arc::<RateShare>::default(), &resources.cluster.placement);
-        let _renewing = placement.job("replicate").spawn_vital(renew_rate(rate.clone(), placement.clone(), (bucket.id, remote), partition));
+            resources.cluster.control.job("replicate").spawn_vital(commit_reports(resources.walks.clone(), partition, link, waiting));
+        let (rate, control) = (Arc::<RateShare>::default(), &resources.cluster.control);
+        let _renewing = control.job("replicate").spawn_vital(renew_rate(rate.clone(), control.clone(), (bucket.id, remote), partition));
         LinkSender { resources, partition, link, bucket, doubts: Doubts::default(), rate, reports, _committing, _renewing }
     }
 
@@ -79,10 +79,10 @@ impl LinkSender {
     }
 }
 
-async fn renew_rate(rate: Arc<RateShare>, placement: control::Client, link: (BucketId, String), partition: GroupId) {
-    let (placement, link) = (&placement, &link);
+async fn renew_rate(rate: Arc<RateShare>, control: control::Client, link: (BucketId, String), partition: GroupId) {
+    let (control, link) = (&control, &link);
     rate.renew(
-        |whole, wanted, deadline| async move { placement.claim_link_rate(link.clone(), partition, whole, wanted, deadline).await.ok() },
+        |whole, wanted, deadline| async move { control.claim_link_rate(link.clone(), partition, whole, wanted, deadline).await.ok() },
     )
     .await;
 }

@@ -191,7 +191,7 @@ impl<'a> TaskTransfer<'a> {
         if self.replica.is_none()
             || !extra.has_alias()
             || task.body_since.is_none()
-            || resources.cluster.placement.level() < feature::FOREIGN_VERSION_IDS
+            || resources.cluster.control.level() < feature::FOREIGN_VERSION_IDS
         {
             return Ok(None);
         }
@@ -202,7 +202,7 @@ impl<'a> TaskTransfer<'a> {
     /// Stores refuse a date that is past. This node's clock alone does not decide that: a wrong one would strip the lock.
     async fn leave_out_ended_retention(&mut self) -> Result<(), SendFault> {
         if let Some(retention) = self.lock.retention.filter(|retention| retention.until_ms <= wall_ms()) {
-            let clock_ms = self.sender.resources.cluster.placement.majority_clock_ms(now() + REPLY_TIMEOUT).await;
+            let clock_ms = self.sender.resources.cluster.control.majority_clock_ms(now() + REPLY_TIMEOUT).await;
             if !clock_ms.is_ok_and(|clock_ms| retention.until_ms <= clock_ms) {
                 return Err(SendFault::Local("the cluster's clocks do not yet agree that the retention has ended".into()));
             }

@@ -354,7 +354,7 @@ impl BlobFetch<'_> {
     fn report(&mut self, slot: usize, error: &storage::Error) {
         use storage::Error::*;
         let place = self.layout.slots[slot];
-        let placement = &self.path.cluster.placement;
+        let control = &self.path.cluster.control;
         tracing::warn!(volume = %self.layout.id, slot, node = %place.node, drive = %place.drive, blob = ?self.blob.blob, %error, "cannot read a shard");
         match error {
             NotFound => {
@@ -369,11 +369,11 @@ impl BlobFetch<'_> {
             }
             Drive { .. } => {
                 self.path.suspects.suspect_drive(place.drive, SUSPICION);
-                placement.report_slot(self.layout.id, slot_index(slot), control::messages::leader::DRIVE_AWAY);
+                control.report_slot(self.layout.id, slot_index(slot), control::messages::leader::DRIVE_AWAY);
             }
             Unreachable { .. } => {
                 self.path.suspects.suspect_node(place.node, SUSPICION);
-                placement.report_unreachable(place.node);
+                control.report_unreachable(place.node);
             }
             Unknown { .. } => self.path.suspects.suspect_drive(place.drive, SUSPICION),
             Busy | NotReady { .. } | StaleEpoch { .. } | Sealed { .. } | Full | Invalid { .. } => {}
@@ -494,7 +494,7 @@ impl BlobFetch<'_> {
             self.failed.iter().chain(self.pending.iter().map(|pending| &pending.slot)).map(|slot| self.layout.slots[*slot]).collect();
         // The map only adds detail to the error, so it is not worth a long wait.
         let map_deadline = now() + Duration::from_millis(50);
-        let map = timeout_at(map_deadline, self.path.cluster.placement.map(map_deadline)).await.ok().and_then(Result::ok);
+        let map = timeout_at(map_deadline, self.path.cluster.control.map(map_deadline)).await.ok().and_then(Result::ok);
         let need = self.layout.scheme.data();
         // The blob is not lost if the unreachable shards would be enough. A drive that was replaced is not expected back.
         let is_replaced = |slot: &usize| {

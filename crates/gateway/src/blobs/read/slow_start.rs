@@ -62,7 +62,7 @@ impl SlowStart {
         if lock(&path.mismatched.0).contains(&blob.blob) {
             return Ok(None);
         }
-        let layout = path.cluster.placement.volume(blob.volume, now() + STALL_MAX).await.map_err(Error::Placement)?;
+        let layout = path.cluster.control.volume(blob.volume, now() + STALL_MAX).await.map_err(Error::Placement)?;
         let has_steps = self.is_open_range || path.loads.are_quick(&layout, &Surroundings::of(&path.cluster));
         // A step that ended within a stripe would have the next one read that again.
         let data = layout.scheme.data();

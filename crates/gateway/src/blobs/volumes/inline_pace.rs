@@ -62,7 +62,7 @@ impl Volumes {
     pub(super) async fn pace_inline(&self, bytes: u32, deadline: Instant) -> Result<(), Error> {
         let row_bytes = u64::from(bytes) + RECORD_BYTES;
         let is_question_due = self.state().inline_pace.is_question_due(row_bytes, now());
-        if is_question_due && let Ok(bytes_per_s) = self.cluster.placement.inline_rate(now() + REPLY_TIMEOUT).await {
+        if is_question_due && let Ok(bytes_per_s) = self.cluster.control.inline_rate(now() + REPLY_TIMEOUT).await {
             self.state().inline_pace.bytes_per_s = Some(bytes_per_s);
         }
         let wait = self.state().inline_pace.take_turn(row_bytes, now(), deadline).ok_or(control::Error::Busy)?;

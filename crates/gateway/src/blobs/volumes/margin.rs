@@ -38,7 +38,7 @@ impl Volumes {
         deadline: Instant,
     ) -> Result<Option<Arc<Volume>>, Error> {
         let _asking = timeout_at(deadline, self.asking.lock()).await.map_err(|_| control::Error::Busy)?;
-        let offered = self.cluster.placement.volume_in_margin(self.class, &failed.drives, blob_bytes, refused, deadline).await?;
+        let offered = self.cluster.control.volume_in_margin(self.class, &failed.drives, blob_bytes, refused, deadline).await?;
         let Some(volume) = offered else { return Ok(None) };
         match volume.state {
             VolumeState::Open if !failed.volumes.contains(&(volume.id, volume.epoch)) => Ok(Some(Arc::new(volume))),
@@ -57,7 +57,7 @@ impl Volumes {
         let writable = self.writable(deadline).await;
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let is_full = matches!(writable, Err(Error::CannotPlace { .. }));
-        if !(is_full && self.cluster.placement.takes_inline_in_margin(bytes, deadline).await?) {
+        if !(is_full && self.cluster.control.takes_inline_in_margin(bytes, deadline).await?) {
             writable?;
         }
         // Afterwards, so that refused objects neither wait nor use up the rate.

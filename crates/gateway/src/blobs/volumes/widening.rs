@@ -26,7 +26,7 @@ impl State {
 impl Volumes {
     /// The most volumes of `scheme` that are worth keeping open.
     pub(in crate::blobs) fn open_max(&self, scheme: Scheme) -> usize {
-        let Some(map) = self.cluster.placement.known_map() else { return OPEN_MAX };
+        let Some(map) = self.cluster.control.known_map() else { return OPEN_MAX };
         let class = map.class(map.stored_as(self.class));
         let drives = map.drives.values().filter(|drive| drive.takes_shards() && class.matches(drive));
         (drives.take(OPEN_MAX * scheme.total()).count() * OPEN_SLOTS_A_DRIVE / scheme.total()).clamp(OPEN_MIN, OPEN_MAX)
@@ -58,7 +58,7 @@ impl Volumes {
     /// False if the root leader has too few.
     async fn obtain_lacking(&self) -> Result<bool, Error> {
         // The map bounds their number.
-        self.cluster.placement.live_map(now() + WORK_MAX).await?;
+        self.cluster.control.live_map(now() + WORK_MAX).await?;
         let mut offered = BTreeSet::new();
         while offered.len() <= OPEN_MAX {
             let deadline = now() + WORK_MAX;

@@ -152,7 +152,7 @@ async fn blocks_refuse_and_void_public_grants(site @ Site { ann, nobody, .. }: &
     ann.may(ask("DELETE /blocked?publicAccessBlock")).await;
     let user = site.user("idle", &[]).await;
     for (ignores, status) in [(true, 403), (false, 200)] {
-        site.placement.change_account(ann.account, |account| account.block.ignore_public_acls = ignores, later()).await.unwrap();
+        site.control.change_account(ann.account, |account| account.block.ignore_public_acls = ignores, later()).await.unwrap();
         nobody.gets(ask("GET /blocked"), status, "").await;
         user.gets(ask("GET /blocked"), status, "").await;
     }

@@ -66,7 +66,7 @@ impl Site {
     /// A user that the operator makes, with one policy.
     async fn holder_of(&self, account: AccountId, name: &str, policy: &str) -> Person {
         let holder = Holder::User { account, name: name.to_owned(), policies: Some(vec![policy.to_owned()]) };
-        Person::new(&self.placement, &self.ann.client, name, account, holder).await
+        Person::new(&self.control, &self.ann.client, name, account, holder).await
     }
 }
 
@@ -96,8 +96,8 @@ fn below_level_8_a_call_says_what_it_waits_for_and_stores_nothing() {
     block_on(async {
         let site = Site::on(Cluster::start_with(Arc::new(OlderPartition)).await).await;
         site.ann.gets(iam("CreateGroup GroupName=early"), 503, "needs cluster level 8").await;
-        site.placement.create_user(site.ann.account, "early", &["iam-admin".into()], now() + Duration::from_millis(500)).await.unwrap_err();
-        let directory = site.placement.directory_now(later()).await.unwrap();
+        site.control.create_user(site.ann.account, "early", &["iam-admin".into()], now() + Duration::from_millis(500)).await.unwrap_err();
+        let directory = site.control.directory_now(later()).await.unwrap();
         assert!(["group", "profile", "user"].iter().all(|table| !directory.tables().contains(table)));
     });
 }
@@ -180,7 +180,7 @@ async fn a_key_ends_with_its_sessions(site: &Site) {
     ann.does(&format!("UpdateAccessKey {key} Expiration=2200-01-01T00:00:00Z")).await;
     ann.does(&format!("DeleteAccessKey {key}")).await;
     app.comes_to(ask(GET), 403, "InvalidAccessKeyId").await;
-    assert!(site.placement.directory_now(later()).await.unwrap().all::<KeyExpiry>().is_empty());
+    assert!(site.control.directory_now(later()).await.unwrap().all::<KeyExpiry>().is_empty());
     let foreign = format!("AttachUserPolicy UserName=app PolicyArn=arn:aws:iam::{}:policy/p", site.bob.account);
     ann.fails(&foreign, 403, "AccessDenied").await;
     ann.fails("CreateAccessKey UserName=app Expiration=2001-01-01T00:00:00Z", 400, "ValidationError").await;
@@ -213,25 +213,24 @@ async fn a_right_reaches_only_as_far_as_its_policy(site: &Site) {
 }
 
 async fn the_operator_sees_and_overrides_what_a_tenant_made(site: &Site) {
-    let (ann, placement, account) = (&site.ann, &site.placement, site.ann.account);
+    let (ann, control, account) = (&site.ann, &site.control, site.ann.account);
     ann.does("CreateUser UserName=seen").await;
     ann.does("AddUserToGroup GroupName=team UserName=seen").await;
     ann.does(&format!("PutUserPolicy UserName=seen PolicyName=own PolicyDocument={READ}")).await;
     let (seen, id) = ann.key_of("seen").await;
-    let user =
-        placement.directory_now(later()).await.unwrap().get::<control::directory::accounts::User>(&format!("{account}/seen")).unwrap();
+    let user = control.directory_now(later()).await.unwrap().get::<control::directory::accounts::User>(&format!("{account}/seen")).unwrap();
     assert_eq!(user.policies, ["group:team", "inline:own"]);
-    placement.restrict_key(&id, None, &[], later()).await.unwrap();
+    control.restrict_key(&id, None, &[], later()).await.unwrap();
     seen.may_not(ask(GET)).await;
     ann.fails("GetUserPolicy UserName=seen PolicyName=own", 404, "NoSuchEntity").await;
     for missing in ["inline:own", "group:absent", "account:absent"] {
-        placement.set_attached(account, "seen", missing, true, later()).await.unwrap_err();
+        control.set_attached(account, "seen", missing, true, later()).await.unwrap_err();
     }
 
-    placement.put_policy("offered", READ, later()).await.unwrap();
+    control.put_policy("offered", READ, later()).await.unwrap();
     let attach = format!("AttachGroupPolicy GroupName=team PolicyArn={OPERATOR}/offered");
     ann.fails(&attach, 404, "NoSuchEntity").await;
-    placement.set_attached(account, "seen", "offered", true, later()).await.unwrap();
+    control.set_attached(account, "seen", "offered", true, later()).await.unwrap();
     ann.does(&attach).await;
     ann.does(&format!("DetachUserPolicy UserName=seen PolicyArn={OPERATOR}/offered")).await;
     assert!(ann.does("ListPolicies").await.contains("offered") && !site.bob.does("ListPolicies").await.contains("offered"));
@@ -240,21 +239,21 @@ async fn the_operator_sees_and_overrides_what_a_tenant_made(site: &Site) {
     assert!(!site.bob.does(&format!("ListEntitiesForPolicy {shared}")).await.contains("team"));
     site.bob.gets(iam(&format!("GetPolicy {shared}")), 200, "<AttachmentCount>0<").await;
     ann.fails(&format!("CreatePolicyVersion PolicyArn={OPERATOR}/offered PolicyDocument={DENY}"), 403, "AccessDenied").await;
-    assert!(placement.remove_policy("offered", later()).await.unwrap_err().to_string().contains("--user group:team"));
-    placement.set_attached(account, "group:team", "offered", false, later()).await.unwrap();
-    placement.remove_policy("offered", later()).await.unwrap();
+    assert!(control.remove_policy("offered", later()).await.unwrap_err().to_string().contains("--user group:team"));
+    control.set_attached(account, "group:team", "offered", false, later()).await.unwrap();
+    control.remove_policy("offered", later()).await.unwrap();
 }
 
 async fn a_stored_policy_with_a_ready_made_name_keeps_its_meaning(site: &Site) {
-    site.placement.put_policy("iam-admin", &READ.replace("s3:GetObject", "*"), later()).await.unwrap();
+    site.control.put_policy("iam-admin", &READ.replace("s3:GetObject", "*"), later()).await.unwrap();
     let holder = site.holder_of(site.ann.account, "earlier", "iam-admin").await;
     holder.may(ask(GET)).await;
     holder.fails("ListUsers", 403, "AccessDenied").await;
-    site.placement.put_policy("AmazonS3ReadOnlyAccess", READ, later()).await.unwrap_err();
+    site.control.put_policy("AmazonS3ReadOnlyAccess", READ, later()).await.unwrap_err();
 }
 
 async fn the_policies_of_aws_end_at_the_account(site: &Site) {
-    let other = site.placement.create_account("invited", None, later()).await.unwrap().id;
+    let other = site.control.create_account("invited", None, later()).await.unwrap().id;
     site.set_policy("bucket", &[allow(&other.to_string(), "GetObject", "bucket/*")]).await;
     site.holder_of(other, "invited", "read-only").await.may(ask(GET)).await;
     for (name, policy, statuses) in [
@@ -273,7 +272,7 @@ async fn the_policies_of_aws_end_at_the_account(site: &Site) {
 }
 
 async fn nothing_is_left_for_a_namesake(site: &Site) {
-    let (ann, placement) = (&site.ann, &site.placement);
+    let (ann, control) = (&site.ann, &site.control);
     ann.does("CreateUser UserName=twice Path=/a/ Tags.member.1.Key=colour Tags.member.1.Value=red").await;
     ann.does("AddUserToGroup GroupName=team UserName=twice").await;
     ann.does(&format!("PutUserPolicy UserName=twice PolicyName=own PolicyDocument={READ}")).await;
@@ -285,22 +284,22 @@ async fn nothing_is_left_for_a_namesake(site: &Site) {
     ] {
         ann.fails(line, 409, "DeleteConflict").await;
     }
-    placement.remove_user(ann.account, "twice", later()).await.unwrap();
-    placement.create_user(ann.account, "twice", &[], later()).await.unwrap();
+    control.remove_user(ann.account, "twice", later()).await.unwrap();
+    control.create_user(ann.account, "twice", &[], later()).await.unwrap();
     let shown = ann.does("GetUser UserName=twice").await + &ann.does("ListUserPolicies UserName=twice").await;
     assert!(!shown.contains("<member>") && !shown.contains("/a/"), "{shown}");
     ann.key_of("twice").await.0.may_not(ask(GET)).await;
 
-    let account = placement.create_account("brief", None, later()).await.unwrap().id;
-    let root = Person::new(placement, &ann.client, "brief", account, Holder::Root(account)).await;
+    let account = control.create_account("brief", None, later()).await.unwrap().id;
+    let root = Person::new(control, &ann.client, "brief", account, Holder::Root(account)).await;
     for line in ["CreateUser UserName=u", "CreateGroup GroupName=g", &format!("CreatePolicy PolicyName=p PolicyDocument={READ}")] {
         root.does(line).await;
     }
     root.does(&format!("CreateRole RoleName=r AssumeRolePolicyDocument={}", trust(account))).await;
-    placement.remove_identity(&format!("{:0>20}", "brief"), later()).await.unwrap();
-    placement.remove_role(account, "r", later()).await.unwrap();
-    placement.remove_account(account, later()).await.unwrap();
-    let directory = placement.directory_now(later()).await.unwrap();
+    control.remove_identity(&format!("{:0>20}", "brief"), later()).await.unwrap();
+    control.remove_role(account, "r", later()).await.unwrap();
+    control.remove_account(account, later()).await.unwrap();
+    let directory = control.directory_now(later()).await.unwrap();
     assert!([EntityKind::User, EntityKind::Group, EntityKind::Policy].iter().all(|kind| directory.entities(account, *kind).is_empty()));
     assert!(directory.all::<control::directory::iam::Profile>().iter().all(|(row, _)| !row.starts_with(&account.to_string())));
 }
@@ -369,7 +368,7 @@ async fn lists_come_in_pages_and_limits_hold(site: &Site) {
     }
     for number in 1..100 {
         let key = format!("many{number:016}");
-        site.placement.issue_key(&key, "", Default::default(), &Holder::Root(bob.account), later()).await.unwrap();
+        site.control.issue_key(&key, "", Default::default(), &Holder::Root(bob.account), later()).await.unwrap();
     }
     bob.gets(iam("CreateAccessKey UserName=member"), 409, "at most 100 access keys").await;
 }

@@ -44,7 +44,7 @@ fn a_key_loses_its_slash_after_the_signature_and_before_permissions() {
         let parts = cluster.parts.clone();
         let mut site = Site::on(cluster).await;
         let (gateway, client, _) = start_dropping(&parts).await;
-        let ann = Person::new(&site.placement, &client, "root", site.ann.account, Holder::Root(site.ann.account)).await;
+        let ann = Person::new(&site.control, &client, "root", site.ann.account, Holder::Root(site.ann.account)).await;
         let literal = std::mem::replace(&mut site.ann, ann);
         site.nobody.client = client;
         Box::pin(every_place_of_a_key_is_rewritten(&site, &literal)).await;
@@ -229,7 +229,7 @@ fn the_scan_names_whatever_the_rule_would_hide_or_pass_by() {
         finds("the inline policy own of").await;
         ann.may(iam(&format!("CreatePolicy PolicyName=managed PolicyDocument={policy}"))).await;
         finds("/managed names").await;
-        site.placement.put_policy("stored", &policy, later()).await.unwrap();
+        site.control.put_policy("stored", &policy, later()).await.unwrap();
         finds("the policy stored names").await;
     });
 }

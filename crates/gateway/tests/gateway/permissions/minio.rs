@@ -12,7 +12,7 @@ fn minios_requests_get_no_more_than_their_caller_may_have() {
         let gateway = gateway::Gateway::start_with(cluster.parts.0.clone(), options, cluster.parts.1.clone()).await.unwrap();
         let mut site = Site::on(cluster).await;
         let client = Client::new(gateway.address(), Credentials::new("key", "secret"), "US").with_timeout(Duration::from_secs(90));
-        site.ann = Person::new(&site.placement, &client, "root", site.ann.account, Holder::Root(site.ann.account)).await;
+        site.ann = Person::new(&site.control, &client, "root", site.ann.account, Holder::Root(site.ann.account)).await;
         site.bucket("shown", "BucketOwnerEnforced").await;
         site.bucket("hidden", "BucketOwnerEnforced").await;
         Box::pin(odd_regions_need_the_secret(&client)).await;

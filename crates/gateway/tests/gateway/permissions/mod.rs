@@ -32,7 +32,7 @@ struct Site {
     ann: Person,
     bob: Person,
     nobody: Person,
-    placement: control::Client,
+    control: control::Client,
     metadata: metadata::Client,
     clock_lag_ms: Arc<std::sync::atomic::AtomicU64>,
     _server: Task<()>,
@@ -55,35 +55,35 @@ impl Site {
     }
 
     async fn on(cluster: Cluster) -> Site {
-        let (placement, metadata, clock_lag_ms) = (cluster.placement.clone(), cluster.metadata.clone(), cluster.clock_lag_ms.clone());
-        let identities = Identities::new(Identity::new("key", "secret"), placement.clone(), secret_keys());
+        let (control, metadata, clock_lag_ms) = (cluster.control.clone(), cluster.metadata.clone(), cluster.clock_lag_ms.clone());
+        let identities = Identities::new(Identity::new("key", "secret"), control.clone(), secret_keys());
         let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let client = Client::new(listener.local_addr().unwrap(), Credentials::new("key", "secret"), "us-east-1");
         let client = client.with_timeout(Duration::from_secs(90));
         let _server = runtime::task::spawn(async move {
             let cluster = cluster;
-            let _watch = cluster.placement.watch();
+            let _watch = cluster.control.watch();
             Arc::new(Edge::new(gate, cluster.operations, Limits::default())).serve(listener).await;
         });
         let root = async |name: &str| {
-            let account = placement.create_account(name, Some(&format!("{name}@example.com")), later()).await.unwrap().id;
-            Person::new(&placement, &client, name, account, Holder::Root(account)).await
+            let account = control.create_account(name, Some(&format!("{name}@example.com")), later()).await.unwrap().id;
+            Person::new(&control, &client, name, account, Holder::Root(account)).await
         };
         let (ann, bob) = (root("ann").await, root("bob").await);
         let nobody = Person { client, auth: Auth::Anonymous, account: AccountId(0), canonical_id: String::new() };
-        Site { ann, bob, nobody, placement, metadata, clock_lag_ms, _server }
+        Site { ann, bob, nobody, control, metadata, clock_lag_ms, _server }
     }
 
     /// A user of ann's account, with a policy of these statements if there are any.
     async fn user(&self, name: &str, statements: &[String]) -> Person {
         let mut policies = Vec::new();
         if !statements.is_empty() {
-            self.placement.put_policy(name, &document(statements), later()).await.unwrap();
+            self.control.put_policy(name, &document(statements), later()).await.unwrap();
             policies.push(name.to_owned());
         }
         let holder = Holder::User { account: self.ann.account, name: name.to_owned(), policies: Some(policies) };
-        Person::new(&self.placement, &self.ann.client, name, self.ann.account, holder).await
+        Person::new(&self.control, &self.ann.client, name, self.ann.account, holder).await
     }
 
     /// A bucket of ann with the private object `key`.
@@ -98,10 +98,10 @@ impl Site {
 }
 
 impl Person {
-    async fn new(placement: &control::Client, client: &Client, name: &str, account: AccountId, holder: Holder) -> Person {
-        let identity = placement.issue_key(&format!("{name:0>20}"), name, Default::default(), &holder, later()).await.unwrap();
+    async fn new(control: &control::Client, client: &Client, name: &str, account: AccountId, holder: Holder) -> Person {
+        let identity = control.issue_key(&format!("{name:0>20}"), name, Default::default(), &holder, later()).await.unwrap();
         let client = client.with_credentials(Credentials::new(&identity.access_key, secret_keys().of(&identity)));
-        let canonical_id = CanonicalId::of(placement.directory(later()).await.unwrap().cluster(), account).to_string();
+        let canonical_id = CanonicalId::of(control.directory(later()).await.unwrap().cluster(), account).to_string();
         Person { client, auth: Auth::Header, account, canonical_id }
     }
 

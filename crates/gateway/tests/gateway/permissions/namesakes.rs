@@ -20,9 +20,9 @@ async fn id_of(person: &Person) -> String {
 }
 
 async fn a_user_keeps_with_a_new_key_what_its_namesake_lacks(site: &Site) {
-    let (account, placement) = (site.ann.account, &site.placement);
+    let (account, control) = (site.ann.account, &site.control);
     let holder = || Holder::User { account, name: "joe".into(), policies: Some(Vec::new()) };
-    let joe = |key| Person::new(placement, &site.ann.client, key, account, holder());
+    let joe = |key| Person::new(control, &site.ann.client, key, account, holder());
     let (first, arn) = (joe("first").await, format!("arn:aws:iam::{account}:user/joe"));
     let id = id_of(&first).await;
     let statements = [
@@ -44,16 +44,16 @@ async fn a_user_keeps_with_a_new_key_what_its_namesake_lacks(site: &Site) {
         }
     };
 
-    placement.remove_identity(&format!("{:0>20}", "first"), later()).await.unwrap();
+    control.remove_identity(&format!("{:0>20}", "first"), later()).await.unwrap();
     all_get(&joe("second").await, &[&by_name[..], &by_id].concat(), 200).await;
     site.ann.gets(ask("GET /joes?policy"), 200, &format!("\n{}", document(&statements))).await;
 
-    placement.remove_identity(&format!("{:0>20}", "second"), later()).await.unwrap();
-    placement.remove_user(account, "joe", later()).await.unwrap();
+    control.remove_identity(&format!("{:0>20}", "second"), later()).await.unwrap();
+    control.remove_user(account, "joe", later()).await.unwrap();
     let namesake = joe("third").await;
     // These write the rows that hold the policies, and must not bind them anew.
     trust("read-only").await;
-    placement.end_role_sessions(account, "joes", later()).await.unwrap();
+    control.end_role_sessions(account, "joes", later()).await.unwrap();
     site.ann.may(block("joes", "IgnorePublicAcls")).await;
     all_get(&namesake, &by_name, 403).await;
     namesake.may(ask("PUT /joes/open/other")).await;
@@ -85,7 +85,7 @@ async fn a_role_inherits_nothing(site: &Site) {
         holder.gets(ask("GET /jobs/key"), status, "").await;
         holder.gets(ask("PUT /jobs/key"), status, "").await;
         assert_eq!(id_of(&holder).await == id, status == 200);
-        site.placement.remove_role(account, "job", later()).await.unwrap();
+        site.control.remove_role(account, "job", later()).await.unwrap();
     }
 }
 

@@ -118,7 +118,7 @@ async fn a_write_does_not_follow_its_buckets_name_to_another_account(Site { ann,
     bob.gets(ask("GET /moved/late"), 404, ">NoSuchKey<").await;
 }
 
-async fn a_slow_request_does_not_outlive_its_rights(site @ Site { ann, placement, .. }: &Site) {
+async fn a_slow_request_does_not_outlive_its_rights(site @ Site { ann, control, .. }: &Site) {
     site.bucket("slow", "BucketOwnerEnforced").await;
     let body = document(&[allow("*", "*", "slow/*")]);
     for (name, line) in [("detached", "PUT /slow?policy"), ("rotated", "PUT /slow?policy"), ("disabled", "GET /slow/key")] {
@@ -133,9 +133,9 @@ async fn a_slow_request_does_not_outlive_its_rights(site @ Site { ann, placement
         assert_eq!(&answer, b"HTTP/1.1 100 Continue\r\n\r\n", "{name}");
         let (access_key, deadline) = (format!("{name:0>20}"), later());
         match name {
-            "detached" => placement.set_attached(user.account, name, name, false, deadline).await.unwrap(),
-            "rotated" => drop(placement.rotate_identity(&access_key, [1; _], deadline).await.unwrap()),
-            _ => drop(placement.set_identity_enabled(&access_key, false, deadline).await.unwrap()),
+            "detached" => control.set_attached(user.account, name, name, false, deadline).await.unwrap(),
+            "rotated" => drop(control.rotate_identity(&access_key, [1; _], deadline).await.unwrap()),
+            _ => drop(control.set_identity_enabled(&access_key, false, deadline).await.unwrap()),
         }
         while user.send(&ask("GET /slow/key")).await.0 != 403 {
             assert!(now() < deadline);

@@ -162,7 +162,7 @@ async fn a_deny_of_either_deletion_keeps_an_unversioned_object(site @ Site { ann
     // Some partitions may already have a suspension that has only begun.
     deny("DeleteObjectVersion").await;
     ann.may(ask("DELETE /kept/other")).await;
-    site.placement.begin_set_versioning("kept", Some(protocol::Versioning::Suspended), later()).await.unwrap();
+    site.control.begin_set_versioning("kept", Some(protocol::Versioning::Suspended), later()).await.unwrap();
     ann.gets(deletion("kept", &["key"]), 200, "<Code>AccessDenied<").await;
     ann.may_not(ask("DELETE /kept/key")).await;
 }

@@ -33,7 +33,7 @@ impl Site {
     /// A bucket of ann with object lock, which accepts replicas from `access_key`.
     pub(super) async fn destination(&self, bucket: &str, access_key: &str) {
         self.ann.may(ask(&format!("PUT /{bucket}")).header("x-amz-bucket-object-lock-enabled", "true")).await;
-        accept(&self.placement, &self.metadata, bucket, access_key, SenderKind::Replication).await.unwrap();
+        accept(&self.control, &self.metadata, bucket, access_key, SenderKind::Replication).await.unwrap();
     }
 }
 
@@ -41,7 +41,7 @@ impl Site {
 fn the_header_needs_an_accepted_key_a_policy_and_a_signature() {
     block_on(async {
         let site = Site::start().await;
-        let Site { ann, nobody, placement, metadata, .. } = &site;
+        let Site { ann, nobody, control, metadata, .. } = &site;
         let put = || sent("PUT /copy/key", &replica(1));
         let (writer, key) = (site.user("w", &[allow("", "PutObject*Tagging", "copy/*")]).await, format!("{:0>20}", "w"));
         site.destination("copy", &key).await;
@@ -60,8 +60,8 @@ fn the_header_needs_an_accepted_key_a_policy_and_a_signature() {
         writer.may(change("/copy/key", "red", &replica(1))).await;
         writer.may_not(change("/copy/key", "red", &replica(1)).header("x-amz-object-lock-legal-hold", "ON")).await;
 
-        accept(placement, metadata, "copy", ANN, SenderKind::Replication).await.unwrap();
-        assert!(withdraw(placement, metadata, "copy", &key).await.unwrap() && !withdraw(placement, metadata, "copy", &key).await.unwrap());
+        accept(control, metadata, "copy", ANN, SenderKind::Replication).await.unwrap();
+        assert!(withdraw(control, metadata, "copy", &key).await.unwrap() && !withdraw(control, metadata, "copy", &key).await.unwrap());
         writer.gets(put(), 403, codes::NOT_ACCEPTED).await;
         let removal = format!("DELETE /copy/key?versionId={}", replica(1).version_id());
         for wrong in [
@@ -85,7 +85,7 @@ fn a_replica_keeps_id_time_and_etag_and_is_otherwise_an_ordinary_write() {
     block_on(async {
         let site = Site::start().await;
         let holder = Holder::User { account: site.ann.account, name: "s".into(), policies: Some(vec!["bucket:copy:replica".into()]) };
-        let (ann, sender) = (&site.ann, Person::new(&site.placement, &site.ann.client, "s", site.ann.account, holder).await);
+        let (ann, sender) = (&site.ann, Person::new(&site.control, &site.ann.client, "s", site.ann.account, holder).await);
         site.destination("copy", &format!("{:0>20}", "s")).await;
         let (first, body) = (replica(1), "x".repeat(20_000));
         let put = || sent("PUT /copy/key", &first).header("x-amz-server-side-encryption", "aws:kms").source(body.clone());
@@ -117,13 +117,13 @@ fn a_replica_keeps_id_time_and_etag_and_is_otherwise_an_ordinary_write() {
         assert_eq!(ann.may(ask("GET /copy?versions&prefix=key")).await.matches("<LastModified>2001-09-09").count(), 3);
         sender.may_not(ask(&format!("DELETE /copy/key?versionId={}", replica(2).version_id()))).await;
 
-        let (id, quota) = (site.placement.bucket("copy", later()).await.unwrap().id, Quota { bytes: Some(1), ..Default::default() });
+        let (id, quota) = (site.control.bucket("copy", later()).await.unwrap().id, Quota { bytes: Some(1), ..Default::default() });
         let limit = |_: &control::Directory, edit: &mut control::Edit| {
             edit.put(&Quota::row_name(id), &quota);
             Ok(())
         };
-        site.placement.edit(later(), limit).await.unwrap();
-        site.placement.directory_now(later()).await.unwrap();
+        site.control.edit(later(), limit).await.unwrap();
+        site.control.directory_now(later()).await.unwrap();
         sender.gets(sent("PUT /copy/key", &replica(4)).source("more"), 403, ">QuotaExceeded<").await;
     });
 }
@@ -132,10 +132,10 @@ fn a_replica_keeps_id_time_and_etag_and_is_otherwise_an_ordinary_write() {
 fn an_import_keeps_foreign_ids_spares_the_writes_of_clients_and_ends_for_good() {
     block_on(async {
         let site = Site::start().await;
-        let Site { ann, placement, metadata, .. } = &site;
+        let Site { ann, control, metadata, .. } = &site;
         site.bucket("moved", "ObjectWriter").await;
-        assert!(accept(placement, metadata, "moved", ANN, SenderKind::Replication).await.unwrap_err().to_string().contains("versioning"));
-        accept(placement, metadata, "moved", ANN, SenderKind::Import).await.unwrap();
+        assert!(accept(control, metadata, "moved", ANN, SenderKind::Replication).await.unwrap_err().to_string().contains("versioning"));
+        accept(control, metadata, "moved", ANN, SenderKind::Import).await.unwrap();
         let null = ReplicaHeader { import: true, null: true, ..replica(1) };
         ann.gets(sent("PUT /moved/key", &null), 409, codes::CONFLICT).await;
         ann.gets(sent("DELETE /moved/key?versionId=null", &null), 409, codes::CONFLICT).await;
@@ -150,9 +150,9 @@ fn an_import_keeps_foreign_ids_spares_the_writes_of_clients_and_ends_for_good() 
         ann.may(sent("PUT /moved/new", &aliased).source("imported")).await;
         ann.gets(ask(&format!("GET /moved/new?versionId={foreign}")), 200, "imported").await;
         ann.gets(ask("PUT /moved/twin").header("x-amz-copy-source", format!("moved/new?versionId={foreign}")), 200, "<ETag>").await;
-        finish_import(placement, metadata, "moved").await.unwrap();
+        finish_import(control, metadata, "moved").await.unwrap();
         ann.gets(sent("PUT /moved/new", &aliased), 403, codes::NOT_ACCEPTED).await;
-        assert!(accept(placement, metadata, "moved", ANN, SenderKind::Import).await.is_err());
+        assert!(accept(control, metadata, "moved", ANN, SenderKind::Import).await.is_err());
     });
 }
 
@@ -160,9 +160,9 @@ fn an_import_keeps_foreign_ids_spares_the_writes_of_clients_and_ends_for_good() 
 fn an_imported_version_shows_its_foreign_id_everywhere_and_an_earlier_import_its_own() {
     block_on(async {
         let site = Site::start().await;
-        let Site { ann, placement, metadata, .. } = &site;
+        let Site { ann, control, metadata, .. } = &site;
         ann.may(ask("PUT /moved").header("x-amz-bucket-object-lock-enabled", "true")).await;
-        accept(placement, metadata, "moved", ANN, SenderKind::Import).await.unwrap();
+        accept(control, metadata, "moved", ANN, SenderKind::Import).await.unwrap();
         let imported = |id: &str, number| ReplicaHeader { name: metadata::alias_of(id), import: true, alias: true, ..replica(number) };
         let (earlier, object, marker) = (imported("earlier", 1), imported("ob.ject", 2), imported("mar.ker", 3));
         ann.may(sent("PUT /moved/k", &earlier)).await;
@@ -203,7 +203,7 @@ fn no_time_from_the_future_enters_a_ranked_bucket() {
         let set_lag = async |lag_ms: u64| {
             site.clock_lag_ms.store(lag_ms, Ordering::Relaxed);
             let deadline = later();
-            while site.placement.majority_clock_ms(deadline).await.unwrap().abs_diff(wall_ms() - lag_ms) > 60_000 {
+            while site.control.majority_clock_ms(deadline).await.unwrap().abs_diff(wall_ms() - lag_ms) > 60_000 {
                 runtime::time::sleep(Duration::from_millis(50)).await;
             }
         };

@@ -32,7 +32,7 @@ impl Site {
     }
 
     async fn add_remote(&self, account: AccountId, name: &str, bucket: &str) {
-        let secret_key = secret_keys().of(&self.placement.identity_even_if_new(ANN, later()).await.unwrap().unwrap());
+        let secret_key = secret_keys().of(&self.control.identity_even_if_new(ANN, later()).await.unwrap().unwrap());
         let credentials = remote::Credentials { access_key: ANN.into(), secret_key, session_token: None };
         let endpoint = remote::Endpoint {
             url: format!("http://{}", self.ann.client.endpoint()),
@@ -45,7 +45,7 @@ impl Site {
             edit.put(&Remote::row_name(account, name), &row);
             Ok(())
         };
-        self.placement.edit(later(), add).await.unwrap();
+        self.control.edit(later(), add).await.unwrap();
     }
 
     /// Whether HEAD shows a new object as pending. PUT must agree.
@@ -70,20 +70,20 @@ fn rules_govern_all_partitions_read_back_and_keep_versioning_enabled() {
         let suspend = || versioning("source").source("<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>");
         ann.gets(suspend(), 409, "replication configuration is present").await;
 
-        let view = site.placement.bucket_view_now("source", later()).await.unwrap();
+        let view = site.control.bucket_view_now("source", later()).await.unwrap();
         ann.gets(ask("DELETE /source?replication"), 204, "").await;
         ann.gets(ask("GET /source?replication"), 404, "ReplicationConfigurationNotFoundError").await;
         assert!(!site.is_replicated("a/0", "").await);
 
         // A gateway stores the rules again, and dies before any partition has them.
-        let (former, directory) = (view.access.replication.clone().unwrap(), site.placement.directory_now(later()).await.unwrap());
+        let (former, directory) = (view.access.replication.clone().unwrap(), site.control.directory_now(later()).await.unwrap());
         let change = ReplicationChange::set_rules(former.rules.unwrap(), former.remotes, &directory);
-        site.placement.set_bucket_access("source", view.bucket.id, AccessPart::Replication { seed: 0, change }, later()).await.unwrap();
+        site.control.set_bucket_access("source", view.bucket.id, AccessPart::Replication { seed: 0, change }, later()).await.unwrap();
         ann.may(ask("GET /source?replication")).await;
         for number in 0..12 {
             assert!(site.is_replicated(&format!("a/{number}"), "").await);
         }
-        assert_eq!(site.placement.replicated_buckets(later()).await.unwrap().len(), 2);
+        assert_eq!(site.control.replicated_buckets(later()).await.unwrap().len(), 2);
         ann.may(ask("DELETE /source?replication")).await;
         ann.may(suspend()).await;
     });
@@ -102,7 +102,7 @@ fn what_cannot_be_honoured_is_refused() {
         site.add_remote(site.ann.account, "gone", "missing").await;
         site.ann.may(versioning("closed")).await;
         site.ann.may(versioning("used")).await;
-        gateway::replication::accept(&site.placement, &site.metadata, "used", ANN, SenderKind::Replication).await.unwrap();
+        gateway::replication::accept(&site.control, &site.metadata, "used", ANN, SenderKind::Replication).await.unwrap();
         let to = |inside: &str| rule("dr", "").replace("</Bucket>", &format!("</Bucket>{inside}"));
         let without_kms = "<SseKmsEncryptedObjects><Status>Disabled</Status></SseKmsEncryptedObjects>";
         for (rules, status, part) in [

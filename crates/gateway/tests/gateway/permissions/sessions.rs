@@ -48,13 +48,13 @@ impl Site {
     pub(super) async fn role(&self, name: &str, policy: &str, principal: Value, condition: Value) {
         let trust = json!({"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole*", "Principal": principal, "Condition": condition}});
         let role = Role { trust: trust.to_string(), policies: vec![policy.into()], duration_s_max: 3600, mark: SessionMark::default() };
-        self.placement.put_role(self.ann.account, name, &role, later()).await.unwrap();
+        self.control.put_role(self.ann.account, name, &role, later()).await.unwrap();
     }
 
     pub(super) async fn provider(&self, audience: &str, keys: &str, source: Option<KeySource>) {
         let (issuer, keys) = ("https://cluster.test".into(), KeySet::parse(keys.as_bytes()).unwrap());
         let provider = Provider { issuer, audiences: vec![audience.into()], keys, source, mark: SessionMark::default() };
-        provider.put(&self.placement, self.ann.account, later()).await.unwrap();
+        provider.put(&self.control, self.ann.account, later()).await.unwrap();
     }
 }
 
@@ -192,17 +192,17 @@ async fn a_session_follows_its_parent(site: &Site) {
     let session = begin().await;
     session.holder.may(ask(GET)).await;
     session.holder.may_not(ask("PUT /bucket/new")).await;
-    site.placement.set_attached(user.account, "parent", "read-write", true, later()).await.unwrap();
+    site.control.set_attached(user.account, "parent", "read-write", true, later()).await.unwrap();
     session.holder.may(ask("PUT /bucket/new")).await;
 
-    site.placement.end_key_sessions(&key, false, later()).await.unwrap();
+    site.control.end_key_sessions(&key, false, later()).await.unwrap();
     session.ends().await;
     let session = begin().await;
     session.holder.may(ask(GET)).await;
-    site.placement.rotate_identity(&key, [9; 16], later()).await.unwrap();
+    site.control.rotate_identity(&key, [9; 16], later()).await.unwrap();
     session.ends().await;
-    site.placement.remove_identity(&key, later()).await.unwrap();
-    assert_eq!(site.placement.directory_now(later()).await.unwrap().key_mark(&key), SessionMark::default());
+    site.control.remove_identity(&key, later()).await.unwrap();
+    assert_eq!(site.control.directory_now(later()).await.unwrap().key_mark(&key), SessionMark::default());
 }
 
 async fn a_session_without_a_role_only_narrows(site: &Site) {
@@ -233,7 +233,7 @@ async fn a_session_without_a_role_only_narrows(site: &Site) {
     let first = reader.session(brief()).await;
     let second = first.bare.session(own(&[]).header("x-amz-security-token", &first.token)).await;
     second.holder.may(ask(GET)).await;
-    site.placement.end_key_sessions(&format!("{:0>20}", "narrow"), false, later()).await.unwrap();
+    site.control.end_key_sessions(&format!("{:0>20}", "narrow"), false, later()).await.unwrap();
     second.ends().await;
 }
 
@@ -259,27 +259,27 @@ async fn a_role_is_assumed_as_its_trust_policy_says(site: &Site) {
 
     create().await;
     session.holder.may(ask(GET)).await;
-    site.placement.remove_role(account, "reader", later()).await.unwrap();
+    site.control.remove_role(account, "reader", later()).await.unwrap();
     create().await;
     session.ends().await;
     let begin = || site.bob.session(assume(account, "reader", &[known]));
     let session = begin().await;
-    site.placement.end_role_sessions(account, "reader", later()).await.unwrap();
+    site.control.end_role_sessions(account, "reader", later()).await.unwrap();
     session.ends().await;
     let session = begin().await;
     session.holder.may(ask("GET /bucket")).await;
-    site.placement.set_identity_enabled(&format!("{:0>20}", "bob"), false, later()).await.unwrap();
+    site.control.set_identity_enabled(&format!("{:0>20}", "bob"), false, later()).await.unwrap();
     session.ends().await;
 }
 
 async fn a_removed_account_leaves_no_session(site: &Site) {
-    let account = site.placement.create_account("brief", None, later()).await.unwrap().id;
-    let root = Person::new(&site.placement, &site.ann.client, "brief", account, Holder::Root(account)).await;
+    let account = site.control.create_account("brief", None, later()).await.unwrap().id;
+    let root = Person::new(&site.control, &site.ann.client, "brief", account, Holder::Root(account)).await;
     site.set_policy("bucket", &[allow(&account.to_string(), "GetObject", "bucket/*")]).await;
     let session = root.session(call(&[("Action", "GetSessionToken")])).await;
     session.holder.may(ask(GET)).await;
-    site.placement.remove_identity(&format!("{:0>20}", "brief"), later()).await.unwrap();
-    site.placement.remove_account(account, later()).await.unwrap();
+    site.control.remove_identity(&format!("{:0>20}", "brief"), later()).await.unwrap();
+    site.control.remove_account(account, later()).await.unwrap();
     session.ends().await;
 }
 
@@ -308,7 +308,7 @@ async fn a_providers_token_begins_a_session(site: &Site) {
     site.provider("another", KEYS, None).await;
     session.ends().await;
     let row = Provider::row_name(account, "cluster.test");
-    let removed = site.placement.edit(later(), |_, edit| {
+    let removed = site.control.edit(later(), |_, edit| {
         edit.remove::<Provider>(&row);
         Ok(())
     });
@@ -367,12 +367,12 @@ async fn a_trust_policy_sees_every_claim(site: &Site) {
 async fn an_open_trust_policy_stays_but_no_new_one_is_taken(site: &Site) {
     let trust = json!({"Statement": {"Effect": "Allow", "Action": "sts:*", "Principal": {"Federated": "gitlab.com"}}}).to_string();
     let role = Role { trust, policies: Vec::new(), duration_s_max: 3600, mark: SessionMark::default() };
-    let stored = site.placement.edit(later(), |_, edit| {
+    let stored = site.control.edit(later(), |_, edit| {
         edit.put(&Role::row_name(site.ann.account, "old"), &role);
         Ok(())
     });
     stored.await.unwrap();
-    let put = |name| site.placement.put_role(site.ann.account, name, &role, later());
+    let put = |name| site.control.put_role(site.ann.account, name, &role, later());
     put("old").await.unwrap();
     for name in ["new", "pod"] {
         assert!(put(name).await.unwrap_err().to_string().contains("condition on gitlab.com:sub"));

@@ -48,8 +48,8 @@ impl Link {
             edit.put(&Remote::row_name(access::AccountId::FIRST, "dr"), &options);
             Ok(())
         };
-        self.placement.edit(soon(), set).await.unwrap();
-        self.placement.directory_now(soon()).await.unwrap();
+        self.control.edit(soon(), set).await.unwrap();
+        self.control.directory_now(soon()).await.unwrap();
     }
 }
 

@@ -27,7 +27,7 @@ impl SlotRepairer {
     /// few shards since its last call.
     pub fn check_failed_reads(&self, take: impl Fn() -> Vec<FailedRead> + Send + Sync + 'static) -> Task<()> {
         let prover = Prover { losses: self.losses.clone(), ..self.inventory().prover() };
-        spawn(async move { prover.placement.job("check-records").keep(|| prover.follow_reads(&take)).await })
+        spawn(async move { prover.control.job("check-records").keep(|| prover.follow_reads(&take)).await })
     }
 }
 
@@ -78,7 +78,7 @@ impl Prover {
         self.losses.note_undecided_reads(true);
         if !searched.contains(read) {
             tracing::warn!(key = stored.key, %partition, "a read found too few shards of an object; searching all records for losses");
-            self.losses.suspect(&self.placement);
+            self.losses.suspect(&self.control);
             searched.push(read.clone());
         }
         // A search may take hours to reach this object, so it is recorded here. Nodes that have just started must first have time to
@@ -112,7 +112,7 @@ impl Prover {
         if self.losses.covers(partition, at) {
             return Ok(true);
         }
-        if !uses_rows(&self.placement) {
+        if !uses_rows(&self.control) {
             return Ok(false);
         }
         let page = self.walks.losses(partition, metadata::losses::cursor_at(at), 1, now() + REPLY_TIMEOUT).await?;

@@ -35,7 +35,7 @@ impl SlotRepairer {
             check.note_slow(is_cut_short);
             drop(looking);
             let long_check = LongCheck { prover: &prover, check: &check, node: &node };
-            prover.placement.job("check-records").keep(|| long_check.run()).await;
+            prover.control.job("check-records").keep(|| long_check.run()).await;
         })
     }
 }
@@ -44,7 +44,7 @@ impl Prover {
     async fn await_level(&self) -> u32 {
         let mut backoff = BACKOFF;
         loop {
-            if let Ok(directory) = self.placement.directory_now(now() + REPLY_TIMEOUT).await {
+            if let Ok(directory) = self.control.directory_now(now() + REPLY_TIMEOUT).await {
                 return directory.level();
             }
             sleep(backoff.next_pause()).await;
@@ -86,7 +86,7 @@ impl Prover {
             let begun = now();
             let (lost, is_checked) = self.find_unknown_losses(&visit.walks, visit.partition, page.entries).await.unwrap_or_default();
             if !lost.is_empty() {
-                self.losses.suspect(&self.placement);
+                self.losses.suspect(&self.control);
                 return Ok(true);
             }
             is_whole &= is_checked;

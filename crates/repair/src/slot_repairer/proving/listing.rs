@@ -54,7 +54,7 @@ impl Inventory {
     /// As [`list_losses`](Self::list_losses). After each page, `checked` gets the number of versions and parts with blobs that it had.
     pub async fn check_records(&self, mut found: impl FnMut(LossFinding), mut checked: impl FnMut(u64)) {
         // A command's client may not know the level yet.
-        if let Err(error) = self.placement.standing(now() + REPLY_TIMEOUT).await {
+        if let Err(error) = self.control.standing(now() + REPLY_TIMEOUT).await {
             return found(LossFinding::Unchecked(format!("the root group: {error}")));
         }
         let silent = match self.silent_drives().await {
@@ -89,13 +89,13 @@ impl Inventory {
     }
 
     pub(super) fn prover(&self) -> Prover {
-        let Inventory { placement, storage, walks, .. } = self.clone();
-        Prover { placement, storage, walks, all: self.partitions(), round: Duration::ZERO, losses: Arc::default() }
+        let Inventory { control, storage, walks, .. } = self.clone();
+        Prover { control, storage, walks, all: self.partitions(), round: Duration::ZERO, losses: Arc::default() }
     }
 
     /// The drives that do not answer, and were not declared lost.
     async fn silent_drives(&self) -> Result<Vec<DriveId>, control::Error> {
-        let (map, lost) = (self.placement.map(now() + REPLY_TIMEOUT).await?, self.placement.lost_drives(now() + REPLY_TIMEOUT).await?);
+        let (map, lost) = (self.control.map(now() + REPLY_TIMEOUT).await?, self.control.lost_drives(now() + REPLY_TIMEOUT).await?);
         let mut calls = Vec::new();
         for node in &map.nodes {
             for drive in &node.drives {
@@ -135,7 +135,7 @@ impl Prover {
             if !doubted.is_empty() {
                 seen.take(self.check_page(&doubted, CheckDepth::Reading, found).await?);
             }
-            if !seen.lost.is_empty() && is_unconfirmed(&self.placement, &self.walks, partition).await? {
+            if !seen.lost.is_empty() && is_unconfirmed(&self.control, &self.walks, partition).await? {
                 // The partition may have forgotten that they moved.
                 seen.away.append(&mut seen.lost);
             }
@@ -171,7 +171,7 @@ impl Prover {
 
     /// The versions and uploads that the partition has recorded as lost.
     async fn recorded_rows(&self, visit: &Visit) -> Result<BTreeSet<Vec<u8>>, Failure> {
-        if !uses_rows(&self.placement) {
+        if !uses_rows(&self.control) {
             return Ok(BTreeSet::new());
         }
         let recorded = crate::loss_survey::fetch_recorded_losses(&visit.walks, visit.partition, || now() + REPLY_TIMEOUT).await?;
@@ -186,7 +186,7 @@ impl Prover {
     ) -> Result<BlobFindings, Failure> {
         let mut volumes: BTreeMap<VolumeId, Vec<BlobRef>> = BTreeMap::new();
         entries.iter().flat_map(|stored| &stored.blobs).for_each(|named| volumes.entry(named.volume).or_default().push(*named));
-        let (gone, mut all) = (self.placement.lost_drives(now() + REPLY_TIMEOUT).await?, BlobFindings::default());
+        let (gone, mut all) = (self.control.lost_drives(now() + REPLY_TIMEOUT).await?, BlobFindings::default());
         let checks = iter(volumes).map(async |(id, blobs)| (id, self.check_volume(id, &blobs, &gone, care).await));
         for (id, seen) in checks.buffered(VOLUMES_AT_ONCE).collect::<Vec<_>>().await {
             match seen {
@@ -200,9 +200,9 @@ impl Prover {
     async fn check_volume(&self, id: VolumeId, blobs: &[BlobRef], gone: &[DriveId], care: CheckDepth) -> Result<BlobFindings, Failure> {
         let mut seen = BlobFindings::default();
         for _ in 0..TRIES {
-            let volume = match self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
+            let volume = match self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await {
                 Err(control::Error::NoSuchVolume) => {
-                    let is_final = self.placement.are_confirmed(self.walks.recoveries(&[]), now() + REPLY_TIMEOUT).await?;
+                    let is_final = self.control.are_confirmed(self.walks.recoveries(&[]), now() + REPLY_TIMEOUT).await?;
                     let missed = if is_final { &mut seen.lost } else { &mut seen.away };
                     missed.extend(blobs.iter().map(|named| (named.blob, BTreeSet::new())));
                     return Ok(seen);
@@ -212,7 +212,7 @@ impl Prover {
             for blobs in blobs.chunks(runtime::shrinkable("lookup-batch", storage::SOUGHT_MAX, 5)) {
                 self.ask(&volume, blobs, gone, care, &mut seen).await?;
             }
-            if self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await?.0.epoch == volume.epoch {
+            if self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await?.0.epoch == volume.epoch {
                 return Ok(seen);
             }
             seen = BlobFindings::default();

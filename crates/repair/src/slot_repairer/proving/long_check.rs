@@ -113,8 +113,8 @@ impl LongCheck<'_> {
     }
 
     async fn has_evidence_of_a_rollback(&self) -> bool {
-        let Prover { placement, all, losses, .. } = self.prover;
-        losses.suspicion().is_some() || !matches!(trust(placement, Purpose::References, all, 0).await, Ok(_) | Err(Distrust::Unknown(_)))
+        let Prover { control, all, losses, .. } = self.prover;
+        losses.suspicion().is_some() || !matches!(trust(control, Purpose::References, all, 0).await, Ok(_) | Err(Distrust::Unknown(_)))
     }
 
     async fn check_next_page(&self, partition: GroupId, has_suspected: &mut bool) -> Result<(), Failure> {
@@ -130,7 +130,7 @@ impl LongCheck<'_> {
         if !lost.is_empty() {
             // A suspicion defers all deletions. A loss that cannot be proved for a long time must not renew it again and again.
             if !std::mem::replace(has_suspected, true) {
-                prover.losses.suspect(&prover.placement);
+                prover.losses.suspect(&prover.control);
             }
             // The search may reach these objects only after the suspicion has lapsed, so they are recorded here. Nodes that have just
             // started must first have time to report their stray slots.
@@ -153,7 +153,7 @@ impl LongCheck<'_> {
         let mut were_refused = false;
         loop {
             // The question costs a request to each node. In a large cluster, keep that to one request a second.
-            let nodes = self.prover.placement.known_map().map_or(0, |map| map.members().count());
+            let nodes = self.prover.control.known_map().map_or(0, |map| map.members().count());
             sleep(TICK.max(Duration::from_secs(nodes as u64))).await;
             if self.check.take_has_waiting_garbage() {
                 let are_refused = (self.node.are_writes_refused)().await;

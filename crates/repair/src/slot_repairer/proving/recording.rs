@@ -60,7 +60,7 @@ impl Inventory {
 
 impl Prover {
     pub(super) async fn keep_rows(&self, job: &Job, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
-        while !uses_rows(&self.placement) {
+        while !uses_rows(&self.control) {
             sleep(TICK).await;
         }
         let cause = watch::channel(None).0;
@@ -70,11 +70,11 @@ impl Prover {
 
     async fn follow_cause(&self, cause: &watch::Sender<Option<u64>>, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
         // A lost drive changes the map, and a failover the leaderships. Neither costs a request to see.
-        let signs = || (led(), self.placement.known_map().map(|map| map.head.version));
+        let signs = || (led(), self.control.known_map().map(|map| map.head.version));
         loop {
             let before = signs();
             let present =
-                if before.0.is_empty() { None } else { fetch_cause(&self.placement, &self.walks, now() + REPLY_TIMEOUT).await.ok() };
+                if before.0.is_empty() { None } else { fetch_cause(&self.control, &self.walks, now() + REPLY_TIMEOUT).await.ok() };
             cause.send_if_modified(|known| std::mem::replace(known, present) != present);
             let until = now() + if present.is_some() { ASK_IDLE_EVERY } else { ASK_EVERY };
             while now() < until && signs() == before {
@@ -121,7 +121,7 @@ impl LossKeeper {
 
     /// Keep this node's report current, and search whenever that is owed.
     async fn search(&self, mut causes: watch::Receiver<Option<u64>>) {
-        let LossKeeper { prover: Prover { placement, walks, losses, .. }, partition, .. } = self;
+        let LossKeeper { prover: Prover { control, walks, losses, .. }, partition, .. } = self;
         let (mut names, mut backoff, mut steps, mut has_paused) = (BucketNames::default(), BACKOFF, 0_u32, false);
         loop {
             let cause = *causes.borrow_and_update();
@@ -130,7 +130,7 @@ impl LossKeeper {
                 continue;
             };
             let owed = cause.filter(|cause| page.owes_search(*cause));
-            losses.note_recorded(*partition, names.describe(placement, *partition, &page, now() + REPLY_TIMEOUT).await, owed.is_some());
+            losses.note_recorded(*partition, names.describe(control, *partition, &page, now() + REPLY_TIMEOUT).await, owed.is_some());
             let Some(cause) = owed else {
                 (backoff, steps, has_paused) = (BACKOFF, 0, false);
                 let _ = timeout(if page.objects > 0 { ASK_EVERY } else { ASK_IDLE_EVERY }, causes.changed()).await;
@@ -231,12 +231,12 @@ impl LossKeeper {
             return prover.judge_again(*partition, stored).await.map(|()| false);
         }
         // It may still lack shards, and its row is all that shows that.
-        if uses_short_rows(&prover.placement) && !prover.judge(&prover.walks, *partition, vec![stored], CheckDepth::Exact).await? {
+        if uses_short_rows(&prover.control) && !prover.judge(&prover.walks, *partition, vec![stored], CheckDepth::Exact).await? {
             prover.losses.seek();
         }
         probe!("repair: a lost object is readable again");
         // Before the row goes, or nothing would repeat this after a failure.
-        forget_acknowledgement(&prover.placement, &at.row, now() + REPLY_TIMEOUT).await?;
+        forget_acknowledgement(&prover.control, &at.row, now() + REPLY_TIMEOUT).await?;
         Ok(prover.walks.change_losses(*partition, LossCommand::Clear { at, proof }, now() + REPLY_TIMEOUT).await?)
     }
 }

@@ -38,7 +38,7 @@ impl Prover {
                 _ => unsettled.extend(blobs),
             }
         }
-        if !uses_short_rows(&self.placement) {
+        if !uses_short_rows(&self.control) {
             return Ok(true);
         }
         for stored in living {
@@ -66,7 +66,7 @@ impl Prover {
 
     async fn clear_short_rows(&self, partition: GroupId) -> Result<(), Failure> {
         let clear = |at, blobs| self.walks.change_short(partition, ShortCommand::Clear { at, blobs }, now() + REPLY_TIMEOUT);
-        let mut next = uses_short_rows(&self.placement).then(Vec::new);
+        let mut next = uses_short_rows(&self.control).then(Vec::new);
         while let Some(from) = next {
             let page = self.walks.short(partition, from, now() + REPLY_TIMEOUT).await?;
             for at in page.outdated {

@@ -31,9 +31,9 @@ impl Prover {
             return Ok(false);
         }
         if is_certain {
-            self.placement.raise_doubt(Doubt::missing_shards(partition), now() + REPLY_TIMEOUT).await?;
+            self.control.raise_doubt(Doubt::missing_shards(partition), now() + REPLY_TIMEOUT).await?;
         } else {
-            self.losses.await_verdict(&self.placement);
+            self.losses.await_verdict(&self.control);
         }
         Ok(is_certain)
     }
@@ -45,17 +45,17 @@ impl Prover {
             if seen.vanished.values().any(|is_certain| *is_certain) {
                 self.judge(&self.walks, partition, vec![stored], CheckDepth::Exact).await?;
             } else if !seen.vanished.is_empty() {
-                self.losses.await_verdict(&self.placement);
+                self.losses.await_verdict(&self.control);
             }
         }
         Ok(())
     }
 
     async fn are_losses_unexplained(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, Failure> {
-        if !uses_short_rows(&self.placement) {
+        if !uses_short_rows(&self.control) {
             return Ok(false);
         }
-        let cause = fetch_cause(&self.placement, &self.walks, now() + REPLY_TIMEOUT).await?;
+        let cause = fetch_cause(&self.control, &self.walks, now() + REPLY_TIMEOUT).await?;
         Ok(self.walks.are_losses_unexplained(partition, at.clone(), cause, now() + REPLY_TIMEOUT).await?)
     }
 
@@ -70,7 +70,7 @@ impl Prover {
             {
                 self.losses.end_suspicion(served);
             }
-            let Some(directory) = self.placement.last_directory().filter(|_| uses_short_rows(&self.placement)) else { continue };
+            let Some(directory) = self.control.last_directory().filter(|_| uses_short_rows(&self.control)) else { continue };
             let gone_back = Doubt::unconfirmed(&directory).iter().filter(|doubt| doubt.witness().is_some()).count();
             let rows = gone_back + DivergedReplica::unconfirmed(&directory).len();
             if rows > std::mem::replace(&mut known_rows, rows) && !led().is_empty() {
@@ -80,7 +80,7 @@ impl Prover {
     }
 
     async fn have_searches_ended(&self) -> Result<bool, Failure> {
-        let cause = fetch_cause(&self.placement, &self.walks, now() + REPLY_TIMEOUT).await?;
+        let cause = fetch_cause(&self.control, &self.walks, now() + REPLY_TIMEOUT).await?;
         let ask = |visit: Visit| async move { visit.walks.losses(visit.partition, Vec::new(), 0, now() + REPLY_TIMEOUT).await };
         Ok(!self.all.try_cover(ask).await?.iter().any(|page| page.owes_search(cause)))
     }

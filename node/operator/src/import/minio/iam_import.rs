@@ -76,9 +76,9 @@ impl IamExport {
         node_key: Option<&str>,
         observer: &(dyn Fn(IamOutcome) + Sync),
     ) -> Result<(), Error> {
-        operator.placement().require_level_of(feature::IAM_API, now() + REPLY_TIMEOUT).await?;
+        operator.control().require_level_of(feature::IAM_API, now() + REPLY_TIMEOUT).await?;
         let account = operator.account_id(account, now() + REPLY_TIMEOUT).await?;
-        let identities = operator.placement().identities(now() + REPLY_TIMEOUT).await?;
+        let identities = operator.control().identities(now() + REPLY_TIMEOUT).await?;
         let earlier_keys = identities.into_iter().map(|identity| (identity.access_key, identity.enabled)).collect();
         let mut import =
             IamImport { export: self, operator, account, minio_root, node_key, earlier_keys, imported: BTreeMap::new(), observer };
@@ -132,7 +132,7 @@ impl IamImport<'_> {
         let policy = TranslatedPolicy::new(document, None).map_err(invalid)?;
         // The prefix keeps it apart from ready-made policies, and from a copy that was put without translation.
         let parts = identity_policies(&format!("minio-{name}"), &policy.rules);
-        let directory = self.operator.placement().directory_now(now() + REPLY_TIMEOUT).await?;
+        let directory = self.operator.control().directory_now(now() + REPLY_TIMEOUT).await?;
         for (part, text) in &parts {
             match directory.policy_text(part) {
                 None => self.operator.put_policy(part, text, now() + REPLY_TIMEOUT).await?,
@@ -283,7 +283,7 @@ impl IamImport<'_> {
             edit.put_unless_default(directory, &holder.profile_row(), &profile);
             Ok(())
         };
-        Ok(self.operator.placement().edit(now() + REPLY_TIMEOUT, create).await?)
+        Ok(self.operator.control().edit(now() + REPLY_TIMEOUT, create).await?)
     }
 
     /// A description that the key has here stays. Returns false if `text` is too long, or the level too low: neither keeps a key out.
@@ -292,23 +292,23 @@ impl IamImport<'_> {
             return Ok(true);
         }
         let Ok(description) = KeyDescription::new(&text.replace(char::is_control, " ")) else { return Ok(false) };
-        let placement = self.operator.placement();
-        let directory = placement.directory_now(now() + REPLY_TIMEOUT).await?;
+        let control = self.operator.control();
+        let directory = control.directory_now(now() + REPLY_TIMEOUT).await?;
         let has_level = directory.level() >= feature::KEY_DESCRIPTIONS;
         if has_level && directory.get::<KeyDescription>(access_key).is_none() {
-            placement.describe_key(access_key, &description, now() + REPLY_TIMEOUT).await?;
+            control.describe_key(access_key, &description, now() + REPLY_TIMEOUT).await?;
         }
         Ok(has_level)
     }
 
     async fn create_key(&self, keys: ExistingKeys, expiry_ms: Option<u64>) -> Result<(), Error> {
-        let placement = self.operator.placement();
+        let control = self.operator.control();
         let access_key = keys.access_key.as_str();
         let expiry = KeyExpiry::new(expiry_ms);
         // An interruption must not leave a working key that never expires.
         let at_first = ExistingKeys { enabled: keys.enabled && expiry_ms.is_none(), ..keys.clone() };
         if !self.operator.import_identity(&at_first, now() + REPLY_TIMEOUT).await? {
-            let directory = placement.directory_now(now() + REPLY_TIMEOUT).await?;
+            let directory = control.directory_now(now() + REPLY_TIMEOUT).await?;
             let has_user = directory.get::<KeyOwner>(access_key).is_some_and(|owner| owner.user == keys.owner.user);
             if !has_user || directory.key_expiry(access_key) != expiry || self.earlier_keys.get(access_key) != Some(&keys.enabled) {
                 return Err(invalid("its key exists here with another user, status or expiry: run `keepstone access-key remove` first"));
@@ -318,7 +318,7 @@ impl IamImport<'_> {
                 edit.put(access_key, &expiry);
                 Ok(())
             };
-            placement.edit(now() + REPLY_TIMEOUT, limit).await?;
+            control.edit(now() + REPLY_TIMEOUT, limit).await?;
             self.operator.set_identity_enabled(access_key, keys.enabled, now() + REPLY_TIMEOUT).await?;
         }
         Ok(())

@@ -77,27 +77,27 @@ impl Admissions {
 
     async fn admit(&self, request: JoinRequest, deadline: Instant) -> Result<JoinReply, JoinFailure> {
         let JoinRequest { secret, nonce, applicant, dry_run } = request;
-        let (follower, placement) = (&self.follower, &self.follower.placement);
+        let (follower, control) = (&self.follower, &self.follower.control);
         let hash = token::invitation_hash(&secret, &follower.rpc.public_key());
         let unanswered = |_| Passing("the root group does not answer".to_owned());
         let spent = || Refused("the invitation has expired or is used up. Make another with `keepstone node invite`".to_owned());
-        let invitation = placement.invitation(hash, deadline).await.map_err(unanswered)?;
+        let invitation = control.invitation(hash, deadline).await.map_err(unanswered)?;
         let invitation = invitation.filter(|invitation| wall_ms() < invitation.expires_ms).ok_or_else(spent)?;
-        let map = placement.live_map_now(deadline).await.map_err(unanswered)?;
+        let map = control.live_map_now(deadline).await.map_err(unanswered)?;
         if invitation.uses == 0 && map.node_by_nonce(nonce).is_none() {
             return Err(spent());
         }
         let own_address = follower.own_address().ok_or_else(|| Passing("the node has no address for other machines".to_owned()))?;
         let newcomer = describe(applicant, nonce, invitation.zone, &map, &own_address).map_err(Refused)?;
         // A wrong store secret must not spread.
-        placement.directory_now(deadline).await?.check_fingerprint(self.fingerprint).map_err(|error| Passing(error.to_string()))?;
+        control.directory_now(deadline).await?.check_fingerprint(self.fingerprint).map_err(|error| Passing(error.to_string()))?;
         dial_back(&newcomer.address, nonce).await.map_err(Passing)?;
         if dry_run {
             return Ok(JoinReply::WouldJoin { zone: newcomer.zone });
         }
         let note = |map: &LiveMap| MapNote { founding: follower.founding.clone(), map: map.clone() };
         follower.announce(&note(&map), true).await?;
-        let (node, map) = placement.join_node(Some(hash), newcomer, wall_ms(), deadline).await?;
+        let (node, map) = control.join_node(Some(hash), newcomer, wall_ms(), deadline).await?;
         runtime::probe::waypoint("join-node-entered").await;
         // From its note, a sole founder knows never to found the cluster again.
         follower.adopt(&map).await;
@@ -112,12 +112,12 @@ impl Admissions {
         RejoinRequest { secret, node, drives, nonce, dry_run, .. }: RejoinRequest,
         deadline: Instant,
     ) -> Result<JoinReply, JoinFailure> {
-        let (follower, placement) = (&self.follower, &self.follower.placement);
+        let (follower, control) = (&self.follower, &self.follower.control);
         let hash = Token::bind(token::invitation_hash(&secret, &follower.rpc.public_key()), node);
         let unanswered = |_| Passing("the root group does not answer".to_owned());
         let claimed = token::claimed_hash(hash, nonce);
-        let invitation = match placement.invitation(hash, deadline).await.map_err(unanswered)? {
-            None => placement.invitation(claimed, deadline).await.map_err(unanswered)?,
+        let invitation = match control.invitation(hash, deadline).await.map_err(unanswered)? {
+            None => control.invitation(claimed, deadline).await.map_err(unanswered)?,
             unused => unused,
         };
         if invitation.is_none_or(|invitation| invitation.expires_ms <= wall_ms()) {
@@ -125,19 +125,19 @@ impl Admissions {
                 "the invitation has expired, is used up, or is not for node {node}: run `keepstone node invite --adopt {node}`"
             )));
         }
-        let map = placement.live_map_now(deadline).await.map_err(unanswered)?;
+        let map = control.live_map_now(deadline).await.map_err(unanswered)?;
         let identity = |(drive, uuid)| drive::Identity { cluster: map.head.cluster, drive, uuid, mounts: 0 };
         let note = MapNote { founding: follower.founding.clone(), map: LiveMap::clone(&map) };
         returning::check_member(&note, node, &Vec::from_iter(drives.into_iter().map(identity))).map_err(Refused)?;
         if report::survey(&follower.rpc, &[node], deadline).await.has_reached(node) {
             return Err(Refused(returning::still_answers(node)));
         }
-        placement.directory_now(deadline).await?.check_fingerprint(self.fingerprint).map_err(|error| Passing(error.to_string()))?;
+        control.directory_now(deadline).await?.check_fingerprint(self.fingerprint).map_err(|error| Passing(error.to_string()))?;
         let welcome = self.welcome(node, note, follower.own_address().unwrap_or_default());
         if dry_run {
             return Ok(JoinReply::WouldRejoin { note: Box::new(welcome.note), seeds: welcome.seeds });
         }
-        placement.claim_invitation(hash, claimed, deadline).await?;
+        control.claim_invitation(hash, claimed, deadline).await?;
         tracing::warn!(%node, "sending the secrets to an invited machine that adopts the drives of this node id");
         Ok(JoinReply::Joined(Box::new(welcome)))
     }

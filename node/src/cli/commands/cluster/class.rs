@@ -90,7 +90,7 @@ impl ClassCommand {
             ClassCommand::Set(flags) => flags.run().await,
             ClassCommand::List(ListFlags { store, json: is_json }) => {
                 let operator = connect(&store).await?;
-                let (classes, map) = (operator.classes(step_end()).await?, operator.placement().seeded_map(now() + ANSWER_WAIT).await?);
+                let (classes, map) = (operator.classes(step_end()).await?, operator.control().seeded_map(now() + ANSWER_WAIT).await?);
                 let cold: Vec<&str> = map.cold_tiers().into_iter().map(ClassName::as_str).collect();
                 if is_json {
                     outln!("{}", json(&ClassList { classes, cold_tiers: cold, survival: Survival::of_store(&map) }));
@@ -108,7 +108,7 @@ impl ClassCommand {
 /// A cluster that does not answer at all is not waited for.
 async fn connect(store: &StoreFlags) -> Result<Operator, Failure> {
     let operator = store.connect()?;
-    operator.placement().seeded_map(now() + ANSWER_WAIT).await?;
+    operator.control().seeded_map(now() + ANSWER_WAIT).await?;
     Ok(operator)
 }
 

@@ -143,7 +143,7 @@ impl RemoveFlags {
     pub async fn run(self, hardware: Hardware) -> Result<(), Failure> {
         let (flags, operator) = (&self.change, self.change.store.connect()?);
         // A cluster that does not answer at all is not waited for.
-        let before = operator.placement().seeded_map(now() + crate::cli::ANSWER_WAIT).await?;
+        let before = operator.control().seeded_map(now() + crate::cli::ANSWER_WAIT).await?;
         let not_removed = |left: Option<Remainder>| RemovalAnswer::Planned { removed: false, safe_to_wipe: false, left };
         if self.lost {
             operator.give_up(&hardware, self.accept_data_loss, flags.dry_run, step_end()).await?;
@@ -159,7 +159,7 @@ impl RemoveFlags {
             match operator.remove(&hardware, self.accept_data_loss, flags.dry_run, step_end()).await {
                 Ok(Removal::Done(_)) if flags.dry_run => break (format!("{hardware} is removed at once"), not_removed(None)),
                 Ok(Removal::Done(drives)) => {
-                    let map = operator.placement().known_map().expect("the removal has read it");
+                    let map = operator.control().known_map().expect("the removal has read it");
                     break removed(&hardware, &drives, hardware.reused_as(&map));
                 }
                 Ok(Removal::Pending(left)) if flags.dry_run => break (format!("the command waits: {left}"), not_removed(Some(left))),

@@ -95,8 +95,8 @@ impl Add {
         if !is_drive {
             crate::cli::commands::cluster::drive::check(&folder)?;
         }
-        operator.placement().seeded_map(now() + ANSWER_WAIT).await?;
-        let map = operator.placement().live_map_now(now() + ANSWER_WAIT).await?;
+        operator.control().seeded_map(now() + ANSWER_WAIT).await?;
+        let map = operator.control().live_map_now(now() + ANSWER_WAIT).await?;
         if is_drive {
             let drive = map.drives_of(folders.node).find(|drive| resolved(drive.label.as_ref()) == resolved(&folder));
             let used = || format!("{} holds a drive already. If that was removed, empty the folder first", folder.display());
@@ -128,7 +128,7 @@ impl Add {
                 folders.remember(&folder)?;
             }
             self.wait_for(&folder, &folders).await?;
-            map = LiveMap::clone(&*operator.placement().live_map_now(now() + ANSWER_WAIT).await?);
+            map = LiveMap::clone(&*operator.control().live_map_now(now() + ANSWER_WAIT).await?);
         }
         let drive = map.drive_by_uuid(request.uuid).ok_or("the request is gone, but no drive was added. Is the disk still mounted?")?;
         self.report(&map, drive, if self.dry_run { "would be added" } else { "was added" }, !self.dry_run);

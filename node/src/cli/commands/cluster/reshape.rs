@@ -226,9 +226,9 @@ async fn change<T: Serialize>(flags: &ChangeFlags, edit: MapEdit, show: impl FnO
 
 async fn list(ListFlags { store, json: is_json }: ListFlags) -> Result<(), Failure> {
     let operator = store.connect()?;
-    let map = operator.placement().live_map_now(now() + ANSWER_WAIT).await?;
+    let map = operator.control().live_map_now(now() + ANSWER_WAIT).await?;
     // A leader that is new, or of an older release, has no count.
-    let movement = operator.placement().movement(now() + ANSWER_WAIT).await.ok().filter(|movement| movement.counted);
+    let movement = operator.control().movement(now() + ANSWER_WAIT).await.ok().filter(|movement| movement.counted);
     let moved_bytes = movement.as_ref().map(|movement| movement.moved_bytes);
     let (balance, loads) = movement.map_or(("not counted yet".to_owned(), Vec::new()), |count| (count.balance.to_string(), count.drives));
     let (class_line, class) = show_class(&map);

@@ -27,7 +27,7 @@ struct SettingsInForce {
 
 pub async fn run(Flags { store, json }: Flags) -> Result<(), Failure> {
     let operator = store.find().await?;
-    let (founded, live) = (operator.founding(now() + ANSWER_WAIT).await?, operator.placement().live_map_now(now() + ANSWER_WAIT).await?);
+    let (founded, live) = (operator.founding(now() + ANSWER_WAIT).await?, operator.control().live_map_now(now() + ANSWER_WAIT).await?);
     let settings = SettingsInForce {
         id: founded.map.cluster.to_string(),
         region: founded.region.clone(),

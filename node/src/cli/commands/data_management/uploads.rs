@@ -38,11 +38,11 @@ pub async fn run(Flags { store, abort_after, abort_after_days, keep, json }: Fla
     let (operator, abort_after_days) = (store.connect()?, abort_after.or(abort_after_days));
     if keep || abort_after_days.is_some() {
         operator
-            .placement()
+            .control()
             .set_upload_expiry(UploadExpiry { after_ms: abort_after_days.map(|days| days * DAY_MS) }, now() + ANSWER_WAIT)
             .await?;
     }
-    match operator.placement().upload_expiry(now() + ANSWER_WAIT).await?.after_ms.map(|ms| ms.div_ceil(DAY_MS)) {
+    match operator.control().upload_expiry(now() + ANSWER_WAIT).await?.after_ms.map(|ms| ms.div_ceil(DAY_MS)) {
         days if json => outln!("{}", output::json(&ExpiryAnswer { abort_after_days: days })),
         Some(days) => {
             let unit = if days == 1 { "day" } else { "days" };

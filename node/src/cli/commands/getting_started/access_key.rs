@@ -210,7 +210,7 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
 
 /// The change is made, whether or not this remark can be.
 async fn warn_if_expired(operator: &Operator, access_key: &str) {
-    let directory = operator.placement().directory_now(now() + ANSWER_WAIT).await;
+    let directory = operator.control().directory_now(now() + ANSWER_WAIT).await;
     if directory.is_ok_and(|directory| directory.key_expiry(access_key).has_passed(runtime::time::wall_ms())) {
         errln!("The key has expired, so it is still refused. Its account can remove the expiry with UpdateAccessKey of the IAM API.");
     }

@@ -93,7 +93,7 @@ pub async fn run(mut server: Server) -> Result<(), Failure> {
     let store =
         Store { data: named[0].clone(), layout, listen, admin, admin_notice_ip, declaration, scheme, certificate, flags: server.flags };
     let mut running = store.start().await?;
-    folders::finish_buckets(&data, &empty_folders, running.node.placement()).await?;
+    folders::finish_buckets(&data, &empty_folders, running.node.control()).await?;
     let shortfall = match is_new {
         true => parity::judge_new(&running.bootstrap, asked_parity, named.len()),
         false => {

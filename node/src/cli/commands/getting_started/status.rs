@@ -46,7 +46,7 @@ pub async fn run(Flags { store, json, verbose, brief }: Flags) -> Result<(), Fai
                 ));
             }
             // The file may have been edited since its node began.
-            let live = operator.placement().known_map();
+            let live = operator.control().known_map();
             let differences = file_edits::advice(operator.founded(), live.as_deref().or(noted.as_ref()), &configured);
             overview.add_not_in_force(NodeId(config.file.node), faults.iter().map(ToString::to_string).chain(differences).collect());
             overview

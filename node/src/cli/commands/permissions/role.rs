@@ -98,7 +98,7 @@ impl Listed for RoleRow {
 
 async fn list(flags: &ListFlags) -> Result<(), Failure> {
     let operator = flags.store.connect()?;
-    let (roles, directory) = (operator.roles(now() + ANSWER_WAIT).await?, operator.placement().directory(now() + ANSWER_WAIT).await?);
+    let (roles, directory) = (operator.roles(now() + ANSWER_WAIT).await?, operator.control().directory(now() + ANSWER_WAIT).await?);
     let rows = roles.iter().filter_map(|role| RoleRow::new(role, &directory));
     flags.print(&Vec::from_iter(rows));
     roles.iter().for_each(|listed| warn(&listed.arn, listed.role.open_trust()));

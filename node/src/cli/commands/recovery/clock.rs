@@ -31,8 +31,8 @@ pub enum ClockCommand {
 pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(), Failure> {
     let apply = mode.apply;
     let operator = store.connect()?;
-    operator.placement().require_level_of(feature::CLOCK_ACCEPTANCE, now() + ANSWER_WAIT).await?;
-    let status = operator.placement().clock_status(now() + ANSWER_WAIT).await?;
+    operator.control().require_level_of(feature::CLOCK_ACCEPTANCE, now() + ANSWER_WAIT).await?;
+    let status = operator.control().clock_status(now() + ANSWER_WAIT).await?;
     let clocks_ms =
         status.clocks_ms.ok_or("no majority of the root voters' clocks agrees: synchronize them, and see `keepstone status`")?;
     outln!("the clocks:   {}", format_time(clocks_ms));
@@ -75,7 +75,7 @@ pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(
         }
     }
     if apply {
-        operator.placement().accept_clock(&status, now() + ANSWER_WAIT).await?;
+        operator.control().accept_clock(&status, now() + ANSWER_WAIT).await?;
         outln!("the clocks are accepted");
     } else {
         outln!("nothing was changed. If the clocks are right, repeat the command with --apply");

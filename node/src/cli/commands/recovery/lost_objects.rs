@@ -189,7 +189,7 @@ async fn list_forgotten(operator: &Operator, inventory: &repair::Inventory, buck
     let (missed, diverged) = (operator.missed_restores(now() + ANSWER_WAIT), operator.diverged_replicas(now() + ANSWER_WAIT));
     let doubts = operator.doubts(now() + ANSWER_WAIT);
     let (confirmed, missed, diverged, doubts) =
-        match futures::try_join!(operator.placement().confirmed_recoveries(now() + ANSWER_WAIT), missed, diverged, doubts) {
+        match futures::try_join!(operator.control().confirmed_recoveries(now() + ANSWER_WAIT), missed, diverged, doubts) {
             Ok(all) => all,
             Err(error) => return vec![format!("whether a group was recovered: {error}")],
         };

@@ -206,7 +206,7 @@ fn describe(link: &LinkSummary) -> String {
 impl SenderFlags {
     async fn set_accepted(&self, is_accepted: bool) -> Result<(), Failure> {
         let (operator, bucket, given) = (self.store.connect()?, &self.bucket, &self.identity);
-        let identities = operator.placement().identities(now() + ANSWER_WAIT).await?;
+        let identities = operator.control().identities(now() + ANSWER_WAIT).await?;
         let named: Vec<_> = identities.iter().filter(|identity| !given.is_empty() && identity.name == *given).collect();
         let key = match named[..] {
             _ if identities.iter().any(|identity| identity.access_key == *given) || self.store.is_own_key(given)? => given,

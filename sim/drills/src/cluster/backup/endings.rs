@@ -106,7 +106,7 @@ impl BackupTrial {
     }
 
     async fn any_two_nodes_are_a_majority(&self) -> Verdict {
-        let groups = done("listing groups", self.store.cluster.operator().placement().groups(soon()).await)?;
+        let groups = done("listing groups", self.store.cluster.operator().control().groups(soon()).await)?;
         let is_spread = |group: &control::Group| {
             let on = |node: u64| group.voters.iter().filter(|voter| voter.node == NodeId(node)).count();
             group.replacing.is_none() && group.voters.len() == 5 && (1..=3).all(|node| on(node) <= 2)

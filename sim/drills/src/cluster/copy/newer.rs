@@ -152,7 +152,7 @@ impl CopyTrial {
     /// The node has found its copy in order before, and must not wait for its next regular comparison.
     async fn restore_without_restart(&mut self) -> Verdict {
         let operator = self.store.cluster.following_operator();
-        let groups = repeated("listing the groups", || operator.placement().groups(soon())).await?;
+        let groups = repeated("listing the groups", || operator.control().groups(soon())).await?;
         let lacks_a_group =
             |drive: &SimDrive| groups.iter().any(|group| group.voters.iter().all(|voter| Some(voter.drive) != id_of(drive)));
         let drives = self.drives();

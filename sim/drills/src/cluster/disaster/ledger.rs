@@ -91,7 +91,7 @@ impl Ledger {
         let Some(parent) = large.choose(&mut store.random).filter(|_| splits) else { return Ok(()) };
         let operator = store.cluster.operator();
         done("a split", operator.split_partition(parent, |_| (), soon()).await)?;
-        let table = done("reading the partitions", operator.placement().partition_table_now(soon()).await)?;
+        let table = done("reading the partitions", operator.control().partition_table_now(soon()).await)?;
         let row = table.next(parent).ok_or("a split has left no child")?;
         for (_, history) in self.keys.iter_mut().filter(|(key, history)| history.partition == parent && **key > row.low.key) {
             history.former.push(std::mem::replace(&mut history.partition, row.child));

@@ -191,7 +191,7 @@ impl<'a> PlanFollower<'a> {
         self.taken.push(StepKind::Review);
         match self.store.random.random() {
             true => _ = repeated("a new access key", || operator.create_identity("unreviewed", soon())).await?,
-            false => _ = done("a new account", operator.placement().create_account("unreviewed", None, soon()).await)?,
+            false => _ = done("a new account", operator.control().create_account("unreviewed", None, soon()).await)?,
         }
         self.apply(index, true, plan.digest.as_deref(), None).await;
         let waiting = repeated("reading the permissions", || operator.unconfirmed_permissions(soon())).await?;

@@ -110,7 +110,7 @@ impl MirrorTrial<'_> {
     /// Runs the advised `class set`. The advice must contain `wanted`.
     async fn follow_advice(&mut self, wanted: &str) -> Verdict {
         let operator = self.store.cluster.operator();
-        let map = done("reading the map", operator.placement().live_map_now(now() + PATIENCE).await)?;
+        let map = done("reading the map", operator.control().live_map_now(now() + PATIENCE).await)?;
         // A witness that joins a mirror may be taken in at once.
         if map.waiting_advice().is_none() && map.survives() == Some(Domain::Zone) {
             return self.until_status("the status is not well", Overview::is_well).await;

@@ -67,7 +67,7 @@ pub async fn go_through(store: &mut Store) -> Verdict {
     };
     futures::future::join(ending, asking).await.1?;
     doubt_stops_jobs(store, &version).await?;
-    let directory = done("reading the doubts", operator.placement().directory_now(soon()).await)?;
+    let directory = done("reading the doubts", operator.control().directory_now(soon()).await)?;
     same("the doubts of the root group", Doubt::all(&directory).iter().filter(|doubt| doubt.group == ROOT).count(), 1)?;
     // The class has a new scheme, so this needs a new volume.
     repeated("a write beyond the removal horizon", || client.put(BUCKET, "beyond", image::content_of(20_000))).await?;
@@ -80,8 +80,8 @@ pub async fn go_through(store: &mut Store) -> Verdict {
     machine.resume();
     sleep(SETTLED).await;
     // Only the witness's own node waits for its notes.
-    let placement = store.cluster.node(0).ok_or("the node does not run")?.placement().clone();
-    let why = machine.spawn(async move { placement.trust(Purpose::Backups, Basis::default(), soon()).await.err() }).await;
+    let control = store.cluster.node(0).ok_or("the node does not run")?.control().clone();
+    let why = machine.spawn(async move { control.trust(Purpose::Backups, Basis::default(), soon()).await.err() }).await;
     same("what stops backups beside a loss without a doubt", why, Some(Distrust::Deferred))?;
     demand(distrust(store, Purpose::Unreferenced).await.is_some(), || "deletions resume beside a loss without a doubt".to_owned())
 }
@@ -99,7 +99,7 @@ async fn child_inherits_a_missed_restore(store: &mut Store) -> Verdict {
             edit.put("99", &MissedRestoreRow::new([(parent, 1)].into(), is_confirmed));
             Ok(())
         };
-        done("recording a missed restore", operator.placement().edit(soon(), record).await)?;
+        done("recording a missed restore", operator.control().edit(soon(), record).await)?;
         let why = distrust(store, Purpose::Garbage(child)).await;
         demand(is_confirmed || why.is_some(), || "a child collects garbage although its parent has missed a restore".to_owned())?;
     }
@@ -108,7 +108,7 @@ async fn child_inherits_a_missed_restore(store: &mut Store) -> Verdict {
 
 async fn doubt_stops_jobs(store: &Store, version: &str) -> Verdict {
     let operator = store.cluster.operator();
-    done("confirming the permissions", operator.placement().confirm_permissions(soon()).await)?;
+    done("confirming the permissions", operator.control().confirm_permissions(soon()).await)?;
     let class = ClassRequest { scheme: Some(Scheme::Replicas { n: 2 }), weaken: true, best_effort: true, ..ClassRequest::default() };
     repeated("class set", || operator.set_class(&class, false, soon())).await?;
     let before = store.blobs();
@@ -127,7 +127,7 @@ async fn doubt_stops_jobs(store: &Store, version: &str) -> Verdict {
 
 async fn distrust(store: &Store, purpose: Purpose) -> Option<Distrust> {
     let operator = store.cluster.operator();
-    operator.placement().trust(purpose, Basis::default(), soon()).await.err()
+    operator.control().trust(purpose, Basis::default(), soon()).await.err()
 }
 
 /// Boots on `images`. The node's calls of `lost` fail until the result is dropped.

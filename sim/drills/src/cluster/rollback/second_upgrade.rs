@@ -41,7 +41,7 @@ pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
 async fn go_through(store: &mut Store) -> Verdict {
     store.cluster.members().for_each(|index| store.cluster.hold_level(index, OLD_LEVEL));
     let operator = store.cluster.following_operator();
-    done("the old level", operator.placement().require_level_of(OLD_LEVEL, soon()).await)?;
+    done("the old level", operator.control().require_level_of(OLD_LEVEL, soon()).await)?;
     create_buckets(store.cluster.client(0), vec![BUCKET.to_owned()], soon()).await?;
     let content = store.put("kept", 20_000).await?;
     let key = repeated("an access key", || operator.create_identity("kept", soon())).await?;
@@ -115,7 +115,7 @@ async fn accept_the_plan(store: &Store, stopped_ms: u64, has_lost_rights: bool) 
 
 async fn trust_deletions(store: &Store) -> Verdict {
     let operator = store.cluster.following_operator();
-    done("asking", operator.placement().trust(Purpose::Unreferenced, Basis::default(), soon()).await).map(drop)
+    done("asking", operator.control().trust(Purpose::Unreferenced, Basis::default(), soon()).await).map(drop)
 }
 
 async fn release_level(store: &Store) -> Verdict {

@@ -87,10 +87,10 @@ impl LifeTrial {
             return;
         }
         // `keepstone clock accept` prints these times. If it fails, the next look repeats it.
-        let placement = self.operator.placement();
-        let Ok(clocks) = placement.clock_status(now() + ANSWER_WAIT).await else { return };
+        let control = self.operator.control();
+        let Ok(clocks) = control.clock_status(now() + ANSWER_WAIT).await else { return };
         if status.to_string().contains("keepstone clock accept") {
-            let accepted = placement.accept_clock(&clocks, now() + ANSWER_WAIT).await;
+            let accepted = control.accept_clock(&clocks, now() + ANSWER_WAIT).await;
             tracing::info!(?accepted, "the owner accepts the clock");
         } else if let (Some(shown_ms), None) = (clocks.clocks_ms, clocks.doubt) {
             let lag = Duration::from_millis(shown_ms.saturating_sub(clocks.reached_ms));

@@ -147,7 +147,7 @@ impl StepDrill {
     /// Waits until each change of a bucket that was left half done is finished or taken back.
     async fn await_resolved(&self) -> Verdict {
         let deadline = time::now() + PATIENCE;
-        while !self.operator.placement().unfinished_buckets("", deadline).await.map_err(|error| error.to_string())?.is_empty() {
+        while !self.operator.control().unfinished_buckets("", deadline).await.map_err(|error| error.to_string())?.is_empty() {
             time::sleep(LOOK_EVERY).await;
             demand(time::now() < deadline, || "the bucket stays half changed".to_owned())?;
         }

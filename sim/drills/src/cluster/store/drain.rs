@@ -21,7 +21,7 @@ impl Store {
         let Shard { drive, volume, slot, .. } = self.shard_of(&lost, |shard| !shard.is_intact())?;
         sleep(SETTLED).await;
         let operator = self.cluster.operator();
-        let volume = done("a lookup", operator.placement().refresh_volume(volume, now() + PATIENCE).await)?;
+        let volume = done("a lookup", operator.control().refresh_volume(volume, now() + PATIENCE).await)?;
         let hardware = Hardware::Drive(volume.slots[usize::from(slot.0)].drive);
         // Rot beside the remains must be repaired, and not move with them.
         let neighbour = self.shard_of(&kept, |shard| shard.drive.label() == drive.label())?;
@@ -33,7 +33,7 @@ impl Store {
         self.await_whole(&[&kept]).await?;
 
         let all = done("the inventory", operator.inventory(now() + PATIENCE).await)?;
-        let place = done("a lookup", all.placement.refresh_volume(volume.id, now() + PATIENCE).await)?.slots[usize::from(slot.0)];
+        let place = done("a lookup", all.control.refresh_volume(volume.id, now() + PATIENCE).await)?.slots[usize::from(slot.0)];
         let shard = ShardAddress { at: SlotAddress { volume: volume.id, generation: volume.generation, slot }, blob: lost.blobs[0] };
         for block in [0, 1] {
             let read = all.storage.read(place, shard, block, 1, now() + PATIENCE).await;

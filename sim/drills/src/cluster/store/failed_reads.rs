@@ -74,7 +74,7 @@ impl Store {
     async fn short_object_is_copied(&mut self, object: &Stored) -> Verdict {
         let shard = self.shards().into_iter().find(|shard| shard.blob == object.blobs[0]).ok_or("no shard is stored")?;
         let all = done("the inventory", self.cluster.operator().inventory(now() + PATIENCE).await)?;
-        let volume = done("the layout", all.placement.refresh_volume(shard.volume, now() + PATIENCE).await)?;
+        let volume = done("the layout", all.control.refresh_volume(shard.volume, now() + PATIENCE).await)?;
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: shard.slot };
         done("a tombstone", all.storage.delete(volume.slots[usize::from(at.slot.0)], at, object.blobs.clone(), now() + PATIENCE).await)?;
         self.cluster.machines.iter().for_each(Machine::kill);
@@ -126,7 +126,7 @@ impl Store {
     async fn lose(&self, object: &Stored) -> Verdict {
         let shard = self.shards().into_iter().find(|shard| shard.blob == object.blobs[0]).ok_or("no shard is stored")?;
         let all = done("the inventory", self.cluster.operator().inventory(now() + PATIENCE).await)?;
-        let volume = done("the layout", all.placement.refresh_volume(shard.volume, now() + PATIENCE).await)?;
+        let volume = done("the layout", all.control.refresh_volume(shard.volume, now() + PATIENCE).await)?;
         all.storage.delete_everywhere(&volume, &object.blobs, PATIENCE).await.map_err(|error| format!("deleting shards: {error:?}"))
     }
 

@@ -32,7 +32,7 @@ impl Store {
         victim.set_gone(Some("pulled"));
         let lost = self.spoil_some(&objects, victim.label());
         let (operator, partition) = (self.cluster.operator(), self.cluster.bootstrap.partitions[0]);
-        done("giving up the drive", operator.placement().lose_drive(id, now() + PATIENCE).await)?;
+        done("giving up the drive", operator.control().lose_drive(id, now() + PATIENCE).await)?;
         let delay = Duration::from_secs(self.random.random_range(0..50));
         let split = async {
             sleep(delay).await;
@@ -109,7 +109,7 @@ impl Store {
     /// Only lost objects have rows, one each. All have, whenever the drive is rebuilt and no search is owed. Returns whether that is now.
     async fn judge_rows(&self, drive: DriveId, lost: &BTreeSet<String>) -> Result<bool, String> {
         sleep(Duration::from_secs(1)).await;
-        let is_rebuilt = self.cluster.operator().placement().left_on(drive, now() + ANSWER_WAIT).await == Ok(Some(0));
+        let is_rebuilt = self.cluster.operator().control().left_on(drive, now() + ANSWER_WAIT).await == Ok(Some(0));
         let survey = self.survey_losses().await;
         let (recorded, count) = (names(&survey), survey.lost.iter().map(|losses| losses.objects).sum::<u64>());
         demand(recorded.is_subset(lost) && count == recorded.len() as u64, || format!("{lost:?} are lost, and the rows say {survey:?}"))?;
@@ -122,7 +122,7 @@ impl Store {
 
     pub(super) async fn survey_losses(&self) -> LossSurvey {
         match self.cluster.operator().inventory(now() + ANSWER_WAIT).await {
-            Ok(all) => LossSurvey::fetch(&all.placement, &all.walks, &all.partitions, now() + ANSWER_WAIT).await,
+            Ok(all) => LossSurvey::fetch(&all.control, &all.walks, &all.partitions, now() + ANSWER_WAIT).await,
             Err(error) => {
                 let mut survey = LossSurvey::default();
                 survey.unanswered.push((protocol::ROOT, error.to_string()));

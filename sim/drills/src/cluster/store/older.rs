@@ -54,12 +54,12 @@ impl Store {
         older.kill();
         time::sleep(AWAY).await;
         let (operator, deadline) = (self.cluster.operator(), time::now() + PATIENCE);
-        let standing = operator.placement().standing(deadline).await.map_err(|error| error.to_string())?;
+        let standing = operator.control().standing(deadline).await.map_err(|error| error.to_string())?;
         same("the level while the older node is away", standing.level, 1)?;
         older.set_unknown_methods(&[]);
         older.restart();
         operator
-            .placement()
+            .control()
             .require_level_of(control::level::LEVEL, deadline)
             .await
             .map_err(|error| format!("after the upgrade: {error}"))?;

@@ -54,8 +54,8 @@ async fn by_the_path_of_the_resource(site: &Site, guest: &Person) {
         { "Effect": "Deny", "Action": ["iam:*", "sts:*"], "Resource": admin },
         { "Effect": "Deny", "Action": "iam:Attach*", "Resource": "*", "Condition": { "ArnLike": { "iam:PolicyARN": admin } } },
     ] });
-    site.placement.put_policy("guard", &guard.to_string(), later()).await.unwrap();
-    site.placement.set_attached(account, "guest", "guard", true, later()).await.unwrap();
+    site.control.put_policy("guard", &guard.to_string(), later()).await.unwrap();
+    site.control.set_attached(account, "guest", "guard", true, later()).await.unwrap();
     guest.does("CreateUser UserName=plain Path=/other/").await;
     guest.does(&format!("AttachUserPolicy UserName=plain PolicyArn={OPERATOR}/read-only")).await;
     guest.may_not(assume(account, "boss", &[])).await;
@@ -72,11 +72,11 @@ async fn by_the_path_of_the_resource(site: &Site, guest: &Person) {
 }
 
 async fn after_a_restriction(site: &Site, guest: &Person, id: &str) {
-    let (ann, placement, account) = (&site.ann, &site.placement, site.ann.account);
+    let (ann, control, account) = (&site.ann, &site.control, site.ann.account);
     let mixed = |key: &str| document(&[ALL.into(), statement("Deny", "", "GetObject", &format!("bucket/{key}"), "")]);
     site.set_policy("bucket", &[statement("Deny", "*", "GetObject", "bucket/e", BY_TAG)]).await;
-    placement.put_policy("mixed", &mixed("a"), later()).await.unwrap();
-    placement.set_attached(account, "guest", "mixed", true, later()).await.unwrap();
+    control.put_policy("mixed", &mixed("a"), later()).await.unwrap();
+    control.set_attached(account, "guest", "mixed", true, later()).await.unwrap();
     ann.does("CreateGroup GroupName=team").await;
     ann.does("AddUserToGroup GroupName=team UserName=guest").await;
     ann.does(&format!("PutGroupPolicy GroupName=team PolicyName=one PolicyDocument={}", mixed("b"))).await;
@@ -87,12 +87,12 @@ async fn after_a_restriction(site: &Site, guest: &Person, id: &str) {
     ann.does("AddUserToGroup GroupName=barred UserName=guest").await;
     ann.does(&format!("PutGroupPolicy GroupName=barred PolicyName=one PolicyDocument={denial}")).await;
     let many: Vec<String> = (0..20).map(|number| format!("bucket:bucket-{number}")).collect();
-    let refusal = placement.restrict_key(id, None, &many, later()).await.unwrap_err().to_string();
+    let refusal = control.restrict_key(id, None, &many, later()).await.unwrap_err().to_string();
     assert!(["each Deny", "keeps all its rights", "access-key disable"].iter().all(|part| refusal.contains(part)), "{refusal}");
-    assert!(placement.restrict_key(id, Some("plain"), &[], later()).await.unwrap_err().to_string().contains("lacks the path"));
+    assert!(control.restrict_key(id, Some("plain"), &[], later()).await.unwrap_err().to_string().contains("lacks the path"));
     for user in ["guest", "guest", "moved", "guest"] {
-        placement.restrict_key(id, Some(user), &["read-only".into()], later()).await.unwrap();
-        let left = placement.directory_now(later()).await.unwrap().get::<User>(&User::row_name(account, user)).unwrap();
+        control.restrict_key(id, Some(user), &["read-only".into()], later()).await.unwrap();
+        let left = control.directory_now(later()).await.unwrap().get::<User>(&User::row_name(account, user)).unwrap();
         assert_eq!(
             left.policies.join(" "),
             "inline:deny-of-group-barred inline:deny-of-group-team inline:deny-of-group-team-2 inline:deny-of-guard \
@@ -107,14 +107,14 @@ async fn after_a_restriction(site: &Site, guest: &Person, id: &str) {
 }
 
 async fn after_a_slip_in_case(site: &Site, id: &str) {
-    let (placement, account) = (&site.placement, site.ann.account);
+    let (control, account) = (&site.control, site.ann.account);
     let holder = Holder::User { account, name: "Guest".into(), policies: None };
     let role = Role { trust: trust(account), policies: Vec::new(), duration_s_max: 900, mark: Default::default() };
     for outcome in [
-        placement.issue_key(&format!("{:0>20}", "twin"), "", Default::default(), &holder, later()).await.map(drop),
-        placement.create_user(account, "Guest", &[], later()).await.map(drop),
-        placement.restrict_key(id, Some("Guest"), &[], later()).await,
-        placement.put_role(account, "Job", &role, later()).await,
+        control.issue_key(&format!("{:0>20}", "twin"), "", Default::default(), &holder, later()).await.map(drop),
+        control.create_user(account, "Guest", &[], later()).await.map(drop),
+        control.restrict_key(id, Some("Guest"), &[], later()).await,
+        control.put_role(account, "Job", &role, later()).await,
     ] {
         assert!(outcome.unwrap_err().to_string().contains("only in case"));
     }
@@ -125,7 +125,7 @@ async fn of_plain_connections_unless_an_import_is_local(site: &Site) {
     site.set_policy("bucket", &[statement("Deny", "*", "GetObject", "bucket/*", r#""Bool":{"aws:SecureTransport":"false"}"#)]).await;
     site.ann.may_not(ask(GET)).await;
     let (key, label) = ("I".repeat(20), gateway::admin::IMPORT_KEY_LABEL);
-    let identity = site.placement.issue_key(&key, label, Default::default(), &Holder::Root(account), later()).await.unwrap();
+    let identity = site.control.issue_key(&key, label, Default::default(), &Holder::Root(account), later()).await.unwrap();
     let client = site.ann.client.with_credentials(Credentials::new(key, crate::cluster::secret_keys().of(&identity)));
     let import = Person { client, auth: Auth::Header, account, canonical_id: String::new() };
     import.comes_to(ask(GET), 200, "").await;

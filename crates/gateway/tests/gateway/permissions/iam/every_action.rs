@@ -110,15 +110,15 @@ mod slow {
     fn every_action_serves_a_root_and_an_iam_admin_and_no_lesser_caller_or_other_account() {
         block_on(async {
             let site = Site::start().await;
-            let (account, placement) = (site.ann.account, &site.placement);
+            let (account, control) = (site.ann.account, &site.control);
             let walked: BTreeSet<_> =
                 steps(account).iter().map(|(line, _)| IamAction::parse(line.split(' ').next().unwrap()).unwrap()).collect();
             assert_eq!(Vec::from_iter(walked), IamAction::ALL);
             site.provider("keepstone", include_str!("../../../../../keys/tests/oidc/keys.json"), None).await;
 
             let admin = site.holder_of(account, "admin", "iam-admin").await;
-            let restricted = Person::new(placement, &site.ann.client, "restricted", account, Holder::Root(account)).await;
-            placement.restrict_key(&format!("{:0>20}", "restricted"), None, &["full".to_owned()], later()).await.unwrap();
+            let restricted = Person::new(control, &site.ann.client, "restricted", account, Holder::Root(account)).await;
+            control.restrict_key(&format!("{:0>20}", "restricted"), None, &["full".to_owned()], later()).await.unwrap();
             let stored =
                 [r#""Action":"iam:*""#, r#""NotAction":"s3:*""#].map(|action| format!(r#"{{"Effect":"Allow",{action},"Resource":"*"}}"#));
             site.role("earlier", "full", serde_json::json!({ "AWS": account.to_string() }), serde_json::json!({})).await;

@@ -18,8 +18,8 @@ struct KeyInAccount {
 pub async fn run(flags: ListFlags) -> Result<(), Failure> {
     let operator = flags.store.connect()?;
     let (identities, accounts) = (operator.identities(now() + ANSWER_WAIT).await?.0, operator.accounts(now() + ANSWER_WAIT).await?);
-    let directory = operator.placement().directory_now(now() + ANSWER_WAIT).await?;
-    let uses = operator.placement().last_key_uses(None, now() + ANSWER_WAIT).await?;
+    let directory = operator.control().directory_now(now() + ANSWER_WAIT).await?;
+    let uses = operator.control().last_key_uses(None, now() + ANSWER_WAIT).await?;
     let owners: BTreeMap<_, _> =
         accounts.iter().flat_map(|listed| listed.keys.iter().map(move |(key, rights)| (key, (&listed.account, rights)))).collect();
     let rows = identities.into_iter().map(|identity| {

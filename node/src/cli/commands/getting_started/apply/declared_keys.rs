@@ -32,7 +32,7 @@ pub(super) fn is_noted(directory: &Directory, access_key: &str) -> bool {
 }
 
 /// Notes those of `keys` that exist. It writes nothing if all are noted.
-pub(super) async fn note(root: &control::Client, keys: &[DeclaredKey]) -> Result<(), String> {
+pub(super) async fn note(control: &control::Client, keys: &[DeclaredKey]) -> Result<(), String> {
     let declared = BTreeSet::from_iter(keys.iter().map(|key| key.access_key.as_str()));
     for some in keys.chunks(NOTED_AT_ONCE) {
         let change = |directory: &Directory, edit: &mut Edit| {
@@ -48,7 +48,7 @@ pub(super) async fn note(root: &control::Client, keys: &[DeclaredKey]) -> Result
             Ok(())
         };
         let failed = |why| format!("cannot record the declared keys, so a start would create one again after its removal: {why}");
-        root.edit(now() + ANSWER_WAIT, change).await.map_err(failed)?;
+        control.edit(now() + ANSWER_WAIT, change).await.map_err(failed)?;
     }
     Ok(())
 }

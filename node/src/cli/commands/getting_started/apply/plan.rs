@@ -77,7 +77,7 @@ impl<'a> Plan<'a> {
             declaration,
             own_key,
             occasion,
-            directory: operator.placement().directory_now(now() + ANSWER_WAIT).await?,
+            directory: operator.control().directory_now(now() + ANSWER_WAIT).await?,
             identities: identities.into_iter().map(|identity| (identity.access_key.clone(), identity)).collect(),
         };
         declaration.account.iter().for_each(|account| plan.add_account(account));
@@ -119,7 +119,7 @@ impl<'a> Plan<'a> {
     pub async fn carry_out(&mut self) -> Result<(), Failure> {
         let taken = self.take_steps().await;
         // Also after a failure: some keys may exist by then.
-        let noted = declared_keys::note(self.operator.placement(), &self.declaration.key).await;
+        let noted = declared_keys::note(self.operator.control(), &self.declaration.key).await;
         Ok(taken.and(noted)?)
     }
 

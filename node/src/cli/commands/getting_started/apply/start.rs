@@ -99,13 +99,13 @@ async fn carry_out_leniently(mut plan: Plan<'_>, operator: &Operator, declaratio
             undone.push(failure);
         }
     }
-    undone.extend(declared_keys::note(operator.placement(), &declaration.key).await.err());
+    undone.extend(declared_keys::note(operator.control(), &declaration.key).await.err());
     Ok(undone)
 }
 
 /// At MinIO a webhook goes with its variables. Here it stays, because events may wait for it.
 fn name_former_webhooks(node: &Node, declaration: &Declaration) {
-    for (row, _) in node.placement().last_directory().map(|directory| directory.all::<Target>()).unwrap_or_default() {
+    for (row, _) in node.control().last_directory().map(|directory| directory.all::<Target>()).unwrap_or_default() {
         let name = row.rsplit('/').next().unwrap_or_default();
         if name.starts_with(MINIO_PREFIX) && !declaration.webhook.iter().any(|webhook| webhook.name == name) {
             tracing::warn!("no variable enables the webhook {name}, but it still gets events: `keepstone webhook remove {name}` ends that");
@@ -140,7 +140,7 @@ impl Differences {
             let failure = self.lines.iter().find(|line| line.starts_with(&format!("cannot {step}: ")));
             lines.push(failure.cloned().unwrap_or_else(|| format!("{step}: run `keepstone apply`, or restart")));
         }
-        lines.extend(declared_keys::note(operator.placement(), &self.declaration.key).await.err());
+        lines.extend(declared_keys::note(operator.control(), &self.declaration.key).await.err());
         Ok(lines)
     }
 

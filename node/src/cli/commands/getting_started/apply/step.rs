@@ -94,7 +94,7 @@ impl Step<'_> {
                 // Unlike `access-key remove`, this keeps a user that is named after the key, with its policies.
                 let remove =
                     |_: &Directory, _: &mut Edit| Ok::<_, String>(((), Some(KeyChange::Remove { access_key: key.access_key.clone() })));
-                operator.placement().edit_account(id(key.account.as_deref()).await?, now() + ANSWER_WAIT, remove).await??;
+                operator.control().edit_account(id(key.account.as_deref()).await?, now() + ANSWER_WAIT, remove).await??;
             }
             Step::DescribeKey(key, text) => operator.describe_identity(&key.access_key, text, now() + ANSWER_WAIT).await?,
             Step::DisableKey(access_key) => _ = operator.set_identity_enabled(access_key, false, now() + ANSWER_WAIT).await?,

@@ -117,10 +117,10 @@ pub fn first_buckets(data: &Path, found: Option<&[String]>) -> Result<Vec<Declar
 }
 
 /// Notes that those buckets are created, and names the `empty` folders that are no bucket.
-pub async fn finish_buckets(data: &Path, empty: &[String], root: &control::Client) -> Result<(), files::Error> {
+pub async fn finish_buckets(data: &Path, empty: &[String], control: &control::Client) -> Result<(), files::Error> {
     let (path, deadline) = (data.join(FIRST_BUCKETS), now() + ANSWER_WAIT);
     for name in empty {
-        if matches!(root.bucket_now(name, deadline).await, Err(control::Error::NoSuchBucket)) {
+        if matches!(control.bucket_now(name, deadline).await, Err(control::Error::NoSuchBucket)) {
             tracing::warn!("folders become buckets only at the first start. To get this one, add --bucket {name}");
         }
     }

@@ -45,7 +45,7 @@ impl Confirmation {
             account::print_all(&unconfirmed.accounts);
             user::print_all(&user::without_keys(&operator).await?);
             role::print_all(&unconfirmed.roles);
-            print_of_tenants(&*operator.placement().directory_now(now() + ANSWER_WAIT).await?);
+            print_of_tenants(&*operator.control().directory_now(now() + ANSWER_WAIT).await?);
             oidc::print_all(&unconfirmed.providers);
             token::print_all(&operator.tokens(now() + ANSWER_WAIT).await?);
             crate::cli::commands::permissions::operator::print_all(&operator.logins(now() + ANSWER_WAIT).await?);
@@ -96,7 +96,7 @@ async fn print_destinations(operator: &Operator) -> Result<(), Failure> {
     }
     operator.targets(now() + ANSWER_WAIT).await?.iter().for_each(|target| outln!("webhook {}: {}", target.arn, target.host));
     // Unlike the list of backups, the catalog needs no partition.
-    if let Some(schedule) = BackupCatalog::of(&*operator.placement().directory_now(now() + ANSWER_WAIT).await?).schedule {
+    if let Some(schedule) = BackupCatalog::of(&*operator.control().directory_now(now() + ANSWER_WAIT).await?).schedule {
         let (every, remote) = (lasting(Duration::from_millis(schedule.every_ms)), schedule.remote.trim_start_matches("backup/"));
         outln!("backups are scheduled every {every} to {remote}, and all but {} are deleted there", schedule.keep);
     }

@@ -99,7 +99,7 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
     if !former.is_empty() {
         outln!("that includes {} with former contents of lost objects", count(former.len() as u64, "blob"));
     }
-    let lost = operator.placement().lost_drives(now() + ANSWER_WAIT).await?;
+    let lost = operator.control().lost_drives(now() + ANSWER_WAIT).await?;
     match orphans.silent.iter().find(|drive| !lost.contains(drive)) {
         Some(drive) => Err(format!("drive {drive} does not answer, and may hold more: bring it back, and repeat the command").into()),
         None if missed > 0 => {

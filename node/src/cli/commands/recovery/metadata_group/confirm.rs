@@ -25,7 +25,7 @@ pub struct Flags {
 pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     let apply = mode.apply;
     let operator = store.connect()?;
-    operator.placement().require_level_of(feature::RECOVERY_CONFIRMATION, now() + ANSWER_WAIT).await?;
+    operator.control().require_level_of(feature::RECOVERY_CONFIRMATION, now() + ANSWER_WAIT).await?;
     operator.await_copy_comparisons().await;
     // Before the review, so that it counts the orphan blobs of these nodes.
     let missed = operator.missed_restores(now() + ANSWER_WAIT).await?;
@@ -42,7 +42,7 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     }
     losses.doubts.iter().for_each(|doubt| outln!("{doubt}"));
     let buckets = BucketNames::fetch(&operator).await?;
-    if operator.placement().level() < feature::SHORT_ROWS {
+    if operator.control().level() < feature::SHORT_ROWS {
         print_missing_shards(&operator.inventory(now() + ANSWER_WAIT).await?, &buckets).await?;
     }
     missed.iter().for_each(|missed| outln!("{missed}"));
@@ -82,7 +82,7 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
         outln!("`keepstone lost-objects salvage DIR` saves the orphan blobs as files");
     }
     if review.unconfirmed.contains_key(&protocol::ROOT) {
-        let map = operator.placement().live_map_now(now() + ANSWER_WAIT).await?;
+        let map = operator.control().live_map_now(now() + ANSWER_WAIT).await?;
         let classes: Vec<String> = map.defined_classes().map(|(name, class)| format!("{name} {}", class.scheme)).collect();
         outln!("a confirmation re-encodes stored objects to the scheme of their class, even if that is weaker: {}", classes.join(", "));
         outln!("  if the recovery has forgotten a `keepstone class set`, repeat that first, with --no-wait");

@@ -18,7 +18,7 @@ impl<'a> Plan<'a> {
     /// A bucket that cannot be planned is a conflict, and gets no step. It is an error if that leaves it without declared protection.
     pub(super) async fn add_bucket(&mut self, declared: &'a DeclaredBucket) -> Result<(), Failure> {
         let before = self.steps.len();
-        let view = self.operator.placement().bucket_view_now(&declared.name, now() + ANSWER_WAIT).await;
+        let view = self.operator.control().bucket_view_now(&declared.name, now() + ANSWER_WAIT).await;
         let planned = match &view {
             Ok(view) if declared.is_only_if_missing => {
                 self.compare_with_flag(declared, view);

@@ -129,14 +129,14 @@ impl<'a> Plan<'a> {
             names.truncate(BUCKETS_AT_START_MAX);
             self.remarks.push(format!("a start looks at {BUCKETS_AT_START_MAX} buckets: `keepstone apply --dry-run` looks at all"));
         }
-        let root = self.operator.placement();
+        let control = self.operator.control();
         let mut later_remarks = Vec::new();
         for some in names.chunks(FETCHED_AT_ONCE) {
             let fetches = some.iter().map(|name| {
                 futures::future::try_join3(
-                    root.bucket_view_now(name, now() + ANSWER_WAIT),
-                    root.bucket_lifecycle(name, now() + ANSWER_WAIT),
-                    root.bucket_tags(name, now() + ANSWER_WAIT),
+                    control.bucket_view_now(name, now() + ANSWER_WAIT),
+                    control.bucket_lifecycle(name, now() + ANSWER_WAIT),
+                    control.bucket_tags(name, now() + ANSWER_WAIT),
                 )
             });
             for fetched in join_all(fetches).await {
