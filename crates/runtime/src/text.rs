@@ -3,6 +3,9 @@
 //! A comment may be in yet another encoding, and only a parser knows what is a comment. So [`decode`] never fails. It puts the replacement
 //! character U+FFFD in place of invalid bytes, and the caller asks [`DecodedText::is_damaged`] about what it keeps after parsing.
 
+/// DOS's end-of-file mark.
+const DOS_END: &str = "\u{1a}";
+
 /// The result of [`decode`].
 pub struct DecodedText {
     /// Without byte order marks at its start, or DOS's end-of-file mark at its end.
@@ -16,7 +19,7 @@ pub fn decode(bytes: &[u8]) -> DecodedText {
     let (text, _, is_lossy) = encoding_rs::UTF_8.decode(bytes);
     // A tool that takes the first mark for text saves the file with a second one.
     let text = text.trim_start_matches('\u{feff}');
-    DecodedText { text: text.strip_suffix('\u{1a}').unwrap_or(text).to_owned(), is_lossy }
+    DecodedText { text: text.trim_suffix(DOS_END).to_owned(), is_lossy }
 }
 
 impl DecodedText {
@@ -27,23 +30,11 @@ impl DecodedText {
     }
 }
 
-/// The content of a file in UTF-8, without a byte order mark at its start or DOS's end-of-file mark at its end.
-/// UTF-16 is recognised by its mark. Bytes that are invalid stay as they are, for the caller to refuse or replace.
-pub fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
-    let from_utf16 = |unit: fn([u8; 2]) -> u16| match bytes.as_chunks() {
-        (pairs, []) => char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>().ok(),
-        _ => None,
-    };
-    let converted = match bytes[..] {
-        [0xff, 0xfe, ..] => from_utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => from_utf16(u16::from_be_bytes),
-        _ => None,
-    };
-    let mut text = converted.as_ref().map_or(&bytes[..], String::as_bytes);
-    while let Some(rest) = text.strip_prefix("\u{feff}".as_bytes()) {
-        text = rest;
-    }
-    text.strip_suffix(b"\x1a").unwrap_or(text).to_vec()
+/// The content of a file as a client sends it to a node. Nodes of release 0.5.0 expect UTF-8 without marks. A file with invalid bytes is
+/// not converted: it may be binary, and otherwise the node must see those bytes to refuse them.
+pub fn to_utf8(bytes: &[u8]) -> Vec<u8> {
+    let decoded = decode(bytes);
+    if decoded.is_lossy { bytes.trim_suffix(DOS_END.as_bytes()).to_vec() } else { decoded.text.into_bytes() }
 }
 
 /// Whether `character` is white space, a byte order mark, or another mark that has no width.
@@ -51,7 +42,41 @@ pub fn is_blank(character: char) -> bool {
     character.is_whitespace() || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
 }
 
+/// `text` without blanks and end-of-file marks around it. Files that were joined have such marks between their lines too.
+pub fn trim(text: &str) -> &str {
+    text.trim_matches(|character| is_blank(character) || DOS_END.contains(character))
+}
+
 /// The lines of `text` that are not empty, each without blanks at its ends and followed by one line feed.
 pub fn trim_lines(text: &str) -> String {
     text.split(['\r', '\n']).map(|line| line.trim_matches(is_blank)).filter(|line| !line.is_empty()).flat_map(|line| [line, "\n"]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_way_to_save_a_text_gives_the_same_text() {
+        let text = "für \u{1f600} \u{fffd}\n";
+        for marked in [format!("\u{feff}{text}"), format!("\u{feff}\u{feff}{text}\u{1a}")] {
+            let utf16 = |unit: fn(u16) -> [u8; 2]| Vec::from_iter(marked.encode_utf16().flat_map(unit));
+            for saved in [text.as_bytes().to_vec(), marked.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+                let decoded = decode(&saved);
+                assert_eq!(decoded.text, text);
+                assert!(!decoded.is_damaged(text));
+                assert_eq!(to_utf8(&saved), text.as_bytes());
+            }
+        }
+    }
+
+    #[test]
+    fn an_invalid_byte_damages_only_its_value_and_is_sent_as_it_is() {
+        // Latin-1, half a surrogate pair, and half a unit of UTF-16.
+        for saved in [&b"a \xfc"[..], b"\xff\xfea\0 \0\0\xd8", b"\xff\xfea\0 \0b"] {
+            let decoded = decode(saved);
+            assert_eq!(Vec::from_iter(decoded.text.split(' ').map(|value| decoded.is_damaged(value))), [false, true]);
+            assert_eq!(to_utf8(saved), saved);
+        }
+    }
 }

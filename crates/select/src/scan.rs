@@ -16,6 +16,7 @@ use crate::record::Record;
 use crate::request::{InputFormat, Request};
 use crate::timestamp::Timestamp;
 use bumpalo::Bump;
+use encoding_rs::{Encoding, UTF_8};
 use std::ops::Range;
 
 /// A slice ends after so many steps, which take some milliseconds, or with so much output.
@@ -251,17 +252,21 @@ impl Scan {
     }
 }
 
-/// Whether the text begins with the mark of UTF-8. Fails if it begins as something that is not UTF-8.
+/// Whether the text begins with the mark of UTF-8. Fails if it begins as something that is not UTF-8. Nothing is converted, because
+/// scan ranges count the object's own bytes.
 fn has_byte_order_mark(start: &[u8]) -> Result<bool> {
+    let marked = Encoding::for_bom(start).map(|(encoding, _)| encoding);
+    // UTF-32, and UTF-16 without a mark, can be valid UTF-8. They would give wrong results instead of an error.
+    let is_wide = matches!(start, [0, 0, 0xfe, 0xff, ..] | [1..=255, 0, 1..=255, 0, ..] | [0, 1..=255, 0, 1..=255, ..]);
+    if is_wide || marked.is_some_and(|encoding| encoding != UTF_8) {
+        fail!(InvalidTextEncoding, "The text is UTF-16 or UTF-32. Save the file as UTF-8.");
+    }
     match start {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 0, 0xfe, 0xff, ..] | [1..=255, 0, 1..=255, 0, ..] | [0, 1..=255, 0, 1..=255, ..] => {
-            fail!(InvalidTextEncoding, "The text is UTF-16 or UTF-32. Save the file as UTF-8.")
-        }
         [0x1f, 0x8b, ..] => fail!(InvalidTextEncoding, "The text is compressed. Set CompressionType to GZIP."),
         [b'B', b'Z', b'h', _, b'1', b'A', b'Y', b'&', b'S', b'Y', ..] => {
             fail!(InvalidTextEncoding, "The text is compressed. Set CompressionType to BZIP2.")
         }
-        _ => Ok(start.starts_with("\u{feff}".as_bytes())),
+        _ => Ok(marked.is_some()),
     }
 }
 

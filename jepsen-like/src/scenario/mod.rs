@@ -140,7 +140,8 @@ impl Scenario {
 /// The comment at the top, without its `Claim:`.
 fn claim(text: &str) -> Option<String> {
     // Some editors begin a file with a byte-order mark. The TOML parser skips it too.
-    let lines: Vec<&str> = text.trim_start_matches('\u{feff}').lines().map_while(|line| line.strip_prefix('#')).map(str::trim).collect();
+    let text = runtime::text::decode(text.as_bytes()).text;
+    let lines: Vec<&str> = text.lines().map_while(|line| line.strip_prefix('#')).map(str::trim).collect();
     let claim = lines.join(" ");
     claim.strip_prefix("Claim:").map(|claim| claim.trim().to_owned()).filter(|claim| !claim.is_empty())
 }

@@ -15,6 +15,7 @@ use http::{Request, Response, StatusCode, Uri, header};
 use node::admin::{CommandEvent, CommandRequest};
 use rules::Judgement;
 use runtime::fetch::{Pool, ResponseBody, TrustAnchors, Url};
+use runtime::text::to_utf8;
 use runtime::time::sleep;
 use serde::Deserialize;
 use std::ffi::OsString;
@@ -126,7 +127,7 @@ impl EndpointFlags {
 
     fn token(&self) -> Result<String, Failure> {
         let (text, place) = match (self.admin_token_file.clone().or_else(|| variable(TOKEN_FILE).map(PathBuf::from)), variable(TOKEN)) {
-            (Some(file), _) => (files::read_secret_text(&file)?, file.display().to_string()),
+            (Some(file), _) => (files::read_secret_text(&file)?.text, file.display().to_string()),
             (None, Some(token)) => (token.to_string_lossy().into_owned(), TOKEN.to_owned()),
             (None, None) => {
                 let advice = "On a node, `keepstone token create NAME --scope admin` makes one";
@@ -152,13 +153,13 @@ fn body(judgement: &Judgement, added_flag: Option<&str>) -> Result<Vec<u8>, Fail
     let mut request = CommandRequest::new(arguments.map_err(|_| "with an endpoint, all arguments must be UTF-8")?);
     for (name, kind) in &judgement.files {
         if *kind == SentFile::Declaration {
-            Declaration::read(Path::new(name))?.inputs.iter().for_each(|(name, content)| request.attach(name, content));
+            Declaration::read(Path::new(name))?.inputs.iter().for_each(|(name, content)| request.attach(name, &to_utf8(content)));
             continue;
         }
         if *kind == SentFile::Private {
             files::check_private(Path::new(name))?;
         }
-        request.attach(name, &files::read_bytes(Path::new(name))?);
+        request.attach(name, &to_utf8(&files::read_bytes(Path::new(name))?));
     }
     let body = serde_json::to_vec(&request)?;
     if body.len() > CommandRequest::BYTES_MAX {

@@ -13,7 +13,7 @@ use crate::cli::flags::variables;
 use node::config::{self, ClusterFile, Credentials, Encryption, NodeFile};
 use node::secrets::Secrets;
 use runtime::rpc::Secret;
-use runtime::text::{self, is_blank};
+use runtime::text::{self, DecodedText, is_blank};
 use runtime::tls::Pem;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -71,16 +71,15 @@ pub fn read_secret_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T
 }
 
 /// The text of a file that holds secrets.
-pub fn read_secret_text(path: &Path) -> Result<String, Error> {
+pub fn read_secret_text(path: &Path) -> Result<DecodedText, Error> {
     check_private(path)?;
-    read(path)
+    decode_text(path, &read_bytes(path)?)
 }
 
 /// A secret that is all of its file but the blanks and line ends around it.
 pub fn read_secret_line(path: &Path) -> Result<String, Error> {
     check_private(path)?;
-    let text = String::from_utf8(read_bytes(path)?).map_err(|_| unusable(path, "it is not UTF-8 text".to_owned()))?;
-    Ok(text.trim_matches(is_blank).to_owned())
+    Ok(decode_exactly(path, &read_bytes(path)?)?.trim_matches(is_blank).to_owned())
 }
 
 /// The keys in a credentials file, and the reason if S3 cannot be served with them.
@@ -438,9 +437,15 @@ pub fn read_document(path: &Path, bytes_max: usize) -> Result<String, Error> {
     within(path, read(path)?, bytes_max)
 }
 
-/// The trimmed lines of a file, such as PEM, that has at most `bytes_max` bytes besides white space.
+/// The trimmed lines of a file that has at most `bytes_max` bytes besides white space. It is for PEM and tokens, whose parsers take only
+/// ASCII. The notes around a PEM block may be in any encoding.
 pub fn read_lines(path: &Path, bytes_max: usize) -> Result<String, Error> {
-    within(path, text::trim_lines(&String::from_utf8_lossy(&read_bytes(path)?)), bytes_max)
+    within(path, text::trim_lines(&text::decode(&read_bytes(path)?).text), bytes_max)
+}
+
+/// As [`read_lines`], for lines that may hold any character, such as the keys of objects.
+pub fn read_names(path: &Path, bytes_max: usize) -> Result<String, Error> {
+    within(path, text::trim_lines(&decode_exactly(path, &read_bytes(path)?)?), bytes_max)
 }
 
 fn within(path: &Path, text: String, bytes_max: usize) -> Result<String, Error> {
@@ -451,15 +456,24 @@ fn within(path: &Path, text: String, bytes_max: usize) -> Result<String, Error> 
 }
 
 fn read(path: &Path) -> Result<String, Error> {
-    decode_text(path, &read_bytes(path)?)
+    Ok(decode_text(path, &read_bytes(path)?)?.text)
 }
 
 /// The text in what [`read_bytes`] has returned for `path`.
-pub fn decode_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
+pub fn decode_text(path: &Path, bytes: &[u8]) -> Result<DecodedText, Error> {
     syntax::decode(bytes).map_err(|reason| unusable(path, reason))
 }
 
-/// The content of a file, converted to UTF-8 if an editor has saved it otherwise. A served command gets only what its client has sent.
+/// As [`decode_text`], for a file without comments or layout. Fails at any invalid byte.
+pub fn decode_exactly(path: &Path, bytes: &[u8]) -> Result<String, Error> {
+    let decoded = text::decode(bytes);
+    if decoded.is_lossy {
+        return Err(unusable(path, "it is not UTF-8 text: save the file as UTF-8".to_owned()));
+    }
+    Ok(decoded.text)
+}
+
+/// The content of a file. A served command gets only what its client has sent.
 pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
     if let Some(served) = served::current() {
         let unsent = || Error::Read { path: path.to_path_buf(), reason: "the client has not sent it".to_owned() };
@@ -470,7 +484,7 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
     if count.map_err(|error| Error::Read { path: path.to_path_buf(), reason: error.to_string() })? as u64 > FILE_BYTES_MAX {
         return Err(unusable(path, format!("it has more than {} MiB", FILE_BYTES_MAX >> 20)));
     }
-    Ok(text::to_utf8(bytes))
+    Ok(bytes)
 }
 
 /// Fails if others may read or change the file.

@@ -25,7 +25,7 @@ pub(crate) async fn trusted() -> io::Result<String> {
 }
 
 async fn read(path: impl AsRef<std::path::Path>) -> io::Result<String> {
-    Ok(crate::text::trim_lines(&String::from_utf8_lossy(&crate::text::to_utf8(tokio::fs::read(path).await?))))
+    Ok(crate::text::trim_lines(&crate::text::decode(&tokio::fs::read(path).await?).text))
 }
 
 /// Opening a pipe or reading a device might never end.

@@ -22,6 +22,7 @@ fn a_broken_file_names_row_and_cause() {
         (b"a,b\n1,\"2\n3,\"4\"\n", "row 2: Field 2 goes on"),
         (b"a,b\n1,\xe9\n", "row 2: The text is not UTF-8"),
         (b"\xff\xfea\0", "UTF-16"),
+        (b"a\0\n\0", "UTF-16"),
         (b"a;b\n1;2\n", "FieldDelimiter"),
         (&[b'a'; 2 << 20], "OverMaxRecordSize"),
         (&[b','; 70_000], "OverMaxColumn"),

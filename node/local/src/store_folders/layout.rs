@@ -59,13 +59,16 @@ impl Layout {
 /// The founding drives, as `folder` lists them. The copies that release 0.3.0 wrote do not know the path of the first.
 pub fn read(folder: &Path) -> Result<Vec<PathBuf>, Error> {
     let path = folder.join(LIST);
-    let bytes = match fs::read(&path) {
-        Ok(bytes) => runtime::text::to_utf8(bytes),
+    let decoded = match fs::read(&path) {
+        Ok(bytes) => runtime::text::decode(&bytes),
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Layout::Within(None).drives(folder)),
         Err(error) => return Err(Error::File(format!("cannot read {}: {error}", path.display()))),
     };
-    let text = runtime::text::trim_lines(&String::from_utf8_lossy(&bytes));
+    let text = runtime::text::trim_lines(&decoded.text);
     let DriveList { drives } = crate::config::parse(&path, &text).map_err(|error| Error::File(error.to_string()))?;
+    if drives.iter().any(|drive| decoded.is_damaged(&drive.to_string_lossy())) {
+        return Err(Error::File(format!("{}: the path of a drive is not UTF-8 text: save the file as UTF-8", path.display())));
+    }
     if !(1..=FOLDERS_MAX.into()).contains(&drives.len()) {
         return Err(Error::File(format!("{}: it must list 1 to {FOLDERS_MAX} drives", path.display())));
     }

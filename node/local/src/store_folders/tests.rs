@@ -89,6 +89,17 @@ fn no_slip_leaves_a_store_or_one_of_its_drives_behind() {
 }
 
 #[test]
+fn the_list_of_drives_may_have_latin_1_in_a_comment_but_not_in_a_path() {
+    let folder = tempfile::tempdir().unwrap();
+    let listed = |list: &[u8]| {
+        fs::write(folder.path().join(LIST), list).unwrap();
+        layout::read(folder.path()).map_err(|error| error.to_string())
+    };
+    assert_eq!(listed(b"drives = ['a'] # f\xfcr"), Ok(vec![folder.path().join("a")]));
+    assert!(listed(b"drives = ['f\xfcr']").unwrap_err().contains("is not UTF-8"));
+}
+
+#[test]
 fn replaced_keys_do_not_come_back() {
     let disks = Disks::new();
     let start = fs::metadata(disks.at("a")).unwrap().modified().unwrap();

@@ -65,9 +65,10 @@ impl CommandLine {
         let (judgement, mut text) = (Judgement::of(&definition, &matches), audit::text(&definition, &matches));
         let Reach::Served(needed) = judgement.reach else { return call.refuse(text, &judgement.refusal()) };
         let documents = judgement.files.iter().filter(|(_, kind)| *kind == SentFile::Document);
-        for content in documents.filter_map(|(name, _)| call.setting.request.file(name)).filter(|content| is_policy(content)) {
+        let contents = documents.filter_map(|(name, _)| call.setting.request.file(name));
+        for content in contents.map(|bytes| runtime::text::decode(&bytes).text).filter(|content| is_policy(content)) {
             // Padding must not push a statement out of the line.
-            text += &format!(" document {}", String::from_utf8_lossy(&content).split_whitespace().collect::<Vec<_>>().join(" "));
+            text += &format!(" document {}", content.split_whitespace().collect::<Vec<_>>().join(" "));
         }
         let served = ServedCommand::new(call.setting.clone());
         let Some(admitted) = call.admit(text, needed) else { return };
@@ -100,7 +101,6 @@ async fn relay(served: &Arc<ServedCommand>, admitted: &AdmittedCommand, work: Co
 }
 
 /// A file that was named by mistake may hold a secret.
-fn is_policy(content: &[u8]) -> bool {
-    let content = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content);
-    serde_json::from_slice::<serde_json::Value>(content).is_ok_and(|document| document.get("Statement").is_some())
+fn is_policy(content: &str) -> bool {
+    serde_json::from_str::<serde_json::Value>(content).is_ok_and(|document| document.get("Statement").is_some())
 }

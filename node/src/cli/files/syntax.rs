@@ -2,50 +2,43 @@
 //!
 //! Always holds: quoted strings stay as they are, lines keep their numbers, and no error quotes the text.
 
-use runtime::text::is_blank;
+use runtime::text::{self, DecodedText, is_blank};
 
-const QUOTES: [&str; 4] = ["\"\"\"", "'''", "\"", "'"];
+const QUOTES: [char; 2] = ['"', '\''];
 
-/// Decodes UTF-8, and replaces the blanks and line ends that parsers refuse. Only a comment may be in another encoding.
-pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let text = with_plain_blanks(&String::from_utf8_lossy(bytes));
-    let invalid = text.find(char::REPLACEMENT_CHARACTER).filter(|_| str::from_utf8(bytes).is_err());
-    match invalid.or_else(|| text.find('\0')) {
-        Some(offset) => Err(format!("line {} is not UTF-8 text: save the file as UTF-8", line_at(&text, offset))),
-        None => Ok(text),
-    }
-}
-
-fn with_plain_blanks(mut rest: &str) -> String {
-    let (mut plain, mut in_comment) = (String::with_capacity(rest.len()), false);
-    while let Some(character) = rest.chars().next() {
-        if let Some(quote) = QUOTES.iter().find(|quote| !in_comment && rest.starts_with(**quote)) {
-            let (string, after) = rest.split_at(string_bytes(rest.as_bytes(), quote.as_bytes()));
-            plain.push_str(string);
-            rest = after;
-            continue;
+/// Decodes a file, and replaces the blanks and line ends that parsers refuse. Only a comment may be in another encoding.
+/// In formats without quotes a `#` can also be part of a value, so their readers must still ask [`DecodedText::is_damaged`].
+pub fn decode(bytes: &[u8]) -> Result<DecodedText, String> {
+    let decoded = text::decode(bytes);
+    let mut plain = String::with_capacity(decoded.text.len());
+    let mut rest = decoded.text.as_str();
+    while !rest.is_empty() {
+        let (piece, after) = rest.split_at(piece_bytes(rest));
+        let start = plain.len();
+        plain.push_str(&if piece.starts_with(QUOTES) { piece.to_owned() } else { with_plain_blanks(piece) });
+        let is_damaged = !piece.starts_with('#') && decoded.is_damaged(piece);
+        // UTF-16 without a byte order mark can be valid UTF-8, but has zeros.
+        if let Some(offset) = plain[start..].find(|character| character == '\0' || (is_damaged && character == char::REPLACEMENT_CHARACTER))
+        {
+            return Err(format!("line {} is not UTF-8 text: save the file as UTF-8", line_at(&plain, start + offset)));
         }
-        rest = &rest[character.len_utf8()..];
-        in_comment = (in_comment || character == '#') && !matches!(character, '\r' | '\n');
-        plain.push(match character {
-            '\r' if !rest.starts_with('\n') => '\n',
-            '\r' | '\n' | '\t' => character,
-            char::REPLACEMENT_CHARACTER if in_comment => ' ',
-            _ if is_blank(character) => ' ',
-            _ => character,
-        });
+        rest = after;
     }
-    plain
+    Ok(DecodedText { text: plain, is_lossy: decoded.is_lossy })
 }
 
-/// The length of the string that `text` begins with, both quotes included.
-fn string_bytes(text: &[u8], quote: &[u8]) -> usize {
-    let mut at = quote.len();
-    while at < text.len() && !text[at..].starts_with(quote) {
-        at += if text[at] == b'\\' && quote[0] == b'"' { 2 } else { 1 };
+/// The length of the string or comment that `text` begins with, or else of all that precedes the next one.
+fn piece_bytes(text: &str) -> usize {
+    match text.find(|character| character == '#' || QUOTES.contains(&character)) {
+        // TOML's lexer also finds the end of a JSON string. It starts anew each time, because it would take `:"a` for one word.
+        Some(0) => toml_parser::Source::new(text).lex().next().expect("the text is not empty").span().end(),
+        next => next.unwrap_or(text.len()),
     }
-    let at = at.min(text.len());
-    at + text[at..].iter().take_while(|byte| **byte == quote[0]).count()
+}
+
+fn with_plain_blanks(text: &str) -> String {
+    let is_unusual = |character: char| is_blank(character) && !matches!(character, '\n' | '\t');
+    Vec::from_iter(text.split("\r\n").map(|part| part.replace('\r', "\n").replace(is_unusual, " "))).join("\r\n")
 }
 
 /// Parses TOML whose values are secret strings. The parser's own messages quote lines, keys and values.
@@ -64,4 +57,29 @@ pub fn parse_secret<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, Str
 /// The number, from 1, of the line that holds the byte at `offset`.
 pub fn line_at(text: &str, offset: usize) -> usize {
     1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blanks_become_plain_only_outside_of_strings() {
+        for (saved, plain) in [
+            ("a~=~'b~' # Jo's~\r~c = \"\\\"#~\"\r\n", "a = 'b~' # Jo's \n c = \"\\\"#~\"\r\n"),
+            ("a = '''\n'~'''~", "a = '''\n'~''' "),
+            ("{\"a\":\"b ~\",~\"\":\"\\\\\"~}", "{\"a\":\"b ~\", \"\":\"\\\\\" }"),
+        ] {
+            assert_eq!(decode(saved.replace('~', "\u{a0}").as_bytes()).unwrap().text, plain.replace('~', "\u{a0}"));
+        }
+    }
+
+    #[test]
+    fn an_invalid_byte_is_refused_by_its_line_or_stays_visible() {
+        for saved in [&b"# f\xfcr\ra = '#\xfc'"[..], b"a = '''\n\xfc'''", b"\r\n\xfc = 1", b"\na\0"] {
+            assert!(decode(saved).is_err_and(|why| why.starts_with("line 2 is not UTF-8")), "{saved:?}");
+        }
+        let unquoted = decode(b"secret_key=hunter#\xfc").unwrap();
+        assert!(unquoted.is_damaged(&unquoted.text));
+    }
 }

@@ -41,8 +41,12 @@ impl RemoteFlags {
 }
 
 fn read_credentials(file: &Path) -> Result<Credentials, String> {
-    let text = files::read_secret_text(file).map_err(|error| error.to_string())?;
-    Credentials::parse(&text).map_err(|why| format!("{}: {why}", file.display()))
+    let decoded = files::read_secret_text(file).map_err(|error| error.to_string())?;
+    let credentials = Credentials::parse(&decoded.text).map_err(|why| format!("{}: {why}", file.display()))?;
+    if decoded.is_damaged(&credentials.secret_key) {
+        return Err(format!("{}: the secret key is not UTF-8 text: save the file as UTF-8", file.display()));
+    }
+    Ok(credentials)
 }
 
 fn read_trusted(file: &Path) -> Result<String, String> {

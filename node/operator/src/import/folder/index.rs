@@ -4,6 +4,7 @@
 //! the runs, and a listing merges those of its bucket. That needs memory for each run, but not for each object.
 //!
 //! An operator may have edited the index, so it is read as editors save it: with any line ends, blank lines and a byte order mark.
+//! It must stay in UTF-8, because runs are read by their place in the file.
 //!
 //! Always holds: a line that cannot be listed is counted among the flaws.
 
@@ -13,7 +14,6 @@ use bytes::Bytes;
 use node_local::plural::count;
 use protocol::RankedId;
 use runtime::private_folder::{FileReader, FolderReader};
-use runtime::text::{is_blank, to_utf8};
 use serde::Deserialize;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,9 +88,6 @@ impl ExportIndex {
     pub async fn scan(folder: &FolderReader) -> io::Result<ExportIndex> {
         let missing = |error| io::Error::other(format!("{INDEX}: {error}. Name a folder that `keepstone export` has written"));
         let file = folder.file(INDEX).await.map_err(missing)?;
-        if matches!(file.read(0, file.bytes().min(2) as usize).await?[..], [0xff, 0xfe] | [0xfe, 0xff] | [b'{', 0] | [0, b'{']) {
-            return Err(io::Error::other(format!("{INDEX}: it is in UTF-16. Save it as UTF-8")));
-        }
         let mut lines = LineReader::new(file.clone(), 0..file.bytes(), READ_BYTES);
         let mut index = ExportIndex {
             file,
@@ -135,7 +132,12 @@ impl ExportIndex {
         }
         if let Some(first) = first_damage {
             let lines = count(damaged, "line");
-            index.flaws.push(format!("{lines} of {INDEX} cannot be read ({first}): correct the file, or run the export again"));
+            let flaw = format!("{lines} of {INDEX} cannot be read ({first}): correct the file, or run the export again");
+            // With nothing to import, going on would only create the summary's buckets, without the settings that their versions need.
+            if index.buckets.is_empty() && nameless == 0 {
+                return Err(io::Error::other(flaw));
+            }
+            index.flaws.push(flaw);
         }
         if nameless > 0 {
             index.flaws.push(format!("{INDEX} names no bucket for {}: fill in their field `bucket`", count(nameless, "version")));
@@ -180,7 +182,7 @@ impl ExportIndex {
 
 /// The error goes on from "line 7". It does not quote the line, whose text could act on a terminal.
 fn decode_line(text: &[u8]) -> Result<IndexLine, String> {
-    let text = str::from_utf8(text).map_err(|_| "is not in UTF-8")?;
+    let text = str::from_utf8(text).map_err(|_| "is in another encoding. Save it as UTF-8")?;
     let line: IndexLine = serde_json::from_str(text).map_err(|error| match error.is_data() {
         true => format!("lacks a field, or has a wrong value, at column {}", error.column()),
         false => format!("is not one JSON object: see column {}", error.column()),
@@ -197,7 +199,12 @@ fn is_plain_name(bucket: &str) -> bool {
 async fn read_summary(folder: &FolderReader) -> io::Result<ExportSummary> {
     let file = folder.file(SUMMARY).await?;
     let bytes = file.read(0, file.bytes().min(SUMMARY_BYTES_MAX) as usize).await?;
-    Ok(serde_json::from_slice(trim(&to_utf8(bytes.into())))?)
+    let decoded = runtime::text::decode(&bytes);
+    let summary: ExportSummary = serde_json::from_str(runtime::text::trim(&decoded.text))?;
+    if summary.buckets.iter().chain(&summary.doubts).chain(&summary.keys_in_transit).any(|value| decoded.is_damaged(value)) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 text"));
+    }
+    Ok(summary)
 }
 
 impl IndexListing {
@@ -244,7 +251,9 @@ impl LineReader {
             // The LF of a CRLF comes on its own, and begins no line.
             self.number += u64::from(self.last_byte == b'\n' || (self.last_byte == b'\r' && piece != b"\n"));
             self.last_byte = *piece.last().expect("bytes were left");
-            if let line @ [_, ..] = trim(&piece) {
+            // A line that is not UTF-8 stays as it is, for `decode_line` to refuse.
+            let line = str::from_utf8(&piece).map_or(&piece[..], |text| runtime::text::trim(text).as_bytes());
+            if !line.is_empty() {
                 return Ok(Some((start..self.left.start, line.to_vec())));
             }
         }
@@ -265,9 +274,4 @@ impl LineReader {
         }
         Ok(line)
     }
-}
-
-/// Without the blanks, byte order marks and DOS's end-of-file mark around it.
-fn trim(text: &[u8]) -> &[u8] {
-    str::from_utf8(text).map_or(text, |text| text.trim_matches(|character| is_blank(character) || character == '\u{1a}').as_bytes())
 }

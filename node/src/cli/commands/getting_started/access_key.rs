@@ -248,7 +248,11 @@ async fn import(store: &StoreFlags, file: &Path, minio_root: Option<&str>, defau
     if minio_root.is_some() {
         return Err("--minio-root is only for the zip of `mc admin cluster iam export`".into());
     }
-    let entries = key_file::parse(&files::decode_text(file, &bytes)?).map_err(unusable)?;
+    let decoded = files::decode_text(file, &bytes)?;
+    let entries = key_file::parse(&decoded.text).map_err(unusable)?;
+    if let Some(entry) = entries.iter().find(|entry| entry.values().any(|value| decoded.is_damaged(value))) {
+        return Err(unusable(format!("{} is not UTF-8 text: save the file as UTF-8", entry.place)).into());
+    }
     let (operator, own_key, mut left_out) = (store.connect()?, store.own_key()?.map(|(own, _)| own), 0);
     for entry in &entries {
         let why = match entry.keys(default) {

@@ -66,6 +66,11 @@ impl KeyEntry {
         Ok(KeyEntry { place, fields, has_unknown_field })
     }
 
+    /// The values of the fields that an import uses.
+    pub fn values(&self) -> impl Iterator<Item = &String> {
+        self.fields.values()
+    }
+
     /// The identity, or why it cannot be imported. `default` applies where the entry says nothing.
     pub fn keys(&self, default: &RequestedOwner) -> Result<ExistingKeys, &'static str> {
         let get = |field| self.fields.get(&field).cloned();

@@ -4,7 +4,7 @@
 
 use crate::cli::Failure;
 use crate::cli::endpoint::served;
-use crate::cli::files::{self, syntax};
+use crate::cli::files;
 use crate::cli::flags::variables;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,29 +29,29 @@ impl Inputs<'_> {
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => return Err(format!("give either `{stem}_file` or `{stem}_variable`").into()),
         };
-        Ok(Some(String::from_utf8_lossy(&secret).trim_matches(runtime::text::is_blank).to_owned()))
+        Ok(Some(secret.trim_matches(runtime::text::is_blank).to_owned()))
     }
 
-    fn secret(&mut self, file: &Path) -> Result<Vec<u8>, Failure> {
+    fn secret(&mut self, file: &Path) -> Result<String, Failure> {
         let path = files::beside(self.path, file);
         if !path.starts_with(files::MOUNTED_SECRETS) {
             files::check_private(&path)?;
         }
-        self.bytes(&path)
+        Ok(files::decode_exactly(&path, &self.bytes(&path)?)?)
     }
 
-    fn variable(&mut self, stem: &str, name: &str) -> Result<Vec<u8>, Failure> {
+    fn variable(&mut self, stem: &str, name: &str) -> Result<String, Failure> {
         let sent_as = format!("${name}");
         if served::current().is_none() {
             // The name is not repeated: it may be the secret itself.
             let value = variables::get(name).ok_or_else(|| format!("the variable that `{stem}_variable` names is not set"))?;
             self.read.insert(sent_as.clone(), value.into_bytes());
         }
-        self.bytes(Path::new(&sent_as))
+        Ok(String::from_utf8(self.bytes(Path::new(&sent_as))?)?)
     }
 
     pub fn text(&mut self, path: &Path) -> Result<String, Failure> {
-        Ok(syntax::decode(&self.bytes(path)?).map_err(|why| format!("{}: {why}", path.display()))?)
+        Ok(files::decode_text(path, &self.bytes(path)?)?.text)
     }
 
     fn bytes(&mut self, path: &Path) -> Result<Vec<u8>, Failure> {

@@ -52,6 +52,10 @@ impl Environment {
     /// The value of the first of `names` that is set.
     pub fn take<T>(&mut self, names: &[&str], parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
         let found = names.iter().find_map(|name| self.0.remove_entry(*name));
+        // Invalid bytes were replaced when the variables were read. That is harmless only in those that are ignored.
+        if let Some((name, _)) = found.as_ref().filter(|(_, value)| value.contains(char::REPLACEMENT_CHARACTER)) {
+            return Err(format!("{name}: its value is not UTF-8 text"));
+        }
         found.map(|(name, value)| parse(&value).map_err(|why| format!("{name}: {why}"))).transpose()
     }
 
@@ -100,7 +104,7 @@ impl Environment {
     fn take_file(&mut self, name: &str) -> Result<Option<String>, String> {
         let Some(path) = self.0.get(name).and_then(|file| find_file(file)) else { return Ok(None) };
         let content = self.take(&[name], |_| files::read_bytes(&path).map_err(|error| error.to_string()))?;
-        Ok(content.map(|content| String::from_utf8_lossy(&content).into_owned()))
+        Ok(content.map(|content| runtime::text::decode(&content).text))
     }
 
     /// The list of Bitnami's image: `NAME[:POLICY]`, with the policies of `mc anonymous`.
@@ -189,6 +193,15 @@ mod tests {
                 assert_eq!(hidden.unwrap().place, place);
             }
         }
+    }
+
+    #[test]
+    fn an_invalid_byte_is_refused_only_in_a_variable_that_is_used() {
+        let decoded = runtime::text::decode(b"# f\xfcr\nMINIO_A=/f\xfcr\nMINIO_B=b\nMINIO_IGNORED=\xfc");
+        let mut environment = Environment(parse_file(&decoded.text).unwrap());
+        assert_eq!(environment.take(&["MINIO_A"], |_| Ok(())).unwrap_err(), "MINIO_A: its value is not UTF-8 text");
+        assert_eq!(environment.take(&["MINIO_B"], |value| Ok(value.len())), Ok(Some(1)));
+        assert_eq!(environment.judge_rest(false), Ok(()));
     }
 
     #[test]

@@ -45,7 +45,7 @@ struct SalvagedFile<'a> {
 }
 
 pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
-    let guesses = keys.map(|file| files::read_lines(&file, KEYS_BYTES_MAX)).transpose()?.unwrap_or_default();
+    let guesses = keys.map(|file| files::read_names(&file, KEYS_BYTES_MAX)).transpose()?.unwrap_or_default();
     let operator = store.connect()?;
     let failed = |error: &dyn std::fmt::Display| format!("nothing was salvaged; see `keepstone status`: {error}");
     let inventory = operator.inventory(now() + ANSWER_WAIT).await.map_err(|error| failed(&error))?;
