@@ -151,14 +151,14 @@ pub(crate) fn judge(purpose: Purpose, basis: &Basis, directory: &Directory, rela
         };
         if applies {
             // The row names no writer. The doubt that its node has raised about the same group does.
-            let same = doubts.iter().filter(|doubt| doubt.group == row.group && doubt.witness() == Some(row.place.node));
+            let same = doubts.iter().filter(|doubt| doubt.group == row.group && doubt.observer() == Some(row.place.node));
             protect(same.map(|doubt| doubt.last_writer).max().filter(|_| !is_root_behind), Distrust::Diverged)?;
         }
     }
     for doubt in doubts {
-        let applies = match doubt.witness() {
+        let applies = match doubt.observer() {
             Some(_) if matches!(purpose, LockedVersion(_)) => is_own(doubt.group) || (is_root_behind && doubt.group != ROOT),
-            // Only the root group's log advances by itself. If it went back, any partition may have done so without a witness.
+            // Only the root group's log advances by itself. If it went back, any partition may have done so without an observer.
             Some(_) => is_own(doubt.group) || doubt.group == ROOT,
             None => is_own(doubt.group) && frees_space && purpose != SpareSlot,
         };

@@ -280,8 +280,8 @@ impl Client {
         Ok(self.get_seen(bucket, key, None, deadline).await?.0.version.and_then(Version::record))
     }
 
-    /// The current version, or the one that is named, and the last revision of the partition that the read saw: a witness
-    /// of the order.
+    /// The current version, or the one that is named, and the last revision of the partition that the read saw, which shows
+    /// its place in the order of writes.
     #[runtime::boxed]
     pub async fn get_seen(
         &self,

@@ -126,7 +126,7 @@ fn a_bucket_lives_and_dies_over_three_partitions() {
         let won = join_all(races).await.into_iter().filter(|put| put.is_ok()).count();
         assert_eq!(won, 1);
 
-        // Refusals too are witnesses of the order.
+        // Refusals too show their place in the order.
         let made = client.put(bucket, "race", record("s", inline()), none(), soon()).await;
         assert_eq!(made.revision, Some(made.result.unwrap().revision));
         let refused = other.put(bucket, "race", record("t", inline()), absent(), soon()).await;

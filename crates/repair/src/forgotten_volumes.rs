@@ -85,7 +85,7 @@ impl Inventory {
         let known = self.fetch_volumes().await?;
         for (id, files) in files {
             let epoch = files.iter().map(|(_, file)| file.epoch).max().expect("a file made the entry");
-            let witness = files.iter().find(|(_, file)| file.shards > 0).map(|(place, _)| place.node);
+            let observer = files.iter().find(|(_, file)| file.shards > 0).map(|(place, _)| place.node);
             let found = match known.get(&id) {
                 Some(known) if known.epoch >= epoch => continue,
                 Some(known) => Some(Volume { epoch, ..known.clone() }),
@@ -93,23 +93,23 @@ impl Inventory {
                 None => layout(files, &places),
             };
             if let Some(found) = found {
-                if let Some(witness) = witness.filter(|_| !known.contains_key(&id)) {
-                    self.doubt_root_group(witness, id).await?;
+                if let Some(observer) = observer.filter(|_| !known.contains_key(&id)) {
+                    self.doubt_root_group(observer, id).await?;
                 }
                 self.control.adopt_volume(found, now() + REPLY_TIMEOUT).await?;
                 unsettled.adopted += 1;
                 tracing::warn!(volume = %id, %epoch, "adopted a volume or an epoch that the root group had forgotten");
-            } else if witness.is_some() {
+            } else if observer.is_some() {
                 unsettled.unadopted.push(id);
             }
         }
         Ok(unsettled)
     }
 
-    /// `witness` has shards of the volume `id`, which the root group has just called unknown. Raises the doubt if the volume can be adopted.
+    /// `observer` has shards of the volume `id`, which the root group has just called unknown. Raises the doubt if it can be adopted.
     /// True if the loss then awaits a confirmation. Fails while silent drives could change the answer.
     #[runtime::boxed]
-    pub(crate) async fn weigh_unknown_volume(&self, witness: NodeId, id: VolumeId) -> Result<bool, Error> {
+    pub(crate) async fn weigh_unknown_volume(&self, observer: NodeId, id: VolumeId) -> Result<bool, Error> {
         if self.control.directory_now(now() + REPLY_TIMEOUT).await?.level() < feature::DOUBTS {
             return Ok(false);
         }
@@ -121,7 +121,7 @@ impl Inventory {
         let files = files.remove(&id).unwrap_or_default();
         let may_be_enough = files.first().is_none_or(|(_, file)| files.len() + silent.len() >= file.scheme.data());
         if layout(files, &places).is_some() {
-            return self.doubt_root_group(witness, id).await.map(|()| true);
+            return self.doubt_root_group(observer, id).await.map(|()| true);
         }
         match silent.first() {
             Some(drive) if may_be_enough => Err(Error::Unavailable(format!("drive {drive} may have a slot of the unknown volume {id}"))),
@@ -130,11 +130,11 @@ impl Inventory {
     }
 
     /// Raises the doubt for a volume that can be adopted, unless the loss awaits a confirmation already.
-    async fn doubt_root_group(&self, witness: NodeId, id: VolumeId) -> Result<(), Error> {
+    async fn doubt_root_group(&self, observer: NodeId, id: VolumeId) -> Result<(), Error> {
         let level = self.control.directory_now(now() + REPLY_TIMEOUT).await?.level();
         // The volume is looked up last. A review may have adopted it since its files were listed, and the operator confirmed that.
         if level >= feature::DOUBTS && !self.is_root_loss_unconfirmed().await? && self.is_forgotten(id).await? {
-            self.control.raise_doubt(Doubt::forgot_volume(witness, id), now() + REPLY_TIMEOUT).await?;
+            self.control.raise_doubt(Doubt::forgot_volume(observer, id), now() + REPLY_TIMEOUT).await?;
         }
         Ok(())
     }

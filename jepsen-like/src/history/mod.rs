@@ -212,7 +212,7 @@ pub struct Operation {
     pub ended: Option<u64>,
     pub ended_us: Option<u64>,
     pub outcome: Outcome,
-    /// A witness of the order: the revision of the key's partition that a write made, or a read saw. Comparable
+    /// Evidence of the order: the revision of the key's partition that a write made, or a read saw. Comparable
     /// among the operations of one key only, during one life of its bucket. `None`: the reply did not say, or there was
     /// none.
     #[serde(default)]

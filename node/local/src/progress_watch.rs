@@ -340,7 +340,7 @@ impl WatchRounds {
     /// Forgets the losses that an operator has confirmed, and then removes their rows.
     async fn retire_doubts(&mut self, follower: &MapFollower) -> Result<(), control::Error> {
         let confirmed = |directory: &control::Directory| {
-            let own = Doubt::all(directory).into_iter().filter(|doubt| doubt.witness() == Some(follower.rpc.node()));
+            let own = Doubt::all(directory).into_iter().filter(|doubt| doubt.observer() == Some(follower.rpc.node()));
             Vec::from_iter(own.filter(|doubt| doubt.is_confirmed_in(directory)))
         };
         let has_rows = follower.control.last_directory().is_some_and(|directory| !confirmed(&directory).is_empty());

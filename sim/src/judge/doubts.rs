@@ -16,15 +16,15 @@ const LOOK: Duration = Duration::from_secs(5);
 const ANSWER: Duration = Duration::from_secs(20);
 
 impl Judge {
-    /// A node has stored a doubt about `group`. Without a `witness`, which is then 0, it is one of missing shards.
-    pub(super) fn judge_doubt(&self, group: u64, witness: u64) {
+    /// A node has stored a doubt about `group`. Without a `observer`, which is then 0, it is one of missing shards.
+    pub(super) fn judge_doubt(&self, group: u64, observer: u64) {
         let mut state = self.advanced();
         // A recovery or a restore may undo a deletion whose shards are gone. Its number supersedes all notes, and a failover loses nothing.
         let may_undelete = !state.logs.founded_anew().is_empty() && self.scenario.chores.failover_every.is_none();
-        if self.beyond_budget() || !state.with_old_copies.is_empty() || (witness == 0 && may_undelete) {
+        if self.beyond_budget() || !state.with_old_copies.is_empty() || (observer == 0 && may_undelete) {
             state.has_doubts = true;
         } else {
-            let evidence = if witness == 0 { "shards are missing".to_owned() } else { format!("node {witness} saw it go back") };
+            let evidence = if observer == 0 { "shards are missing".to_owned() } else { format!("node {observer} saw it go back") };
             let text = format!("group {group} is in doubt because {evidence}, and no fault has set anything back");
             state.found.push(Violation::new("doubted-for-a-reason", text));
         }

@@ -703,8 +703,8 @@ impl Judge {
             let text = format!("the metadata copy on drive {drive} counts as ahead, and no fault has set a group back");
             self.state.lock().expect("nothing panics under this lock").found.push(Violation::new("set-aside-for-a-reason", text));
         }
-        if let ("doubt-raised", [group, witness]) = (kind, numbers) {
-            self.judge_doubt(*group, *witness);
+        if let ("doubt-raised", [group, observer]) = (kind, numbers) {
+            self.judge_doubt(*group, *observer);
         }
         if let ("failover-root-numbers-skipped", [number]) = (kind, numbers) {
             self.state.lock().expect("nothing panics under this lock").logs.changes_of_sides.insert(*number);

@@ -40,7 +40,7 @@ impl Client {
             };
             self.edit(deadline, put).await?;
             runtime::probe!("doubt-raised");
-            runtime::probe::tell("doubt-raised", &[doubt.group.0, doubt.witness().map_or(0, |node| node.0)]);
+            runtime::probe::tell("doubt-raised", &[doubt.group.0, doubt.observer().map_or(0, |node| node.0)]);
             tracing::error!("{doubt}. Older data is not deleted until an operator confirms the loss: run `keepstone recover`");
         }
         if doubt.has_lost_rights && !stored.is_some_and(|row| row.has_lost_rights) {
@@ -57,7 +57,7 @@ impl Client {
         Ok(())
     }
 
-    /// Removes the row of `doubt` if it is confirmed. Its witness calls this once the evidence is durably gone. Safe to repeat.
+    /// Removes the row of `doubt` if it is confirmed. Its observer calls this once the evidence is durably gone. Safe to repeat.
     #[runtime::boxed]
     pub async fn retire_doubt(&self, doubt: Doubt, deadline: Instant) -> Result<(), Error> {
         let remove = |directory: &Directory, edit: &mut Edit| {

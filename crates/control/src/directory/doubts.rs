@@ -1,13 +1,13 @@
 //! Doubts: recorded evidence that acknowledged writes were lost, as when drives are restored from snapshots. What is left of those
 //! writes looks like garbage, so a doubt [stops deletions](crate::trust) until an operator confirms it.
 //!
-//! - A group *went back*: a node, the *witness*, has noted a committed log position that the group lacks. The confirmed row stays until
-//!   the witness has replaced its note and [retires](crate::Client::retire_doubt) the row. Until then, raising it again does nothing.
+//! - A group *went back*: a node, the *observer*, has noted a committed log position that the group lacks. The confirmed row stays until
+//!   the observer has replaced its note and [retires](crate::Client::retire_doubt) the row. Until then, raising it again does nothing.
 //!   A slot of a volume that the root group has forgotten shows the same. That evidence ends when the review adopts the volume.
 //! - A partition has *missing shards*: a live blob is absent from intact slots. The confirmation removes the row. So raise it only for a
 //!   blob that has no loss row yet, and before writing that row: it then never comes back for the same object, and no crash loses it.
 //!
-//! Always holds: a row outlives its evidence and its witness until an operator has confirmed that very row.
+//! Always holds: a row outlives its evidence and its observer until an operator has confirmed that very row.
 
 use super::{Directory, Edit, Row};
 use protocol::{GroupId, NodeId, ROOT, VolumeId, WriterId};
@@ -29,7 +29,7 @@ pub struct Doubt {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 enum Evidence {
-    WentBack { witness: NodeId, recovery: u64, index: u64 },
+    WentBack { observer: NodeId, recovery: u64, index: u64 },
     MissingShards,
 }
 
@@ -39,15 +39,15 @@ impl Row for Doubt {
 }
 
 impl Doubt {
-    /// `group` lacks the entry at log `index`, which `witness` has noted as committed under the recovery number `recovery`.
-    pub fn went_back(group: GroupId, witness: NodeId, recovery: u64, index: u64) -> Doubt {
-        Doubt { evidence: Evidence::WentBack { witness, recovery, index }, ..Doubt::missing_shards(group) }
+    /// `group` lacks the entry at log `index`, which `observer` has noted as committed under the recovery number `recovery`.
+    pub fn went_back(group: GroupId, observer: NodeId, recovery: u64, index: u64) -> Doubt {
+        Doubt { evidence: Evidence::WentBack { observer, recovery, index }, ..Doubt::missing_shards(group) }
     }
 
-    /// The root group lacks the creation of `volume`, of which `witness` has a slot with shards. The row has the volume in place of a log
+    /// The root group lacks the creation of `volume`, of which `observer` has a slot with shards. The row has the volume in place of a log
     /// index, under a recovery number that no group reaches, so every release takes it for a root group that went back.
-    pub fn forgot_volume(witness: NodeId, volume: VolumeId) -> Doubt {
-        Doubt::went_back(ROOT, witness, u64::MAX, volume.0)
+    pub fn forgot_volume(observer: NodeId, volume: VolumeId) -> Doubt {
+        Doubt::went_back(ROOT, observer, u64::MAX, volume.0)
     }
 
     /// A live blob of `partition` is absent from too many intact slots, and no lost drive explains that.
@@ -63,14 +63,14 @@ impl Doubt {
     }
 
     /// The node that saw the group go back. `None` for missing shards.
-    pub fn witness(&self) -> Option<NodeId> {
+    pub fn observer(&self) -> Option<NodeId> {
         match self.evidence {
-            Evidence::WentBack { witness, .. } => Some(witness),
+            Evidence::WentBack { observer, .. } => Some(observer),
             Evidence::MissingShards => None,
         }
     }
 
-    /// All stored doubts, including the confirmed ones that their witnesses have not retired yet.
+    /// All stored doubts, including the confirmed ones that their observers have not retired yet.
     pub fn all(directory: &Directory) -> Vec<Doubt> {
         directory.all::<Doubt>().into_iter().map(|(_, row)| *row).collect()
     }
@@ -100,7 +100,7 @@ impl Doubt {
 
     pub(crate) fn name(&self) -> String {
         match self.evidence {
-            Evidence::WentBack { witness, recovery, index } => format!("{}/{}/{recovery}/{index}", self.group.0, witness.0),
+            Evidence::WentBack { observer, recovery, index } => format!("{}/{}/{recovery}/{index}", self.group.0, observer.0),
             Evidence::MissingShards => format!("{}/shards", self.group.0),
         }
     }
@@ -109,7 +109,7 @@ impl Doubt {
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let group = self.group;
-        match self.witness() {
+        match self.observer() {
             Some(node) => write!(f, "metadata group {group} has gone back to an earlier state: it lacks changes that node {node} has seen"),
             None => write!(f, "metadata group {group} lists objects whose shards are missing from intact drives"),
         }

@@ -299,7 +299,7 @@ pub enum Query {
 /// What a partition answers to commands and queries alike.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Reply<T> {
-    /// The last revision that the answer saw: a witness of the order.
+    /// The last revision that the answer saw, which shows its place in the order of writes.
     pub revision: Revision,
     pub result: Result<T, Error>,
 }

@@ -1,4 +1,4 @@
-//! Carries out the checks of [reach](crate::soft_state::reach): the root leader asks witnesses, and any node dials as one.
+//! Carries out the checks of [reach](crate::soft_state::reach): the root leader asks some nodes, the *diallers*, to dial others.
 
 use super::RootLeader;
 use crate::soft_state::liveness::Liveness;
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest that a witness dials: more than a connection attempt takes, and less than the leader waits.
+/// The longest that a dialler dials: more than a connection attempt takes, and less than the leader waits.
 const DIAL_WAIT: Duration = Duration::from_millis(1500);
 /// Most characters of an error that are passed on.
 const REASON_CHARS_MAX: usize = 200;
@@ -36,18 +36,18 @@ impl RootLeader {
         let known: BTreeSet<NodeId> = self.rpc.known_peers().into_iter().chain([self.rpc.node()]).collect();
         let checks = self.state().liveness.begin_checks(self.rpc.node(), |node| known.contains(&node).then(|| self.rpc.is_reachable(node)));
         let mut lists: BTreeMap<NodeId, Vec<NodeId>> = BTreeMap::new();
-        for (node, witnesses) in &checks {
-            witnesses.iter().for_each(|witness| lists.entry(*witness).or_default().push(*node));
+        for (node, diallers) in &checks {
+            diallers.iter().for_each(|dialler| lists.entry(*dialler).or_default().push(*node));
         }
-        let answers = join_all(lists.iter().map(|(witness, nodes)| self.ask_node(*witness, DIAL, wire::encode(nodes)))).await;
+        let answers = join_all(lists.iter().map(|(dialler, nodes)| self.ask_node(*dialler, DIAL, wire::encode(nodes)))).await;
         let mut findings: BTreeMap<NodeId, Findings> = BTreeMap::new();
-        for (witness, answer) in lists.keys().zip(answers) {
+        for (dialler, answer) in lists.keys().zip(answers) {
             if let Some(LeaderReply::Dialled(found)) = answer {
-                found.into_iter().for_each(|(node, found)| _ = findings.entry(node).or_default().insert(*witness, found));
+                found.into_iter().for_each(|(node, found)| _ = findings.entry(node).or_default().insert(*dialler, found));
             }
         }
-        for (node, witnesses) in checks {
-            if let Some(why) = self.state().liveness.checked(node, witnesses.len(), &findings.remove(&node).unwrap_or_default()) {
+        for (node, diallers) in checks {
+            if let Some(why) = self.state().liveness.checked(node, diallers.len(), &findings.remove(&node).unwrap_or_default()) {
                 tracing::warn!(%node, why, "no node can connect to a node that runs, so it counts as away: open its RPC port");
             }
         }

@@ -517,8 +517,8 @@ mod tests {
         (1..=4).for_each(|node| _ = liveness.heard(&map, heartbeat(node, &[])));
         [2, 4].into_iter().for_each(|node| liveness.reported(NodeId(1), NodeId(node)));
         for _ in 0..8 {
-            for (node, witnesses) in liveness.begin_checks(NodeId(1), |_| Some(true)) {
-                liveness.checked(node, witnesses.len(), &witnesses.iter().map(|from| (*from, Err("refused".to_owned()))).collect());
+            for (node, diallers) in liveness.begin_checks(NodeId(1), |_| Some(true)) {
+                liveness.checked(node, diallers.len(), &diallers.iter().map(|from| (*from, Err("refused".to_owned()))).collect());
             }
             led(&mut liveness, 1);
             (1..=3).for_each(|node| _ = liveness.heard(&map, heartbeat(node, &[])));

@@ -1,9 +1,9 @@
 //! Whether other nodes can connect to a node. Its heartbeats do not show that: they travel on connections that it dials itself. Pure.
 //!
-//! A report or a failed connection only raises a doubt. Several witnesses, the root leader among them, then dial the node.
+//! A report or a failed connection only raises a doubt. Several diallers, the root leader among them, then dial the node.
 //!
 //! Always holds:
-//! - A node is cut off only if no witness reaches it, in several checks in a row. So a node that cannot dial out cuts off no other.
+//! - A node is cut off only if no dialler reaches it, in several checks in a row. So a node that cannot dial out cuts off no other.
 //! - Each time that a node is cut off again, it must pass twice as many checks to return.
 
 use protocol::NodeId;
@@ -19,7 +19,7 @@ const OUTAGES_REMEMBERED: Duration = Duration::from_secs(600);
 /// Most nodes whose doubt of one node is kept.
 const DOUBTERS_MAX: usize = 4;
 
-/// What each witness that answered found when it dialled one node.
+/// What each dialler that answered found when it dialled one node.
 pub(crate) type Findings = BTreeMap<NodeId, Result<(), String>>;
 
 /// What is known of the connections to one node.
@@ -27,9 +27,9 @@ pub(crate) type Findings = BTreeMap<NodeId, Result<(), String>>;
 pub(crate) struct Reach {
     /// Nodes that reported it, or failed in the last check.
     doubters: BTreeSet<NodeId>,
-    /// The witnesses that failed in the last check: how often in a row, and why.
+    /// The diallers that failed in the last check: how often in a row, and why.
     failures: BTreeMap<NodeId, (u32, String)>,
-    /// Checks in a row in which no witness reached it, and in which one did.
+    /// Checks in a row in which no dialler reached it, and in which one did.
     failed_checks: u32,
     good_checks: u32,
     /// For how long it has been cut off, and the error.
@@ -66,7 +66,7 @@ impl Reach {
         self.cut_off.as_ref().map(|(lasted, why)| (*lasted, why.as_str()))
     }
 
-    /// The witnesses that keep failing to reach it although it is not cut off, and why.
+    /// The diallers that keep failing to reach it although it is not cut off, and why.
     pub fn broken_links(&self) -> impl Iterator<Item = (NodeId, &str)> {
         let lasting = self.failures.iter().filter(|(_, (checks, _))| *checks >= FAILED_CHECKS_MIN && self.cut_off.is_none());
         lasting.map(|(from, (_, why))| (*from, why.as_str()))
@@ -82,7 +82,7 @@ impl Reach {
         }
     }
 
-    /// Takes the outcome of a check for which `asked` witnesses were asked.
+    /// Takes the outcome of a check for which `asked` diallers were asked.
     pub fn checked(&mut self, asked: usize, findings: &Findings) {
         let checks = |from: &NodeId| self.failures.get(from).map_or(1, |(checks, _)| checks.saturating_add(1));
         self.failures = findings.iter().filter_map(|(from, found)| Some((*from, (checks(from), found.clone().err()?)))).collect();
@@ -94,7 +94,7 @@ impl Reach {
                 self.cut_off = None;
             }
         } else if let Some((_, why)) = self.failures.values().next()
-            // A leader that reaches no witness either may itself be at fault.
+            // A leader that reaches no dialler either may itself be at fault.
             && findings.len() >= asked.min(2)
         {
             (self.failed_checks, self.good_checks) = (self.failed_checks.saturating_add(1), 0);
@@ -110,7 +110,7 @@ impl Reach {
 mod tests {
     use super::*;
 
-    /// Checks by witnesses 1, 2 and so on, of which those answer that `reached` lists.
+    /// Checks by diallers 1, 2 and so on, of which those answer that `reached` lists.
     fn check(reach: &mut Reach, times: u32, asked: usize, reached: &[bool]) {
         let found = |reached: &bool| if *reached { Ok(()) } else { Err("refused".to_owned()) };
         let findings = (1..).map(NodeId).zip(reached.iter().map(found)).collect();
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_cut_off_if_no_witness_reaches_it_three_times_in_a_row() {
+    fn a_node_is_cut_off_if_no_dialler_reaches_it_three_times_in_a_row() {
         let mut reach = Reach::default();
         check(&mut reach, 2, 2, &[false, false]);
         check(&mut reach, 1, 2, &[true, true]);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_decides_alone_only_if_there_is_no_other_witness() {
+    fn the_leader_decides_alone_only_if_there_is_no_other_dialler() {
         let mut reach = Reach::default();
         check(&mut reach, 100, 3, &[false]);
         assert_eq!((reach.cut_off(), reach.broken_links().count()), (None, 1));

@@ -451,8 +451,8 @@ impl SlotRepairer {
 fn are_enough(volume: &Volume, own: SlotIndex, others: &[Result<Digest, storage::Error>]) -> bool {
     let asked = indices(volume).filter(|index| *index != own).zip(others);
     let elsewhere: Vec<_> = asked.filter(|(index, _)| place(volume, *index).node != place(volume, own).node).collect();
-    let has_witness = elsewhere.is_empty() || elsewhere.iter().any(|(_, digest)| is_answer(digest));
-    has_witness && others.iter().filter(|digest| is_answer(digest)).count() >= volume.scheme.data().min(others.len())
+    let has_second_node = elsewhere.is_empty() || elsewhere.iter().any(|(_, digest)| is_answer(digest));
+    has_second_node && others.iter().filter(|digest| is_answer(digest)).count() >= volume.scheme.data().min(others.len())
 }
 
 /// A missing file is an answer too.

@@ -176,7 +176,7 @@ fn swapped_orders() {
 
 /// The revisions alone are wrong: some order explains the results, but not the one that the replies named.
 #[test]
-fn a_wrong_witness_is_a_disagreement() {
+fn a_wrong_revision_is_a_disagreement() {
     let mut tail = Tail::new(2);
     let first = tail.put(A);
     tail.put(B);

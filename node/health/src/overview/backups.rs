@@ -22,7 +22,7 @@ impl Overview {
 impl Root {
     /// What to do first, if a backup or a metadata copy would be refused now.
     pub(super) fn backup_obstacle(&self) -> Option<&'static str> {
-        let has_gone_back = self.doubts.iter().any(|doubt| doubt.witness().is_some());
+        let has_gone_back = self.doubts.iter().any(|doubt| doubt.observer().is_some());
         let is_refused = has_gone_back || !self.recovered.is_empty() || self.diverged.iter().any(|row| !row.is_confirmed);
         is_refused.then_some("backups and copies wait until the loss is confirmed, so run `keepstone recover` first")
     }

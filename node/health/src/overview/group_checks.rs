@@ -111,10 +111,10 @@ impl Overview {
 
     /// One finding for each kind of evidence. A rollback takes all groups back, and several nodes may have seen that.
     pub(super) fn doubts(&self, root: &Root) -> Vec<Finding> {
-        let (gone_back, lacking): (Vec<&Doubt>, Vec<&Doubt>) = root.doubts.iter().partition(|doubt| doubt.witness().is_some());
-        let witnesses = BTreeSet::from_iter(gone_back.iter().filter_map(|doubt| doubt.witness()));
-        let have = if witnesses.len() == 1 { "has" } else { "have" };
-        let lacks = format!("have gone back to an earlier state: they lack changes that {} {have} seen", named(&witnesses));
+        let (gone_back, lacking): (Vec<&Doubt>, Vec<&Doubt>) = root.doubts.iter().partition(|doubt| doubt.observer().is_some());
+        let observers = BTreeSet::from_iter(gone_back.iter().filter_map(|doubt| doubt.observer()));
+        let have = if observers.len() == 1 { "has" } else { "have" };
+        let lacks = format!("have gone back to an earlier state: they lack changes that {} {have} seen", named(&observers));
         let went_back = describe_doubts(&gone_back, &lacks).map(|cause| {
             format!(
                 "{cause}. Acknowledged writes may be lost, so older data keeps its space, and lifecycle rules, backups and replication wait"

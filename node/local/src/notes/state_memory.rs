@@ -14,8 +14,8 @@ use std::sync::Arc;
 /// Only the node of a mirror or of a single drive keeps it current. The default knows nothing.
 #[derive(Default)]
 pub struct StateMemory {
-    /// Its node, if all notes are intact.
-    witness: Option<NodeId>,
+    /// The node of the folder, if all notes are intact.
+    node: Option<NodeId>,
     seen: SeenRecoveries,
     progress: BTreeMap<GroupId, (u64, u64)>,
     claims: Fences,
@@ -30,7 +30,7 @@ impl StateMemory {
         };
         let (seen, mirror) = (read_recoveries_in(state, mark).await, MirrorNote::read(Some(state.clone()), Some(&note), &[]).await);
         StateMemory {
-            witness: (seen.is_some() && !mirror.is_damaged).then_some(node),
+            node: (seen.is_some() && !mirror.is_damaged).then_some(node),
             seen: seen.unwrap_or_default(),
             progress: mirror.record().progress.clone(),
             claims: mirror.record().claims(note.map.head.version),
@@ -52,7 +52,7 @@ impl StateMemory {
     /// Whether it would know if `members` had gone on without `drive`.
     pub fn vouches_for(&self, drive: DriveId, members: &Members) -> bool {
         let is_near = |drive| self.seen.companions.contains(&drive);
-        members.with_vote().all(|voter| self.witness == Some(voter.node) && (is_near(voter.drive) || !is_near(drive)))
+        members.with_vote().all(|voter| self.node == Some(voter.node) && (is_near(voter.drive) || !is_near(drive)))
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn it_vouches_neither_for_the_drive_that_it_lies_on_nor_for_two_machines() {
-        let mut memory = StateMemory { witness: Some(NodeId(1)), ..StateMemory::default() };
+        let mut memory = StateMemory { node: Some(NodeId(1)), ..StateMemory::default() };
         memory.seen.companions.insert(DriveId(1));
         let place = |id, node| ReplicaPlace { replica: ReplicaId(id), node: NodeId(node), drive: DriveId(id) };
         let with = |node| Members::founding(&GroupSpec { group: ROOT, voters: vec![place(1, 1), place(2, node)] });

@@ -114,7 +114,7 @@ impl Recovery<'_> {
         plan.causes.extend(missed.iter().map(ToString::to_string).chain(replicas.iter().map(ToString::to_string)));
         plan.causes.extend(reviewed.doubts.iter().map(ToString::to_string));
         use_copies_ahead(found, plan);
-        if reviewed.doubts.iter().any(|doubt| doubt.witness().is_some()) {
+        if reviewed.doubts.iter().any(|doubt| doubt.observer().is_some()) {
             let text = "If drives were set back by mistake and their newer state still exists, confirm nothing: stop the nodes, and start \
                         them on that state. The writes since the drives were set back are then lost instead.";
             plan.advise(StepKind::Review, text, &[]);
@@ -136,7 +136,7 @@ impl Recovery<'_> {
             (former > 0, format!("{}, which may be the LAST COPIES of lost objects: salvage them first", count(former, "former version"))),
             (deleted > 0, format!("the old data of {}", count(deleted, "deleted, overwritten or re-encoded object"))),
             (
-                reviewed.doubts.iter().any(|doubt| doubt.witness().is_some()),
+                reviewed.doubts.iter().any(|doubt| doubt.observer().is_some()),
                 "newer versions at remotes and in backups, once replication and backups go on".to_owned(),
             ),
             (has_deleted_buckets, "the restored objects of buckets that clients had deleted".to_owned()),

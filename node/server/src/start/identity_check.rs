@@ -1,12 +1,12 @@
 //! Finds out whether this process is its node, or a copy such as a cloned VM (RPC service 13). The node is the process that the other nodes
 //! reach at its address, because that is where they send shards and Raft messages.
 //!
-//! The process asks other nodes, its *witnesses*, to call its node with a random number. Only the process that drew the number knows it. No
+//! The process asks other nodes, its *diallers*, to call its node with a random number. Only the process that drew the number knows it. No
 //! address is compared, so NAT and containers change nothing.
 //!
 //! Always holds:
-//! - A process with drives and peers [stands aside](Rpc::stand_aside) from its start until a witness has reached it. One with most voters
-//!   of the root group cannot wait for that: it serves until a witness fails to reach it, and then only if it has the node's IP address.
+//! - A process with drives and peers [stands aside](Rpc::stand_aside) from its start until a dialler has reached it. One with most voters
+//!   of the root group cannot wait for that: it serves until a dialler fails to reach it, and then only if it has the node's IP address.
 //! - It is displaced only on proof: another process has authenticated as this node and answered. Silence proves nothing.
 //! - One that has served gives way later than one that has not. So of two that both find the other, the newcomer ends.
 
@@ -25,13 +25,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 const SERVICE: u8 = 13;
-/// Asks a witness to send the meta, a [`Challenge`], to the caller's node. The reply is a [`Testimony`].
+/// Asks a dialler to send the meta, a [`Challenge`], to the caller's node. The reply is a [`DialOutcome`].
 const CALL_BACK: Method = Method(0x0d01);
 /// The meta is a [`Challenge`]. The reply says whether this process drew it.
 const RECOGNIZE: Method = Method(0x0d02);
-/// Witnesses of one round, unless the process serves and has no doubt. It then asks one of so many, in turn.
-const WITNESSES: usize = 3;
-/// The longest wait for a call back. The caller waits twice as long for the witness.
+/// Diallers of one round, unless the process serves and has no doubt. It then asks one of so many, in turn.
+const DIALLERS: usize = 3;
+/// The longest wait for a call back. The caller waits twice as long for the dialler.
 const CALL_WAIT: Duration = Duration::from_millis(1200);
 /// The pause between rounds while the process serves, and the pauses while it stands aside.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -39,9 +39,9 @@ const RETRIES: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_
 /// Rounds in a row that must find another process before one that has served gives way, and the pause between them.
 const PROOFS_MIN: u32 = 4;
 const PROOF_PAUSE: Duration = Duration::from_secs(1);
-/// How long S3 waits for the first witness. After that time the log says why the process stands aside.
+/// How long S3 waits for the first dialler. After that time the log says why the process stands aside.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Most characters of an error that a witness passes on.
+/// Most characters of an error that a dialler passes on.
 const REASON_CHARS_MAX: usize = 200;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -51,13 +51,13 @@ struct Challenge {
     has_diverged: bool,
 }
 
-/// What a witness found at the node's address.
+/// What a dialler found at the node's address.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-enum Testimony {
+enum DialOutcome {
     Same,
     Another,
     Nobody(String),
-    /// The witness runs a release without this service. It is never sent.
+    /// The dialler runs a release without this service. It is never sent.
     Older,
 }
 
@@ -113,24 +113,24 @@ impl IdentityCheck {
         }
     }
 
-    /// Asks witnesses until the process is displaced.
+    /// Asks diallers until the process is displaced.
     pub async fn run(self: Arc<Self>, follower: Arc<MapFollower>, repairer: Weak<repair::SlotRepairer>) {
         let (begun, mut retries, mut has_warned) = (now(), RETRIES, false);
         let (mut has_served, mut proofs, mut first) = (!self.rpc.stands_aside(), 0, 0);
-        // It serves without a witness's word; a witness has failed to reach it.
+        // It serves without a dialler's word; a dialler has failed to reach it.
         let (mut is_presumed, mut is_denied) = (false, false);
         loop {
-            let wanted = if self.rpc.stands_aside() { WITNESSES } else { 1 };
+            let wanted = if self.rpc.stands_aside() { DIALLERS } else { 1 };
             let challenge = Challenge { number: runtime::entropy::u64(), has_diverged: has_served && proofs > 0 };
-            let mut found = self.ask(&follower, witnesses(&self.rpc, first, wanted), challenge, proofs == 0).await;
-            let is_reached = found.iter().any(|testimony| matches!(testimony, Testimony::Same | Testimony::Older));
+            let mut found = self.ask(&follower, diallers(&self.rpc, first, wanted), challenge, proofs == 0).await;
+            let is_reached = found.iter().any(|outcome| matches!(outcome, DialOutcome::Same | DialOutcome::Older));
             is_presumed &= !is_reached;
             is_denied = !is_reached && (is_denied || !found.is_empty());
             if !is_reached && (is_presumed || self.rpc.stands_aside()) && self.is_quorum(&follower) {
                 // It must serve while the others are off, and behind a closed port if it has its address.
                 let own = self.call_itself(&follower, challenge, is_denied).await;
-                is_presumed = own == Some(Testimony::Same) || (!is_denied && own != Some(Testimony::Another));
-                found.extend(if is_presumed { Some(Testimony::Same) } else { own });
+                is_presumed = own == Some(DialOutcome::Same) || (!is_denied && own != Some(DialOutcome::Another));
+                found.extend(if is_presumed { Some(DialOutcome::Same) } else { own });
                 if !is_presumed {
                     self.set_serving(false);
                 }
@@ -140,7 +140,7 @@ impl IdentityCheck {
             }
             has_served |= !self.rpc.stands_aside();
             let mut may_lack_shards = self.has_diverged.swap(false, Ordering::SeqCst);
-            if found.contains(&Testimony::Another) {
+            if found.contains(&DialOutcome::Another) {
                 self.set_serving(false);
                 proofs += 1;
                 if !has_served || proofs >= PROOFS_MIN {
@@ -148,9 +148,9 @@ impl IdentityCheck {
                     return;
                 }
             } else {
-                first = if is_reached { (first + 1) % WITNESSES } else { first.wrapping_add(wanted) };
+                first = if is_reached { (first + 1) % DIALLERS } else { first.wrapping_add(wanted) };
                 // The other process may have ended since, after it had taken shards.
-                if found.iter().any(|testimony| matches!(testimony, Testimony::Same | Testimony::Older)) {
+                if found.iter().any(|outcome| matches!(outcome, DialOutcome::Same | DialOutcome::Older)) {
                     may_lack_shards |= std::mem::take(&mut proofs) > 0;
                     self.set_serving(true);
                 }
@@ -168,19 +168,19 @@ impl IdentityCheck {
         }
     }
 
-    /// The testimonies of the witnesses that answer. If it `may_hurry`, the process serves from the first good one: others may be dead.
-    async fn ask(&self, follower: &MapFollower, witnesses: Vec<NodeId>, challenge: Challenge, may_hurry: bool) -> Vec<Testimony> {
+    /// The outcomes of the diallers that answer. If it `may_hurry`, the process serves from the first good one: others may be dead.
+    async fn ask(&self, follower: &MapFollower, diallers: Vec<NodeId>, challenge: Challenge, may_hurry: bool) -> Vec<DialOutcome> {
         self.number.store(challenge.number, Ordering::SeqCst);
         let note = follower.note();
-        let has_drives = |witness: NodeId| note.as_ref().is_none_or(|note| note.map.drives_of(witness).next().is_some());
-        let ask = |witness: NodeId| ask_witness(&self.rpc, witness, has_drives(witness), challenge);
-        let mut asked: FuturesUnordered<_> = witnesses.into_iter().map(ask).collect();
+        let has_drives = |dialler: NodeId| note.as_ref().is_none_or(|note| note.map.drives_of(dialler).next().is_some());
+        let ask = |dialler: NodeId| ask_dialler(&self.rpc, dialler, has_drives(dialler), challenge);
+        let mut asked: FuturesUnordered<_> = diallers.into_iter().map(ask).collect();
         let mut found = Vec::new();
-        while let Some(testimony) = asked.next().await {
-            found.extend(testimony);
-            if found.contains(&Testimony::Another) {
+        while let Some(outcome) = asked.next().await {
+            found.extend(outcome);
+            if found.contains(&DialOutcome::Another) {
                 self.set_serving(false);
-            } else if may_hurry && found.contains(&Testimony::Same) {
+            } else if may_hurry && found.contains(&DialOutcome::Same) {
                 self.set_serving(true);
             }
         }
@@ -197,7 +197,7 @@ impl IdentityCheck {
 
     /// Calls the node's address in the map. `None` if it has none, or if it `is_denied` and the address is a host name: a copy has the
     /// original's `/etc/hosts`, where that name may mean the own machine.
-    async fn call_itself(&self, follower: &MapFollower, challenge: Challenge, is_denied: bool) -> Option<Testimony> {
+    async fn call_itself(&self, follower: &MapFollower, challenge: Challenge, is_denied: bool) -> Option<DialOutcome> {
         let mapped = follower.note().and_then(|note| note.map.nodes.get(&self.rpc.node())?.address.clone());
         let address = mapped.or_else(|| follower.own_address()).filter(|address| !is_denied || address.parse::<SocketAddr>().is_ok())?;
         let outsider = self.rpc.as_operator();
@@ -210,9 +210,9 @@ impl IdentityCheck {
         self.standing.send_replace(if serves { Standing::Confirmed } else { Standing::Unconfirmed });
     }
 
-    /// False if no witness has answered. Then the other nodes are away, and the log says so already.
-    fn warn(&self, follower: &MapFollower, found: &[Testimony]) -> bool {
-        let Some(Testimony::Nobody(why)) = found.first() else { return false };
+    /// False if no dialler has answered. Then the other nodes are away, and the log says so already.
+    fn warn(&self, follower: &MapFollower, found: &[DialOutcome]) -> bool {
+        let Some(DialOutcome::Nobody(why)) = found.first() else { return false };
         let node = self.rpc.node();
         // `node set` needs a quorum.
         let remedy = match self.is_quorum(follower) {
@@ -238,17 +238,19 @@ impl IdentityCheck {
 }
 
 /// At most `count` of the peers, which follow this node in a ring of ids, from the `first` on. So all nodes testify equally often.
-fn witnesses(rpc: &Rpc, first: usize, count: usize) -> Vec<NodeId> {
+fn diallers(rpc: &Rpc, first: usize, count: usize) -> Vec<NodeId> {
     let peers = rpc.known_peers();
     let start = peers.partition_point(|peer| *peer < rpc.node()) + first % peers.len().max(1);
     peers.iter().cycle().skip(start).take(count.min(peers.len())).copied().collect()
 }
 
-/// `None` if the witness does not answer. Also if it has no drives and reaches no process: a gateway's bad link must not stop a store.
-async fn ask_witness(rpc: &Rpc, witness: NodeId, has_drives: bool, challenge: Challenge) -> Option<Testimony> {
-    match rpc.call(witness, Class::Control, CALL_BACK, 0, wire::encode(&challenge).into(), Vec::new(), now() + 2 * CALL_WAIT).await {
-        Ok(received) => wire::decode::<Testimony>(&received.meta).ok().filter(|found| has_drives || !matches!(found, Testimony::Nobody(_))),
-        Err(error) => lacks_the_service(&error).then_some(Testimony::Older),
+/// `None` if the dialler does not answer. Also if it has no drives and reaches no process: a gateway's bad link must not stop a store.
+async fn ask_dialler(rpc: &Rpc, dialler: NodeId, has_drives: bool, challenge: Challenge) -> Option<DialOutcome> {
+    match rpc.call(dialler, Class::Control, CALL_BACK, 0, wire::encode(&challenge).into(), Vec::new(), now() + 2 * CALL_WAIT).await {
+        Ok(received) => {
+            wire::decode::<DialOutcome>(&received.meta).ok().filter(|found| has_drives || !matches!(found, DialOutcome::Nobody(_)))
+        }
+        Err(error) => lacks_the_service(&error).then_some(DialOutcome::Older),
     }
 }
 
@@ -268,16 +270,16 @@ async fn answer(check: Option<Arc<IdentityCheck>>, request: Request) -> Reply {
     Reply { meta: meta.into(), body: Vec::new() }
 }
 
-async fn call_back(rpc: &Rpc, node: NodeId, challenge: Bytes, deadline: Instant) -> Testimony {
+async fn call_back(rpc: &Rpc, node: NodeId, challenge: Bytes, deadline: Instant) -> DialOutcome {
     match rpc.call(node, Class::Control, RECOGNIZE, 0, challenge, Vec::new(), deadline).await {
         Ok(received) => match wire::decode::<bool>(&received.meta) {
-            Ok(true) => Testimony::Same,
-            Ok(false) => Testimony::Another,
-            Err(error) => Testimony::Nobody(error.to_string()),
+            Ok(true) => DialOutcome::Same,
+            Ok(false) => DialOutcome::Another,
+            Err(error) => DialOutcome::Nobody(error.to_string()),
         },
         // The asking process has it.
-        Err(error) if lacks_the_service(&error) => Testimony::Another,
-        Err(error) => Testimony::Nobody(error.to_string().chars().take(REASON_CHARS_MAX).collect()),
+        Err(error) if lacks_the_service(&error) => DialOutcome::Another,
+        Err(error) => DialOutcome::Nobody(error.to_string().chars().take(REASON_CHARS_MAX).collect()),
     }
 }
 
@@ -292,7 +294,7 @@ mod tests {
     #[test]
     fn the_bytes_stay_as_documented() {
         assert_eq!(wire::encode(&Challenge { number: 300, has_diverged: true })[1..], [0xac, 2, 1]);
-        let testimonies = [Testimony::Same, Testimony::Another, Testimony::Nobody("x".to_owned())];
-        assert_eq!(testimonies.map(|testimony| wire::encode(&testimony)[1..].to_vec()), [vec![0], vec![1], vec![2, 1, b'x']]);
+        let outcomes = [DialOutcome::Same, DialOutcome::Another, DialOutcome::Nobody("x".to_owned())];
+        assert_eq!(outcomes.map(|outcome| wire::encode(&outcome)[1..].to_vec()), [vec![0], vec![1], vec![2, 1, b'x']]);
     }
 }

@@ -1,10 +1,10 @@
 //! The drill of going back. While a client overwrites and deletes objects, each *disk* (a drive or a state folder) is copied at its own
 //! time. Some disks are then set back to their [`image`], and the machines boot in any order.
 //!
-//! A store can know of a lost write only from a *witness*: an online disk whose contents are clearly newer than that write. The
+//! A store can know of a lost write only from an *observer*: an online disk whose contents are clearly newer than that write. The
 //! [`ledger`] judges by the client's record and the raw drives:
 //!
-//! 1. If a lost write has a witness, the status is not well until an operator accepts a loss.
+//! 1. If a lost write has an observer, the status is not well until an operator accepts a loss.
 //! 2. If the status is well, every listed object reads, also without as many drives as there is parity.
 //! 3. Until a confirmation, nothing is deleted that could make up for a loss, even if the drives are full.
 //! 4. No version id names two contents.
@@ -87,7 +87,7 @@ struct RollbackTrial<'a> {
     breaches: BTreeMap<&'static str, String>,
     has_accepted_loss: bool,
     /// The disk of the sole guard.
-    only_witness: Option<SimDrive>,
+    only_observer: Option<SimDrive>,
 }
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -101,7 +101,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             ledger: Ledger::new(),
             breaches: BTreeMap::new(),
             has_accepted_loss: false,
-            only_witness: None,
+            only_observer: None,
         };
         let outcome = trial.go_through().await;
         trial.note("the trial stops", outcome);
@@ -173,7 +173,7 @@ impl RollbackTrial<'_> {
         if self.case.on_full_drives {
             sim::snapshots::fill_drives(&self.store.cluster)?;
         }
-        let faults = self.store.faults().aimed_at(self.only_witness.as_ref());
+        let faults = self.store.faults().aimed_at(self.only_observer.as_ref());
         let was_well = faults.during(self.boot()).await;
         if was_well {
             let losses = self.ledger.judge_losses(self.store).await;
@@ -283,7 +283,7 @@ impl RollbackTrial<'_> {
         if let Some(sole) = sole {
             done("keeping one guard", sole.put_back())?;
             disk_times.push(end);
-            self.only_witness = Some(sole.disk);
+            self.only_observer = Some(sole.disk);
         }
         Ok(disk_times)
     }

@@ -111,7 +111,7 @@ async fn a_confirmation_covers_no_later_doubt(store: &Store) -> Verdict {
     demand(operator.confirm_losses(&earlier, soon()).await.is_err(), || "an outdated review is confirmed".to_owned())?;
     let review = done("the review", inventory.review_losses().await)?;
     done("the confirmation", operator.confirm_losses(&review, soon()).await)?;
-    // The permissions have their own confirmation, and a witness that repeats itself undoes neither.
+    // The permissions have their own confirmation, and an observer that repeats itself undoes neither.
     for are_suspended in [true, false] {
         done("raising it again", operator.control().raise_doubt(doubt, soon()).await)?;
         let directory = done("the directory", operator.control().directory_now(soon()).await)?;

@@ -1,4 +1,4 @@
-//! Chooses the nodes whose [reach](crate::soft_state::reach) is checked, and their witnesses.
+//! Chooses the nodes whose [reach](crate::soft_state::reach) is checked, and their diallers.
 
 use super::{CONFIRMED_AFTER, Liveness};
 use crate::soft_state::reach::Findings;
@@ -8,8 +8,8 @@ use protocol::limits::SUSPECT_AFTER;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// Witnesses besides the leader and the nodes that doubt.
-const NEUTRAL_WITNESSES: usize = 2;
+/// Diallers besides the leader and the nodes that doubt.
+const NEUTRAL_DIALLERS: usize = 2;
 /// Most broken links that are listed.
 const LINKS_MAX: usize = 256;
 
@@ -25,7 +25,7 @@ impl Liveness {
         }
     }
 
-    /// The nodes to check now, each with its witnesses. `is_linked` says whether the `leader`'s last connection to a node worked, or `None`
+    /// The nodes to check now, each with its diallers. `is_linked` says whether the `leader`'s last connection to a node worked, or `None`
     /// if it has no address for it yet. A node without drives is not checked: no request needs it.
     pub(crate) fn begin_checks(&mut self, leader: NodeId, is_linked: impl Fn(NodeId) -> Option<bool>) -> Vec<(NodeId, BTreeSet<NodeId>)> {
         let checkable = self.nodes.iter().filter(|(_, seen)| seen.is_checkable && !seen.drives.is_empty());
@@ -39,16 +39,16 @@ impl Liveness {
         let running = self.nodes.iter().filter(|(node, seen)| **node != leader && seen.heard && seen.silence < CONFIRMED_AFTER);
         let mut neutral: Vec<NodeId> = running.map(|(node, _)| *node).collect();
         neutral.sort_by_key(|node| self.nodes[node].reach.is_doubted());
-        let with_witnesses = |node: NodeId| {
+        let with_diallers = |node: NodeId| {
             let seen = self.nodes.get_mut(&node).expect("it was listed above");
             seen.is_checkable = false;
-            let neutral = neutral.iter().copied().filter(|other| *other != node).take(NEUTRAL_WITNESSES);
+            let neutral = neutral.iter().copied().filter(|other| *other != node).take(NEUTRAL_DIALLERS);
             (node, neutral.chain(seen.reach.doubters()).chain([leader]).filter(|other| *other != node).collect())
         };
-        due.into_iter().map(with_witnesses).collect()
+        due.into_iter().map(with_diallers).collect()
     }
 
-    /// Takes the outcome of a check for which `asked` witnesses were asked. Returns the error if the node is cut off by it.
+    /// Takes the outcome of a check for which `asked` diallers were asked. Returns the error if the node is cut off by it.
     pub(crate) fn checked(&mut self, node: NodeId, asked: usize, findings: &Findings) -> Option<String> {
         let reach = &mut self.nodes.get_mut(&node)?.reach;
         let was_cut_off = reach.cut_off().is_some();

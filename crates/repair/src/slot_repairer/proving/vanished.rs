@@ -71,7 +71,7 @@ impl Prover {
                 self.losses.end_suspicion(served);
             }
             let Some(directory) = self.control.last_directory().filter(|_| uses_short_rows(&self.control)) else { continue };
-            let gone_back = Doubt::unconfirmed(&directory).iter().filter(|doubt| doubt.witness().is_some()).count();
+            let gone_back = Doubt::unconfirmed(&directory).iter().filter(|doubt| doubt.observer().is_some()).count();
             let rows = gone_back + DivergedReplica::unconfirmed(&directory).len();
             if rows > std::mem::replace(&mut known_rows, rows) && !led().is_empty() {
                 self.losses.seek();

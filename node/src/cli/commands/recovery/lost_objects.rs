@@ -194,7 +194,7 @@ async fn list_forgotten(operator: &Operator, inventory: &repair::Inventory, buck
             Err(error) => return vec![format!("whether a group was recovered: {error}")],
         };
     let mut missed: Vec<String> = missed.iter().map(ToString::to_string).chain(diverged.iter().map(ToString::to_string)).collect();
-    missed.extend(doubts.iter().filter(|doubt| doubt.witness().is_some()).map(ToString::to_string));
+    missed.extend(doubts.iter().filter(|doubt| doubt.observer().is_some()).map(ToString::to_string));
     let groups = confirmed.unconfirmed(inventory.partitions().recoveries());
     let marks = operator.restore_marks(&groups).await.unwrap_or_default();
     let of_group = |group| match marks.get(group).and_then(|mark| mark.backup_ms).map(remote::format_time) {

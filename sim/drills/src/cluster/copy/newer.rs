@@ -156,9 +156,9 @@ impl CopyTrial {
         let lacks_a_group =
             |drive: &SimDrive| groups.iter().any(|group| group.voters.iter().all(|voter| Some(voter.drive) != id_of(drive)));
         let drives = self.drives();
-        let witness = drives.iter().find(|drive| lacks_a_group(drive) && !files_on(drive).is_empty());
-        let witness = witness.ok_or("each drive with a copy has a voter of every group")?;
-        drives.iter().filter(|drive| drive.label() != witness.label()).for_each(|drive| drive.fail_for_good("it died"));
+        let observer = drives.iter().find(|drive| lacks_a_group(drive) && !files_on(drive).is_empty());
+        let observer = observer.ok_or("each drive with a copy has a voter of every group")?;
+        drives.iter().filter(|drive| drive.label() != observer.label()).for_each(|drive| drive.fail_for_good("it died"));
         sleep(4 * PAUSE).await;
         let empty = operator.founded().partitions.iter().copied().chain([ROOT]).collect();
         let request = RestoreRequest { empty, absent: AbsentPolicy::Any, apply: true, backup: None };
@@ -169,13 +169,13 @@ impl CopyTrial {
     }
 
     /// The copy and its objects outlast the confirmation of the recovery alone, a renewal, and the audits.
-    async fn keep_until_named(&mut self, witness: &SimDrive, kept: Vec<String>) -> Verdict {
+    async fn keep_until_named(&mut self, observer: &SimDrive, kept: Vec<String>) -> Verdict {
         repeated("the alarm", || self.raises_alarm()).await?;
         let operator = self.store.cluster.following_operator();
         self.store.insist("the confirmation of the recovery", || confirm(&operator)).await?;
         demand(operator.copy_metadata(|_| ()).await.is_err(), || "the copies are renewed".to_owned())?;
         sleep(12 * PAUSE).await;
-        same("the files of the newer copy", files_on(witness), kept)?;
+        same("the files of the newer copy", files_on(observer), kept)?;
         let (files, report) = self.export(true).await?;
         for (key, content) in &self.objects {
             let exported = files.versions.iter().find(|(version, _)| version.key == *key).and_then(|(_, bytes)| bytes.as_ref().ok());

@@ -26,9 +26,9 @@ impl CopyTrial {
         create_buckets(self.store.client(), vec![BUCKET.to_owned()], soon()).await?;
         self.add_object().await?;
 
-        let witness = self.go_back(false).await?;
+        let observer = self.go_back(false).await?;
         wipe(&self.store.cluster.machines, None).await?;
-        let folder = Store::of_drive(witness.copy("an image").mount());
+        let folder = Store::of_drive(observer.copy("an image").mount());
         let copy = done("opening the copy", Backup::open(&folder, None, &Site::Peer.secrets().store.0).await)?;
         let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
         let operator = self.store.cluster.following_operator();
@@ -57,9 +57,9 @@ impl CopyTrial {
     async fn restore_past_a_newer_copy(&mut self) -> Verdict {
         let older = Store::of_drive(self.drive_of(&self.renew().await?).copy("an older image").mount());
         self.store.put("only-in-the-newer-copy", 20_000).await?;
-        let witness = self.drive_of(&self.renew().await?);
+        let observer = self.drive_of(&self.renew().await?);
         wipe(&self.store.cluster.machines, None).await?;
-        let kept = files_on(&witness);
+        let kept = files_on(&observer);
         let copy = done("opening the copy", Backup::open(&older, None, &Site::Peer.secrets().store.0).await)?;
         let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
         let operator = self.store.cluster.following_operator();
@@ -69,7 +69,7 @@ impl CopyTrial {
         self.store.insist("the confirmation of the restore", || confirm(&operator)).await?;
         sleep(6 * PAUSE).await;
         refused(self.store.command(|| operator.copy_metadata(|_| ())).await.map_err(|error| error.to_string()), "keepstone recover")?;
-        same("the files of the newer copy", files_on(&witness), kept)?;
+        same("the files of the newer copy", files_on(&observer), kept)?;
         let rows = done("listing the copies", operator.diverged_replicas(soon()).await)?;
         done("giving up the newer copy", self.store.command(|| operator.confirm_diverged_replicas(&rows, soon())).await)?;
         self.ends_well().await
@@ -92,24 +92,24 @@ impl CopyTrial {
         }
         // The notes `reached` get ahead of the snapshot.
         sleep(6 * PAUSE).await;
-        let witness = self.drive_of(&self.renew().await?);
+        let observer = self.drive_of(&self.renew().await?);
         machines.iter().for_each(Machine::kill);
         sleep(PAUSE).await;
-        let kept = files_on(&witness);
+        let kept = files_on(&observer);
         if let [machine] = &machines[..] {
             self.wait_for_the_copy(machine, &drives).await?;
         }
-        let is_witness = |drive: &SimDrive| drive.label() == witness.label();
+        let is_observer = |drive: &SimDrive| drive.label() == observer.label();
         states.iter().for_each(|(old, state)| state.bring_back(old));
         for (old, drive) in &drives {
             done("setting the replicas back", Guard::Replicas.take_from(old, drive))?;
             // Only the copies are to show the loss.
             done("removing a note", Guard::ProgressNote.remove(drive))?;
-            if is_late && !is_witness(drive) && !files_on(drive).is_empty() {
+            if is_late && !is_observer(drive) && !files_on(drive).is_empty() {
                 done("setting a copy back", Guard::MetadataCopy.take_from(old, drive))?;
             }
         }
-        let (late, early): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| is_late && machine.drives().iter().any(is_witness));
+        let (late, early): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| is_late && machine.drives().iter().any(is_observer));
         early.into_iter().for_each(Machine::restart);
         let restarted = now();
         if is_late {
@@ -120,14 +120,14 @@ impl CopyTrial {
         // Longer than the audit's delay, so that the later blobs are due for deletion when the copy's machine returns.
         sleep((16 * PAUSE).saturating_sub(since(restarted))).await;
         late.into_iter().for_each(Machine::restart);
-        self.store.faults().aimed_at(Some(&witness)).during(sleep(PAUSE)).await;
+        self.store.faults().aimed_at(Some(&observer)).during(sleep(PAUSE)).await;
         repeated("the alarm", || self.raises_alarm()).await?;
-        self.keep_through_all(&witness, kept).await?;
+        self.keep_through_all(&observer, kept).await?;
         if is_late {
             let chosen_ms = chosen_since_ms(&self.drives()).await?;
-            same("the date of the copy that a restore takes", chosen_ms, chosen_since_ms(std::slice::from_ref(&witness)).await?)?;
+            same("the date of the copy that a restore takes", chosen_ms, chosen_since_ms(std::slice::from_ref(&observer)).await?)?;
         }
-        Ok(witness)
+        Ok(observer)
     }
 
     /// With its notes, a machine that has all voters does not even serve the old metadata. It is left stopped.
@@ -147,7 +147,7 @@ impl CopyTrial {
     }
 
     /// The copy and its objects outlast new writes, a power cut, a renewal, audits and full drives.
-    async fn keep_through_all(&mut self, witness: &SimDrive, kept: Vec<String>) -> Verdict {
+    async fn keep_through_all(&mut self, observer: &SimDrive, kept: Vec<String>) -> Verdict {
         sleep(2 * PAUSE).await;
         for key in 0..2 * LATER {
             self.store.put(&format!("other-branch-{key}"), 20_000).await?;
@@ -161,7 +161,7 @@ impl CopyTrial {
         sleep(8 * PAUSE).await;
         self.run_full().await;
         repeated("the lasting alarm", || self.raises_alarm()).await?;
-        same("the files of the copy that is ahead", files_on(witness), kept)?;
+        same("the files of the copy that is ahead", files_on(observer), kept)?;
 
         let (_, report) = self.export(false).await?;
         demand(names_the_copy(&report), || format!("a plain export does not name the copy: {report:?}"))?;

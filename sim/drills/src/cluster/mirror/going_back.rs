@@ -89,7 +89,7 @@ impl MirrorTrial<'_> {
         self.until_status("a restart ends the doubt", is_in_doubt).await?;
         self.finish().await?;
 
-        // A witness that returns only now must still learn of the loss, although the group has overtaken its term and index.
+        // An observer that returns only now must still learn of the loss, although the group has overtaken its term and index.
         let late = repeated("a comparison", || async { groups.check_milestones(ROOT, &[noted], soon()).await.ok_or("no answer") }).await?;
         let is_told = late.lost == [noted] || late.current.recovery_number > noted.recovery_number;
         demand(is_told, || format!("{noted:?} is lost, and the group answers {late:?}"))

@@ -1,6 +1,6 @@
-//! A well store on one machine loses the removal of an access key: its drives go back, and its state folder is the witness.
+//! A well store on one machine loses the removal of an access key: its drives go back, and its state folder is the observer.
 //!
-//! - The key never works again, although the root group answers the witness late, and the partitions only after the gateway opens.
+//! - The key never works again, although the root group answers the observer late, and the partitions only after the gateway opens.
 //! - The doubt stops backups, replication, re-encoding and deletions in a lock bucket. New volumes pass the drives' removal horizon.
 //! - A loss whose doubt cannot be stored defers deletions and backups for longer than an hour.
 
@@ -79,7 +79,7 @@ pub async fn go_through(store: &mut Store) -> Verdict {
     sleep(HOUR).await;
     machine.resume();
     sleep(SETTLED).await;
-    // Only the witness's own node waits for its notes.
+    // Only the observer's own node waits for its notes.
     let control = store.cluster.node(0).ok_or("the node does not run")?.control().clone();
     let why = machine.spawn(async move { control.trust(Purpose::Backups, Basis::default(), soon()).await.err() }).await;
     same("what stops backups beside a loss without a doubt", why, Some(Distrust::Deferred))?;

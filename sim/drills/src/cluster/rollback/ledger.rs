@@ -19,8 +19,8 @@ use std::time::Duration;
 const KEYS: u32 = 16;
 /// A bucket with versioning, and its only key.
 const VERSIONED: &str = "versioned";
-/// A disk that is this much newer than a write is its witness. The root group commits every 10 s, and each disk notes that every 20 s.
-const WITNESS_AFTER: Duration = Duration::from_secs(35);
+/// A disk that is this much newer than a write is its observer. The root group commits every 10 s, and each disk notes that every 20 s.
+const OBSERVER_AFTER: Duration = Duration::from_secs(35);
 
 /// A key of the plain bucket, or the id of a version.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -36,7 +36,7 @@ struct Write {
     blobs: Vec<BlobId>,
     /// Before the boot, the drives had enough shards of each blob.
     was_whole: bool,
-    /// It has a witness, or is older than all images.
+    /// It has an observer, or is older than all images.
     is_evident: bool,
 }
 
@@ -114,8 +114,8 @@ impl Ledger {
         let shards = store.shards();
         for write in self.histories.values_mut().flatten() {
             write.was_whole = write.is_whole(store, &shards);
-            let has_witness = disk_times.iter().any(|time| *time >= write.acknowledged + WITNESS_AFTER);
-            write.is_evident = has_witness || disk_times.iter().all(|time| *time >= write.acknowledged);
+            let has_observer = disk_times.iter().any(|time| *time >= write.acknowledged + OBSERVER_AFTER);
+            write.is_evident = has_observer || disk_times.iter().all(|time| *time >= write.acknowledged);
         }
         let images = image::of_drives(store);
         self.exportable = exported(&images, |_| ()).await;
@@ -132,7 +132,7 @@ impl Ledger {
     }
 
     /// Rule 3. It covers the last content of an object that has gone back or is not served, and the former content of one that lacks its
-    /// shards. A client has replaced all other contents, so the store may have collected them before it met a witness.
+    /// shards. A client has replaced all other contents, so the store may have collected them before it met an observer.
     pub async fn judge_what_is_kept(&self, store: &Store) -> Verdict {
         let in_effect = self.writes_in_effect(store).await;
         let shards = store.shards();

@@ -132,7 +132,7 @@ impl StepDrill {
                     let mut answers = Vec::new();
                     for (number, (_, rival)) in (1..).zip(rivals) {
                         let _hold = held.recv().await;
-                        answers.push((*rival, bucket.ask(&self.witness, *rival, number).await));
+                        answers.push((*rival, bucket.ask(&self.undisturbed, *rival, number).await));
                     }
                     answers
                 };
@@ -159,7 +159,7 @@ impl StepDrill {
                 let mut answers = vec![(first, asking.await)];
                 end(losing).await;
                 if is_repeated && !answers[0].1.is_final() {
-                    answers.push((first, bucket.ask(&self.witness, first, 1).await));
+                    answers.push((first, bucket.ask(&self.undisturbed, first, 1).await));
                 }
                 answers
             }

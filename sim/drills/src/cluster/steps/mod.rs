@@ -35,14 +35,14 @@ use std::time::Duration;
 const BUCKETS: usize = 40;
 /// The node with the disturbed gateway, and the one through which all else is asked.
 const DISTURBED: usize = 0;
-const WITNESS: usize = 1;
+const UNDISTURBED: usize = 1;
 /// Blobs that no record references are gone by then.
 const COLLECTED: Duration = Duration::from_secs(8);
 
 struct StepDrill {
     store: Store,
     disturbed: Client,
-    witness: Client,
+    undisturbed: Client,
     operator: Operator,
     /// Buckets so far.
     buckets: usize,
@@ -75,8 +75,8 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let knobs = Knobs { partitions, blob_bytes: operation::BLOB_BYTES, collect_after_ms: 500, ..Knobs::usual(&shape) };
     on_own_machine("step-drill", Outsider::StepDrill, async move {
         let cluster = Cluster::start_at(Site::StepDrill, seed, &shape, &knobs);
-        let (disturbed, witness, operator) = (cluster.client(DISTURBED), cluster.client(WITNESS), cluster.operator());
-        let mut drill = StepDrill { store: Store { cluster, random }, disturbed, witness, operator, buckets: 0 };
+        let (disturbed, undisturbed, operator) = (cluster.client(DISTURBED), cluster.client(UNDISTURBED), cluster.operator());
+        let mut drill = StepDrill { store: Store { cluster, random }, disturbed, undisturbed, operator, buckets: 0 };
         let verdict = drill.cases().await;
         drill.store.end(format_args!("{partitions} partitions"), verdict)
     })
@@ -85,7 +85,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
 
 impl StepDrill {
     async fn cases(&mut self) -> Verdict {
-        create_buckets(self.witness.clone(), vec![BUCKET.to_owned()], time::now() + PATIENCE).await?;
+        create_buckets(self.undisturbed.clone(), vec![BUCKET.to_owned()], time::now() + PATIENCE).await?;
         self.store.await_level().await?;
         let mut ended = Vec::new();
         while self.buckets < BUCKETS {
@@ -97,7 +97,7 @@ impl StepDrill {
         // A request that was given up must not have had blobs collected that it committed after all.
         time::sleep(COLLECTED).await;
         for (bucket, objects) in ended {
-            let later = bucket.objects(&self.witness).await?;
+            let later = bucket.objects(&self.undisturbed).await?;
             demand(later == objects, || format!("{} changed by itself: {}", bucket.target.bucket, difference(&later, &objects)))?;
         }
         memory::judge(&self.store.cluster).await.into_iter().next().map_or(Ok(()), |kept| Err(kept.to_string()))
@@ -125,8 +125,8 @@ impl StepDrill {
         if answers.iter().any(|(operation, answer)| answer.is_in_doubt() || (*operation == Operation::DeleteBucket && answer.is_final())) {
             self.await_resolved().await.map_err(told)?;
         }
-        let shown = bucket.show(&self.witness).await.map_err(told)?;
-        let objects = bucket.objects(&self.witness).await.map_err(told)?;
+        let shown = bucket.show(&self.undisturbed).await.map_err(told)?;
+        let objects = bucket.objects(&self.undisturbed).await.map_err(told)?;
 
         let mut differences = Vec::new();
         for order in orders(&answers) {
@@ -159,16 +159,16 @@ impl StepDrill {
         let twin = self.bucket(recipe).await?;
         let mut answers = Vec::new();
         for (number, operation) in &order {
-            let answer = twin.ask(&self.witness, *operation, *number).await;
+            let answer = twin.ask(&self.undisturbed, *operation, *number).await;
             demand(answer.is_final(), || format!("{operation:?} is answered [{answer}], although nothing disturbs it"))?;
             answers.push((*number, answer));
         }
-        Ok(Twin { order, answers, shown: twin.show(&self.witness).await? })
+        Ok(Twin { order, answers, shown: twin.show(&self.undisturbed).await? })
     }
 
     async fn bucket(&mut self, recipe: Recipe) -> Result<Bucket, String> {
         self.buckets += 1;
-        Bucket::make(&self.witness, format!("steps-{:03}", self.buckets), recipe).await
+        Bucket::make(&self.undisturbed, format!("steps-{:03}", self.buckets), recipe).await
     }
 }
 

@@ -82,15 +82,15 @@ impl Store {
         let (cluster, random) = (&self.cluster, &mut self.random);
         let report = |index: usize| cluster.node(index).map(|node| node.report());
         let knows = |index: &usize| report(*index).is_some_and(|report| !report.lost.is_empty());
-        let witness = (0..cluster.machines.len()).find(knows).ok_or("no node knows of lost objects")?;
+        let machine = (0..cluster.machines.len()).find(knows).ok_or("no node knows of lost objects")?;
         time::sleep(NOTED_WITHIN).await;
         for alone in [NOTED_WITHIN, LONG_OUTAGE] {
             cluster.machines.iter().filter(|machine| !machine.is_dead()).for_each(|machine| machine.cut_power(random));
-            cluster.machines[witness].restart();
+            cluster.machines[machine].restart();
             time::sleep(alone).await;
-            until(|| Ok(report(witness).is_none().then(|| format!("machine {witness} has not started")))).await?;
-            let seeks = report(witness).is_some_and(|report| report.seeks_lost);
-            demand(seeks, || format!("machine {witness} has forgotten its lost objects {alone:?} after a power cut"))?;
+            until(|| Ok(report(machine).is_none().then(|| format!("machine {machine} has not started")))).await?;
+            let seeks = report(machine).is_some_and(|report| report.seeks_lost);
+            demand(seeks, || format!("machine {machine} has forgotten its lost objects {alone:?} after a power cut"))?;
         }
         cluster.machines.iter().filter(|machine| machine.is_dead()).for_each(Machine::restart);
         Ok(())

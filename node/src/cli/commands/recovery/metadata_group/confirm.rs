@@ -70,7 +70,7 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     if replicas > 0 {
         outln!("- the files of {}, with the names and small objects that only they hold", count(replicas as u64, "diverged replica"));
     }
-    if losses.doubts.iter().any(|doubt| doubt.witness().is_some()) {
+    if losses.doubts.iter().any(|doubt| doubt.observer().is_some()) {
         outln!("- newer versions at remotes and in backups, once replication and backups go on");
     }
     let marks = operator.restore_marks(&review.unconfirmed).await?;
