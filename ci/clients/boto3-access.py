@@ -34,7 +34,7 @@ def keepstone(*arguments):
 
 
 def identity(*flags):
-    keys = dict(re.findall(r'(\w+) = "(.*)"', keepstone("identity", "create", *flags)))
+    keys = dict(re.findall(r'(\w+) = "(.*)"', keepstone("access-key", "create", *flags)))
     return {"aws_access_key_id": keys["access_key"], "aws_secret_access_key": keys["secret_key"]}
 
 
@@ -142,9 +142,9 @@ def store_key():
 
 
 def named_key():
-    keepstone("key", "create", "payroll")
+    keepstone("encryption-key", "create", "payroll")
     at = encryption("sse-kms", {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "payroll"}, {})
-    keepstone("key", "rotate", "payroll")
+    keepstone("encryption-key", "rotate", "payroll")
     compare(LARGE, s3.get_object(**at)["Body"])
 
 
@@ -173,7 +173,7 @@ def locks():
 
 def events():
     at, requests = bucket("watched"), queue.Queue()
-    keepstone("target", "add", "hook", serve({}, requests))
+    keepstone("webhook", "add", "hook", serve({}, requests))
     rule = {"QueueArn": f"arn:aws:sqs:us-east-1:{ACCOUNT}:hook", "Events": ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]}
     s3.put_bucket_notification_configuration(Bucket="watched", NotificationConfiguration={"QueueConfigurations": [rule]})
     s3.put_object(**at)

@@ -278,12 +278,12 @@ def faults() -> None:
 
 
 def key_pair() -> None:
-    keepstone("identity", "import", "keys", "--policy", "full")
+    keepstone("access-key", "import", "keys", "--policy", "full")
     session = client(ENDPOINT, ACCESS_KEY, SECRET_KEY, service="sts").get_session_token()["Credentials"]
     temporary = client(ENDPOINT, session["AccessKeyId"], session["SecretAccessKey"], session["SessionToken"])
     temporary.list_buckets()
-    keepstone("identity", "remove", ACCESS_KEY)
-    keepstone("identity", "import", "keys", "--policy", "full")
+    keepstone("access-key", "remove", ACCESS_KEY)
+    keepstone("access-key", "import", "keys", "--policy", "full")
     client(ENDPOINT, ACCESS_KEY, SECRET_KEY).list_buckets()
     must(refusal(temporary.list_buckets) == "InvalidAccessKeyId", "a second import revived a session")
 

@@ -219,7 +219,7 @@ class Keepstone(Store):
         for raft in self.folder.glob("data/drive-*/raft"):
             shutil.rmtree(raft)
         self.server = self.launch()
-        until("the restore", lambda: self.must("group", "restore", "--backup", "backups", "--apply"))
+        until("the restore", lambda: self.must("metadata-group", "restore", "--backup", "backups", "--apply"))
         until("the restored store", self.is_ready)
         until("policy confirm", lambda: self.must("policy", "confirm", "--apply"))
-        until("group confirm", lambda: self.must("group", "confirm", "--apply"))
+        until("metadata-group confirm", lambda: self.must("metadata-group", "confirm", "--apply"))

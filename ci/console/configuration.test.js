@@ -37,7 +37,7 @@ task("a lock is set and shown, and an upload is locked only after a warning", li
 
 task("encryption, CORS and the website are set, and keep what the console does not edit", link, async (tab) => {
   await s3("PUT", "site");
-  await keepstone("key", "create", "payroll");
+  await keepstone("encryption-key", "create", "payroll");
   const routing = "<RoutingRules><RoutingRule><Redirect><HostName>example.com</HostName></Redirect></RoutingRule></RoutingRules>";
   const site = `<WebsiteConfiguration><IndexDocument><Suffix>a.html</Suffix></IndexDocument>${routing}</WebsiteConfiguration>`;
   await s3("PUT", "site", { website: "" }, site);
@@ -99,7 +99,7 @@ task("a replication rule is added, and its link is paused; a backup is listed", 
   const pair = await (await tab.page.request.post(`${origin}/admin/v1/identities`, { headers, data: { root: true } })).json();
   const keys = file("remote.toml", `access_key = "${pair.access_key}"\nsecret_key = "${pair.secret_key}"\n`);
   chmodSync(keys, 0o600);
-  await keepstone("replication", "accept", "replica", "--identity", pair.access_key);
+  await keepstone("replication", "accept", "replica", "--access-key", pair.access_key);
   await keepstone("remote", "add", "second", `${endpoint}/replica`, "--credentials-file", keys);
   await s3("PUT", "source", { key: "docs/early" }, "1");
   await tab.follow("Buckets", "source", "Settings");

@@ -17,7 +17,7 @@ import { unzip } from "./unzip.js";
 const LARGE = Buffer.alloc(65 << 20, "large");
 const LARGE_SHA256 = createHash("sha256").update(LARGE).digest("base64");
 const { link, origin, token, s3 } = await up();
-await keepstone("key", "create", "payroll");
+await keepstone("encryption-key", "create", "payroll");
 const PART = "p".repeat(5 << 20);
 const RICH = {
   "content-type": "text/csv",

@@ -174,7 +174,7 @@ task("a key gets a picked bucket in place of all buckets, and a misspelt one is 
   await tab.confirm("Create", { Policies: "", "Rights in the bucket": "Read only" });
   const pair = await keyPair(tab);
   assert.match(await keepstone("user", "list"), /gallery +bucket:photos:read-only/);
-  await keepstone("identity", "remove", pair["Access key"]);
+  await keepstone("access-key", "remove", pair["Access key"]);
   await keepstone("user", "remove", "gallery");
 });
 
@@ -296,7 +296,7 @@ task("a user sees only what its key may, until the key is disabled", keyLink, as
   assert.doesNotMatch(await tab.top.innerText(), /1 object/);
   await tab.follow("Access");
   await tab.see("read-only");
-  await keepstone("identity", "disable", pair["Access key"]);
+  await keepstone("access-key", "disable", pair["Access key"]);
   await eventually(async () => {
     await tab.page.reload();
     assert.equal(await tab.page.getByRole("heading", { level: 1 }).textContent(), "Sign in");

@@ -30,7 +30,7 @@ struct Cli {
     remote: cli::endpoint::EndpointFlags,
 }
 
-// In the order of `--help`, which `cli::help` divides by task. An alias is a command's former name: the audit log goes on using it.
+// In the order of `--help`, which `cli::help` divides by task.
 #[derive(Subcommand)]
 enum Command {
     Up(Box<getting_started::up::Up>),
@@ -42,7 +42,7 @@ enum Command {
     #[command(subcommand)]
     Bucket(getting_started::bucket::BucketCommand),
     /// Create, list, rotate and remove the keys that S3 clients sign in with
-    #[command(subcommand, alias = "identity")]
+    #[command(subcommand)]
     AccessKey(getting_started::access_key::AccessKeyCommand),
     Apply(getting_started::apply::Flags),
     Server(Box<getting_started::server::Server>),
@@ -104,7 +104,7 @@ enum Command {
     #[command(subcommand)]
     Quota(permissions::quota::QuotaCommand),
     /// Limit the requests and the bandwidth of an account
-    #[command(subcommand, alias = "limit")]
+    #[command(subcommand)]
     RateLimit(permissions::rate_limit::RateLimitCommand),
     /// Create, list and remove the tokens of the admin API
     #[command(subcommand)]
@@ -130,10 +130,10 @@ enum Command {
     Import(Box<data_management::import::Flags>),
     Export(Box<data_management::export::Flags>),
     /// Create, list and rotate the keys of server-side encryption. `export` prints the store secret, which backups need
-    #[command(subcommand, alias = "key")]
+    #[command(subcommand)]
     EncryptionKey(data_management::encryption_key::EncryptionKeyCommand),
     /// Add, list and remove the webhooks that buckets send events to
-    #[command(subcommand, alias = "target")]
+    #[command(subcommand)]
     Webhook(data_management::webhook::WebhookCommand),
     /// Show or set when unfinished multipart uploads are aborted
     Uploads(data_management::uploads::Flags),
@@ -149,10 +149,10 @@ enum Command {
     Replication(recovery::replication::ReplicationCommand),
     Recover(Box<recovery::recover::Flags>),
     /// List the objects that cannot be read; salvage data that has no metadata
-    #[command(subcommand, alias = "objects")]
+    #[command(subcommand)]
     LostObjects(recovery::lost_objects::LostObjectsCommand),
     /// Show, restore and recover the Raft groups that hold the metadata
-    #[command(subcommand, alias = "group")]
+    #[command(subcommand)]
     MetadataGroup(recovery::metadata_group::GroupCommand),
     /// Accept the nodes' clocks after a wrong date or a long stop
     #[command(subcommand)]

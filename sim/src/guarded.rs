@@ -325,7 +325,7 @@ async fn rotate_keys(guarded: &mut Guarded, operator: &Operator) -> Result<(), F
     Ok(())
 }
 
-/// Adds or replaces a target, as `keepstone target add` does.
+/// Adds or replaces a target, as `keepstone webhook add` does.
 async fn put_target(operator: &Operator, name: &str, door: u32) -> Result<(), Failure> {
     let (row, target) = (Target::row_name(AccountId::FIRST, name), Target::new(&Receiver::webhook(name, door), operator.secret_keys())?);
     let put = operator.control().edit(soon(), |_, edit| {

@@ -158,8 +158,8 @@ async fn pair(binary: &Path, folder: &Path, setup: LinkSetup) -> Result<[Server;
         let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>".to_owned();
         call(&store.client, Request::bucket("PUT", BUCKET).query("versioning", "").source(enabled)).await?;
     }
-    let keys = printed(command(binary, &far, &format!("identity create --name near --policy bucket:{BUCKET}:replica")))?;
-    printed(command(binary, &far, &format!("replication accept {BUCKET} --identity near")))?;
+    let keys = printed(command(binary, &far, &format!("access-key create --name near --policy bucket:{BUCKET}:replica")))?;
+    printed(command(binary, &far, &format!("replication accept {BUCKET} --access-key near")))?;
     printed(with_keys(binary, &near, &keys, &format!("remote add far http://{}/{BUCKET}", stores[1].client.endpoint()))?)?;
     if setup != LinkSetup::NoRule {
         call(&stores[0].client, Request::bucket("PUT", BUCKET).query("replication", "").source(RULE.to_owned())).await?;

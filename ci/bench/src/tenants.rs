@@ -31,7 +31,7 @@ async fn fairness(binary: &Path, folder: &Path, plan: &Plan, size: u64) -> Resul
     for _ in 0..plan.rounds {
         let server = servers::keepstone(binary, folder).await?;
         printed(command(binary, folder, "account create quiet"))?;
-        let keys = servers::credentials(&mut command(binary, folder, "identity create --account quiet --root"))?;
+        let keys = servers::credentials(&mut command(binary, folder, "access-key create --account quiet --root"))?;
         let endpoint = server.client.endpoint();
         cells::create_bucket(&server).await?;
         flood_alone += flood(server.client.clone(), plan.cell, plan.bytes_max, size).await?;

@@ -77,7 +77,7 @@ impl Variant {
             Variant::Policies => {
                 configure(&server, "policy", POLICY).await?;
                 let mut create = Command::new(binary);
-                create.args(["identity", "create", "--policy", "read-write", "--data"]).arg(server.data());
+                create.args(["access-key", "create", "--policy", "read-write", "--data"]).arg(server.data());
                 server.client = server.client.with_credentials(servers::credentials(&mut create)?);
             }
             Variant::Stored(_) | Variant::Zones | Variant::Tls | Variant::ZonesTls => {}

@@ -70,8 +70,7 @@ pub fn name(path: &[&Command]) -> String {
 /// The command line as the log shows it, without secrets.
 pub fn text(keepstone: &Command, matches: &ArgMatches) -> String {
     let (commands, matches) = path(keepstone, matches);
-    // A command keeps its first name here, so that filters of the log outlast a renaming.
-    let names = commands.iter().map(|command| command.get_all_aliases().next().unwrap_or(command.get_name()).to_owned());
+    let names = commands.iter().map(|command| command.get_name().to_owned());
     names.chain(arguments(commands[commands.len() - 1], matches)).collect::<Vec<_>>().join(" ")
 }
 
@@ -84,8 +83,7 @@ fn arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
         }
         let is_secret = SECRET.iter().any(|word| id.contains(word));
         for value in matches.get_raw(id).into_iter().flatten() {
-            let first_name = argument.get_all_aliases().and_then(|aliases| aliases.first().copied()).or(argument.get_long());
-            words.extend(first_name.map(|long| format!("--{long}")));
+            words.extend(argument.get_long().map(|long| format!("--{long}")));
             if argument.get_action().takes_values() {
                 let value = value.to_string_lossy();
                 // A URL with a password lands in another argument if the operator swaps two.
@@ -131,6 +129,16 @@ mod tests {
     fn is_audited(line: &str) -> bool {
         let matches = crate::Cli::command().try_get_matches_from(format!("keepstone {line} --config node.toml").split(' ')).unwrap();
         AuditedCommand::of(&crate::Cli::command(), &matches).is_some()
+    }
+
+    #[test]
+    fn a_command_and_its_flags_are_logged_under_the_names_in_the_help() {
+        for line in
+            ["keepstone access-key remove KEY", "keepstone lost-objects list", "keepstone replication accept photos --access-key KEY"]
+        {
+            let matches = crate::Cli::command().try_get_matches_from(format!("{line} --config node.toml").split(' ')).unwrap();
+            assert_eq!(text(&crate::Cli::command(), &matches), line);
+        }
     }
 
     #[test]

@@ -267,6 +267,18 @@ mod tests {
     }
 
     #[test]
+    fn each_command_and_flag_has_one_name() {
+        let mut unchecked = vec![crate::Cli::command()];
+        while let Some(command) = unchecked.pop() {
+            assert_eq!(command.get_all_aliases().next(), None, "{}", command.get_name());
+            for flag in command.get_arguments() {
+                assert_eq!(flag.get_all_aliases(), None, "{} of {}", flag.get_id(), command.get_name());
+            }
+            unchecked.extend(command.get_subcommands().cloned());
+        }
+    }
+
+    #[test]
     fn each_command_has_one_row_which_names_only_its_arguments() {
         let keepstone = crate::Cli::command();
         let commands = runnable("", &keepstone);

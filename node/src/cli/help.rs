@@ -41,12 +41,9 @@ pub fn by_task(keepstone: Command) -> Command {
             page += &format!("  {literal}{:width$}{literal:#}  {summary}\n", command.get_name());
         }
     }
-    let former = keepstone.get_subcommands().flat_map(|it| it.get_all_aliases().map(move |alias| format!("{alias} ({})", it.get_name())));
-    let former = former.collect::<Vec<_>>().join(", ");
     page += &format!(
         "\n{strong}Options:{strong:#}\n{{options}}\n\n\
-         To try it on this machine, run `keepstone up`. `keepstone COMMAND --help` explains a command.\n\
-         Former names still work: {former}.\n"
+         To try it on this machine, run `keepstone up`. `keepstone COMMAND --help` explains a command.\n"
     );
     let global = Vec::from_iter(keepstone.get_arguments().filter(|flag| flag.is_global_set()).cloned());
     let shorten = |flag: clap::Arg| if FOR_NEWCOMERS.contains(&flag.get_id().as_str()) { flag } else { flag.hide_short_help(true) };

@@ -66,7 +66,7 @@ fn a_read_write_key_of_one_bucket_works_on_its_objects_and_on_nothing_else() {
     for bucket in ["photos", "other"] {
         becomes(&up.client(), &Request::bucket("PUT", bucket), 200);
     }
-    let made = commands.run("identity create --user app --policy bucket:photos:read-write");
+    let made = commands.run("access-key create --user app --policy bucket:photos:read-write");
     assert!(made.success && !made.stderr.contains("warning"), "{made:?}");
     let app = up.client().with_credentials(printed(&made.stdout));
     let put = |bucket: &str, acl: &str| Request::object("PUT", bucket, "a").header("x-amz-acl", acl).source("x");
@@ -92,8 +92,8 @@ fn a_read_write_key_of_one_bucket_works_on_its_objects_and_on_nothing_else() {
             assert_eq!(app.call_whole(&request).await.map(drop).unwrap_err().status(), Some(403));
         }
     });
-    let restrict = format!("identity restrict {} --policy bucket:fotos:read-only", printed(&made.stdout).access_key);
-    for line in ["identity create --policy bucket:fotos:read-write", "policy attach bucket:fotos --user app", &restrict] {
+    let restrict = format!("access-key restrict {} --policy bucket:fotos:read-only", printed(&made.stdout).access_key);
+    for line in ["access-key create --policy bucket:fotos:read-write", "policy attach bucket:fotos --user app", &restrict] {
         let said = commands.run(line);
         assert!(said.success && said.stderr.contains("there is no bucket fotos"), "{line}: {said:?}");
     }
@@ -107,8 +107,8 @@ mod slow {
         let folder = tempfile::tempdir().unwrap();
         let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
         let (_up, commands) = (Up::start(&data), Commands(&data));
-        let key = |flags: &str| printed(&commands.ok(&format!("identity create --account shop {flags}"))).access_key;
-        let come_and_go = |flags: &str| commands.ok(&format!("identity remove {}", key(flags)));
+        let key = |flags: &str| printed(&commands.ok(&format!("access-key create --account shop {flags}"))).access_key;
+        let come_and_go = |flags: &str| commands.ok(&format!("access-key remove {}", key(flags)));
         let lists = |row: &str| assert!(commands.rows("user list").iter().any(|listed| listed.ends_with(row)), "{row}");
         commands.ok("account create shop");
         for (name, text) in [("denies", NO_SECRETS), ("allows", &NO_SECRETS.replace("Deny", "Allow"))] {
@@ -127,7 +127,7 @@ mod slow {
 
         let moved = key("--user backup");
         commands.fails("user remove backup --account shop", &format!("access-key remove {moved}"));
-        let restricted = commands.run(&format!("identity restrict {moved} --user other --policy read-only"));
+        let restricted = commands.run(&format!("access-key restrict {moved} --user other --policy read-only"));
         assert!(restricted.stderr.contains(&format!("end-sessions {moved}")));
         lists("shop backup - -");
         commands.ok("user remove backup --account shop");
@@ -135,7 +135,7 @@ mod slow {
         std::fs::write(&file, r#"{"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "123456789012"}}}"#)
             .unwrap();
         commands.fails(&format!("role put job {} --policy full", file.display()), "123456789012:root does not exist");
-        commands.ok(&format!("identity remove {moved}"));
+        commands.ok(&format!("access-key remove {moved}"));
         commands.ok("account remove shop");
         assert_eq!(commands.ok("user list"), "");
     }
@@ -159,11 +159,11 @@ mod slow {
             ("account create 000000000007", "cannot be a number"),
             ("account rename shop keepstone", "exists"),
             ("account remove 000000000001", "first account"),
-            ("identity create --account nobody", "no account"),
-            ("identity create --policy readonly", "no policy"),
-            ("identity create --policy bucket:*", "no policy"),
-            ("identity create --user ann --name \u{7}", "control characters"),
-            ("identity restrict KSNOBODYNOBODYNOBO --policy full", "no such access key"),
+            ("access-key create --account nobody", "no account"),
+            ("access-key create --policy readonly", "no policy"),
+            ("access-key create --policy bucket:*", "no policy"),
+            ("access-key create --user ann --name \u{7}", "control characters"),
+            ("access-key restrict KSNOBODYNOBODYNOBO --policy full", "no such access key"),
             ("policy attach full --user ann", "no user"),
             ("policy confirm --apply --close orders", "nothing to confirm"),
         ] {
@@ -175,7 +175,7 @@ mod slow {
             std::fs::write(&file, text).unwrap();
             commands.fails(&format!("policy put {name} {}", file.display()), why);
         }
-        assert_eq!([commands.ok("account list"), commands.ok("identity list"), commands.ok("policy list")], [before.as_str(), "", ""]);
+        assert_eq!([commands.ok("account list"), commands.ok("access-key list"), commands.ok("policy list")], [before.as_str(), "", ""]);
         commands.ok("account rename shop store");
         assert!(
             commands.ok("account set store --new-buckets ObjectWriter").contains("store <shop@example.com>  new buckets: ObjectWriter")
@@ -190,9 +190,9 @@ mod slow {
         let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
         let (up, commands) = (Up::start(&data), Commands(&data));
         commands.ok("account create shop");
-        let root = printed(&commands.ok("identity create --account shop --root"));
-        let reader = printed(&commands.ok("identity create --account shop --user backup --policy read-only"));
-        let second = printed(&commands.ok("identity create --account shop --user backup"));
+        let root = printed(&commands.ok("access-key create --account shop --root"));
+        let reader = printed(&commands.ok("access-key create --account shop --user backup --policy read-only"));
+        let second = printed(&commands.ok("access-key create --account shop --user backup"));
         let [as_root, as_reader, as_second] = [&root, &reader, &second].map(|keys| up.client().with_credentials(keys.clone()));
         let (put, get) = (Request::object("PUT", "orders", "secret").source("x".to_string()), Request::object("GET", "orders", "secret"));
         becomes(&as_root, &Request::bucket("PUT", "orders"), 200);
@@ -222,8 +222,8 @@ mod slow {
         commands.ok("policy remove no-deletion");
         commands.fails(&test("anonymous").replace("GetObject", "HeadBucket"), "use s3:ListBucket");
         commands.fails("policy remove no-secrets", "detach it first");
-        commands.fails(&format!("identity restrict {} --policy full", second.access_key), "has another key");
-        commands.ok(&format!("identity restrict {} --policy read-only", root.access_key));
+        commands.fails(&format!("access-key restrict {} --policy full", second.access_key), "has another key");
+        commands.ok(&format!("access-key restrict {} --policy read-only", root.access_key));
         becomes(&as_root, &put, 403);
 
         up.kill();
@@ -240,7 +240,7 @@ mod slow {
 
         commands.fails("account remove shop", "has the access key");
         for keys in [&root, &reader, &second] {
-            commands.ok(&format!("identity remove {}", keys.access_key));
+            commands.ok(&format!("access-key remove {}", keys.access_key));
         }
         commands.fails("account remove shop", "owns the bucket orders");
         commands.ok("policy remove no-secrets");

@@ -290,7 +290,7 @@ mod slow {
         machines.logs("c1", r#"change="keepstone token create ops --scope admin" outcome="done""#);
         machines.logs("b1", r#"author="token ops" source="127.0.0.1" change="POST /admin/v1/accounts {\"name\":\"acme\"}" outcome="done""#);
         let log = fs::read_to_string(machines.path("b1", "log")).unwrap();
-        assert!(log.contains("target add two") && !log.contains("hush") && !log.contains(&b.token), "{log}");
+        assert!(log.contains("webhook add two") && !log.contains("hush") && !log.contains(&b.token), "{log}");
 
         assert_eq!(b.send("PUT /s3/traced", &["x-keepstone-account: acme"], "").status, 200);
         machines.start("g1", "keepstone trace --data c1/etc/keepstone --bucket traced --account acme --status 4xx --count 2 --json");

@@ -185,8 +185,12 @@ mod slow {
         for is_server in [false, true] {
             let mut machines = Machines::new();
             let (port, folders) = (machines.port("a1") + 1, if is_server { "/data /disks/2 /disks/3" } else { "/data" });
-            let start = if is_server { format!("server --metrics off --address {port}") } else { "up --folders 3 --data".to_owned() };
-            let start = format!("keepstone {start} {folders} --admin off --access-key {ACCESS_KEY} --secret-key {SECRET_KEY}");
+            let start = if is_server {
+                format!("server --metrics off --address {port} --console-address off")
+            } else {
+                "up --admin off --folders 3 --data".to_owned()
+            };
+            let start = format!("keepstone {start} {folders} --access-key {ACCESS_KEY} --secret-key {SECRET_KEY}");
             let client = || Client::new(([127, 0, 0, 1], port).into(), Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1");
             machines.start("a1", &start);
             machines.logs("a1", "Ctrl-C");

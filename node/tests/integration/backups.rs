@@ -39,7 +39,7 @@ mod slow {
     fn start(folder: &tempfile::TempDir) -> (Zones, [String; 2]) {
         let (zones, _) = three_machines(folder.path(), 1, "scheme = 'replicas(3)'");
         until_it_says(&zones, &["class", "list"], "STANDARD");
-        let secrets = [("copy", zones.keepstone(1, &["key", "export"])), ("wrong", said(&["secret"]))];
+        let secrets = [("copy", zones.keepstone(1, &["encryption-key", "export"])), ("wrong", said(&["secret"]))];
         let files = secrets.map(|(name, output)| private_file(&zones, name, &output.stdout));
         (zones, files)
     }
@@ -68,7 +68,7 @@ mod slow {
         let verify = |secret: &str| said(&["backup", "verify", &dir, "--store-secret-file", secret]);
         assert!(verify(&copy).stdout.contains("is intact"));
         refused(&verify(&wrong), "fingerprint");
-        refused(&zones.try_keepstone(1, &words("group restore --backup offsite")), "A remote's name does not work here");
+        refused(&zones.try_keepstone(1, &words("metadata-group restore --backup offsite")), "A remote's name does not work here");
     }
 
     #[test]

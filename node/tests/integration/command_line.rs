@@ -11,20 +11,9 @@ fn json(commands: &Commands<'_>, line: &str) -> Value {
 }
 
 #[test]
-fn the_help_groups_commands_by_task_and_former_names_lead_to_the_same_commands() {
+fn the_help_groups_commands_by_task() {
     let help = said(&["--help"]).stdout;
     assert!(help.split_once("Get started:\n").unwrap().1.lines().nth(1).unwrap().starts_with("  status "), "{help}");
-    for (former, name) in [
-        ("identity", "access-key"),
-        ("key", "encryption-key"),
-        ("target", "webhook"),
-        ("limit", "rate-limit"),
-        ("objects lost", "lost-objects list"),
-        ("group", "metadata-group"),
-    ] {
-        let [former, now] = [former, name].map(|words| said(&words.split(' ').chain(["--help"]).collect::<Vec<_>>()).stdout);
-        assert!(former == now && now.contains(&format!("Usage: keepstone {name} ")), "{name}: {former}");
-    }
 }
 
 #[test]
@@ -150,7 +139,7 @@ mod slow {
             let taken = ["2d", "48h", "2", "2 d", "2w", "99999999999999999999d"].map(|value| is_taken(&format!("{flag} {value}")));
             assert_eq!(taken, [true, true, takes_bare, false, false, false], "{flag}");
         }
-        assert!(is_taken("node invite --minutes 5") && is_taken("uploads --abort-after-days 2") && is_taken("drive drain 1 --wait 0"));
+        assert!(is_taken("drive drain 1 --wait 0"));
         assert!(!is_taken("node invite --expires 8d") && !is_taken("uploads --abort-after 36h"));
     }
 }

@@ -70,10 +70,11 @@ mod slow {
         }
 
         fn add_remote(&self, from: &str, to: &str, flags: &str) {
-            self.0.run(to, &format!("keepstone identity create --name {from} --policy bucket:{BUCKET}:replica --data /data > {from}.key"));
+            self.0
+                .run(to, &format!("keepstone access-key create --name {from} --policy bucket:{BUCKET}:replica --data /data > {from}.key"));
             self.0.run(to, &format!("chmod 600 {from}.key"));
             if flags.is_empty() {
-                self.run(to, &format!("replication accept {BUCKET} --identity {from}"));
+                self.run(to, &format!("replication accept {BUCKET} --access-key {from}"));
             }
             self.run(
                 from,
@@ -108,9 +109,9 @@ mod slow {
             self.0.stop("a1", "KILL");
             self.0.run("a1", &format!("rm -r /data/drive-*/{files}"));
             self.up("a1", "");
-            self.0.until("a1", "keepstone group restore --backup /mnt/backups --apply --data /data", "is restored");
+            self.0.until("a1", "keepstone metadata-group restore --backup /mnt/backups --apply --data /data", "is restored");
             self.0.until("a1", "keepstone policy confirm --apply --data /data", "in force");
-            self.0.until("a1", "keepstone group confirm --apply --data /data", "");
+            self.0.until("a1", "keepstone metadata-group confirm --apply --data /data", "");
             eventually(|| block_on(self.client("a1").list_buckets()).map(drop).map_err(|error| error.to_string()));
         }
     }

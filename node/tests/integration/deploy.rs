@@ -94,7 +94,7 @@ mod slow {
         machines.logs("g1", "serves S3");
         await_writes(&ledger);
         block_on(read_back(machines.client("g1"), &ledger));
-        machines.run("c1", "keepstone identity list");
+        machines.run("c1", "keepstone access-key list");
 
         // A machine may be wiped before its node has noted the removal.
         machines.run("g1", "rm -r /etc/keepstone/node.state");

@@ -228,9 +228,9 @@ mod slow {
             let (status, body) = store.post(&view, line);
             assert!(status == 403 && body.contains("needs the scope admin"), "{line}: {body}");
         }
-        let reading = "settings, usage, uploads --json, class list --json, bucket list, bucket show photos --json, bucket show none, identity list, \
+        let reading = "settings, usage, uploads --json, class list --json, bucket list, bucket show photos --json, bucket show none, access-key list, \
         account list --json, user list, token list, policy get reader, policy list, role get reader, role list --json, oidc list, quota list, \
-        limit list --json, key list, webhook list, backup list --json, remote list, replication status --json, node ok-to-stop 1 --json";
+        rate-limit list --json, encryption-key list, webhook list, backup list --json, remote list, replication status --json, node ok-to-stop 1 --json";
         let question =
             |action: &str| format!("policy test --as {key} --action {action} --resource arn:aws:s3:::photos/a --with aws:Referer=a");
         for line in reading.split(", ").chain([question("s3:GetObject").as_str(), question("s3:Unheard").as_str()]) {
@@ -242,7 +242,9 @@ mod slow {
             });
         }
         // Their figures never rest.
-        for (token, line) in [(&view, "status"), (&view, "drive list"), (&view, "node list"), (&view, "group status"), (&admin, "scrub")] {
+        for (token, line) in
+            [(&view, "status"), (&view, "drive list"), (&view, "node list"), (&view, "metadata-group status"), (&admin, "scrub")]
+        {
             let keys = |(_, stdout, stderr): Printed| {
                 Vec::from_iter(serde_json::from_str::<Value>(&stdout).expect(&stderr).as_object().unwrap().keys().cloned())
             };
@@ -290,7 +292,7 @@ mod slow {
         let admin = store.admin();
         let secret_file = store.machines.path("a1", "etc/keepstone/credentials.toml").display().to_string();
         for (line, why) in [
-            ("key export", "a secret of the cluster"),
+            ("encryption-key export", "a secret of the cluster"),
             ("node invite", "a secret of the cluster"),
             ("backup schedule --to far --store-secret-file hook", "a secret of the cluster"),
             ("oidc put https://localhost:1 --audience a --token-file hook", "read one of their files"),
@@ -301,33 +303,33 @@ mod slow {
             ("sign-on put a --issuer i --client-id c --console-url http://localhost --view-claim sub=me", "an operator's login"),
             ("drive add folder", "a drive of a node"),
             ("backup create folder", "writes files"),
-            ("objects salvage folder", "writes files"),
+            ("lost-objects salvage folder", "writes files"),
             ("backup list --credentials-file hook", "a path on the node"),
             ("import http://localhost:1", "copies the objects"),
             ("drive failover", "recover"),
-            ("group restore", "recover"),
-            ("group confirm --apply", "recover"),
-            ("group replace --drive 7", "recover"),
+            ("metadata-group restore", "recover"),
+            ("metadata-group confirm --apply", "recover"),
+            ("metadata-group replace --drive 7", "recover"),
             ("policy confirm", "recover"),
-            ("key adopt --lost 0011223344556677", "recover"),
+            ("encryption-key adopt --lost 0011223344556677", "recover"),
             ("backup take-over folder --store-secret-file hook", "recover"),
             ("node remove 7 --lost --accept-data-loss", "give up data"),
             ("secret", "only on the machine"),
             ("manual folder", "only on the machine"),
             ("health", "only on the machine"),
             ("backup list folder", "only on the machine"),
-            ("group inspect folder", "only on the machine"),
+            ("metadata-group inspect folder", "only on the machine"),
             ("drive replace folder", "only on the machine"),
         ] {
             fails(store.remote(&admin, line).args(["--endpoint", &store.url]), why);
             let (status, body) = store.post(&admin, line);
             assert!(status == 403 && body.contains(why), "{line}: {body}");
         }
-        store.audits("token laptop", "keepstone key export", "failed with 403");
+        store.audits("token laptop", "keepstone encryption-key export", "failed with 403");
         // A variable spares the commands that need no store, and yields to a flag. Nothing else turns to a local store.
         assert_eq!(store.ok(&admin, "secret").len(), 64);
-        assert_eq!(printed(store.remote("wrong", "key export").arg("--config").arg(store.config())).0, Some(0));
-        fails(store.remote(&admin, "key export").env("KEEPSTONE_CONFIG", store.config()), "Run it on a node");
+        assert_eq!(printed(store.remote("wrong", "encryption-key export").arg("--config").arg(store.config())).0, Some(0));
+        fails(store.remote(&admin, "encryption-key export").env("KEEPSTONE_CONFIG", store.config()), "Run it on a node");
         fails(store.remote(&admin, "status --data folder").args(["--endpoint", &store.url]), "only one of them");
 
         for line in [format!("status --config {}", store.config().display()), "status --data folder".to_owned()] {
@@ -355,7 +357,7 @@ mod slow {
         for (token, status) in [("", 401), ("wrong", 401), (keys["secret_key"].as_str().unwrap(), 401), (user.as_str(), 403)] {
             assert_eq!(store.post(token, "status").0, status, "{token}");
         }
-        for line in ["trace", "objects lost", "replication failed photos", "token create more --scope admin"] {
+        for line in ["trace", "lost-objects list", "replication failed photos", "token create more --scope admin"] {
             fails(&mut store.remote(&view, line), "needs the scope admin");
         }
         fails(&mut store.remote("wrong", "status"), "does not know the token");

@@ -73,14 +73,14 @@ fn events_reach_their_target_in_order_through_failures_and_a_kill() {
     let (data, token) = (folder.path().join("data"), folder.path().join("token"));
     let (up, live, dead) = (Up::start(&data), Webhook::start(500), Webhook::start(SILENCE));
     std::fs::write(&token, "hidden-token\n").unwrap();
-    assert_eq!(done(&data, &["target", "add", "live", &live.url, "--token-file", token.to_str().unwrap()]), format!("{ARN}:live\n"));
-    done(&data, &["target", "add", "dead", &dead.url]);
+    assert_eq!(done(&data, &["webhook", "add", "live", &live.url, "--token-file", token.to_str().unwrap()]), format!("{ARN}:live\n"));
+    done(&data, &["webhook", "add", "dead", &dead.url]);
     done(&data, &["account", "create", "other"]);
-    let foreign = done(&data, &["target", "add", "foreign", &dead.url, "--account", "other"]);
+    let foreign = done(&data, &["webhook", "add", "foreign", &dead.url, "--account", "other"]);
     for wrong in [&["add", "live", &dead.url][..], &["add", "a:b", &dead.url], &["add", "new", "no-url"], &["remove", "foreign"]] {
         assert!(!run(&data, &[&["target"], wrong].concat()).success, "{wrong:?}");
     }
-    let listed = done(&data, &["target", "list"]);
+    let listed = done(&data, &["webhook", "list"]);
     assert!(listed.contains(foreign.trim()) && !listed.contains("hidden"), "{listed}");
 
     block_on(async {
@@ -117,13 +117,13 @@ fn events_reach_their_target_in_order_through_failures_and_a_kill() {
     assert_eq!(records(&dead, 1), unanswered);
     until_metric(&up, "event_posts_failed_total", |failed| failed >= 2.0);
     let moved = Webhook::start(204);
-    done(&data, &["target", "add", "live", &moved.url, "--replace"]);
+    done(&data, &["webhook", "add", "live", &moved.url, "--replace"]);
     assert_eq!(records(&moved, 1)[0]["s3"]["object"]["key"], "a+b/last");
     until_metric(&up, "events_waiting", |waiting| waiting == 0.0);
 
     moved.answer(503);
     block_on(async { ok(&up.client(), object("PUT", "a b/unwanted").source("x")).await });
-    done(&data, &["target", "remove", "live"]);
+    done(&data, &["webhook", "remove", "live"]);
     until_metric(&up, "events_discarded_total", |discarded| discarded == 1.0);
 }
 
@@ -179,7 +179,7 @@ fn log_into(bucket: &str, target: &str, prefix: &str) -> Request {
 }
 
 fn identity(data: &Path, flags: &[&str]) -> Credentials {
-    let printed = done(data, &[&["identity", "create"], flags].concat());
+    let printed = done(data, &[&["access-key", "create"], flags].concat());
     let words: Vec<&str> = printed.split('"').collect();
     Credentials::new(words[1], words[3])
 }
@@ -333,7 +333,7 @@ mod slow {
         });
         let folder = tempfile::tempdir().unwrap();
         let (up, dead) = (Up::start(folder.path()), Webhook::start(503));
-        done(folder.path(), &["target", "add", "hook", &dead.url]);
+        done(folder.path(), &["webhook", "add", "hook", &dead.url]);
         block_on(async {
             let client = &up.client();
             client.create_bucket("bucket").await.unwrap();
@@ -342,7 +342,7 @@ mod slow {
                 futures::future::join_all((0..3).map(|_| ok(client, object("PUT", &key.to_string()).source("x")))).await;
             }
         });
-        done(folder.path(), &["target", "add", "hook", &slow.url, "--replace"]);
+        done(folder.path(), &["webhook", "add", "hook", &slow.url, "--replace"]);
         let mut last = BTreeMap::new();
         for record in records(&slow, 3 * KEYS) {
             let [key, sequencer] = ["key", "sequencer"].map(|name| record["s3"]["object"][name].to_string());

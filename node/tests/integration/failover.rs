@@ -162,7 +162,7 @@ mod slow {
         for (key, bytes) in [("before", 20_000), ("a b+é", 9_000), ("undeleted", 6)] {
             block_on(async { machines.client("c1").get_stream(BUCKET, key).await?.verify(Content::new(bytes, bytes)).await }).unwrap();
         }
-        machines.run("b1", "keepstone replication accept photos --identity from-a");
+        machines.run("b1", "keepstone replication accept photos --access-key from-a");
         let repoint = format!("keepstone remote set peer --url {}/photos --credentials-file b.key", url(&machines, "b"));
         machines.refuses("b1", &repoint, "another bucket");
         only_reading_the_bytes_again_clears_what_reading_found(&machines);

@@ -103,7 +103,7 @@ mod slow {
         assert_eq!(is_acknowledged, last.ends_with("is loaded"), "former replicas serve until the root group is fenced");
 
         zones.start(host);
-        succeeds(&zones, &["group", "restore", "--apply", "--backup", backups.to_str().unwrap()]);
+        succeeds(&zones, &["metadata-group", "restore", "--apply", "--backup", backups.to_str().unwrap()]);
         reads(&zones, "small", "before");
         if is_acknowledged {
             reads(&zones, "meanwhile", "key");
@@ -127,7 +127,7 @@ mod slow {
         let folder = roomy_folder();
         let zones = cluster(folder.path());
         (2..=3).for_each(|node| zones.kill(node));
-        succeeds(&zones, &["group", "restore", "--allow-absent=most", "--apply"]);
+        succeeds(&zones, &["metadata-group", "restore", "--allow-absent=most", "--apply"]);
         zones.kill(1);
         (2..=3).for_each(|node| zones.start(node));
         eventually(|| put(&zones, 2, "small", "split"));
@@ -139,11 +139,11 @@ mod slow {
 
         for node in 2..=3 {
             until(&zones, &["status"], &format!("node {node} missed the restore"));
-            until(&zones, &["objects", "lost"], &format!("NOT CHECKED: node {node} missed the restore"));
+            until(&zones, &["lost-objects", "list"], &format!("NOT CHECKED: node {node} missed the restore"));
         }
-        until(&zones, &["group", "confirm"], "missed the restore");
+        until(&zones, &["metadata-group", "confirm"], "missed the restore");
         succeeds(&zones, &["policy", "confirm", "--apply"]);
-        succeeds(&zones, &["group", "confirm", "--apply"]);
+        succeeds(&zones, &["metadata-group", "confirm", "--apply"]);
         if is_acknowledged {
             reads(&zones, "small", "late");
         }
@@ -153,6 +153,6 @@ mod slow {
         fs::write(zones.drive(3, 1).join("fences"), "rotten").unwrap();
         zones.start(3);
         until(&zones, &["status"], "all is well");
-        zones.keepstone(1, &["objects", "lost"]);
+        zones.keepstone(1, &["lost-objects", "list"]);
     }
 }

@@ -108,9 +108,9 @@ mod slow {
                 assert!(output.success, "{output:?}");
                 output.stdout
             };
-            assert_eq!(done(&["key", "export"]), secret);
+            assert_eq!(done(&["encryption-key", "export"]), secret);
             let url = Webhook::start(200).url.replace("http", "https");
-            done(&["target", "add", "hook", &url, "--token-file", &save("token", "token\n"), "--ca-file", &chain]);
+            done(&["webhook", "add", "hook", &url, "--token-file", &save("token", "token\n"), "--ca-file", &chain]);
             let resource = "arn:aws:s3:::b/\\\"#\u{a0}";
             let statement = format!(r#"{{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "{resource}"}}"#);
             done(&["policy", "put", "edited", &save("policy", &format!("{{\n\"Statement\":\n{statement}}}\n"))]);

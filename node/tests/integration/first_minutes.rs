@@ -55,7 +55,7 @@ fn a_folder_in_use_is_said_to_be_by_a_keepstone_and_drives_are_named_once() {
     let _up = Up::start(&data);
     let second = Up::try_start(&data).err().expect("the first has it");
     let drive = folders(&data)[0].to_str().unwrap().to_string();
-    let (_, inspected) = unread(&["group", "inspect", &drive]);
+    let (_, inspected) = unread(&["metadata-group", "inspect", &drive]);
     for said in [second, inspected] {
         assert!(said.contains("Keepstone may be running already"), "{said}");
         let line = said.lines().find(|line| line.contains(&drive)).unwrap_or_else(|| panic!("{said}"));
@@ -94,13 +94,13 @@ fn a_reader_that_has_seen_enough_ends_no_command() {
     let mut command = keepstone();
     command.args(["node", "--config", &config]);
     let _running = Process::start_until(command, "serves S3").unwrap();
-    for arguments in [&["group", "status"][..], &["settings"], &["identity", "list"], &["identity", "create"]] {
+    for arguments in [&["metadata-group", "status"][..], &["settings"], &["access-key", "list"], &["access-key", "create"]] {
         let (ended_well, said) = unread(&[arguments, &["--config", &config]].concat());
         assert!(ended_well && !said.contains("panicked"), "{arguments:?}: {said}");
     }
     // What could not be written for another reason may have been a key that is shown once.
     let full = fs::File::options().write(true).open("/dev/full").unwrap();
-    let output = keepstone().args(["identity", "create", "--config", &config]).stdout(full).output().unwrap();
+    let output = keepstone().args(["access-key", "create", "--config", &config]).stdout(full).output().unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success() && said.contains("cannot write to standard output"), "{said}");
 }

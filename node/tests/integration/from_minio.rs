@@ -208,6 +208,15 @@ fn a_store_on_several_folders_takes_them_in_any_order_and_survives_the_first() {
 }
 
 #[test]
+fn server_takes_the_address_variables_of_up_and_names_its_own_flag_if_the_port_is_taken() {
+    let folder = tempfile::tempdir().unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+    let printed = server(folder.path(), "data", &[("KEEPSTONE_UP_ADMIN", &address), ("KEEPSTONE_UP_LISTEN", "loses")]).err().unwrap();
+    assert!(printed.contains(&address) && printed.contains("--console-address takes another address"), "{printed}");
+}
+
+#[test]
 fn variables_stand_for_the_flags_of_up_which_keeps_its_defaults() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path();

@@ -77,7 +77,7 @@ mod slow {
         let clients = zones.clients();
         block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
         await_newest_commands(&clients[0]);
-        let identity = |node: u16, arguments: &[&str]| zones.keepstone(node, &[&["identity"], arguments].concat());
+        let identity = |node: u16, arguments: &[&str]| zones.keepstone(node, &[&["access-key"], arguments].concat());
 
         let made = identity(2, &["create", "--name", "nightly backup"]);
         assert!(made.stderr.contains("may read, write and delete everything"), "{made:?}");
@@ -116,13 +116,13 @@ mod slow {
             until(&clients, &other, "served").await;
         });
         assert!(!identity(2, &["list"]).stdout.contains(&first.access_key));
-        let gone = zones.try_keepstone(2, &["identity", "rotate", &first.access_key]);
+        let gone = zones.try_keepstone(2, &["access-key", "rotate", &first.access_key]);
         assert!(!gone.success && gone.stderr.contains("no such access key"), "{gone:?}");
 
         // The one in the node's file is not the cluster's to end.
         let own = std::fs::read_to_string(zones.data.join("credentials.toml")).unwrap();
         let own = own.split('"').nth(1).unwrap();
-        let refused = zones.try_keepstone(2, &["identity", "remove", own]);
+        let refused = zones.try_keepstone(2, &["access-key", "remove", own]);
         assert!(!refused.success && refused.stderr.contains("credentials.toml"), "{refused:?}");
         block_on(async { clients[3].head_bucket(BUCKET).await.unwrap() });
 

@@ -1,4 +1,4 @@
-//! `keepstone import` from another Keepstone, and `keepstone identity import`. `ci/clients/minio-server.py` imports from MinIO.
+//! `keepstone import` from another Keepstone, and `keepstone access-key import`. `ci/clients/minio-server.py` imports from MinIO.
 
 mod exports;
 mod quirks;
@@ -171,18 +171,18 @@ fn imported_keys_sign_with_the_stated_rights_until_they_are_rotated() {
         "users",
         &format!("access_key,secret_key,policy,status\nann@example.com,{SECRET},full\nbob,{SECRET},full,off\neve,{SECRET}\n"),
     );
-    site.run("identity import users", 1, "line 4 is left out: its rights are not stated");
-    site.run("identity import users --no-policy", 0, "bob was imported before");
+    site.run("access-key import users", 1, "line 4 is left out: its rights are not stated");
+    site.run("access-key import users --no-policy", 0, "bob was imported before");
     for (keys, answer) in [(&ann, "served"), (&bob, "403 InvalidAccessKeyId"), (&eve, "403 AccessDenied")] {
         expect(keys, answer);
     }
-    site.run("identity list", 0, ", imported");
+    site.run("access-key list", 0, ", imported");
 
-    expect(&printed(&site.run("identity rotate ann@example.com", 0, "")), "served");
+    expect(&printed(&site.run("access-key rotate ann@example.com", 0, "")), "served");
     expect(&ann, "403 SignatureDoesNotMatch");
-    site.run("identity remove eve", 0, "");
-    site.run("identity create --user eve", 0, "");
-    let refusals = site.run("identity import users --policy full", 1, "line 2 is left out: it exists with another secret key");
+    site.run("access-key remove eve", 0, "");
+    site.run("access-key create --user eve", 0, "");
+    let refusals = site.run("access-key import users --policy full", 1, "line 2 is left out: it exists with another secret key");
     assert!(refusals.contains("line 4 is left out: a user of this name exists"), "{refusals}");
     site.up.stop();
     assert_eq!(holding(&site.folder.path().join("data"), SECRET), [""; 0]);
@@ -269,6 +269,6 @@ mod slow {
         new.import(&old, "--finish", 1, "version null: it is missing here");
         new.import(&old, "", 1, "another pass would bring deleted keys back");
         new.import(&old, "--verify", 1, "version null: it is missing here");
-        assert_eq!(new.run("identity list", 0, ""), "");
+        assert_eq!(new.run("access-key list", 0, ""), "");
     }
 }

@@ -95,7 +95,7 @@ mod slow {
         machines.run("a1", "keepstone bootstrap");
         machines.serve("a1", "keepstone node");
         assert!(block_on(machines.client("g1").create_bucket("astray")).is_err());
-        machines.refuses("g1", "keepstone identity list", "founding mark");
+        machines.refuses("g1", "keepstone access-key list", "founding mark");
         machines.stop("a1", "KILL");
         machines.run("a1", "cp /state/map /etc/keepstone/node.state");
         machines.start("a1", "keepstone node");
@@ -156,9 +156,9 @@ mod slow {
         crate::machines::eventually(|| note.exists().then_some(()).ok_or_else(|| "there is no note".to_owned()));
         machines.stop("a1", "TERM");
         let before = std::fs::read(&note).unwrap();
-        let told = machines.attempt("a1", "keepstone group recover --group 0 /disks/1").unwrap_err();
+        let told = machines.attempt("a1", "keepstone metadata-group recover --group 0 /disks/1").unwrap_err();
         let lost = told.rsplit_once("--lost ").unwrap().1.trim();
-        machines.run("a1", &format!("keepstone group recover --group 0 --apply /disks/1 --lost {lost}"));
+        machines.run("a1", &format!("keepstone metadata-group recover --group 0 --apply /disks/1 --lost {lost}"));
         machines.serve("a1", "keepstone node");
         crate::machines::eventually(|| (std::fs::read(&note).unwrap() != before).then_some(()).ok_or_else(|| "it is not noted".to_owned()));
         machines.stop("a1", "TERM");
@@ -181,10 +181,13 @@ mod slow {
         ["a1", "b1"].iter().for_each(|machine| machines.stop(machine, "KILL"));
         machines.run("a1", "rm -r /disks/1 /disks/2 /disks/3");
         machines.run("a1", "mv /lagging /disks/1");
-        let told = machines.attempt("a1", "keepstone group recover --group 0 /disks/1").unwrap_err();
+        let told = machines.attempt("a1", "keepstone metadata-group recover --group 0 /disks/1").unwrap_err();
         machines.run(
             "a1",
-            &format!("keepstone group recover --group 0 --apply /disks/1 --lost {}", told.rsplit_once("--lost ").unwrap().1.trim()),
+            &format!(
+                "keepstone metadata-group recover --group 0 --apply /disks/1 --lost {}",
+                told.rsplit_once("--lost ").unwrap().1.trim()
+            ),
         );
         machines.serve("a1", "keepstone node");
         machines.refuses("c1", &join("c1", "--no-serve"), "expired");

@@ -1,4 +1,4 @@
-//! `keepstone key` and the store secret, with the real binary.
+//! `keepstone encryption-key` and the store secret, with the real binary.
 
 use crate::process::Process;
 use crate::server::{Up, keepstone};
@@ -13,7 +13,7 @@ const SHOWN: &str = "what is stored as it is. ";
 
 /// What the command prints, or its complaint.
 fn key(data: &Path, arguments: &[&str]) -> Result<String, String> {
-    let output = keepstone().arg("key").args(arguments).arg("--data").arg(data).output().unwrap();
+    let output = keepstone().arg("encryption-key").args(arguments).arg("--data").arg(data).output().unwrap();
     if output.status.success() { Ok(String::from_utf8(output.stdout).unwrap()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
 }
 

@@ -212,7 +212,7 @@ fn a_drive_whose_raft_log_is_damaged_goes_on_with_its_shards() {
     bytes[512..16 << 10].fill(0xa5);
     std::fs::write(&log, bytes).unwrap();
     let inspect = |folders: &[std::path::PathBuf]| {
-        let output = keepstone().args(["group", "inspect"]).args(folders).output().unwrap();
+        let output = keepstone().args(["metadata-group", "inspect"]).args(folders).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
     let told = inspect(&folders(&data));

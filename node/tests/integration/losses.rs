@@ -62,7 +62,7 @@ mod slow {
             }
             zones.start(3);
             if is_removed {
-                until_it_says(&zones, &["group", "status"], "OUT OF SERVICE");
+                until_it_says(&zones, &["metadata-group", "status"], "OUT OF SERVICE");
             }
             zones.serves(3);
             until_status(&zones, "well", true);
@@ -93,14 +93,14 @@ mod slow {
         zones.kill(2);
         for group in ["0", "1", "2", "3", "4"] {
             let drive = zones.drive(1, 1);
-            let recover = ["group", "recover", "--group", group, "--apply", drive.to_str().unwrap()];
+            let recover = ["metadata-group", "recover", "--group", group, "--apply", drive.to_str().unwrap()];
             let refusal = said(&recover).stderr;
             assert!(said(&[&recover[..], &["--lost", refusal.rsplit_once("--lost ").unwrap().1.trim()]].concat()).success);
         }
         (1..=2).for_each(|node| zones.start(node));
         until_it_says(&zones, &["status"], "the recovery of 5 metadata groups is not confirmed");
-        until_it_says(&zones, &["group", "status"], "no drive is free");
-        let refused = zones.try_keepstone(1, &["group", "confirm", "--apply"]);
+        until_it_says(&zones, &["metadata-group", "status"], "no drive is free");
+        let refused = zones.try_keepstone(1, &["metadata-group", "confirm", "--apply"]);
         assert!(!refused.success && refused.stderr.contains("drive 196608 could not be checked"), "{refused:?}");
         zones.start(3);
         zones.keepstone(1, &["policy", "confirm", "--apply"]);
@@ -113,11 +113,11 @@ mod slow {
         let review = zones.group(1, &["confirm"]);
         let orphans: u64 = review.split_once("small: ").expect(&review).1.split(' ').next().unwrap().parse().unwrap();
         assert!(orphans >= 5 && review.contains("6 deleted, overwritten or re-encoded objects"), "{review}");
-        assert!(zones.try_keepstone(1, &["objects", "lost"]).stdout.contains("NOT CHECKED: what group 1 forgot"));
+        assert!(zones.try_keepstone(1, &["lost-objects", "list"]).stdout.contains("NOT CHECKED: what group 1 forgot"));
         zones.group(1, &["confirm", "--apply"]);
         until_status(&zones, "deleted_bytes", 0);
         until_status(&zones, "well", true);
-        zones.keepstone(1, &["objects", "lost"]);
+        zones.keepstone(1, &["lost-objects", "list"]);
         block_on(async { zones.clients()[1].get_stream("small", "7").await.unwrap().verify(Content::new(7, BYTES)).await.unwrap() });
     }
 
@@ -128,7 +128,7 @@ mod slow {
         until_status(&zones, "well", true);
         put(&zones, 1, 0..30);
         let listed = |state: &str| {
-            let output = zones.try_keepstone(1, &["objects", "lost", "--json"]);
+            let output = zones.try_keepstone(1, &["lost-objects", "list", "--json"]);
             let lines = output.stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
             (
                 output.success,
@@ -140,7 +140,7 @@ mod slow {
         assert_eq!(listed("away"), (false, 30));
         (1..=2).for_each(|drive| fs::remove_dir_all(zones.drive(3, drive)).unwrap());
         assert!(zones.try_keepstone(3, &["bootstrap"]).stderr.contains("keepstone drive replace FOLDER"));
-        let waiting = zones.try_keepstone(1, &["group", "replace", "--drive", "196608", "--wait", "15"]);
+        let waiting = zones.try_keepstone(1, &["metadata-group", "replace", "--drive", "196608", "--wait", "15"]);
         assert!(waiting.stdout.contains("waiting: no drive is free"), "{waiting:?}");
         let replacing = [1, 2].map(|drive| {
             let drive = zones.drive(3, drive);

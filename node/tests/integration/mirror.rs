@@ -135,7 +135,7 @@ mod slow {
             mirror.fail_over();
             mirror.put(100);
             mirror.machines.run("a1", &format!("keepstone drive replace --wait 170 /disks/{disk}"));
-            let groups = mirror.machines.run("a1", "keepstone group status");
+            let groups = mirror.machines.run("a1", "keepstone metadata-group status");
             assert!(!groups.contains("TOO FEW"), "the rebuild is complete, but: {groups}");
             mirror.until_well();
         }
@@ -257,7 +257,7 @@ mod slow {
         });
         mirror.machines.logs("a1", "the metadata here is outdated");
         mirror.machines.refuses("a1", &format!("{FAILOVER} --unchecked"), "was left behind");
-        assert!(mirror.machines.run("a1", "keepstone group restore --allow-absent").contains("predates its restore"));
+        assert!(mirror.machines.run("a1", "keepstone metadata-group restore --allow-absent").contains("predates its restore"));
         // A state folder without its notes does not vouch for the drive. The last start has copied its fences there.
         mirror.restart(|mirror| {
             fs::remove_file(mirror.machines.path("a1", "disks/2/fences")).unwrap();
@@ -325,7 +325,7 @@ mod slow {
 
         mirror.machines.start("b1", "keepstone node");
         mirror.until_status_fails_with("node 2 missed the restore");
-        mirror.machines.until("a1", "keepstone group confirm --apply", "confirmed");
+        mirror.machines.until("a1", "keepstone metadata-group confirm --apply", "confirmed");
         mirror.until_well();
         mirror.reads_all();
     }

@@ -129,7 +129,7 @@ mod slow {
             }
             verifier.finish().unwrap();
             client.complete_upload("small", "40", &upload, &[(1, unfinished)]).await.unwrap();
-            zones.keepstone(1, &["objects", "lost"]);
+            zones.keepstone(1, &["lost-objects", "list"]);
 
             (1..=3).for_each(|node| zones.kill(node));
             (1..=3).for_each(|node| remove_slots(&zones, node));
@@ -166,7 +166,7 @@ mod slow {
         (1..=3).for_each(|node| fs::remove_dir_all(zones.drive(node, 1).join("raft")).unwrap());
         fs::rename(backup, drive.join("raft")).unwrap();
         for group in ["0", "1", "2", "3", "4"] {
-            let recover = ["group", "recover", "--group", group, "--apply", drive.to_str().unwrap()];
+            let recover = ["metadata-group", "recover", "--group", group, "--apply", drive.to_str().unwrap()];
             let refusal = said(&recover).stderr;
             assert!(said(&[&recover[..], &["--lost", refusal.rsplit_once("--lost ").unwrap().1.trim()]].concat()).success);
         }
@@ -174,7 +174,7 @@ mod slow {
         (1..=3).for_each(|node| zones.serves(node));
         zones.keepstone(1, &["policy", "confirm", "--apply"]);
         until(&zones, |status| status["groups_short_of_voters"] == 0);
-        let advice = until_it_says(&zones, &["objects", "lost"], "0 objects lost, 0 on drives that are away, 12 whose").stderr;
+        let advice = until_it_says(&zones, &["lost-objects", "list"], "0 objects lost, 0 on drives that are away, 12 whose").stderr;
         assert!(advice.contains("Do not delete them") && !advice.contains("or delete them"), "{advice}");
 
         block_on(put(&zones.clients()[0], 12..20));

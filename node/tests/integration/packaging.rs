@@ -32,9 +32,7 @@ fn subcommands_have_man_pages_and_complete_in_bash() {
     let script = folder.path().join("completions");
     std::fs::write(&script, printed(keepstone().args(["completions", "bash"]))).unwrap();
     let complete = r#"source "$0"; COMP_WORDS=(keepstone drive repl); COMP_CWORD=2; _keepstone keepstone repl drive; echo $COMPREPLY"#;
-    assert_eq!(printed(Command::new("bash").args(["-c", complete]).arg(&script)), "replace\n");
-    let former = complete.replace("drive", "group");
-    assert_eq!(printed(Command::new("bash").args(["-c", &former]).arg(script)), "replace\n");
+    assert_eq!(printed(Command::new("bash").args(["-c", complete]).arg(script)), "replace\n");
 }
 
 #[test]

@@ -15,7 +15,7 @@ const BYTES: u64 = 3000;
 const LOST: [u16; 3] = [1, 2, 3];
 const LEFT: [u16; 3] = [4, 5, 6];
 
-/// What `group status` says of each group: how many voters it has, and how many of them on nodes that are lost.
+/// What `metadata-group status` says of each group: how many voters it has, and how many of them on nodes that are lost.
 fn voters(status: &str) -> Vec<(usize, usize)> {
     let mut groups = Vec::new();
     for line in status.lines() {
@@ -54,7 +54,7 @@ mod slow {
                 clients[5].put(BUCKET, &number.to_string(), Content::new(number, BYTES)).await.unwrap();
             }
         });
-        let reader = printed(&zones.keepstone(6, &["identity", "create", "--policy", "read-only"]).stdout);
+        let reader = printed(&zones.keepstone(6, &["access-key", "create", "--policy", "read-only"]).stdout);
         becomes(&clients[5], &Request::bucket("PUT", "doubtful"), 200);
         // Followers hear of the last commands.
         std::thread::sleep(Duration::from_secs(2));
@@ -72,7 +72,7 @@ mod slow {
         for (group, (_, lost)) in before.iter().enumerate() {
             let number = group.to_string();
             let recover = |more: &[&str]| {
-                let said = said(&[&["group", "recover", "--group", &number], more, &drives].concat());
+                let said = said(&[&["metadata-group", "recover", "--group", &number], more, &drives].concat());
                 (said.success, format!("{}{}", said.stdout, said.stderr))
             };
             let (done, told) = recover(&["--apply"]);

@@ -211,8 +211,8 @@ fn restore_each(folders: Vec<PathBuf>, source: &str) {
         machines.shift_clocks(made_s.saturating_sub(runtime::time::wall_ms() / 1000).div_ceil(86_400) as i64);
         machines.run("a1", "rm -r /data/drive-*/raft");
         machines.start("a1", "keepstone up --data /data");
-        machines.until("a1", &format!("keepstone group restore {source} --data /data"), "has no quorum");
-        machines.run("a1", &format!("keepstone group restore {source} --data /data --apply"));
+        machines.until("a1", &format!("keepstone metadata-group restore {source} --data /data"), "has no quorum");
+        machines.run("a1", &format!("keepstone metadata-group restore {source} --data /data --apply"));
         machines.until("a1", "keepstone policy confirm --data /data --apply", "");
         machines.stop("a1", "TERM");
         machines.refuses("a1", "keepstone export /data --to /exported", "restore is not confirmed");
@@ -284,12 +284,16 @@ fn assert_root_until_restricted(zones: &Zones, identity: &config::Credentials) {
     // This waits for level 2, at which the identity of that time may still do everything, until it is restricted.
     zones.keepstone(1, &["account", "create", "later"]);
     assert!(
-        zones.keepstone(1, &["identity", "list"]).stdout.lines().any(|row| row.starts_with(&identity.access_key) && row.contains("(root)"))
+        zones
+            .keepstone(1, &["access-key", "list"])
+            .stdout
+            .lines()
+            .any(|row| row.starts_with(&identity.access_key) && row.contains("(root)"))
     );
     let put = Request::object("PUT", "plain", "later").source("x".to_string());
     becomes(&made, &Request::bucket("PUT", "later"), 200);
     becomes(&made, &put, 200);
-    zones.keepstone(1, &["identity", "restrict", &identity.access_key, "--policy", "read-only"]);
+    zones.keepstone(1, &["access-key", "restrict", &identity.access_key, "--policy", "read-only"]);
     becomes(&made, &put, 403);
     becomes(&made, &Request::object("GET", "plain", "later"), 200);
 }
@@ -345,7 +349,7 @@ fn a_machine_joins_what_one_process_stored() {
     machines.stop("a1", "KILL");
     machines.serve("a1", &up);
     machines.refuses("a1", "keepstone node ok-to-stop 1 --data /data", "NOT OK TO STOP");
-    assert!(machines.run("b1", "keepstone group status").contains("zone a"));
+    assert!(machines.run("b1", "keepstone metadata-group status").contains("zone a"));
     nothing_wrong(&release, &block_on(ExpectedContent::read(&release.join("want.json")).check(&machines.client("b1"))));
     machines.stop("a1", "KILL");
     machines.run("a1", "rm -r /data/drive-*");

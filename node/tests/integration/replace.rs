@@ -49,7 +49,8 @@ mod slow {
         let written = std::thread::scope(|scope| {
             let writing = scope.spawn(|| block_on(write(&clients, &stop)));
             // Both of its drives: their numbers are its own, 16 bits up.
-            let told = ["65536", "65537"].map(|drive| zones.try_keepstone(3, &["group", "replace", "--drive", drive, "--wait", "90"]));
+            let told =
+                ["65536", "65537"].map(|drive| zones.try_keepstone(3, &["metadata-group", "replace", "--drive", drive, "--wait", "90"]));
             stop.store(true, Ordering::Relaxed);
             for told in told {
                 assert!(told.success && format!("{}{}", told.stdout, told.stderr).contains(": 0 replicas left to replace"), "{told:?}");

@@ -18,7 +18,7 @@ mod slow {
     use std::time::Duration;
 
     const MANUAL: &str = include_str!("../../../docs/reference/recovery.md");
-    const RESTORE: &str = "keepstone group restore --backup /mnt/backups --apply";
+    const RESTORE: &str = "keepstone metadata-group restore --backup /mnt/backups --apply";
     const BYTES: u64 = 50_000;
 
     /// One `keepstone up`, or three machines with one drive each.
@@ -71,7 +71,7 @@ mod slow {
 
         fn until_voters(&self) {
             eventually(|| {
-                let status = self.machines.attempt("a1", &self.line("keepstone group status"))?;
+                let status = self.machines.attempt("a1", &self.line("keepstone metadata-group status"))?;
                 if status.contains("TOO FEW") { Err(status) } else { Ok(()) }
             });
         }
@@ -95,7 +95,7 @@ mod slow {
             let drives = if self.is_up { "/data/drive-*" } else { "/disks/1" };
             machines.iter().for_each(|name| _ = self.machines.run(name, &format!("rm -r {drives}/{files}")));
             self.start(logged);
-            self.machines.until("a1", &self.line("keepstone group restore --empty"), "has no quorum");
+            self.machines.until("a1", &self.line("keepstone metadata-group restore --empty"), "has no quorum");
         }
 
         /// Runs the manual's steps, and returns what they print.
@@ -165,7 +165,7 @@ mod slow {
             store.put("plain", "hot", life);
             store.lose(store.names(), "raft", "keepstone recover");
             store.machines.refuses("a1", &store.line("keepstone status"), "keepstone recover");
-            store.machines.refuses("a1", &store.line("keepstone group restore --apply"), "Add --backup");
+            store.machines.refuses("a1", &store.line("keepstone metadata-group restore --apply"), "Add --backup");
             assert!(store.follow_manual().contains("outdated plain \"hot\""));
             store.reads("versioned", &versions);
             assert!((0..=overwrites).any(|seed| store.has("plain", "hot", seed)));
@@ -199,9 +199,9 @@ mod slow {
         let grandchild = split(&store, child);
 
         store.lose(&["a1"], &format!("raft/g{grandchild}-*.redb"), "Ctrl-C");
-        let printed = store.run("keepstone group restore --backup /mnt/before --apply");
+        let printed = store.run("keepstone metadata-group restore --backup /mnt/before --apply");
         assert!(printed.contains("of its ancestor") && printed.contains("restored 1 group"), "{printed}");
-        store.machines.until("a1", &store.line("keepstone group confirm --apply"), "confirmed");
+        store.machines.until("a1", &store.line("keepstone metadata-group confirm --apply"), "confirmed");
         holds(&store, (0..64).collect());
 
         put(&store, 64..96);
@@ -250,7 +250,7 @@ mod slow {
         machines.stop("a1", "KILL");
         machines.run("a1", "rm -r /disks/1/raft");
         machines.start("a1", "keepstone node");
-        machines.until("a1", "keepstone group restore --empty", "has no quorum");
+        machines.until("a1", "keepstone metadata-group restore --empty", "has no quorum");
         assert!(machines.run("a1", RESTORE).contains("from the backup of its ancestor 1"));
         assert!(matches!(propose(&machines, 1, 1), Err(Error::TooOld { .. })), "the file has the session");
         // A writer counts from 1 in each group.
@@ -264,9 +264,9 @@ mod slow {
             store.create(bucket);
             store.enable_versioning(bucket);
         }
-        store.machines.run("a1", "keepstone identity create --name in --policy bucket:copy:replica --data /data > key");
+        store.machines.run("a1", "keepstone access-key create --name in --policy bucket:copy:replica --data /data > key");
         store.machines.run("a1", "chmod 600 key");
-        store.run("keepstone replication accept copy --identity in");
+        store.run("keepstone replication accept copy --access-key in");
         store.run(&format!("keepstone remote add dr http://127.0.0.1:{}/copy --credentials-file key", store.machines.port("a1") + 1));
         let rule = "<Rule><Status>Enabled</Status><Prefix></Prefix><Destination><Bucket>arn:aws:s3:::dr</Bucket></Destination></Rule>";
         let document = format!("<ReplicationConfiguration><Role></Role>{rule}</ReplicationConfiguration>");
@@ -288,7 +288,7 @@ mod slow {
         store.put("source", "key", 1);
         until_status("keepstone recover --finish");
         assert!(!store.has("copy", "key", 1));
-        store.run("keepstone group confirm --apply");
+        store.run("keepstone metadata-group confirm --apply");
         store.run("keepstone replication wait source --timeout 1m");
         assert!(store.has("copy", "key", 1));
     }
@@ -306,7 +306,7 @@ mod slow {
         };
         rename(&store, "raft", "former");
         store.start("keepstone recover");
-        store.machines.until("a1", &store.line("keepstone group restore --empty --apply"), "is restored");
+        store.machines.until("a1", &store.line("keepstone metadata-group restore --empty --apply"), "is restored");
         eventually(|| block_on(store.client().create_bucket("new")).map_err(|error| error.to_string()));
         assert!(format!("{:?}", block_on(store.client().delete_bucket("new"))).contains("recover --finish"));
         store.put("new", "key", 2);
@@ -315,21 +315,21 @@ mod slow {
         rename(&store, "raft", "newer");
         rename(&store, "former", "raft");
         store.start("from before a restore");
-        store.machines.until("a1", &store.line("keepstone group restore"), "predates its restore");
+        store.machines.until("a1", &store.line("keepstone metadata-group restore"), "predates its restore");
         assert!(!store.has("kept", "key", 1));
-        store.run("keepstone group restore --apply");
+        store.run("keepstone metadata-group restore --apply");
         eventually(|| store.has("kept", "key", 1).then_some(()).ok_or_else(String::new));
-        assert!(store.run("keepstone group confirm --apply").contains("stay in raft/"));
+        assert!(store.run("keepstone metadata-group confirm --apply").contains("stay in raft/"));
         block_on(store.client().delete("kept", "key")).unwrap();
         block_on(store.client().delete_bucket("kept")).unwrap();
 
         store.run("keepstone backup create /mnt/backups");
         store.run("keepstone backup release --all");
         store.lose(&["a1"], "raft/g1-*.redb", "");
-        let plan = store.run("keepstone group restore --backup /mnt/backups");
+        let plan = store.run("keepstone metadata-group restore --backup /mnt/backups");
         assert!(plan.contains("of the Raft log of replica 1:") && plan.contains(".redb not found"), "{plan}");
         store.lose(&["a1"], "raft/g1-*", "");
-        let plan = store.run("keepstone group restore --backup /mnt/backups");
+        let plan = store.run("keepstone metadata-group restore --backup /mnt/backups");
         assert!(plan.contains("hold was released") && !plan.contains("predates"), "{plan}");
     }
 
@@ -340,7 +340,7 @@ mod slow {
         store.create("kept");
         store.until_well();
         ["b1", "c1"].iter().for_each(|name| store.machines.stop(name, "KILL"));
-        store.run("keepstone group restore --allow-absent=most --apply");
+        store.run("keepstone metadata-group restore --allow-absent=most --apply");
         store.machines.stop("a1", "TERM");
         // The first hears of it while it runs, the second at its start.
         ["b1", "a1"].iter().for_each(|name| store.machines.start(name, "keepstone node"));
@@ -354,7 +354,7 @@ mod slow {
             let (Ok(status) | Err(status)) = store.machines.attempt("a1", "keepstone status");
             if status.matches("missed the restore").count() == 2 { Ok(()) } else { Err(status) }
         });
-        store.machines.until("a1", "keepstone group confirm --apply", "");
+        store.machines.until("a1", "keepstone metadata-group confirm --apply", "");
         store.until_well();
     }
 
@@ -368,22 +368,26 @@ mod slow {
         store.machines.stop("a1", "KILL");
         store.machines.run("a1", "rm -r /data/drive-*/raft /data/drive-*/slots/*");
         store.start("keepstone recover");
-        store.machines.until("a1", &store.line("keepstone group restore --backup /mnt/backups"), "the backup of group 1 is intact");
+        store.machines.until(
+            "a1",
+            &store.line("keepstone metadata-group restore --backup /mnt/backups"),
+            "the backup of group 1 is intact",
+        );
         store.machines.run("a1", "cp -r /mnt/backups /mnt/damaged");
         store.machines.run("a1", "truncate -s -1 /mnt/damaged/*.g1-*");
-        store.machines.refuses("a1", &store.line("keepstone group restore --backup /mnt/damaged"), "--empty=1");
+        store.machines.refuses("a1", &store.line("keepstone metadata-group restore --backup /mnt/damaged"), "--empty=1");
 
         store.run(RESTORE);
         assert!(store.run("keepstone policy confirm").contains("ann  view operator"));
         store.run("keepstone policy confirm --apply");
         let console = crate::admin::port::Port::of(&store.run("keepstone console")).with("");
         console.ok("POST session/password", serde_json::json!({ "name": "ann", "password": password }));
-        let listed = store.machines.attempt("a1", &store.line("keepstone objects lost")).unwrap_err();
+        let listed = store.machines.attempt("a1", &store.line("keepstone lost-objects list")).unwrap_err();
         assert!(listed.contains("0 on drives that are away, 2 whose data") && listed.contains("Do not delete"), "{listed}");
         assert!(!listed.contains("or delete them"), "{listed}");
         store.until_voters();
-        store.machines.until("a1", &store.line("keepstone group confirm --apply"), "");
-        store.machines.refuses("a1", &store.line("keepstone objects lost"), "or delete them");
+        store.machines.until("a1", &store.line("keepstone metadata-group confirm --apply"), "");
+        store.machines.refuses("a1", &store.line("keepstone lost-objects list"), "or delete them");
         store.machines.refuses("a1", &store.line("keepstone status"), "keepstone lost-objects list");
         eventually(|| {
             let status = store.machines.attempt("a1", &store.line("keepstone status")).unwrap_err();
@@ -408,9 +412,9 @@ mod slow {
         store.machines.stop("c1", "KILL");
         store.machines.refuses("a1", RESTORE, "may hold newer metadata");
         store.machines.start("c1", "keepstone node");
-        store.machines.until("a1", "keepstone group restore", "surviving replica");
+        store.machines.until("a1", "keepstone metadata-group restore", "surviving replica");
         let both = std::thread::scope(|scope| {
-            let other = scope.spawn(|| store.machines.attempt("b1", "keepstone group restore --apply"));
+            let other = scope.spawn(|| store.machines.attempt("b1", "keepstone metadata-group restore --apply"));
             format!("{:?}", [store.machines.attempt("a1", RESTORE), other.join().unwrap()])
         });
         assert!(both.matches("group 0 is restored").count() == 1 && !both.contains("from the backup"), "{both}");
@@ -432,7 +436,7 @@ mod slow {
         store.lose(&["a1"], "raft/g1-*", "Ctrl-C");
         assert!(store.follow_manual().contains("the restored objects of 1 bucket that clients had deleted"));
         let (kept, new) = (store.put_versions("kept"), store.put_versions("new"));
-        for restore in [RESTORE, "keepstone group restore --empty --apply"] {
+        for restore in [RESTORE, "keepstone metadata-group restore --empty --apply"] {
             store.lose(&["a1"], "raft/g0-*", "");
             assert!(store.run(restore).contains("bucket new was found"));
             store.follow_manual();
@@ -448,7 +452,7 @@ mod slow {
         store.machines.run("a1", "rm /data/drive-[1-5]/raft/log-*");
         store.machines.run("a1", "touch /data/drive-6/raft/abandoned.segments");
         store.start("keepstone recover");
-        store.machines.until("a1", &store.line("keepstone group restore"), "surviving replica");
+        store.machines.until("a1", &store.line("keepstone metadata-group restore"), "surviving replica");
         assert!(!store.follow_manual().contains("from the backup"));
         store.reads("new", &new);
 

@@ -54,7 +54,7 @@ fn sessions_outlast_a_kill_and_end_when_the_operator_says() {
     let by_token = action("AssumeRoleWithWebIdentity").query("RoleArn", role.trim()).query("RoleSessionName", "job");
     let by_token = by_token.query("WebIdentityToken", TOKEN).auth(Auth::Anonymous);
     let by_key = action("GetSessionToken").tamper(Tamper { service: Some("sts".into()), ..Tamper::default() });
-    let parent = printed(&commands.ok("identity create"));
+    let parent = printed(&commands.ok("access-key create"));
     let (of_role, of_own_key) = (session(&up.client(), &by_token), session(&up.client(), &by_key));
     let of_key = session(&up.client().with_credentials(parent.clone()), &by_key);
 
@@ -64,8 +64,9 @@ fn sessions_outlast_a_kill_and_end_when_the_operator_says() {
         becomes(&holder(&up, session), &list, 200);
     }
     becomes(&holder(&up, &of_role), &Request::bucket("PUT", "bucket"), 403);
-    commands.fails("identity end-sessions KSAAAAAAAAAAAAAAAA", "no such access key");
-    for (command, session) in [(format!("identity end-sessions {}", parent.access_key), of_key), ("role end-sessions pod".into(), of_role)]
+    commands.fails("access-key end-sessions KSAAAAAAAAAAAAAAAA", "no such access key");
+    for (command, session) in
+        [(format!("access-key end-sessions {}", parent.access_key), of_key), ("role end-sessions pod".into(), of_role)]
     {
         commands.ok(&command);
         becomes(&holder(&up, &session), &list, 403);

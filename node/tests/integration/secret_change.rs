@@ -47,7 +47,7 @@ mod slow {
         let zones = Zones::new(folder.path());
         zones.script(&["up"]);
         await_newest_commands(&zones.clients()[0]);
-        let made = zones.keepstone(1, &["identity", "create"]).stdout;
+        let made = zones.keepstone(1, &["access-key", "create"]).stdout;
         let keys = Credentials::new(made.split('"').nth(1).unwrap(), made.split('"').nth(3).unwrap());
         let clients = || zones.clients().iter().map(|client| client.with_credentials(keys.clone())).collect::<Vec<_>>();
         block_on(async {
@@ -79,7 +79,7 @@ mod slow {
         wait_for(&zones, 1, "another cluster secret", 1);
 
         edit(&zones, "store.secret", &new, "would change the store secret");
-        let refused = zones.try_keepstone(1, &["identity", "create"]);
+        let refused = zones.try_keepstone(1, &["access-key", "create"]);
         assert!(!refused.success && refused.stderr.contains("store secret"), "{refused:?}");
         zones.script(&["kill-zone", "c"]);
         zones.start(6);

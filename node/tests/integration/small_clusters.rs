@@ -102,7 +102,7 @@ fn the_status_names_a_missing_store_secret() {
     let file = zones.data.join("cluster.toml");
     fs::write(&file, format!("store_secret_file = 'gone'\n{}", fs::read_to_string(&file).unwrap())).unwrap();
     assert!(!until_it_says(&zones, &["status"], "gone is missing, so node 1 cannot start again").success);
-    assert!(zones.try_keepstone(1, &["key", "export"]).stderr.contains("copy it from another node"));
+    assert!(zones.try_keepstone(1, &["encryption-key", "export"]).stderr.contains("copy it from another node"));
 }
 
 mod slow {

@@ -77,7 +77,7 @@ mod slow {
         }
 
         fn key(&self, machine: &str, flags: &str) -> Credentials {
-            self.0.run(machine, &format!("keepstone identity create {flags} > key"));
+            self.0.run(machine, &format!("keepstone access-key create {flags} > key"));
             printed(&fs::read_to_string(self.0.path("a1", "../key")).unwrap())
         }
 
@@ -97,7 +97,7 @@ mod slow {
         /// Gives A the remote `name`, which is the bucket `photos` of `machine`.
         fn link(&self, machine: &str, name: &str) -> String {
             self.key(machine, "--name from-a --policy bucket:photos:replica");
-            self.0.run(machine, "keepstone replication accept photos --identity from-a");
+            self.0.run(machine, "keepstone replication accept photos --access-key from-a");
             self.0.run("a1", &format!("keepstone remote add {name} {}/photos --credentials-file key", self.url(machine)));
             format!(
                 "<Rule><ID>{name}</ID><Status>Enabled</Status><Priority>{}</Priority><Filter></Filter><DeleteMarkerReplication><Status>Enabled\
@@ -168,7 +168,7 @@ mod slow {
         all.key("c1", "--root");
         all.0.run("a1", &format!("keepstone remote add vault {}/vault --backup --credentials-file key", all.url("c1")));
         all.write("a.secret", "");
-        all.0.run("a1", "keepstone key export > a.secret");
+        all.0.run("a1", "keepstone encryption-key export > a.secret");
         all.0.run("a1", "keepstone backup schedule --to vault --store-secret-file a.secret");
 
         // B has a namesake of an account, of a user and of a policy.
@@ -183,7 +183,7 @@ mod slow {
             .for_each(|(machine, name, action)| all.policy(machine, name, action));
         let [ann, cyd, dan, off, revoked] = ["ann --no-policy", "cyd --policy clash", "dan --policy reader", "off", "revoked"]
             .map(|flags| all.key("a1", &format!("--user {flags}")));
-        all.0.run("a1", &format!("keepstone identity disable {}", off.access_key));
+        all.0.run("a1", &format!("keepstone access-key disable {}", off.access_key));
         let former_bob = all.key("a1", "--user bob --no-policy");
         let canonical = account.split(|letter: char| !letter.is_ascii_hexdigit()).find(|word| word.len() == 64).unwrap();
         let users = ["ann", "bob", "eve"].map(|user| format!("{FIRST}:user/{user}"));
@@ -201,15 +201,15 @@ mod slow {
         );
         all.write("jwks", include_str!("../../../crates/keys/tests/oidc/keys.json"));
         for line in [
-            format!("identity remove {}", former_bob.access_key).as_str(),
+            format!("access-key remove {}", former_bob.access_key).as_str(),
             "user remove bob",
             "role put job trust --policy reader",
             "oidc put https://cluster.test --audience keepstone --keys-file jwks",
-            "key create till",
+            "encryption-key create till",
             "quota set --account acme --objects 77",
             "quota set --bucket photos --objects 88",
-            "limit set --account acme --requests 999",
-            format!("target add hook {}", hook.url).as_str(),
+            "rate-limit set --account acme --requests 999",
+            format!("webhook add hook {}", hook.url).as_str(),
         ] {
             all.0.run("a1", &format!("keepstone {line}"));
         }
@@ -288,7 +288,7 @@ mod slow {
             printed
         };
         assert!(type_in(2).contains("0 to add"));
-        all.0.run("b1", &format!("keepstone identity remove {}", revoked.access_key));
+        all.0.run("b1", &format!("keepstone access-key remove {}", revoked.access_key));
         assert!(type_in(3).contains("all clients are served again"));
 
         let callers = [
@@ -314,7 +314,7 @@ mod slow {
         let shop = all.client("b1", &acme);
         block_on(shop.put("shop", "bill", Content::new(2, 100))).unwrap().version_id.unwrap();
         assert!(get(&shop, "shop", "encryption").contains("till") && all.0.run("b1", "keepstone oidc list").contains("cluster.test"));
-        let limits = all.0.run("b1", "keepstone quota list") + &all.0.run("b1", "keepstone limit list");
+        let limits = all.0.run("b1", "keepstone quota list") + &all.0.run("b1", "keepstone rate-limit list");
         assert!(["77", "88", "999"].iter().all(|number| limits.contains(number)), "{limits}");
         assert!(!get(&b, "photos", "lifecycle").contains("<ID>old") && all.0.run("b1", "keepstone remote list").contains("no remotes"));
         assert!(!all.0.run("b1", "keepstone backup list").contains("scheduled"));

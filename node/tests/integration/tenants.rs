@@ -30,7 +30,7 @@ fn every_write_obeys_the_quota_to_the_byte_and_usage_shows_it() {
     commands.ok("account create shop");
     commands.ok("quota set --account shop --bytes 100kB");
     commands.ok("quota set --account shop --buckets 2");
-    let shop = up.client().with_credentials(printed(&commands.ok("identity create --account shop --root")));
+    let shop = up.client().with_credentials(printed(&commands.ok("access-key create --account shop --root")));
     block_on(async {
         shop.create_bucket("one").await.unwrap();
         shop.put("one", "a", body(40_000)).await.unwrap();
@@ -149,7 +149,7 @@ fn the_allowance_of_an_account_counts_objects_in_all_its_buckets_and_begins_anew
     let data = folder.path().join("data");
     let (up, commands) = (Up::start(&data), Commands(&data));
     commands.ok("account create shop");
-    let shop = up.client().with_credentials(printed(&commands.ok("identity create --account shop --root")));
+    let shop = up.client().with_credentials(printed(&commands.ok("access-key create --account shop --root")));
     becomes(&shop, &Request::bucket("PUT", "one"), 200);
     becomes(&shop, &Request::bucket("PUT", "two"), 200);
     let stored = |keys: Vec<String>| {
@@ -257,9 +257,9 @@ fn a_rate_limit_paces_and_refuses_only_what_its_account_has_signed() {
     let data = folder.path().join("data");
     let (up, commands) = (Up::start(&data), Commands(&data));
     commands.ok("account create shop");
-    commands.fails("limit set --account shop --read 100", "at least 1MB");
-    commands.ok("limit set --account shop --requests 2 --read 1MB --write 1MB");
-    let keys = printed(&commands.ok("identity create --account shop --root"));
+    commands.fails("rate-limit set --account shop --read 100", "at least 1MB");
+    commands.ok("rate-limit set --account shop --requests 2 --read 1MB --write 1MB");
+    let keys = printed(&commands.ok("access-key create --account shop --root"));
     let forger = up.client().with_credentials(jepsen_like::s3::Credentials::new(&keys.access_key, "wrong"));
     let shop = up.client().with_credentials(keys);
     block_on(async {
@@ -282,8 +282,8 @@ fn anonymous_visitors_are_limited_without_spending_the_allowance_of_the_owner() 
     let data = folder.path().join("data");
     let (up, commands) = (Up::start(&data), Commands(&data));
     commands.ok("account create shop");
-    commands.ok("limit set --account shop --requests 2");
-    let shop = up.client().with_credentials(printed(&commands.ok("identity create --account shop --root")));
+    commands.ok("rate-limit set --account shop --requests 2");
+    let shop = up.client().with_credentials(printed(&commands.ok("access-key create --account shop --root")));
     let policy = json!({"Version": "2012-10-17", "Statement": [
         {"Effect": "Allow", "Principal": "*", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::one"},
     ]});

@@ -106,9 +106,9 @@ impl Zones {
         }
     }
 
-    /// What `keepstone group` prints, asked through the configuration of `node`.
+    /// What `keepstone metadata-group` prints, asked through the configuration of `node`.
     pub fn group(&self, node: u16, arguments: &[&str]) -> String {
-        let said = self.keepstone(node, &[&["group"], arguments].concat());
+        let said = self.keepstone(node, &[&["metadata-group"], arguments].concat());
         format!("{}{}", said.stdout, said.stderr)
     }
 

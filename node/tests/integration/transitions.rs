@@ -44,7 +44,7 @@ mod slow {
         let send = |request| block_on(ok(&up.client(), request));
         let put = |key| object("PUT", key).source(body(key));
         let _renewing = keep_renewing_copies(&data);
-        done(&data, &["target", "add", "hook", &webhook.url]);
+        done(&data, &["webhook", "add", "hook", &webhook.url]);
         send(Request::bucket("PUT", "bucket"));
         send(notify(&rule("hook", &["LifecycleTransition", "ObjectRestore:*"], "old")).header("x-amz-skip-destination-validation", "true"));
         send(put("old-report"));

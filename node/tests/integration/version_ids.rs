@@ -64,8 +64,8 @@ fn ids_are_unique_in_a_new_store_and_survive_an_import_and_replication() {
     assert_eq!(ids(&new, "photos"), at_source);
 
     create_versioned(&new, "copy");
-    std::fs::write(folder.join("keys"), run(folder, "identity create --name sender --policy bucket:copy:replica", 0)).unwrap();
-    run(folder, "replication accept copy --identity sender", 0);
+    std::fs::write(folder.join("keys"), run(folder, "access-key create --name sender --policy bucket:copy:replica", 0)).unwrap();
+    run(folder, "replication accept copy --access-key sender", 0);
     let add = format!("remote add peer http://{}/copy --credentials-file keys", new.address);
     assert!(run(folder, &format!("{add} --no-tags"), 1).contains("a Keepstone takes tags"));
     assert!(run(folder, &format!("{add} --kms-key a --kms-key b"), 1).contains("contradicts"));

@@ -35,7 +35,7 @@ def client(access=None, secret=None):
 
 
 def identity(name, flags):
-    keys[name] = re.findall(r'(?m)^(?:access|secret)_key = "(.*)"', keepstone(f"identity create {flags}"))
+    keys[name] = re.findall(r'(?m)^(?:access|secret)_key = "(.*)"', keepstone(f"access-key create {flags}"))
     return client(*keys[name])
 
 
@@ -139,12 +139,12 @@ def encryption():
     expect("owner", "GET", "/encrypted/customer/100", 400)
 
     kms = dict(ServerSideEncryption="aws:kms", SSEKMSKeyId="payroll", SSEKMSEncryptionContext=text(b'{"team":"ops"}'))
-    keepstone("key create payroll")
+    keepstone("encryption-key create payroll")
     encrypted("rewrapped", kms, {}, {sse: "aws:kms"}, [100])
-    keepstone("key rotate payroll")
-    keepstone("key retire payroll")
+    keepstone("encryption-key rotate payroll")
+    keepstone("encryption-key retire payroll")
     encrypted("former-generation", kms, {}, {sse: "aws:kms"})
-    keepstone("key rotate payroll")
+    keepstone("encryption-key rotate payroll")
 
     rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "payroll"}}
     s3.put_bucket_encryption(Bucket="encrypted", ServerSideEncryptionConfiguration={"Rules": [rule]})
@@ -164,7 +164,7 @@ def events():
 
     hook = http.server.HTTPServer(("127.0.0.1", 0), Hook)
     threading.Thread(target=hook.serve_forever, daemon=True).start()
-    arn = keepstone(f"target add hook http://127.0.0.1:{hook.server_port}/s3").strip()
+    arn = keepstone(f"webhook add hook http://127.0.0.1:{hook.server_port}/s3").strip()
     s3.create_bucket(Bucket="watched")
     rules = {"QueueConfigurations": [{"QueueArn": arn, "Events": ["s3:ObjectCreated:*"]}]}
     s3.put_bucket_notification_configuration(Bucket="watched", NotificationConfiguration=rules)
@@ -195,7 +195,7 @@ def namesakes() -> None:
     s3.put_bucket_policy(Bucket="named", Policy=json.dumps({"Statement": statements}))
     for name, status in statuses.items():
         upload = users[name].create_multipart_upload(Bucket="uploads", Key=name)["UploadId"]
-        keepstone(f"identity remove {keys[name][0]}")
+        keepstone(f"access-key remove {keys[name][0]}")
         if name == "replaced":
             keepstone(f"user remove {name}")
         identity(name, f"--user {name} --no-policy")
@@ -281,7 +281,7 @@ def tenants() -> None:
     s3.put_object(Bucket="bounded", Key="first", Body=b"x")
     keepstone("quota set --bucket bounded --objects 2")
     keepstone("account create paced")
-    keepstone("limit set --account paced --requests 500")
+    keepstone("rate-limit set --account paced --requests 500")
     keepstone("token create monitor --scope view")
     expect("owner", "PUT", "/bounded/second")
     expect("owner", "PUT", "/bounded/third", 403, contains=["QuotaExceeded"])
@@ -305,8 +305,8 @@ def replication() -> None:
         s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     put("existing", sent)
     with tempfile.NamedTemporaryFile("w") as file:
-        print(keepstone("identity create --name link --policy bucket:receiver:replica"), file=file, flush=True)
-        keepstone("replication accept receiver --identity link")
+        print(keepstone("access-key create --name link --policy bucket:receiver:replica"), file=file, flush=True)
+        keepstone("replication accept receiver --access-key link")
         keepstone(f"remote add peer {os.environ['S3_ENDPOINT'].replace('127.0.0.1', 'peer.invalid')}/receiver --credentials-file {file.name}")
     on = {"Status": "Enabled"}
     rule = dict(on, Priority=1, Filter={}, DeleteMarkerReplication=on, ExistingObjectReplication=on, Destination={"Bucket": "arn:aws:s3:::peer"})
@@ -334,7 +334,7 @@ def imports() -> None:
         source.put_bucket_versioning(Bucket="imported", VersioningConfiguration={"Status": "Enabled"})
     with tempfile.NamedTemporaryFile("w") as file:
         print(f'access_key = "{access}"\nsecret_key = "{secret}"', file=file, flush=True)
-        keepstone(f"identity import {file.name} --policy read-only")
+        keepstone(f"access-key import {file.name} --policy read-only")
         keepstone(f"import {url} --credentials-file {file.name} --finish")
     expect("imported", "GET", "/imported/key", contains=["newer"])
     expect("imported", "PUT", "/imported/key", 403)

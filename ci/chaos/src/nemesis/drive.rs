@@ -149,7 +149,13 @@ fn replace(strike: &Strike, place: DriveAddress, random: &mut ChaCha12Rng) -> Re
 fn declare_lost(strike: &Strike, place: DriveAddress) -> Result<()> {
     let number = strike.cluster.drive_id(place).ok_or("the drive is not in use")?;
     strike.nemesis.log().given_up.push(place);
-    command(strike, place.node, &["group", "replace", "--config", "node.toml", "--drive", &number.to_string()], "drive-given-up", || false)
+    command(
+        strike,
+        place.node,
+        &["metadata-group", "replace", "--config", "node.toml", "--drive", &number.to_string()],
+        "drive-given-up",
+        || false,
+    )
 }
 
 /// Repeat a command until it succeeds, or `cannot_succeed` any more. If neither happens, that violates `check`.

@@ -18,11 +18,11 @@ impl Identity {
         self.issued.first().map(|keys| keys.access_key.clone())
     }
 
-    /// Notes the keys that `identity create` or `identity rotate` printed.
+    /// Notes the keys that `access-key create` or `access-key rotate` printed.
     pub fn issue(&mut self, printed: &str) -> Result<(), Failure> {
         let table: toml::Table = printed.parse().unwrap_or_default();
         let [Some(access_key), Some(secret_key)] = ["access_key", "secret_key"].map(|key| table.get(key)?.as_str()) else {
-            return violation("command-succeeds", "`keepstone identity` printed no credentials file".to_owned());
+            return violation("command-succeeds", "`keepstone access-key` printed no credentials file".to_owned());
         };
         self.issued.push(Credentials::new(access_key, secret_key));
         Ok(())

@@ -159,10 +159,10 @@ impl Machines {
         self.cluster.run(node - 1, &[words, &["--config", NODE_FILE]].concat(), COMMAND_MAX)
     }
 
-    /// Runs `keepstone group replace` for the drive with this `id`, on the machine of `node`.
+    /// Runs `keepstone metadata-group replace` for the drive with this `id`, on the machine of `node`.
     pub fn replace_voters(&mut self, node: usize, id: usize) -> Result<ProcessOutput> {
         self.cluster.setup.binary.clone_from(&self.installed[node - 1]);
-        self.cluster.run_until_repaired(node - 1, &["group", "replace", "--drive", &id.to_string(), "--config", NODE_FILE])
+        self.cluster.run_until_repaired(node - 1, &["metadata-group", "replace", "--drive", &id.to_string(), "--config", NODE_FILE])
     }
 
     /// Runs `keepstone drive replace` for all `drives` side by side, and starts the node once the requests lie in their folders.

@@ -54,7 +54,7 @@ impl Operator {
             Step::Wipe { node, drives } => self.machines.wipe(*node, drives)?,
             Step::GroupReplace { node, drive } => {
                 let id = (node << 16) + drive - 1;
-                output(*node, &format!("group replace --drive {id}"), self.machines.replace_voters(*node, id)?)?;
+                output(*node, &format!("metadata-group replace --drive {id}"), self.machines.replace_voters(*node, id)?)?;
             }
             Step::DriveReplace { node, drives } => self.replace_drives(*node, drives)?,
             Step::Renew(node) => self.renew(*node).await?,
@@ -124,10 +124,10 @@ impl Operator {
 
     fn rotate_identity(&mut self, node: usize) -> Result<(), Failure> {
         if self.identity.access_key().is_none() {
-            let printed = self.must_run(node, &["identity", "create"])?;
+            let printed = self.must_run(node, &["access-key", "create"])?;
             self.identity.issue(&printed)?;
         }
-        let printed = self.must_run(node, &["identity", "rotate", &self.identity.access_key().expect("created above")])?;
+        let printed = self.must_run(node, &["access-key", "rotate", &self.identity.access_key().expect("created above")])?;
         self.identity.issue(&printed)
     }
 

@@ -38,13 +38,13 @@ pub enum Step {
     Bootstrap(Vec<usize>),
     /// Empty these drive folders.
     Wipe { node: usize, drives: Vec<usize> },
-    /// `keepstone group replace` for the drive that was in this folder at the founding. It must succeed.
+    /// `keepstone metadata-group replace` for the drive that was in this folder at the founding. It must succeed.
     GroupReplace { node: usize, drive: usize },
     /// `keepstone drive replace` for these folders at once, and start the node if it is down. It must succeed.
     DriveReplace { node: usize, drives: Vec<usize> },
     /// Wipe a machine, bootstrap it and start it. If Keepstone refuses, replace its drives as the manual says.
     Renew(usize),
-    /// `keepstone identity rotate` on this machine. The first rotation creates the identity.
+    /// `keepstone access-key rotate` on this machine. The first rotation creates the identity.
     RotateIdentity(usize),
     /// Create a bucket for all later objects, through the running node with the highest number.
     NewBucket,

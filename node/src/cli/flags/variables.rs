@@ -49,12 +49,14 @@ pub fn complete(keepstone: &Command, mut arguments: Vec<OsString>, typed: &ArgMa
         if matches!(id.as_str(), "access_key" | "secret_key") {
             return Err(format!("{variable} is called {}", variable.replace("_UP", "")));
         }
-        let long = id.replace('_', "-");
-        let is_named = |flag: &&Arg| flag.get_long() == Some(&long) || flag.get_all_aliases().is_some_and(|all| all.contains(&&*long));
-        let flag = command.get_arguments().find(is_named).ok_or_else(|| format!("{variable}: `keepstone {name}` has no flag --{long}"))?;
+        let spelled = id.replace('_', "-");
+        // `server` gives two flags of `up` MinIO's names. They keep their ids, so that a variable means the same to both commands.
+        let mut flags = command.get_arguments().filter_map(|flag| Some((flag, flag.get_long()?)));
+        let found = flags.find(|(flag, long)| *long == spelled || flag.get_id().as_str() == id);
+        let (flag, long) = found.ok_or_else(|| format!("{variable}: `keepstone {name}` has no flag --{spelled}"))?;
         if !command.get_arguments().filter(is_typed).any(|other| excludes(flag, other) || excludes(other, flag)) {
             let end = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
-            arguments.splice(end..end, words(flag, &long, &value).map_err(|why| format!("{variable}: {why}"))?);
+            arguments.splice(end..end, words(flag, long, &value).map_err(|why| format!("{variable}: {why}"))?);
         }
     }
     Ok(arguments)

@@ -153,7 +153,7 @@ mod slow {
         }
         flip_a_bit(&out.join("moved/k49"));
         new.run(&format!("{import} --verify"), 0, "79 already here, 81 compared");
-        assert_eq!(new.run("identity list", 0, ""), "");
+        assert_eq!(new.run("access-key list", 0, ""), "");
         new.up.stop();
         assert_eq!(tree(&export(new.folder.path(), &["--versions"])), tree(&first));
     }

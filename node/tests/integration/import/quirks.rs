@@ -245,9 +245,9 @@ fn a_pass_removes_the_keys_of_killed_ones_that_had_not_yet_taken_the_bucket() {
         drop(killed);
         arrival.unwrap();
     }
-    assert_eq!(site.run("identity list", 0, "").matches("(temporary) moved").count(), 2);
+    assert_eq!(site.run("access-key list", 0, "").matches("(temporary) moved").count(), 2);
     site.run(&format!("{} --finish", start(|question| usual(question, &["a"], true))), 0, "its import is finished");
-    assert_eq!(site.run("identity list", 0, ""), "");
+    assert_eq!(site.run("access-key list", 0, ""), "");
 }
 
 mod slow {

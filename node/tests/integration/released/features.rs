@@ -62,7 +62,7 @@ pub fn assert_kept(want: &Value, client: &Client, list: impl Fn(&str) -> String)
     assert_eq!(copy("DEEP_ARCHIVE", "archived").unwrap_err().code(), Some("InvalidObjectState"));
     copy("STANDARD_IA", "fits").unwrap();
     assert_eq!(copy("STANDARD_IA", "too-much").unwrap_err().code(), Some("QuotaExceeded"));
-    for (noun, word) in [("token", "dashboard"), ("remote", "peer"), ("limit", "5000"), ("class", "rs(3,3)")] {
+    for (noun, word) in [("token", "dashboard"), ("remote", "peer"), ("rate-limit", "5000"), ("class", "rs(3,3)")] {
         let listed = list(noun).replace("5,000", "5000");
         assert!(listed.contains(word), "{listed}");
     }

@@ -365,10 +365,10 @@ mod slow {
         machines.stop("a1", "KILL");
         machines.run("a1", "rm -r /data/drive-*/raft");
         machines.start("a1", up);
-        machines.until("a1", "keepstone group restore --backup /backups --data /data", "has no quorum");
-        machines.run("a1", "keepstone group restore --backup /backups --data /data --apply");
+        machines.until("a1", "keepstone metadata-group restore --backup /backups --data /data", "has no quorum");
+        machines.run("a1", "keepstone metadata-group restore --backup /backups --data /data --apply");
         machines.until("a1", "keepstone policy confirm --data /data --apply", "");
-        machines.until("a1", "keepstone group confirm --data /data --apply", "");
+        machines.until("a1", "keepstone metadata-group confirm --data /data --apply", "");
     }
 
     /// Starts today's binary on what `release` stored, and splits these `partitions`. `check` must pass before, after, and after a kill.

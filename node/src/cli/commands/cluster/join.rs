@@ -40,9 +40,6 @@ pub struct Invite {
     /// How long it is valid, from 1m to 7d
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration::between(duration::parse, "1m", "7d"))]
     expires: Duration,
-    /// The former form of --expires
-    #[arg(long, hide = true, conflicts_with = "expires", value_name = "NUMBER", value_parser = value_parser!(u64).range(1..=7 * 1440))]
-    minutes: Option<u64>,
     /// Check that the cluster can take a machine, and make no invitation
     #[arg(long)]
     dry_run: bool,
@@ -102,8 +99,7 @@ enum JoinAnswer<'a> {
 
 impl Invite {
     pub async fn run(self) -> Result<(), Failure> {
-        let Invite { zone, adopt, uses, expires, minutes, dry_run, json: is_json, store } = self;
-        let lifetime = minutes.map_or(expires, |minutes| Duration::from_secs(60 * minutes));
+        let Invite { zone, adopt, uses, expires: lifetime, dry_run, json: is_json, store } = self;
         let minutes = lifetime.as_secs() / 60;
         let (operator, deadline) = (store.connect()?, now() + INVITE_WAIT);
         let (token, addresses) = if dry_run {

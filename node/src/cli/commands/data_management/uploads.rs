@@ -17,11 +17,8 @@ pub struct Flags {
     /// existing uploads, whose parts are deleted
     #[arg(long, value_name = "DURATION", value_parser = whole_days)]
     abort_after: Option<u64>,
-    /// The former form of --abort-after
-    #[arg(long, hide = true, conflicts_with = "abort_after", value_name = "DAYS", value_parser = clap::value_parser!(u64).range(1..=36_500))]
-    abort_after_days: Option<u64>,
     /// Abort uploads only where a lifecycle rule says so
-    #[arg(long, conflicts_with_all = ["abort_after", "abort_after_days"])]
+    #[arg(long, conflicts_with = "abort_after")]
     keep: bool,
     /// Print JSON
     #[arg(long)]
@@ -34,8 +31,8 @@ struct ExpiryAnswer {
     abort_after_days: Option<u64>,
 }
 
-pub async fn run(Flags { store, abort_after, abort_after_days, keep, json }: Flags) -> Result<(), Failure> {
-    let (operator, abort_after_days) = (store.connect()?, abort_after.or(abort_after_days));
+pub async fn run(Flags { store, abort_after: abort_after_days, keep, json }: Flags) -> Result<(), Failure> {
+    let operator = store.connect()?;
     if keep || abort_after_days.is_some() {
         operator
             .control()

@@ -34,11 +34,11 @@ pub struct Server {
     #[arg(value_name = "DIR")]
     folders: Vec<String>,
     /// Address of the S3 endpoint. Default: :9000, on all interfaces, with IPv4 and IPv6
-    #[arg(long = "address", alias = "listen", value_name = "ADDRESS:PORT", value_parser = listen_address)]
+    #[arg(long = "address", value_name = "ADDRESS:PORT", value_parser = listen_address)]
     listen: Option<SocketAddr>,
     /// Address of the console and the admin API, or `off`. Without TLS or --admin-plain only 127.0.0.1 gets them, and other addresses
     /// get health checks and a page that says so. Default: 127.0.0.1:9280
-    #[arg(long = "console-address", alias = "admin", value_name = "ADDRESS:PORT", value_parser = config::metrics_at)]
+    #[arg(long = "console-address", value_name = "ADDRESS:PORT", value_parser = config::metrics_at)]
     admin: Option<MetricsAddress>,
     /// Serve the console without TLS even if other machines can reach it, such as behind a proxy
     #[arg(long)]
@@ -90,8 +90,19 @@ pub async fn run(mut server: Server) -> Result<(), Failure> {
     declaration.add_webhooks(webhooks);
     declaration.add_buckets(folders::first_buckets(&data, is_new.then_some(&empty_folders[..]))?);
     let (listen, layout) = (server.listen.unwrap_or((runtime::net::all_interfaces(), PORT).into()), Layout::Spread(named[1..].to_vec()));
-    let store =
-        Store { data: named[0].clone(), layout, listen, admin, admin_notice_ip, declaration, scheme, certificate, flags: server.flags };
+    let store = Store {
+        data: named[0].clone(),
+        layout,
+        listen,
+        listen_flag: "--address",
+        admin,
+        admin_flag: "--console-address",
+        admin_notice_ip,
+        declaration,
+        scheme,
+        certificate,
+        flags: server.flags,
+    };
     let mut running = store.start().await?;
     folders::finish_buckets(&data, &empty_folders, running.node.control()).await?;
     let shortfall = match is_new {

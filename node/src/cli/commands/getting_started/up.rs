@@ -88,14 +88,14 @@ pub struct ServeFlags {
     mirror: MirrorFlags,
     #[command(flatten)]
     websites: WebsiteFlags,
-    /// Where others reach S3, for the links that the console shares. Default: the address of --listen
+    /// Where others reach S3, for the links that the console shares. Default: the address of the S3 endpoint
     #[arg(long, value_name = "URL", value_parser = node::config::origin)]
     pub public_url: Option<String>,
     /// Trust `X-Forwarded-For` and `X-Forwarded-Proto` from these IP addresses or networks. Separate them by commas, or repeat the flag
-    #[arg(long, alias = "trusted-proxy", value_name = "NETWORK", value_delimiter = ',', value_parser = node::config::network)]
+    #[arg(long, value_name = "NETWORK", value_delimiter = ',', value_parser = node::config::network)]
     trusted_proxies: Vec<gateway::Network>,
     /// Serve virtual-host requests (BUCKET.DOMAIN) under these domains. Separate them by commas, or repeat the flag
-    #[arg(long, alias = "domain", value_name = "DOMAIN", value_delimiter = ',', value_parser = node::config::domain)]
+    #[arg(long, value_name = "DOMAIN", value_delimiter = ',', value_parser = node::config::domain)]
     pub domains: Vec<String>,
     /// Region that clients must sign for. It cannot change after the first start. Default: us-east-1
     #[arg(long)]
@@ -143,7 +143,11 @@ pub struct Store {
     pub data: PathBuf,
     pub layout: Layout,
     pub listen: SocketAddr,
+    /// The flag that sets `listen`, for error messages. `up` and `server` have different ones.
+    pub listen_flag: &'static str,
     pub admin: AdminSection,
+    /// The flag that sets the address in `admin`.
+    pub admin_flag: &'static str,
     /// Where the admin port also listens, but only for health checks and a page that says how to open the console.
     pub admin_notice_ip: Option<IpAddr>,
     /// It is applied before clients are served.
@@ -160,12 +164,9 @@ pub struct Store {
 pub enum Error {
     #[error(transparent)]
     Files(#[from] files::Error),
-    #[error("{0}; --listen takes another address")]
-    Listen(node::node::Error),
-    #[error("{0}; --website takes another address")]
-    Website(node::node::Error),
-    #[error("{0}; --admin takes another address")]
-    Admin(node::node::Error),
+    /// A port cannot be opened. The text is the flag that sets its address.
+    #[error("{0}; {1} takes another address")]
+    Address(node::node::Error, &'static str),
     #[error("{NEEDS_TLS}. Add --tls or a certificate, or else --admin-plain")]
     AdminExposed,
     #[error("{0}")]
@@ -244,6 +245,8 @@ pub async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), F
             layout: Layout::Within(folders),
             listen,
             admin: admin.section(),
+            listen_flag: "--listen",
+            admin_flag: "--admin",
             admin_notice_ip: None,
             declaration,
             scheme: None,
@@ -382,7 +385,7 @@ impl Store {
         options.secret_keeper = watch.keeper.for_node();
         options.state_opener = Some(folders.state_opener(cluster));
         let mut node = Node::start_configured(settings, slots, local, options).await?;
-        let admin = node.serve_admin(admin).await.map_err(Error::Admin)?;
+        let admin = node.serve_admin(admin).await.map_err(|error| Error::Address(error, self.admin_flag))?;
         // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.
         if node.rpc_address().is_some_and(|address| !watch.keeper.announce(address)) {
             // Serve S3 anyway: on a full disk, clients must be able to delete.
@@ -392,10 +395,13 @@ impl Store {
         }
         let endpoint = Endpoint {
             scheme: if certificate.is_some() { "https" } else { "http" },
-            address: node.ready().await.map_err(Error::Listen)?,
+            address: node.ready().await.map_err(|error| Error::Address(error, self.listen_flag))?,
             self_signed: certificate.as_ref().filter(|_| self.flags.tls.is_self_signed()).map(CertificateFiles::path),
             websites: match website {
-                Some(website) => Some(Website { listen: node.serve_websites(&website).await.map_err(Error::Website)?, ..website }),
+                Some(website) => {
+                    let listen = node.serve_websites(&website).await.map_err(|error| Error::Address(error, "--website"))?;
+                    Some(Website { listen, ..website })
+                }
                 None => None,
             },
         };

@@ -29,7 +29,6 @@ Every command of `keepstone`, as its `--help` describes it. The [index](../READM
   `usage` keep theirs on stdout. Text is for people and may change. Scripts should use `--json`, whose keys stay.
 - **Previews.** Every command that has a preview takes `--dry-run`. Those that preview by default act only with `--apply`.
 - **Exit codes.** 0 is success, 1 is failure, and 2 is an invalid command line.
-- **Former names** keep working. The [audit log](../operating/admin.md) records a command under its former name, whichever was typed.
 
 An argument that several subcommands share is explained with the first of them. These are shared by many commands:
 
@@ -44,13 +43,13 @@ pub fn run(mut keepstone: Command) -> Result<(), Failure> {
     for (heading, commands) in tasks {
         page += &format!("\n## {heading}\n");
         for command in commands {
-            page += &format!("\n### {}\n{}{}\n", command.get_name(), about(command), former_names(command));
+            page += &format!("\n### {}\n{}\n", command.get_name(), about(command));
             let mut explained = shared.clone();
             for (path, one) in runnable("keepstone", command) {
                 let reach = rules::describe(path.trim_start_matches("keepstone "), one);
                 let reach = reach.as_deref().unwrap_or("UNDECIDED in node/src/cli/command_table.rs.");
                 page += &format!("\n**`{}`** {reach}", synopsis(&path, one, &explained));
-                page += &if std::ptr::eq(one, command) { "\n".to_owned() } else { format!("  \n{}{}\n", about(one), former_names(one)) };
+                page += &if std::ptr::eq(one, command) { "\n".to_owned() } else { format!("  \n{}\n", about(one)) };
                 let lines: Vec<String> = arguments(one).map(explain).filter(|line| !explained.contains(line)).collect();
                 page += &lines.concat();
                 explained.extend(lines);
@@ -125,8 +124,4 @@ fn explain(argument: &Arg) -> String {
 fn about(command: &Command) -> String {
     let text = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
     text.split("\n\n").map(|part| format!("{}.", part.trim_end_matches('.'))).collect::<Vec<_>>().join(" ")
-}
-
-fn former_names(command: &Command) -> String {
-    command.get_all_aliases().map(|alias| format!(" Formerly `{alias}`.")).collect()
 }

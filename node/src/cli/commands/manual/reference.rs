@@ -3,12 +3,8 @@
 use crate::cli::Failure;
 use std::path::Path;
 
-/// Prints the completion script of `command` for `shell`. It also completes former names.
-pub fn completions(command: clap::Command, shell: clap_complete::Shell) -> Result<(), Failure> {
-    let mut command = command.mut_subcommands(|inner| {
-        let former: Vec<&'static str> = inner.get_all_aliases().map(|alias| &*alias.to_owned().leak()).collect();
-        inner.alias(None::<&'static str>).visible_aliases(former)
-    });
+/// Prints the completion script of `command` for `shell`.
+pub fn completions(mut command: clap::Command, shell: clap_complete::Shell) -> Result<(), Failure> {
     // The generator would panic on a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "keepstone", &mut script);

@@ -18,7 +18,6 @@ pub enum LostObjectsCommand {
     ///
     /// `lost` means that too few of its shards are left. `away` means that offline drives may still have them, or that
     /// `metadata-group confirm` may find them: do not delete those objects. Run `keepstone scrub` first to find damage that no read has met
-    #[command(alias = "lost")]
     List {
         #[command(flatten)]
         store: StoreFlags,

@@ -65,7 +65,7 @@ pub struct SenderFlags {
     /// A bucket of this cluster, with versioning enabled
     bucket: String,
     /// The access key that the other cluster signs with, or its name
-    #[arg(long = "access-key", alias = "identity", value_name = "KEY")]
+    #[arg(long = "access-key", value_name = "KEY")]
     identity: String,
     /// Print JSON
     #[arg(long)]

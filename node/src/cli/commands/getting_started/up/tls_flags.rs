@@ -22,7 +22,8 @@ pub struct TlsFlags {
     /// Serve HTTPS. Without --tls-certificate, a self-signed certificate is made at the first start and kept in DIR/self-signed.crt
     #[arg(long)]
     tls: bool,
-    /// A host name or IP address for the self-signed certificate, besides localhost and the address of --listen. May be repeated
+    /// A host name or IP address for the self-signed certificate, besides localhost and the address of the S3 endpoint. May be
+    /// repeated
     #[arg(long, value_name = "NAME", requires = "tls", conflicts_with = "tls_certificate")]
     tls_name: Vec<String>,
     /// Serve HTTPS with this PEM certificate chain. Needs --tls-key. Both files are reloaded when they change

@@ -11,7 +11,7 @@ pub struct WebsiteFlags {
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = config::listen_address)]
     website: Option<SocketAddr>,
     /// Also serve websites as BUCKET.DOMAIN under these domains. Separate them by commas, or repeat the flag
-    #[arg(long, alias = "website-domain", requires = "website", value_name = "DOMAIN", value_delimiter = ',', value_parser = config::domain)]
+    #[arg(long, requires = "website", value_name = "DOMAIN", value_delimiter = ',', value_parser = config::domain)]
     pub website_domains: Vec<String>,
 }
 
