@@ -1,7 +1,6 @@
 #![doc = include_str!("../README.md")]
 
 mod compat;
-pub mod log_filter;
 pub mod node;
 pub mod status;
 

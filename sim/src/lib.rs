@@ -18,7 +18,6 @@ pub mod judge;
 mod late;
 mod lifecycle;
 mod loads;
-pub mod log;
 mod margin;
 pub mod nemesis;
 mod next;
@@ -41,4 +40,5 @@ pub mod timeline;
 
 pub use driver::{KeyPattern, Writers, drill, main, main_of_drills};
 use jepsen_like::violation;
+pub use sim_base::log;
 use sim_base::{armed, exposure, fail_fast, inventory, root, subject};

@@ -38,15 +38,3 @@ pub fn file(folder: &Path, name: &str) -> Result<Option<PathBuf>, String> {
     let direct = folder.join(format!("{name}.toml"));
     Ok(files(folder)?.remove(name).or_else(|| direct.is_file().then_some(direct)))
 }
-
-/// The file that a user means by `path`. Earlier releases had all scenarios directly in [`FOLDER`], so such a path still leads to the
-/// scenario of its name. Any other path is returned as it is. Fails as [`files`] does.
-pub fn follow(path: &Path) -> Result<PathBuf, String> {
-    // The dot gives a bare file name a parent.
-    let parent = Path::new(".").join(path).parent().and_then(|parent| parent.canonicalize().ok());
-    let moved = match (parent, path.file_stem()) {
-        (Some(parent), Some(name)) if parent.ends_with(FOLDER) && !path.exists() => file(&parent, &name.to_string_lossy())?,
-        _ => None,
-    };
-    Ok(moved.unwrap_or_else(|| path.to_owned()))
-}

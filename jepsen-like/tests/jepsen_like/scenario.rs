@@ -206,16 +206,12 @@ fn scenarios_are_found_in_the_folders_of_subjects_and_have_unique_names() {
 }
 
 #[test]
-fn a_scenario_is_found_by_its_name_and_by_its_former_path() {
+fn a_scenario_is_found_by_its_name_with_or_without_its_folder() {
     let (root, file) = (repository(), "raft/torn-log.toml");
     for name in ["torn-log", "raft/torn-log"] {
         assert_eq!(folder::file(&root, name), Ok(Some(root.join(file))));
     }
     assert_eq!(folder::file(&root, "unknown"), Ok(None));
-    assert!(folder::follow(&root.join("torn-log.toml")).unwrap().ends_with(file));
-    for path in [file, "unknown.toml", "clocks/torn-log.toml", "../torn-log.toml"].map(|path| root.join(path)) {
-        assert_eq!(folder::follow(&path), Ok(path));
-    }
 }
 
 fn with_changes(commands: &[&str]) -> Result<Scenario, Error> {

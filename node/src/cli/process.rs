@@ -4,7 +4,7 @@ use crate::cli::{Failure, journal, output};
 use runtime::disk::Reason;
 use std::process::ExitCode;
 use tracing::Level;
-use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::filter::{EnvFilter, ParseError, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -39,10 +39,31 @@ fn start_logging(filter: &str) -> Result<(), Failure> {
     }
     // A directive for spans would let events through that their crate's does not.
     let no_s3s = filter_fn(|metadata| !metadata.target().starts_with("s3s"));
-    let filter = tracing_subscriber::EnvFilter::try_new(format!("audit=info,{},s3s=off", node::log_filter::expand(filter)))?;
+    let filter = parse_filter(filter)?;
     let colours = output::may_colour(std::env::var_os("NO_COLOR").as_deref());
     // The subscriber would panic when it reports a closed stderr on stderr.
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(journal::Log).with_ansi(colours);
     lines.log_internal_errors(false).finish().with(no_s3s).init();
     Ok(())
+}
+
+/// Of two directives for one target, the later one wins. So `filter` can turn the audit log off, but cannot turn s3s on.
+fn parse_filter(filter: &str) -> Result<EnvFilter, ParseError> {
+    EnvFilter::try_new(format!("audit=info,{filter},s3s=off"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_audit_log_is_on_unless_the_filter_turns_it_off() {
+        for (filter, wanted) in [("warn", ["audit=info", "s3s=off", "warn"]), ("warn,audit=off,s3s=off", ["audit=off", "s3s=off", "warn"])]
+        {
+            let parsed = parse_filter(filter).unwrap().to_string();
+            let mut directives: Vec<&str> = parsed.split(',').collect();
+            directives.sort_unstable();
+            assert_eq!(directives, wanted);
+        }
+    }
 }

@@ -300,11 +300,7 @@ fn assert_root_until_restricted(zones: &Zones, identity: &config::Credentials) {
 
 #[test]
 fn every_command_and_flag_is_still_taken() {
-    check_help(of_last_release("help.txt"));
-}
-
-fn check_help(folders: Vec<PathBuf>) {
-    for release in folders {
+    for release in of_last_release("help.txt") {
         let text = std::fs::read_to_string(release.join("help.txt")).unwrap();
         nothing_wrong(&release, &help::missing(&text, |arguments| crate::three_zones::said(arguments).stdout));
     }
@@ -378,11 +374,6 @@ mod slow {
     #[test]
     fn what_three_zones_stored_is_read_back() {
         read_back_three_zones(of_other_releases("want-zones.json"));
-    }
-
-    #[test]
-    fn every_command_and_flag_is_still_taken() {
-        check_help(of_other_releases("help.txt"));
     }
 
     #[test]

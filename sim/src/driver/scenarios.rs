@@ -35,7 +35,7 @@ pub fn is_swarm(name: &str) -> bool {
 /// The text of the scenario `name`.
 pub fn text(name: &str) -> Result<String, String> {
     if is_path(name) {
-        return std::fs::read_to_string(folder::follow(Path::new(name))?).map_err(|error| format!("{name}: {error}"));
+        return std::fs::read_to_string(name).map_err(|error| format!("{name}: {error}"));
     }
     let path = folder::file(&folder(), name)?.ok_or_else(|| format!("there is no scenario `{name}`; `cargo sim list` names them"))?;
     std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))

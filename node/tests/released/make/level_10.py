@@ -13,7 +13,7 @@ import threading
 import tomllib
 from pathlib import Path
 
-from store import ENABLED, KEYS, Store, client, free_port, help_of, is_ready, make, pack, private, spawn, until
+from store import ENABLED, KEYS, Store, client, free_port, is_ready, make, pack, private, spawn, until
 
 
 def restart(store: Store) -> None:
@@ -126,7 +126,6 @@ def make_store(folder: Path) -> None:
     (folder / "metadata-copy.txt").write_text(store.run("backup copy"))
     store.save(folder)
     pack("backups", folder / "backups.tar.zst")
-    (folder / "help.txt").write_text(help_of())
 
 
 def delete(store: Store, key: str) -> None:

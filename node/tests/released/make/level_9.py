@@ -9,7 +9,7 @@ from pathlib import Path
 
 from botocore.awsrequest import AWSRequest
 
-from store import ENABLED, Store, client, help_of, make, pack, private, sign_in, until
+from store import ENABLED, Store, client, make, pack, private, sign_in, until
 
 # No piece; a remainder; a remainder and an end; a full piece alone, with an end, and with a remainder; two full pieces.
 INLINE_SIZES = (256, 257, 2100, 4069, 4100, 7000, 8192)
@@ -104,7 +104,6 @@ def make_store(folder: Path) -> None:
     (folder / "metadata-copy.txt").write_text(store.run("backup copy"))
     store.save(folder)
     pack("backups", folder / "backups.tar.zst")
-    (folder / "help.txt").write_text(help_of())
 
 
 def make_lost(folder: Path) -> None:

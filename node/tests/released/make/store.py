@@ -157,14 +157,6 @@ def sign_in(store: Store) -> None:
     store.expect_report("sign-on list", "sign_ons", "name", "usable", "client_id", "operators", "scope", "claim", "value")
 
 
-def help_of(*words: str) -> str:
-    """The help of this command, and of all below it."""
-    line = ["keepstone", *words, "--help"]
-    text = subprocess.check_output(line, text=True)
-    below = re.findall(r"(?m)^  ([a-z][a-z-]*)  ", text.split("\nOptions:")[0])
-    return f"$ {' '.join(line)}\n{text}\n" + "".join(help_of(*words, name) for name in below if name != "help")
-
-
 def make(folders: dict[str, Callable[[Path], None]]) -> None:
     """Make these folders in the one that the first argument names. Further arguments choose among them."""
     out = Path(sys.argv[1]).resolve()
