@@ -34,8 +34,8 @@ async fn rank_all(cluster: &Cluster) -> Result<(), Box<dyn Error + Send + Sync>>
     let control = operator.control();
     let metadata = metadata::Client::new(groups, control.open_writer(now() + STEP_WAIT).await?);
     for bucket in operator.buckets(STEP_WAIT).await?.into_iter().rev() {
-        gateway::replication::accept(control, &metadata, &bucket.name, KEY, SenderKind::Import).await?;
-        gateway::replication::withdraw(control, &metadata, &bucket.name, KEY).await?;
+        gateway::replication_setting::accept(control, &metadata, &bucket.name, KEY, SenderKind::Import).await?;
+        gateway::replication_setting::withdraw(control, &metadata, &bucket.name, KEY).await?;
     }
     Ok(())
 }

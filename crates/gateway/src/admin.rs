@@ -3,12 +3,12 @@
 pub use crate::auth::identity::IMPORT_KEY_LABEL;
 pub use crate::auth::sessions::operator_credentials;
 pub use crate::http::admin_port::{AdminClient, Responder, answer_minio_health_check, serve};
-pub use crate::http::body_notes::{BodyNotes, NotedDeletion};
 pub use crate::http::console::{ConsoleCaller, ConsoleEntry, KeyProof, ObjectAddress};
 pub use crate::http::console_sign_on::SignedOnUser;
-pub use crate::http::facts::PolicyWaiver;
 pub use crate::metrics::trace::{Trace, TraceFilter, TracePage, TracedRequest};
 pub use crate::metrics::traffic::Traffic;
+pub use crate::request::body_notes::{BodyNotes, NotedDeletion};
+pub use crate::request::facts::PolicyWaiver;
 pub use keys::admin_token::{AdminScope, AdminToken};
 pub use keys::operators::{OperatorLogin, PasswordHash, is_vouched};
 pub use s3s::{Body, HttpResponse, S3Error};

@@ -3,14 +3,15 @@
 pub(crate) mod details;
 pub(crate) mod fault;
 
-use crate::blobs::space_wait::SpaceVerdict;
-use crate::blobs::{read, volumes, write};
 use fault::{store_fault, store_fault_because};
 use http::StatusCode;
 use s3s::{S3Error, S3ErrorCode, s3_error};
 
 /// What S3 says when a retention or a legal hold refuses a request.
 pub(crate) const LOCKED: &str = "Access Denied because object protected by object lock.";
+
+/// S3's message for an id that no version can have.
+pub(crate) const INVALID_VERSION: &str = "Invalid version id specified";
 
 /// A partition refused, or could not be asked.
 pub fn of_metadata(error: metadata::Error) -> S3Error {
@@ -93,7 +94,7 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
         MustEncrypt => {
             s3_error!(ServiceUnavailable, "The bucket's default encryption has just changed; nothing was stored. Please try again.")
         }
-        InvalidVersionId => S3Error::with_message(s3s::S3ErrorCode::InvalidArgument, crate::values::version::INVALID),
+        InvalidVersionId => S3Error::with_message(s3s::S3ErrorCode::InvalidArgument, INVALID_VERSION),
         NotAccepting => of_replica(
             remote::replica::codes::NOT_ACCEPTED,
             http::StatusCode::FORBIDDEN,
@@ -176,57 +177,6 @@ pub fn no_such_website() -> S3Error {
     s3_error!(NoSuchWebsiteConfiguration, "The specified bucket does not have a website configuration")
 }
 
-/// No volume takes the bytes.
-pub fn of_volumes(error: volumes::Error) -> S3Error {
-    match error {
-        volumes::Error::CannotPlace { scheme, missing } => cannot_place(&scheme.to_string(), &missing),
-        volumes::Error::Build(reasons) | volumes::Error::Refused(reasons) => store_fault(s3_error!(
-            ServiceUnavailable,
-            "No volume could be opened in time ({reasons}); nothing was stored. Please try again."
-        )),
-        volumes::Error::Changing => {
-            store_fault(s3_error!(ServiceUnavailable, "Volumes are being reconfigured; nothing was stored. Please try again."))
-        }
-        volumes::Error::Placement(error) => of_control(error),
-    }
-}
-
-/// The bytes could not be made safe.
-pub fn of_write(error: write::Error) -> S3Error {
-    match error {
-        write::Error::Body(error) => error,
-        write::Error::Busy => slow_down(),
-        error @ write::Error::Unready { .. } => store_fault_because(slow_down(), error.to_string()),
-        write::Error::Volumes(error) => of_volumes(error),
-        write::Error::NoSpace { missing, verdict: SpaceVerdict::Full { obstacle } } => store_full(&missing, obstacle.as_deref()),
-        write::Error::NoSpace { verdict: SpaceVerdict::Returning, .. } => {
-            s3_error!(SlowDown, "Nothing was stored: the drives are full for now, but space may be on its way back. Please try again.")
-        }
-        write::Error::Late { waiting } => store_fault(s3_error!(
-            ServiceUnavailable,
-            "Writing to the drives timed out; nothing was stored. Please try again. Waiting for: {waiting}."
-        )),
-    }
-}
-
-/// The bytes could not be read.
-pub fn of_read(error: read::Error) -> S3Error {
-    match error {
-        read::Error::Busy => slow_down(),
-        read::Error::Gone => no_such_key(),
-        read::Error::TooFew { have, need, missing, lost: true, .. } => {
-            s3_error!(InternalError, "The object is damaged: only {have} of {need} required shards are intact. Lost: {missing}.")
-        }
-        read::Error::TooFew { have, need, missing, lost: false, .. } => store_fault(s3_error!(
-            ServiceUnavailable,
-            "The object is temporarily unavailable: only {have} of {need} required shards are reachable. Bring back: {missing}."
-        )),
-        read::Error::Damaged => s3_error!(InternalError, "The object is damaged: its bytes fail their checksum and were not returned."),
-        read::Error::Metadata(error) => of_metadata(error),
-        read::Error::Placement(error) => of_control(error),
-    }
-}
-
 /// 403. It never says why: that would tell of policies, and of what exists.
 pub fn access_denied() -> S3Error {
     s3_error!(AccessDenied, "Access Denied")
@@ -281,7 +231,7 @@ pub fn slow_down() -> S3Error {
 }
 
 /// 507, because clients retry 500, 502, 503 and 504 automatically, and space does not come back within seconds.
-fn store_full(missing: &str, obstacle: Option<&str>) -> S3Error {
+pub(crate) fn store_full(missing: &str, obstacle: Option<&str>) -> S3Error {
     let cause = match obstacle {
         Some(obstacle) => format!("{}. {obstacle}", control::policy::scheme_choice::without_advice_to_delete(missing)),
         None => missing.to_owned(),
@@ -293,7 +243,7 @@ fn store_full(missing: &str, obstacle: Option<&str>) -> S3Error {
     error
 }
 
-fn cannot_place(scheme: &str, missing: &str) -> S3Error {
+pub(crate) fn cannot_place(scheme: &str, missing: &str) -> S3Error {
     if control::policy::scheme_choice::says_full(missing) {
         return store_full(missing, None);
     }
@@ -305,6 +255,9 @@ fn cannot_place(scheme: &str, missing: &str) -> S3Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::blobs::errors::{of_read, of_write};
+    use crate::blobs::space_wait::SpaceVerdict;
+    use crate::blobs::{read, volumes, write};
 
     const UNAVAILABLE: &str = "503 ServiceUnavailable";
     const SLOW_DOWN: &str = "503 SlowDown";

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::gate::target::Hosts;
-use crate::http::stopping::{OrderlyStop, StopPhase};
+use crate::stopping::{OrderlyStop, StopPhase};
 
 /// An answer is cached for this long, so more checks do not mean more load on the cluster.
 const FRESH: Duration = Duration::from_secs(1);

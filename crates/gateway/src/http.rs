@@ -8,7 +8,9 @@
 //! 1. `admit`: the [`Gate`] finds the operation from the request's *head* (its request line and headers), and refuses what is not
 //!    supported. The body is wrapped in a guard that checks its framing and progress.
 //! 2. `call`: the library s3s verifies the signature, parses the input and runs the operation.
-//! 3. `respond`, which calls both, adds what responses share: request id, date, CORS headers and S3's error format.
+//! 3. `finish_response` adds what responses share: request id, date and S3's error format.
+//!
+//! `respond` leads a request through these steps. It sends health checks, calls of STS and IAM, and CORS preflights their own ways.
 //!
 //! Refusing an upload takes care, as its body may be on the way. TCP resets a connection that is closed with unread bytes, and the
 //! client would see that reset instead of the error. So the socket *lingers*: it discards input for a while before it closes.
@@ -20,21 +22,17 @@
 
 pub(crate) mod admin_port;
 mod answer;
-pub(crate) mod body_notes;
 mod chunk;
 pub(crate) mod console;
 pub(crate) mod console_sign_on;
 pub(crate) mod control;
 pub(crate) mod dispatch;
 mod document;
-pub(crate) mod early_answer;
-pub(crate) mod facts;
+mod finishing;
 mod long_copy;
 mod minio;
-pub(crate) mod proxies;
 pub(crate) mod reply;
 mod spelling;
-pub(crate) mod stopping;
 mod website;
 
 use std::convert::Infallible;
@@ -64,8 +62,6 @@ use s3s::{Body, HttpResponse, S3, S3ErrorCode};
 use tracing::Instrument;
 
 use crate::access_log::logged_request::{LoggedRequest, Recorder};
-use crate::auth::iam::{self, Iam};
-use crate::auth::sts::{self, CallNotes, Circumstances, Sts};
 use crate::body::{BodyWatch, GuardedBody};
 use crate::connection::half_close::HalfClose;
 use crate::connection::handshake;
@@ -73,27 +69,28 @@ use crate::connection::socket::Socket;
 use crate::connection::table::{ConnectionHandle, ConnectionTable, Eviction};
 use crate::cors::CrossOrigin;
 use crate::form::{Form, Success};
-use crate::gate;
 use crate::gate::canonical::SignedHead;
 use crate::gate::framing::Framing;
-use crate::gate::operation::Operation;
 use crate::gate::refusal::Refusal;
 use crate::gate::signing::{MISMATCH, Mechanism};
 use crate::gate::{AdmittedRequest, Gate};
 use crate::health::{self, Health, Question};
+use crate::iam::{self, Iam};
 use crate::leading_slash::request::SlashedRequest;
 use crate::leading_slash::rule::SlashRule;
-use crate::log_limit::{Kind, Reports, claimed_key, quoted};
+use crate::log_limit::{Kind, Reports, quoted};
 use crate::memory::budget::{Claimant, RequestBudgets};
 use crate::metrics::Figures;
 use crate::outcomes::RequestOutcomes;
+use crate::request::facts::RequestFacts;
+use crate::request::proxies::{self, Source};
+use crate::stopping::{OrderlyStop, StopPhase};
+use crate::sts::{self, CallNotes, Circumstances, Sts};
 use crate::tenants::Tenants;
 use crate::website::port::{SiteDomains, WebsitePort};
-use answer::{Answer, finish};
+use answer::Answer;
 use dispatch::Dispatch;
-use facts::RequestFacts;
-use proxies::Source;
-use stopping::{OrderlyStop, StopPhase};
+use finishing::{OriginalRequest, RouteOutcome, is_forbidden_as};
 
 /// Limits and timeouts for client connections.
 #[derive(Clone, Copy, Debug)]
@@ -402,7 +399,7 @@ impl Edge {
         None
     }
 
-    /// Answer one request of the S3 port. Also returns whether its body was read to the end, and its entry for the access log.
+    /// Route one request of the S3 port. Also returns whether its body was read to the end, and its entry for the access log.
     async fn respond(
         &self,
         request: Request<Incoming>,
@@ -429,15 +426,10 @@ impl Edge {
         if let Some(refusal) = minio::refuse_admin(&head) {
             return (refusal, incoming.is_end_stream(), None);
         }
-        let request_id = format!("{:016X}", runtime::entropy::u64());
-        // The gate may rewrite the head, and s3s consumes it. Keep what an error document needs of the original.
-        let method = head.method.clone();
-        let resource = head.uri.path().to_owned();
-        let authorization = head.headers.get(header::AUTHORIZATION).cloned();
-        let uri = head.uri.clone();
+        let original = OriginalRequest::of(&head, peer, begun);
+        let request_id = original.request_id.as_str();
 
         let is_sts_or_iam = sts::is_call(&head, &self.gate.hosts);
-        let is_s3_control = gate::control::is_call(&head);
         let source = proxies::source(&self.trusted_proxies, peer.ip(), tls_version.is_some(), &head.headers);
         let mut logged = self.recorder.clone().map(|recorder| LoggedRequest::begin(recorder, &head, source.address, begun));
         let is_empty = incoming.is_end_stream();
@@ -453,9 +445,9 @@ impl Edge {
                 let body = self.guarded_unverified(incoming, &Framing::Plain { length: 0 }, &watch, source);
                 let circumstances = Circumstances { source, tls_version, region: &self.gate.region };
                 if iam::is_signed_for(&head) {
-                    Err(Box::pin(self.iam.answer(&head, body, circumstances, (&self.dispatch.screen, &handle), notes, &request_id)).await)
+                    Err(Box::pin(self.iam.answer(&head, body, circumstances, (&self.dispatch.screen, &handle), notes, request_id)).await)
                 } else {
-                    Err(Box::pin(self.sts.answer(&head, body, circumstances, &handle, notes, &request_id)).await)
+                    Err(Box::pin(self.sts.answer(&head, body, circumstances, &handle, notes, request_id)).await)
                 }
             }
             Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight(&self.options.cors_origins).await),
@@ -470,7 +462,7 @@ impl Edge {
             }
             Ok((mut admitted, body, success)) => {
                 let slashes = self.slash_rule.as_ref().and_then(|rule| SlashedRequest::of(rule, &head, &mut admitted));
-                let facts = RequestFacts { slashes, ..self.facts(&request_id, peer, tls_version, source, admitted, handle, watch.clone()) };
+                let facts = RequestFacts { slashes, ..self.facts(request_id, peer, tls_version, source, admitted, handle, watch.clone()) };
                 let operation = facts.operation;
                 if let Some(logged) = &mut logged {
                     logged.admitted(&facts);
@@ -487,47 +479,12 @@ impl Edge {
             cross_origin.complete(&mut response, &self.options.cors_origins).await;
         }
 
-        let mut error_fields = vec![("Resource", resource.as_str()), ("RequestId", request_id.as_str()), ("HostId", self.host_id.as_str())];
-        // Failed authentication: name the access key that the client claimed, both to the operator and in the error document.
-        if is_forbidden_as(&response, &["SignatureDoesNotMatch", "InvalidAccessKeyId", "InvalidClientTokenId"]) {
-            let authorization = authorization.as_ref().and_then(|value| value.to_str().ok()).unwrap_or_default();
-            let key = claimed_key(authorization, uri.query().unwrap_or_default());
-            self.reports.note(Kind::Refused, format!("from {peer}, with access key {}", quoted(key)));
-            error_fields.insert(0, ("AWSAccessKeyId", key));
-        }
-        finish(&mut response, &method, &error_fields);
-        if is_s3_control {
-            control::complete(&mut response, operation, &request_id);
-        }
-        self.add_connection_headers(&mut response, &request_id, read_whole);
         let action = call_notes.and_then(|notes| notes.action.get().copied());
-        match action {
-            Some(action) => self.figures.count(action, response.status(), time::since(begun)),
-            None => self.figures.answered(operation, response.status(), time::since(begun)),
-        }
-        let status = response.status().as_u16();
-        let operation = operation.map(Operation::name).or(action);
-        tracing::debug!(%peer, request_id, operation, status, "request");
-        // 501 answers a request for an unsupported feature. It is no fault of this node.
-        if status >= 500 && status != 501 {
-            let operation = operation.unwrap_or("a request");
-            self.reports.note(Kind::Failed, format!("{operation} from {peer} was answered {status}, request id {request_id}"));
-        }
+        self.finish_response(&mut response, &original, RouteOutcome { operation, action, read_whole });
         if let Some(logged) = &mut logged {
             logged.answered(&response);
         }
         (response, read_whole, logged)
-    }
-
-    /// Name the request and this gateway, and close the connection unless the request was `read_whole`.
-    fn add_connection_headers(&self, response: &mut HttpResponse, request_id: &str, read_whole: bool) {
-        for (name, id) in [("x-amz-request-id", request_id), ("x-amz-id-2", self.host_id.as_str())] {
-            response.headers_mut().insert(name, HeaderValue::from_str(id).expect("letters, digits and signs"));
-        }
-        // The next request would begin behind the unread body, which may have gigabytes. Closing is cheaper than reading it.
-        if !read_whole {
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
     }
 
     /// Run the operation of an admitted request. Websites and the console enter here too. `success` is how a POST form wants its answer.
@@ -636,10 +593,4 @@ impl Edge {
             slashes: None,
         }
     }
-}
-
-/// Whether the response is a 403 with one of these codes.
-fn is_forbidden_as(response: &HttpResponse, codes: &[&str]) -> bool {
-    let says = |document: &[u8]| codes.iter().any(|code| String::from_utf8_lossy(document).contains(&format!("<Code>{code}<")));
-    response.status() == StatusCode::FORBIDDEN && response.body().bytes().is_some_and(|document| says(&document))
 }

@@ -11,8 +11,8 @@ use runtime::time;
 
 use super::line::Line;
 use super::queue::Queue;
-use super::setting::{Log, wall_time};
 use crate::Cluster;
+use crate::buckets::logging::{Log, wall_time};
 use crate::values::version;
 
 /// The longest wait for the root group to say whether a bucket is logged.

@@ -13,17 +13,17 @@ use s3s::HttpResponse;
 use s3s::path::S3Path;
 
 use super::line::Line;
-use super::notes::OtherKey;
 use super::queue::Queue;
-use super::setting::{Log, wall_time};
-use crate::auth::sts::CallNotes;
+use crate::buckets::logging::{Log, wall_time};
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Operation, TABLE};
 use crate::gate::signing::Mechanism;
 use crate::gate::target::{Hosts, read_target};
-use crate::http::facts::RequestFacts;
 use crate::metrics::buckets::BucketFigures;
 use crate::metrics::trace::{Trace, TracedRequest};
+use crate::request::facts::RequestFacts;
+use crate::request::log_notes::OtherKey;
+use crate::sts::CallNotes;
 use crate::website::page::PageError;
 
 /// What the logged requests of one gateway share.

@@ -6,9 +6,7 @@
 pub(crate) mod expiries;
 mod line;
 pub(crate) mod logged_request;
-pub(crate) mod notes;
 pub(crate) mod queue;
-pub(crate) mod setting;
 mod spool;
 mod spool_file;
 

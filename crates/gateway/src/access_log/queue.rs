@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 use runtime::sync::Notify;
 use time::{Date, OffsetDateTime};
 
-use super::setting::Log;
+use crate::buckets::logging::Log;
 use crate::metrics::LogFigures;
 
 /// Some 40,000 usual lines.
@@ -59,7 +59,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access_log::setting::{KeyFormat, Logging};
+    use crate::buckets::logging::{KeyFormat, Logging};
 
     #[test]
     fn a_full_queue_drops_and_counts_until_it_is_taken() {

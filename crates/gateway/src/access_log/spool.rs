@@ -13,8 +13,8 @@ use runtime::time::{self, Instant};
 use s3s::S3ErrorCode;
 
 use super::queue::Queue;
-use super::setting::Log;
 use super::spool_file::SpoolFile;
+use crate::buckets::logging::Log;
 use crate::operations::Operations;
 
 const SPOOL_EVERY: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use crc_fast::CrcAlgorithm;
 use protocol::wire;
 use runtime::disk::{self, Disk, Open};
 
-use super::setting::LogObject;
+use crate::buckets::logging::LogObject;
 
 const FOLDER: &str = "access-logs";
 /// More than a full object and a full queue together.

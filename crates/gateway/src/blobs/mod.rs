@@ -6,9 +6,11 @@
 //! - Both paths pass a [`throttle`], wait while slots work, and give up after an [`outage`]. They hedge a slot that lags behind others at
 //!   its [`distance`], and avoid the drives in [`suspects`].
 //! - [`copier`] uses both to move stored blobs to other volumes.
+//! - [`errors`] words the failures of both for S3's clients.
 
 pub(crate) mod copier;
 mod distance;
+pub(crate) mod errors;
 pub(crate) mod orphans;
 mod outage;
 pub(crate) mod pieces;

@@ -9,8 +9,6 @@
 use super::buffer::{BlobBuffer, BlobBytes};
 use super::digest::{Digests, ExpectedDigests, VerifiedDigests};
 use super::hashing::{HashingThreads, OffloadedMd5};
-use crate::gate::framing::Framing;
-use crate::http::facts::RequestFacts;
 use crate::memory::transfers::Arrival;
 use crate::tenants::tenant::Tenant;
 use bytes::Bytes;
@@ -21,6 +19,15 @@ use s3s::dto::StreamingBlob;
 use s3s::{S3Error, S3Result, StdError, TrailingHeaders, s3_error};
 use std::pin::Pin;
 use std::sync::Arc;
+
+/// What a body needs to know of the request that brings it.
+pub struct BodySource {
+    /// The pace at which the bytes come, which an earlier layer measures.
+    pub arrival: Arc<Arrival>,
+    /// Whether the body is the file of a form, whose length is not announced.
+    pub is_form: bool,
+    pub tenant: Option<Arc<Tenant>>,
+}
 
 /// A body under way.
 pub struct IncomingBody {
@@ -49,23 +56,23 @@ pub struct IncomingBody {
 }
 
 impl IncomingBody {
-    /// A client's body of exactly `bytes`. `facts` are those of its request, if it came through the edge.
+    /// A client's body of exactly `bytes`. It has a `source` if its request came through the edge.
     /// The file of a form has at most `bytes`.
     pub fn of_client(
         body: Option<StreamingBlob>,
         bytes: u64,
         trailing: Option<TrailingHeaders>,
         expected: ExpectedDigests,
-        facts: Option<&RequestFacts>,
+        source: Option<BodySource>,
     ) -> IncomingBody {
         let stream = match body {
             Some(body) => body.map_err(|error| to_s3_error(&error)).boxed(),
             None => futures::stream::empty().boxed(),
         };
-        let arrival = facts.map(|facts| facts.body.arrival()).unwrap_or_default();
+        let arrival = source.as_ref().map(|source| source.arrival.clone()).unwrap_or_default();
         let digests = Some(Box::new(Digests::new(expected)));
         let pending = Bytes::new();
-        let may_end_early = facts.is_some_and(|facts| matches!(facts.framing, Framing::Form { .. }));
+        let may_end_early = source.as_ref().is_some_and(|source| source.is_form);
         IncomingBody {
             stream: stream.peekable(),
             may_end_early,
@@ -76,8 +83,8 @@ impl IncomingBody {
             pending,
             awaited_bytes: bytes,
             arrival,
-            tracks_arrival: facts.is_none(),
-            tenant: facts.and_then(|facts| facts.connection.tenant()),
+            tracks_arrival: source.is_none(),
+            tenant: source.and_then(|source| source.tenant),
             taken: 0,
             encryptor: None,
         }

@@ -7,13 +7,15 @@
 //! recorded in the request's [`BodyWatch`] and becomes the response.
 //!
 //! [`chunks`] follows the `aws-chunked` framing, and [`unsigned`] verifies the bodies that s3s does not. The write path reads a body
-//! through [`incoming`], which computes its ETag and checksums with [`digest`].
+//! through [`incoming`], which computes its ETag and checksums with [`digest`]. [`patience`] is the timeout for a client that sends
+//! or reads too slowly.
 
 pub(crate) mod buffer;
 mod chunks;
 pub(crate) mod digest;
 pub(crate) mod hashing;
 pub(crate) mod incoming;
+pub(crate) mod patience;
 pub(crate) mod unsigned;
 
 use std::collections::VecDeque;
@@ -32,7 +34,7 @@ use s3s::stream::{ByteStream, RemainingLength};
 use s3s::{S3Error, S3ErrorCode, StdError};
 
 use self::chunks::ChunkWatch;
-use crate::connection::patience::Patience;
+use self::patience::Patience;
 use crate::gate::framing::Framing;
 use crate::gate::refusal::Refusal;
 use crate::memory::budget::{BudgetClaim, Claimant, FairBudget};

@@ -3,7 +3,7 @@
 
 use super::replication::part_of;
 use super::{REPLY_TIMEOUT, Steps, reference};
-use crate::access_log::setting::Logging;
+use crate::buckets::logging::Logging;
 use crate::error;
 use crate::replication::configuration;
 use access::AccountId;

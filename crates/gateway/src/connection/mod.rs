@@ -1,10 +1,9 @@
 //! A client's connection, below HTTP.
 //!
 //! Each connection has an entry in a [`table`]. Its bytes pass three layers: [`socket`] (write timeout and linger), [`handshake`] (TLS) and
-//! [`half_close`] (the client's EOF). [`patience`] is the timeout for a client that sends or reads too slowly.
+//! [`half_close`] (the client's EOF).
 
 pub(crate) mod half_close;
 pub(crate) mod handshake;
-pub(crate) mod patience;
 pub(crate) mod socket;
 pub(crate) mod table;

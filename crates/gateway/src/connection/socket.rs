@@ -18,8 +18,8 @@ use runtime::io::{AsyncRead, AsyncWrite, ReadBuf};
 use runtime::net::TcpStream;
 use runtime::time;
 
-use super::patience::Patience;
 use super::table::ConnectionHandle;
+use crate::body::patience::Patience;
 use crate::metrics::Figures;
 
 /// A response of which less than this is taken in `write_idle` is given up.

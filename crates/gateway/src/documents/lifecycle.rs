@@ -186,7 +186,7 @@ fn to_rule(rule: Rule) -> LifecycleRule {
             .map(|days| AbortIncompleteMultipartUpload { days_after_initiation: Some(signed(days)) }),
         expiration: rule.expiration.map(|expiration| match expiration {
             Expiration::Days(days) => LifecycleExpiration { days: Some(signed(days)), ..LifecycleExpiration::default() },
-            Expiration::At(ms) => LifecycleExpiration { date: Some(crate::operations::timestamp(ms)), ..LifecycleExpiration::default() },
+            Expiration::At(ms) => LifecycleExpiration { date: Some(crate::values::time::timestamp(ms)), ..LifecycleExpiration::default() },
             Expiration::Markers(yes) => LifecycleExpiration { expired_object_delete_marker: Some(yes), ..LifecycleExpiration::default() },
         }),
         filter,
@@ -269,11 +269,11 @@ mod tests {
             let noncurrent = NoncurrentVersionExpiration { noncurrent_days: Some(1), newer_noncurrent_versions: Some(newer) };
             assert_eq!(changed(|rule| rule.noncurrent_version_expiration = Some(noncurrent)), expected, "{newer}");
         }
-        let date = |ms: u64| LifecycleExpiration { date: Some(crate::operations::timestamp(ms)), ..LifecycleExpiration::default() };
+        let date = |ms: u64| LifecycleExpiration { date: Some(crate::values::time::timestamp(ms)), ..LifecycleExpiration::default() };
         assert_eq!(changed(|rule| rule.expiration = Some(date(20_000 * DAY_MS))), "no error");
         assert_eq!(changed(|rule| rule.expiration = Some(date(20_000 * DAY_MS + 1000))), "InvalidArgument");
         assert_eq!(changed(|rule| rule.expiration.as_mut().unwrap().expired_object_delete_marker = Some(true)), "MalformedXML");
-        assert_eq!(changed(|rule| rule.expiration.as_mut().unwrap().date = Some(crate::operations::timestamp(0))), "MalformedXML");
+        assert_eq!(changed(|rule| rule.expiration.as_mut().unwrap().date = Some(crate::values::time::timestamp(0))), "MalformedXML");
     }
 
     #[test]

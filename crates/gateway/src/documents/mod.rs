@@ -11,5 +11,6 @@ pub(crate) mod grants;
 pub(crate) mod lifecycle;
 pub(crate) mod normal_form;
 pub(crate) mod owners;
+mod replication;
 pub(crate) mod supplement;
 pub(crate) mod tags;

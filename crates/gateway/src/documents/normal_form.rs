@@ -89,7 +89,7 @@ fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'s
             ("GlacierJobParameters", &["Tier"]),
         ],
         Operation::SelectObjectContent => SELECT_PLACES,
-        Operation::PutBucketReplication => crate::replication::configuration::PLACES,
+        Operation::PutBucketReplication => super::replication::PLACES,
         _ => return places_of_settings(operation),
     })
 }

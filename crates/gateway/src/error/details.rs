@@ -3,7 +3,7 @@
 //!
 //! Always holds: clients never see that header.
 
-use crate::values::revision;
+use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use s3s::{S3Error, S3ErrorCode};
@@ -19,9 +19,19 @@ pub fn with(error: S3Error, details: &[(&str, &str)]) -> S3Error {
     let mut all: Vec<String> = known.split('&').filter(|pair| !pair.is_empty()).map(str::to_owned).collect();
     all.extend(details.iter().map(|(name, value)| format!("{}={}", escaped(name), escaped(value))));
     match HeaderValue::try_from(all.join("&")) {
-        Ok(value) => revision::with_headers(error, HeaderMap::from_iter([(HEADER, value)])),
+        Ok(value) => with_headers(error, HeaderMap::from_iter([(HEADER, value)])),
         Err(_) => error,
     }
+}
+
+/// The error, with these headers beside its own.
+pub fn with_headers(mut error: S3Error, more: HeaderMap) -> S3Error {
+    // Headers of an error take the place of all others.
+    let own = error.headers().cloned();
+    let mut all = own.unwrap_or_else(|| HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/xml"))]));
+    all.extend(more);
+    error.set_headers(all);
+    error
 }
 
 /// 400 for a parameter or header `name` whose `value` is not possible.

@@ -28,8 +28,8 @@ use crate::error;
 use crate::gate::canonical::{SignedHead, string_to_sign};
 use crate::gate::query::{Query, SIGNED};
 use crate::gate::signing::{ALGORITHM, format_iso, signature_v4};
-use crate::http::facts::RelayMark;
-use crate::http::proxies;
+use crate::request::facts::RelayMark;
+use crate::request::proxies;
 
 const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 /// The SHA-256 of no bytes.

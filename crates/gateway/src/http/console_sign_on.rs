@@ -12,11 +12,11 @@ use s3s::S3Result;
 
 use super::admin_port::AdminClient;
 use super::console::{ConsoleEntry, KeyProof, Proof, RoleProof};
-use super::proxies;
 use crate::auth::identity::rights_unknown;
 use crate::auth::sessions::{Origin, SessionGrant};
-use crate::auth::sts::{Circumstances, Sts};
 use crate::buckets::REPLY_TIMEOUT;
+use crate::request::proxies;
+use crate::sts::{Circumstances, Sts};
 use keys::admin_token::AdminScope;
 use keys::oidc::{CodeRequest, Jwt, ProviderTokens, SessionNames, SignOn, SignOnError};
 use keys::operators::is_vouched;

@@ -7,7 +7,7 @@ use s3s::{Body, HttpRequest, HttpResponse};
 
 use crate::error;
 use crate::gate::operation::Operation;
-use crate::http::facts::RequestFacts;
+use crate::request::facts::RequestFacts;
 
 /// The changes themselves travel as a [`Supplement`](crate::documents::supplement::Supplement).
 const NO_TAGS: &str = "<Tagging><TagSet></TagSet></Tagging>";

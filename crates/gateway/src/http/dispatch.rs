@@ -38,14 +38,14 @@ use crate::gate::Gate;
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::refusal::Refusal;
-use crate::http::body_notes::BodyNotes;
 use crate::http::control;
 use crate::http::document::{read_document, verify_document};
-use crate::http::facts::{FormMetadata, RequestFacts};
 use crate::http::reply::RequestEcho;
 use crate::memory::budget::{BudgetClaim, FairBudget, RequestBudgets, UNCOUNTED_BYTES_MAX};
 use crate::operations::{ListedMetadata, Order, drop_unreached_parts, interleave};
 use crate::permission::Screen;
+use crate::request::body_notes::BodyNotes;
+use crate::request::facts::{FormMetadata, RequestFacts};
 use crate::tenants::Tenants;
 use crate::values::text;
 

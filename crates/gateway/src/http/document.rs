@@ -21,8 +21,8 @@ use crate::error;
 use crate::gate::framing::{Framing, checksum_header};
 use crate::gate::operation::Operation;
 use crate::gate::permitted::ALGORITHMS;
-use crate::http::facts::RequestFacts;
 use crate::memory::budget::{FairBudget, UNCOUNTED_BYTES_MAX};
+use crate::request::facts::RequestFacts;
 
 /// Read a whole body of at most [`XML_BYTES_MAX`]. Fails if it breaks off, or has another length than announced, and with `SlowDown` if
 /// its caller's share of `budget` stays full.

@@ -16,13 +16,13 @@
 
 use super::Edge;
 use super::answer::finish;
-use super::early_answer::{CopiedBytes, EarlyAnswer, EarlyAnswerSender};
 use crate::access_log::logged_request::LoggedRequest;
 use crate::body::BodyWatch;
 use crate::connection::table::ConnectionHandle;
 use crate::cors::CrossOrigin;
 use crate::gate::refusal::push_element;
 use crate::log_limit::quoted;
+use crate::request::early_answer::{CopiedBytes, EarlyAnswer, EarlyAnswerSender};
 use crate::values::revision;
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -18,7 +18,7 @@ use crate::gate::operation::{Level, Operation};
 use crate::gate::query::Query;
 use crate::gate::refusal::{push_character, push_element};
 use crate::gate::restated::Restatement;
-use crate::http::facts::RequestFacts;
+use crate::request::facts::RequestFacts;
 use crate::values::revision;
 use crate::values::text;
 

@@ -20,7 +20,7 @@ use runtime::time::{Backoff, Instant, now, sleep};
 use super::policies;
 use super::rule::{SlashRule, SlashScan};
 use crate::Cluster;
-use crate::access_log::setting::Log;
+use crate::buckets::logging::Log;
 use crate::buckets::reference;
 
 /// Buckets that are listed and counted together.

@@ -12,7 +12,7 @@
 
 use super::share::Share;
 use super::transfers::Transfers;
-use crate::http::stopping::{OrderlyStop, StopPhase};
+use crate::stopping::{OrderlyStop, StopPhase};
 use crate::tenants::tenant::Tenant;
 use runtime::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use runtime::time::{Instant, timeout_at};

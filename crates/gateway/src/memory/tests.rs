@@ -2,7 +2,7 @@
 
 use super::admission::{Admission, AdmittedMemory};
 use super::share::Share;
-use crate::http::stopping::{OrderlyStop, StopPhase};
+use crate::stopping::{OrderlyStop, StopPhase};
 use quickcheck::{Arbitrary, Gen};
 use runtime::process::block_on;
 use runtime::time;

@@ -12,6 +12,7 @@ use super::retries::Call;
 use super::{
     Operations, REPLY_TIMEOUT, ResolvedVersion, check_key, content_headers, etag, not_implemented, reference, set_checksums, timestamp,
 };
+use crate::blobs::errors;
 use crate::blobs::orphans::Commit;
 use crate::blobs::read::{self, Source};
 use crate::blobs::write::{Memory, StoredBody};
@@ -19,10 +20,9 @@ use crate::body::digest::{self, ExpectedDigests, VerifiedDigests};
 use crate::body::incoming::IncomingBody;
 use crate::documents::tags;
 use crate::encryption::headers::{SOURCE_CUSTOMER, has_any};
-use crate::error;
 use crate::error::details::invalid_argument;
-use crate::http::early_answer::{CopiedBytes, EarlyAnswer, EarlyAnswerSender};
 use crate::permission::LateValues;
+use crate::request::early_answer::{CopiedBytes, EarlyAnswer, EarlyAnswerSender};
 use crate::values::conditions::{self, Conditions, Verdict};
 use crate::values::range;
 use crate::values::revision;
@@ -158,7 +158,7 @@ impl Operations {
         let is_md5 = !record.etag.contains('-') && extra.source() == metadata::VersionSource::Client;
         if is_other || (is_md5 && source_etags.etag(stored.digested.etag.clone()) != record.etag) {
             tracing::error!(bucket = %input.bucket, key = %input.key, "a copy failed: the source's data does not match its digests");
-            return Err(error::of_read(read::Error::Damaged));
+            return Err(errors::of_read(read::Error::Damaged));
         }
         let copy = Record {
             revision: Revision(0),
@@ -359,7 +359,7 @@ impl Operations {
             } else {
                 write.store(home, class, &mut incoming, Memory::Copy).await
             };
-            stored.map_err(error::of_write)
+            stored.map_err(errors::of_write)
         };
         (storing.boxed(), copied_bytes)
     }
@@ -403,7 +403,7 @@ fn early_headers(encryption: &HeaderMap, source_version: Option<&str>) -> Header
 fn of_source(error: read::Error) -> S3Error {
     match error {
         read::Error::Gone => s3_error!(ServiceUnavailable, "The source was replaced or deleted while it was being copied. Try again."),
-        other => error::of_read(other),
+        other => errors::of_read(other),
     }
 }
 

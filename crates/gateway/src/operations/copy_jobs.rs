@@ -11,7 +11,7 @@
 
 use super::retries::Call;
 use crate::blobs::write::StoredBody;
-use crate::http::early_answer::CopiedBytes;
+use crate::request::early_answer::CopiedBytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, maybe_done};
 use keys::object_keys::EtagKey;

@@ -3,7 +3,7 @@
 //! Always holds: logs go only to a bucket of the same account, where whoever set them could have written. They replace no object.
 
 use super::{Operations, REPLY_TIMEOUT, check_key, signed};
-use crate::access_log::setting::{KeyFormat, Log, LogObject, Logging, wall_time};
+use crate::buckets::logging::{KeyFormat, Log, LogObject, Logging, wall_time};
 use crate::error;
 use access::Action;
 use control::{AccessPart, BucketState, BucketView};

@@ -46,17 +46,18 @@ use crate::blobs::volumes::Volumes;
 use crate::blobs::write::WritePath;
 use crate::buckets::lifecycle_cache::LifecycleCache;
 use crate::buckets::{Buckets, REPLY_TIMEOUT, reference};
-use crate::error;
+use crate::error::{self, details};
 use crate::gate::operation::Operation;
 use crate::memory::admission::Admission;
 use crate::outcomes::RequestOutcomes;
 use crate::permission::Permit;
+use crate::quotas::Quotas;
 use crate::replication::clock::MajorityClock;
-use crate::tenants::quota::Quotas;
 use crate::tenants::tenant::Tenant;
 use crate::tenants::turns::Turn;
 use crate::values::revision;
 use crate::values::text::without_aws_chunked;
+use crate::values::time::timestamp;
 use crate::values::version::{self, RequestedVersion};
 use crate::{Cluster, Settings};
 use access::ObjectFacts;
@@ -392,7 +393,7 @@ fn marker_error(marker: Marker, id: Option<&str>, named: Option<RequestedVersion
     } else {
         error::no_such_key()
     };
-    revision::with_headers(error, headers)
+    details::with_headers(error, headers)
 }
 
 /// For tags, and for changes of a version: S3 answers 405 also if the marker is merely the current version.
@@ -400,7 +401,7 @@ fn not_on_a_marker(error: S3Error) -> S3Error {
     let is_marked = |headers: &&HeaderMap| headers.contains_key("x-amz-delete-marker");
     let Some(mut headers) = error.headers().filter(is_marked).cloned() else { return error };
     headers.insert(http::header::ALLOW, HeaderValue::from_static("DELETE"));
-    revision::with_headers(s3_error!(MethodNotAllowed, "The specified method is not allowed against this resource."), headers)
+    details::with_headers(s3_error!(MethodNotAllowed, "The specified method is not allowed against this resource."), headers)
 }
 
 /// The deadline of a call to a partition that is slow but working. The metadata client gives up sooner if no replica works.
@@ -419,12 +420,6 @@ fn check_key(key: &str) -> S3Result<()> {
 /// Conditions that only directory buckets know.
 fn not_implemented(what: &str) -> S3Error {
     s3_error!(NotImplemented, "A header or parameter you provided implies functionality that is not implemented: {what}")
-}
-
-/// In whole seconds, as S3 has it: clients compare times of listings with those of headers, which have no finer ones.
-pub(crate) fn timestamp(ms: u64) -> Timestamp {
-    let seconds = i64::try_from(ms / 1000).unwrap_or(i64::MAX);
-    time::OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(time::OffsetDateTime::UNIX_EPOCH).into()
 }
 
 fn http_date(ms: u64) -> Option<HeaderValue> {

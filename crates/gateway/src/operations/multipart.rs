@@ -9,6 +9,7 @@ use super::{
     Operations, REPLY_TIMEOUT, check_key, content_headers, content_length, etag, partition_deadline, parts_of, set_checksums, signed,
     timestamp,
 };
+use crate::blobs::errors;
 use crate::blobs::write::Memory;
 use crate::body::digest::{self, ExpectedDigests};
 use crate::body::incoming::IncomingBody;
@@ -16,7 +17,7 @@ use crate::documents::supplement::Supplement;
 use crate::documents::tags;
 use crate::error;
 use crate::error::details::{self, invalid_argument};
-use crate::http::facts::RequestFacts;
+use crate::request::facts::RequestFacts;
 use crate::values::conditions;
 use crate::values::revision::{self, ObservedRevision};
 use crate::values::version;
@@ -153,9 +154,10 @@ impl Operations {
         let expected = if wanted.is_none() { expected.and_default() } else { expected };
         self.check_quotas(&input.bucket, &input.key, Growth::Part { upload: id, number, bytes }).await?;
         let home = Home::of(bucket.id, &input.key);
-        let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>())
-            .encrypted(encryption.encryptor);
-        let stored = self.write.store_part(home, upload.extra.class, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
+        let source = extensions.get::<RequestFacts>().map(RequestFacts::body_source);
+        let mut incoming =
+            IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, source).encrypted(encryption.encryptor);
+        let stored = self.write.store_part(home, upload.extra.class, &mut incoming, Memory::PerBlob).await.map_err(errors::of_write)?;
         let part = metadata::Part {
             number,
             bytes: stored.bytes,

@@ -20,6 +20,7 @@ use super::{
     DEFAULT_CONTENT_TYPE, Operations, REPLY_TIMEOUT, ResolvedVersion, check_key, content_headers, content_length, etag, http_date,
     not_implemented, partition_deadline, parts_of, set_checksums, signed, tagging, timestamp,
 };
+use crate::blobs::errors;
 use crate::blobs::orphans::Commit;
 use crate::blobs::pieces::Pieces;
 use crate::blobs::read::{self, Source};
@@ -27,11 +28,12 @@ use crate::blobs::write::Memory;
 use crate::body::digest::{self, ExpectedDigests};
 use crate::body::incoming::IncomingBody;
 use crate::documents::tags;
+use crate::error::details;
 use crate::gate::framing::Framing;
-use crate::http::body_notes::BodyNotes;
-use crate::http::facts::RequestFacts;
 use crate::operations::retries::{self, Call};
 use crate::outcomes::RequestKind;
+use crate::request::body_notes::BodyNotes;
+use crate::request::facts::RequestFacts;
 use crate::values::conditions::{self, Conditions, Verdict};
 use crate::values::range;
 use crate::values::revision::{self, ObservedRevision};
@@ -120,9 +122,10 @@ impl Operations {
 
         // Store the body. Each shard carries its *home*, the bucket and key hash, by which the audit of orphan blobs finds its record.
         let home = Home::of(bucket.id, &input.key);
-        let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>())
-            .encrypted(encryption.encryptor);
-        let stored = self.write.store(home, terms.extra.class, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
+        let source = extensions.get::<RequestFacts>().map(RequestFacts::body_source);
+        let mut incoming =
+            IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, source).encrypted(encryption.encryptor);
+        let stored = self.write.store(home, terms.extra.class, &mut incoming, Memory::PerBlob).await.map_err(errors::of_write)?;
 
         // The body is durable and verified, but no reader can find it before this record is committed.
         let record = Record {
@@ -234,7 +237,7 @@ impl Operations {
             let ResolvedVersion { bucket, record, extra, seen, version, .. } = current;
             // If this is the revision that has just failed, no overwrite explains the failure, and the client gets the error.
             match failed {
-                Some((revision, error)) if revision == record.revision => return Err(error::of_read(error)),
+                Some((revision, error)) if revision == record.revision => return Err(errors::of_read(error)),
                 _ => {}
             }
             if is_access {
@@ -247,7 +250,7 @@ impl Operations {
             let pieces = match Pieces::open(&self.read, source, range, is_open_range, connection.clone(), self.permit.tenant()).await {
                 Ok(pieces) => pieces,
                 // Overload or a failed metadata query would hit another version just the same.
-                Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(error::of_read(error)),
+                Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(errors::of_read(error)),
                 Err(error) => {
                     // The version may have been replaced meanwhile. No byte was sent yet, so its successor can be served instead.
                     runtime::probe!("record-read-again");
@@ -561,7 +564,7 @@ impl RequestedRange {
             if let Some(Ok(location)) = object_redirect::get(&current.record.headers).map(HeaderValue::try_from) {
                 response_headers.insert(object_redirect::HEADER, location);
             }
-            revision::with_headers(revision::with_error(error, current.seen), response_headers)
+            details::with_headers(revision::with_error(error, current.seen), response_headers)
         })
     }
 

@@ -1,8 +1,8 @@
-//! What each write claims of its [quotas](crate::tenants::quota), and the answer if it does not fit. The bucket's owner pays.
+//! What each write claims of its [quotas](crate::quotas), and the answer if it does not fit. The bucket's owner pays.
 
 use super::{Operations, REPLY_TIMEOUT, partition_deadline, reference};
-use crate::tenants::allowance::{Baseline, PruningFile, is_pack};
-use crate::tenants::quota::{Error, Load, Patience, QuotaClaim, QuotaReservation, QuotaScope, halfway_to};
+use crate::quotas::allowance::{Baseline, PruningFile, is_pack};
+use crate::quotas::{Error, Load, Patience, QuotaClaim, QuotaReservation, QuotaScope, halfway_to};
 use crate::values::version::RequestedVersion;
 use access::AccountId;
 use control::directory::tenants::Quota;
@@ -186,7 +186,7 @@ impl Operations {
         Ok(reservations)
     }
 
-    /// The load from which the [allowance](crate::tenants::allowance) is measured, for a write that `limits` have just refused.
+    /// The load from which the [allowance](crate::quotas::allowance) is measured, for a write that `limits` have just refused.
     async fn settle_baseline(&self, scope: QuotaScope, limits: Load, stored: Option<Baseline>, deadline: Instant) -> Result<Load, Error> {
         let control = &self.cluster.control;
         let present = self.quotas.last_sum(scope).ok_or(Error::Unknown)?.combine(limits, u64::max);

@@ -1,7 +1,8 @@
 //! Sends commands with their terms. The partition says when a lock makes it need the time, so no cache has to be right about that.
 
 use super::{Operations, REPLY_TIMEOUT, check_key, marker_error, not_on_a_marker, partition_deadline};
-use crate::values::revision::{self, ObservedRevision};
+use crate::error::details;
+use crate::values::revision::ObservedRevision;
 use crate::values::version::{self, RequestedVersion};
 use http::HeaderMap;
 use metadata::client::CommandOutcome;
@@ -146,7 +147,7 @@ impl Operations {
         };
         self.permit.check_version(view, None)?;
         let id = self.fetch_shown_id(&bucket, key, id).await?;
-        Err(revision::with_headers(not_on_a_marker(marker_error(marker, Some(&id), named)), observed.headers()))
+        Err(details::with_headers(not_on_a_marker(marker_error(marker, Some(&id), named)), observed.headers()))
     }
 }
 

@@ -25,7 +25,7 @@ use crate::documents::grants::StatedAcl;
 use crate::documents::owners::Owners;
 use crate::error::{self, access_denied};
 use crate::gate::operation::{Content, Operation};
-use crate::http::facts::RequestFacts;
+use crate::request::facts::RequestFacts;
 use crate::tenants::tenant::Tenant;
 
 /// An upload keeps its initiator's id among its headers, under this name, which no header can have.

@@ -26,13 +26,13 @@ use crate::auth::identity::{Identities, stray_token};
 use crate::auth::sessions;
 use crate::buckets::REPLY_TIMEOUT;
 use crate::connection::table::ConnectionHandle;
-use crate::error;
+use crate::error::{self, details};
 use crate::gate::Gate;
 use crate::gate::operation::Operation;
 use crate::gate::signing::Mechanism;
-use crate::http::facts::{FormSigner, PolicyWaiver, RelayMark, RequestFacts};
 use crate::memory::budget::Claimant;
 use crate::outcomes::RequestOutcomes;
+use crate::request::facts::{FormSigner, PolicyWaiver, RelayMark, RequestFacts};
 use crate::tenants::{Excess, Payer, Tenants};
 
 /// Look-ups of uncached buckets that anonymous callers may have under way. Each is a read of the root group.
@@ -204,7 +204,7 @@ impl Screen {
         let admitted = self.tenants.admit(payer, limit, || directory.is_some_and(|directory| directory.accounts().len() > 1)).await;
         admitted.map(|request| connection.set_request(Some(request))).map_err(|excess| match excess {
             Excess::Rate => s3_error!(SlowDown, "The account's rate limit is reached. Please reduce your request rate."),
-            Excess::Connections => crate::values::revision::with_headers(
+            Excess::Connections => details::with_headers(
                 s3_error!(SlowDown, "The account has more than its share of this node's connections. Please send fewer requests at once."),
                 HeaderMap::from_iter([(header::CONNECTION, HeaderValue::from_static("close"))]),
             ),

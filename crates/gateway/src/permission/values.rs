@@ -15,7 +15,7 @@ use crate::documents::tags;
 use crate::gate::operation::Operation;
 use crate::gate::query::Query;
 use crate::gate::signing::{Mechanism, parse_amz_date};
-use crate::http::facts::RequestFacts;
+use crate::request::facts::RequestFacts;
 use crate::values::{conditions, lock};
 
 const LOCK_MODE: &str = "x-amz-object-lock-mode";

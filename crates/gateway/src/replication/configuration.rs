@@ -22,39 +22,6 @@ const ID_CHARACTERS_MAX: usize = 255;
 /// Longest [`StoredConfiguration`].
 const STORED_BYTES_MAX: usize = 64 << 10;
 
-/// The permitted children of each element.
-pub(crate) const PLACES: &[(&str, &[&str])] = &[
-    ("", &["ReplicationConfiguration"]),
-    ("ReplicationConfiguration", &["Role", "Rule"]),
-    (
-        "Rule",
-        &[
-            "ID",
-            "Status",
-            "Priority",
-            "Prefix",
-            "Filter",
-            "Destination",
-            "DeleteMarkerReplication",
-            "ExistingObjectReplication",
-            "SourceSelectionCriteria",
-        ],
-    ),
-    ("Filter", &["Prefix", "Tag", "And"]),
-    ("And", &["Prefix", "Tag"]),
-    ("Tag", &["Key", "Value"]),
-    ("DeleteMarkerReplication", &["Status"]),
-    ("ExistingObjectReplication", &["Status"]),
-    ("SourceSelectionCriteria", &["ReplicaModifications", "SseKmsEncryptedObjects"]),
-    ("ReplicaModifications", &["Status"]),
-    ("SseKmsEncryptedObjects", &["Status"]),
-    ("Destination", &["Bucket", "StorageClass", "Metrics", "ReplicationTime"]),
-    ("Metrics", &["Status", "EventThreshold"]),
-    ("EventThreshold", &["Minutes"]),
-    ("ReplicationTime", &["Status", "Time"]),
-    ("Time", &["Minutes"]),
-];
-
 /// The rules, and their document as XML. Terraform compares what it reads with what it wrote, so the document keeps its shape.
 type StoredConfiguration = (ReplicationRules, String);
 

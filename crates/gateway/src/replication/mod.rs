@@ -1,5 +1,5 @@
-//! Bucket replication: its configuration, and the keys that a bucket accepts replicas from.
-//! `background/replication/` sends the versions.
+//! Bucket replication: its configuration, and the comparison of a version with its copy.
+//! `buckets/replication.rs` changes the keys that a bucket accepts replicas from, and `background/replication/` sends the versions.
 
 pub(crate) mod clock;
 pub(crate) mod configuration;
@@ -7,7 +7,6 @@ mod copy_headers;
 mod digests;
 mod resync_marks;
 
-pub use crate::buckets::replication::{SettingError, accept, finish_import, withdraw};
 pub use crate::released::remotes;
 pub use crate::values::encoded_words::decode as decode_words;
 pub use crate::values::text::shown as original_header;

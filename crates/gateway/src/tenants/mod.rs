@@ -5,9 +5,7 @@
 //! - Without a rate limit, a tenant that is not [busy](Tenant::is_busy) is neither delayed nor refused here.
 //! - A busy tenant that is alone may use all memory and all drives. Beside another tenant it takes [`turns`].
 
-pub(crate) mod allowance;
 mod concurrency;
-pub(crate) mod quota;
 pub(crate) mod tenant;
 pub(crate) mod token_bucket;
 pub(crate) mod turns;

@@ -7,4 +7,5 @@ pub(crate) mod lock;
 pub(crate) mod range;
 pub(crate) mod revision;
 pub(crate) mod text;
+pub(crate) mod time;
 pub(crate) mod version;

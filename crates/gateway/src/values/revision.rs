@@ -1,7 +1,8 @@
 //! The header `x-keepstone-revision`, which orders the operations on one key. It holds the revision that a write made, the last one that a
 //! read saw, or the one at which a request was refused.
 
-use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use crate::error::details::with_headers;
+use http::header::{HeaderMap, HeaderName, HeaderValue};
 use protocol::Revision;
 use s3s::S3Error;
 use std::sync::Mutex;
@@ -52,19 +53,10 @@ pub fn with_error(error: S3Error, revision: Revision) -> S3Error {
     with_headers(error, headers(revision))
 }
 
-/// The error, with these headers beside its own.
-pub fn with_headers(mut error: S3Error, more: HeaderMap) -> S3Error {
-    // Headers of an error take the place of all others.
-    let own = error.headers().cloned();
-    let mut all = own.unwrap_or_else(|| HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/xml"))]));
-    all.extend(more);
-    error.set_headers(all);
-    error
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use http::header::CONTENT_TYPE;
     use metadata::client::CommandOutcome;
 
     #[test]

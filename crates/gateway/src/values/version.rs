@@ -4,6 +4,7 @@
 //! Requests may also give the id that an imported version had in another store. Only the partition knows whether the bucket can have such.
 //! A version that was imported from level 8 on is also shown under this foreign id.
 
+use crate::error::INVALID_VERSION;
 use crate::error::details::{self, invalid_argument};
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
@@ -14,9 +15,6 @@ use std::fmt;
 
 const VERSION: HeaderName = HeaderName::from_static("x-amz-version-id");
 const DELETE_MARKER: HeaderName = HeaderName::from_static("x-amz-delete-marker");
-
-/// S3's message for an id that no version can have.
-pub const INVALID: &str = "Invalid version id specified";
 
 /// A version as a request names it. `Display` gives the request's text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,7 +62,7 @@ pub fn named_as(parameter: &str, text: Option<&str>) -> S3Result<Option<Requeste
         return Ok(Some(RequestedVersion::Of(id)));
     }
     if !is_foreign_id(text) {
-        return Err(invalid_argument(parameter, text, INVALID));
+        return Err(invalid_argument(parameter, text, INVALID_VERSION));
     }
     let mut padded = [0; FOREIGN_ID_BYTES_MAX];
     padded[..text.len()].copy_from_slice(text.as_bytes());
@@ -73,7 +71,7 @@ pub fn named_as(parameter: &str, text: Option<&str>) -> S3Result<Option<Requeste
 
 /// Adds the parameter and its value to `error`, if the partition found the id invalid.
 pub fn explain(error: S3Error, parameter: &str, named: Option<RequestedVersion>) -> S3Error {
-    match named.filter(|_| error.message() == Some(INVALID)) {
+    match named.filter(|_| error.message() == Some(INVALID_VERSION)) {
         Some(named) => details::with(error, &[("ArgumentName", parameter), ("ArgumentValue", &named.to_string())]),
         None => error,
     }

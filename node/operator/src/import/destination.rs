@@ -8,7 +8,7 @@ use access::AccountId;
 use control::rows::replication::{EXPORT_LABEL_END, SenderKind};
 use control::{BucketView, Holder, feature};
 use futures::TryFutureExt;
-use gateway::replication::{accept, finish_import, withdraw};
+use gateway::replication_setting::{accept, finish_import, withdraw};
 use http::Method;
 use protocol::NodeId;
 use protocol::encryption::DEFAULT_KEY;

@@ -2,7 +2,7 @@
 
 use super::{Error, Operator};
 use control::rows::replication::SenderKind;
-use gateway::replication::SettingError;
+use gateway::replication_setting::SettingError;
 use metadata::replication::LinkStatus;
 use metadata::{Partitions, Visit, Walks};
 use node_local::plural::count;
@@ -38,14 +38,16 @@ impl Operator {
     #[runtime::boxed]
     pub async fn accept_replicas(&self, bucket: &str, access_key: &str, deadline: Instant) -> Result<(), Error> {
         let metadata = self.metadata_writer(deadline).await?;
-        gateway::replication::accept(&self.control, &metadata, bucket, access_key, SenderKind::Replication).await.map_err(of_setting)
+        gateway::replication_setting::accept(&self.control, &metadata, bucket, access_key, SenderKind::Replication)
+            .await
+            .map_err(of_setting)
     }
 
     /// Undoes [`Operator::accept_replicas`], and returns whether the key was accepted. Its replicas stay.
     #[runtime::boxed]
     pub async fn revoke_replicas(&self, bucket: &str, access_key: &str, deadline: Instant) -> Result<bool, Error> {
         let metadata = self.metadata_writer(deadline).await?;
-        gateway::replication::withdraw(&self.control, &metadata, bucket, access_key).await.map_err(of_setting)
+        gateway::replication_setting::withdraw(&self.control, &metadata, bucket, access_key).await.map_err(of_setting)
     }
 
     /// Each bucket that accepts replicas, with each access key that may write them.

@@ -84,7 +84,7 @@ pub(super) fn to_document(all: &[Transition]) -> (Option<TransitionList>, Option
         let storage_class = Some(TransitionStorageClass::from_static(class.as_str()));
         match *due {
             Days(days) => current.push(dto::Transition { days: Some(signed(days)), date: None, storage_class }),
-            At(ms) => current.push(dto::Transition { days: None, date: Some(crate::operations::timestamp(ms)), storage_class }),
+            At(ms) => current.push(dto::Transition { days: None, date: Some(crate::values::time::timestamp(ms)), storage_class }),
             Noncurrent { days, newer } => noncurrent.push(NoncurrentVersionTransition {
                 noncurrent_days: Some(signed(days)),
                 newer_noncurrent_versions: (newer > 0).then(|| signed(newer)),

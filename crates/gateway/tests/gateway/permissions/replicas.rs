@@ -3,7 +3,7 @@
 use super::*;
 use control::directory::tenants::Quota;
 use control::rows::replication::SenderKind;
-use gateway::replication::{accept, finish_import, withdraw};
+use gateway::replication_setting::{accept, finish_import, withdraw};
 use jepsen_like::s3::{Rewording, Tamper};
 use protocol::RankedId;
 use protocol::lifecycle::DAY_MS;

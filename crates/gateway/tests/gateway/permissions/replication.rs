@@ -102,7 +102,7 @@ fn what_cannot_be_honoured_is_refused() {
         site.add_remote(site.ann.account, "gone", "missing").await;
         site.ann.may(versioning("closed")).await;
         site.ann.may(versioning("used")).await;
-        gateway::replication::accept(&site.control, &site.metadata, "used", ANN, SenderKind::Replication).await.unwrap();
+        gateway::replication_setting::accept(&site.control, &site.metadata, "used", ANN, SenderKind::Replication).await.unwrap();
         let to = |inside: &str| rule("dr", "").replace("</Bucket>", &format!("</Bucket>{inside}"));
         let without_kms = "<SseKmsEncryptedObjects><Status>Disabled</Status></SseKmsEncryptedObjects>";
         for (rules, status, part) in [

@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use access::IamAction;
 use control::directory::iam::EntityKind;
 
-use crate::auth::sts::answer::Fault;
 use crate::gate::query::Query;
+use crate::sts::answer::Fault;
 
 const VERSION: &str = "2010-05-08";
 /// Above the two for each tag of an entity.

@@ -8,8 +8,8 @@ use http::StatusCode;
 use super::call::{Answer, Call, encoded, in_use, malformed, members, over_limit, path, unreadable, within};
 use super::parameters::title;
 use super::tags;
-use crate::auth::sts::answer::{Fault, elements};
 use crate::gate::signing::format_iso;
+use crate::sts::answer::{Fault, elements};
 
 /// The longest session of a role for which none is given.
 const ROLE_DURATION_S: u32 = 3600;

@@ -9,8 +9,8 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::call::{Answer, Call, missing, over_limit, within};
-use crate::auth::sts::answer::{Fault, elements};
 use crate::gate::signing::format_iso;
+use crate::sts::answer::{Fault, elements};
 use ::keys::secret_keys::{self, ACCESS_KEY_BYTES};
 
 /// As in AWS: one in use, and its successor.

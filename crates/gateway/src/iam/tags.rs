@@ -3,7 +3,7 @@
 use control::directory::iam::{Entity, EntityKind, Profile};
 
 use super::call::{Answer, Call, members, over_limit};
-use crate::auth::sts::answer::{Fault, elements};
+use crate::sts::answer::{Fault, elements};
 
 const TAGS_MAX: usize = 50;
 const KEY_CHARACTERS_MAX: usize = 128;

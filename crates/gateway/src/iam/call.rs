@@ -11,8 +11,8 @@ use http::StatusCode;
 use percent_encoding::utf8_percent_encode;
 
 use super::parameters::Parameters;
-use crate::auth::sts::answer::{Fault, elements};
 use crate::gate::query::SIGNED;
+use crate::sts::answer::{Fault, elements};
 
 /// The account of the operator's policies, which ARNs call `aws`. No other has this number.
 pub(super) const OPERATOR: AccountId = AccountId(0);

@@ -3,7 +3,7 @@
 use control::directory::iam::Entity;
 
 use super::call::{Answer, Call, members, missing, within};
-use crate::auth::sts::answer::{Fault, elements};
+use crate::sts::answer::{Fault, elements};
 use keys::oidc::Provider;
 
 const PARAMETER: &str = "OpenIDConnectProviderArn";

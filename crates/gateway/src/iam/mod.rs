@@ -28,14 +28,14 @@ use s3s::{Body, HttpResponse};
 
 use crate::auth::identity::{Identities, rights_unknown};
 use crate::auth::sessions::{self, Origin, SessionGrant};
-use crate::auth::sts::answer::{Fault, group, response};
-use crate::auth::sts::signature::CallSignature;
-use crate::auth::sts::{CallNotes, Circumstances, read_form};
 use crate::buckets::REPLY_TIMEOUT;
 use crate::connection::table::ConnectionHandle;
 use crate::gate::query::Query;
 use crate::gate::signing::{Fields, Scope};
 use crate::permission::Screen;
+use crate::sts::answer::{Fault, group, response};
+use crate::sts::signature::CallSignature;
+use crate::sts::{CallNotes, Circumstances, read_form};
 use crate::tenants::Payer;
 use audit::AuditedCall;
 use call::Call;

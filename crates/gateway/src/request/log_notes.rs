@@ -5,19 +5,19 @@ use std::sync::{Mutex, OnceLock};
 use control::BucketView;
 use s3s::S3Error;
 
-use super::setting::Log;
+use crate::buckets::logging::Log;
 
 /// The notes of one request.
 #[derive(Default, Debug)]
 pub(crate) struct Notes {
     /// The log of the request's bucket, once that was looked up.
-    pub(super) log: OnceLock<Option<Log>>,
+    pub(crate) log: OnceLock<Option<Log>>,
     others: Mutex<Vec<OtherKey>>,
 }
 
 /// A key that a request names beside its own. It gets a line too.
 #[derive(Debug)]
-pub(super) struct OtherKey {
+pub(crate) struct OtherKey {
     pub log: Log,
     pub operation: &'static str,
     pub key: String,
@@ -57,7 +57,7 @@ impl Notes {
         self.others.lock().expect("no holder panics").push(other);
     }
 
-    pub(super) fn take_others(&self) -> Vec<OtherKey> {
+    pub(crate) fn take_others(&self) -> Vec<OtherKey> {
         std::mem::take(&mut self.others.lock().expect("no holder panics"))
     }
 }

@@ -10,8 +10,8 @@ use super::call::{
 };
 use super::parameters::title;
 use super::{entities, tags};
-use crate::auth::sts::answer::{Fault, elements};
 use crate::gate::signing::format_iso;
+use crate::sts::answer::{Fault, elements};
 
 const VERSIONS_MAX: usize = 5;
 /// With [`access::iam_ready_made`], the ready-made policies that are listed even if nothing has them.

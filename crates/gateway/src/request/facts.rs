@@ -5,14 +5,15 @@ use std::sync::{Arc, OnceLock};
 
 use s3s::path::S3Path;
 
-use crate::access_log::notes::Notes;
 use crate::body::BodyWatch;
+use crate::body::incoming::BodySource;
 use crate::connection::table::ConnectionHandle;
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::restated::Restatement;
 use crate::gate::signing::Mechanism;
 use crate::leading_slash::request::SlashedRequest;
+use crate::request::log_notes::Notes;
 
 /// What the edge knows about a request; in the extensions of the request that the operation gets.
 #[derive(Clone, Debug)]
@@ -52,6 +53,11 @@ impl RequestFacts {
     /// Whether its body is no object, and comes in HTTP chunks without a length.
     pub(crate) fn is_unsized(&self) -> bool {
         self.content != Content::Bytes && matches!(self.framing, Framing::Form { .. })
+    }
+
+    /// What the write path needs to know of the request while it reads the body.
+    pub(crate) fn body_source(&self) -> BodySource {
+        BodySource { arrival: self.body.arrival(), is_form: matches!(self.framing, Framing::Form { .. }), tenant: self.connection.tenant() }
     }
 
     /// Whether `path` or the source of a copy has lost a leading slash, so that s3s must parse the request anew.

@@ -9,6 +9,8 @@
 //! - A write is refused only by a sum that is newer than the write. So deleted space can be used at once.
 //! - Without a new sum the last one holds. A write that does not fit it, or that finds none, gets 503.
 
+pub(crate) mod allowance;
+
 use crate::buckets::reference;
 use access::AccountId;
 use control::Bucket;

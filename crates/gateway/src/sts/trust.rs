@@ -10,7 +10,7 @@ use control::directory::roles::Role;
 use http::HeaderMap;
 
 use super::call::Terms;
-use crate::http::proxies::Source;
+use crate::request::proxies::Source;
 use keys::oidc::Jwt;
 
 /// How a call arrived.

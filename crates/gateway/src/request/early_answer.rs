@@ -1,4 +1,4 @@
-//! How a copy tells the HTTP layer that it may be answered with 200 before it has ended. `long_copy.rs` sends that answer.
+//! How a copy tells the HTTP layer that it may be answered with 200 before it has ended. `http/long_copy.rs` sends that answer.
 
 use futures::future::BoxFuture;
 use http::HeaderMap;

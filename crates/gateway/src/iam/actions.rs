@@ -6,7 +6,7 @@ use control::directory::iam::{Entity, EntityKind};
 
 use super::call::{Answer, Call, OPERATOR, arn, is_change, missing, path, policy_at};
 use super::{attachments, entities, keys, policies, providers, tags};
-use crate::auth::sts::answer::Fault;
+use crate::sts::answer::Fault;
 
 /// What an action is asked for.
 #[derive(Clone, Copy)]

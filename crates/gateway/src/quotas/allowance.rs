@@ -1,4 +1,4 @@
-//! The *allowance*: a little room above a [quota](super::quota), so that a backup program can prune.
+//! The *allowance*: a little room above a [quota](super), so that a backup program can prune.
 //!
 //! restic writes a lock and a new index before it deletes anything. Only such [files](PruningFile) get the allowance, because the backup
 //! that has met the quota would otherwise use it up.
@@ -9,7 +9,7 @@
 //!
 //! Always holds: a baseline never rises. So a tenant that stays above its quota gets one allowance, however it writes and deletes.
 
-use super::quota::{Load, QuotaScope};
+use super::{Load, QuotaScope};
 use control::directory::tenants::Quota;
 use control::{Directory, Edit, Row};
 use metadata::usage::weight::WEIGHT_MIN;

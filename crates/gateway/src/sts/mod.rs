@@ -4,10 +4,10 @@
 //! - Only a session with all the rights of its key may begin another, by AssumeRole. The second ends no later than the first.
 //! - A role that does not exist gets the same answer as one that does not trust the caller.
 
-pub(super) mod answer;
+pub(crate) mod answer;
 mod browser;
 mod call;
-pub(super) mod signature;
+pub(crate) mod signature;
 mod trust;
 
 use std::sync::{Arc, OnceLock};
@@ -250,7 +250,7 @@ impl Sts {
 }
 
 /// The body of a call. With the query it has at most `bytes_max`.
-pub(super) async fn read_form(head: &request::Parts, mut body: Body, bytes_max: usize) -> Result<Vec<u8>, Fault> {
+pub(crate) async fn read_form(head: &request::Parts, mut body: Body, bytes_max: usize) -> Result<Vec<u8>, Fault> {
     let too_long = || Fault::invalid(format!("The parameters have more than {bytes_max} bytes."));
     let room = bytes_max.checked_sub(head.uri.query().map_or(0, str::len)).ok_or_else(too_long)?;
     let mut form = Vec::new();

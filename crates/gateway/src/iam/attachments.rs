@@ -5,7 +5,7 @@ use control::directory::iam::{Attachment, Entity, EntityKind, Profile};
 
 use super::call::{Answer, Call, OPERATOR, arn, encoded, entry_of, missing, over_limit, policy_at};
 use super::parameters::title;
-use crate::auth::sts::answer::{Fault, elements};
+use crate::sts::answer::{Fault, elements};
 
 pub(super) fn join(call: &mut Call<'_>, group: &Entity) -> Answer {
     let user = call.named(EntityKind::User)?;
