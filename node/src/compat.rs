@@ -1,8 +1,9 @@
 //! Released functions that only forward to their successors. New code calls the successors.
 
-use crate::drives::DriveFolder;
-use crate::node::{Error, Node};
-use crate::settings::{LocalSettings, NodeOptions, Settings};
+use crate::node::Node;
+use node_local::drives::DriveFolder;
+use node_local::settings::{LocalSettings, NodeOptions, Settings};
+use node_server::start::Error;
 
 impl Node {
     /// As [`start`](Self::start), for a node that has joined, uses host names, or may get more folders.

@@ -1,14 +1,12 @@
 //! A node: the server's roles, and the admin port above them. Two callers start one: the `keepstone` binary and the simulator.
 
-pub use node_server::start::Error;
-
-use crate::HeldBytes;
-use crate::admin::{self, AdminPort};
-use crate::drives::{DriveFolder, RefusedDrive};
-use crate::map_note::MapNote;
-use crate::secrets::Secrets;
-use crate::settings::{LocalSettings, NodeOptions, Settings};
-use node_server::start::Roles;
+use node_admin::AdminPort;
+use node_local::drives::{DriveFolder, RefusedDrive};
+use node_local::notes::map_note::MapNote;
+use node_local::secrets::Secrets;
+use node_local::settings::{LocalSettings, NodeOptions, Settings};
+use node_server::start::serving::HeldBytes;
+use node_server::start::{Error, Roles};
 use protocol::{DriveId, Volume, VolumeId};
 use runtime::jobs::Jobs;
 use runtime::time::Instant;
@@ -50,13 +48,13 @@ impl Node {
     }
 
     /// Waits until S3 is served, then opens the website port and returns its address. Fails if that is taken, or at a second call.
-    pub async fn serve_websites(&self, website: &crate::config::Website) -> Result<SocketAddr, Error> {
+    pub async fn serve_websites(&self, website: &node_local::config::Website) -> Result<SocketAddr, Error> {
         self.0.serve_websites(website).await
     }
 
     /// Opens the admin port unless it is off, and begins to answer `keepstone trace`, `keepstone console` and the audit lines of commands.
     /// It needs no quorum. Fails if a configured address is taken. Call it at most once.
-    pub async fn serve_admin(&mut self, settings: admin::Settings) -> Result<AdminPort, Error> {
+    pub async fn serve_admin(&mut self, settings: node_admin::Settings) -> Result<AdminPort, Error> {
         node_admin::serve(&mut self.0, settings).await
     }
 
@@ -81,7 +79,7 @@ impl Node {
     }
 
     /// The node's current report.
-    pub fn report(&self) -> crate::report::Report {
+    pub fn report(&self) -> node_local::report::Report {
         self.0.report()
     }
 

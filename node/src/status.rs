@@ -1,8 +1,8 @@
 //! Figures about a running node, for status files and benches.
 
-use crate::drives::RefusedDrive;
 use crate::node::Node;
 use consensus::{Members, ReplicaPlace, ReplicaStatus};
+use node_local::drives::RefusedDrive;
 use protocol::{DriveId, GroupId, ReplicaId};
 use serde::Serialize;
 use storage::DriveStatus;

@@ -13,11 +13,12 @@ use crate::{next, releases, tap};
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::scenario::{Scenario, SlowHardware};
 use membership::NodeFiles;
-use node::config::{ClusterFile, ClusterNode};
-use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
-use node::map_note::MapNote;
-use node::operator::Operator;
-use node::{Node, settings};
+use node::Node;
+use node_local::config::{ClusterFile, ClusterNode};
+use node_local::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
+use node_local::notes::map_note::MapNote;
+use node_local::settings;
+use node_operator::operator::Operator;
 use protocol::{DriveId, NodeId};
 use rand::RngExt;
 use rand::seq::SliceRandom;
@@ -47,7 +48,7 @@ pub const DOMAIN: &str = "store.test";
 pub struct Cluster {
     pub machines: Vec<Machine>,
     /// What it was founded as.
-    pub bootstrap: settings::Bootstrap,
+    pub bootstrap: control::Bootstrap,
     /// Its scenario changes the map.
     pub has_changes: bool,
     /// The newest map that an operator has seen.
@@ -116,7 +117,7 @@ struct MachineState {
 
 /// What stands in an edited configuration.
 struct EditedConfig {
-    configured: settings::Bootstrap,
+    configured: control::Bootstrap,
     /// The folders of the node's drives are listed the other way round.
     drives_reversed: bool,
 }
@@ -130,7 +131,7 @@ pub struct OfflineTask {
 }
 
 /// Gets all drives of the machine and the settings of its node. Blocks.
-type Work = dyn Fn(&[(DriveId, Arc<dyn Disk>)], &settings::ConsensusSettings) + Send + Sync;
+type Work = dyn Fn(&[(DriveId, Arc<dyn Disk>)], &consensus::Settings) + Send + Sync;
 
 impl Cluster {
     /// Format the drives and start every machine.
@@ -184,7 +185,7 @@ impl Cluster {
                 faults: Vec::new(),
                 listens: settings::ListenPolicy::Always,
                 gateway: gateway_settings(site, index, knobs),
-                metrics: node::config::MetricsAddress::Address(site.address(index, METRICS_PORT)),
+                metrics: node_local::config::MetricsAddress::Address(site.address(index, METRICS_PORT)),
                 consensus: consensus_settings(knobs),
                 lifecycle_every: knobs.day_ms.map_or(settings::LIFECYCLE_EVERY, |day_ms| Duration::from_millis(day_ms / WALKS_A_DAY)),
                 rebuild_after: Duration::from_millis(knobs.rebuild_after_ms).into(),
@@ -193,7 +194,7 @@ impl Cluster {
                 collect_after: Duration::from_millis(knobs.collect_after_ms),
                 audit_after: Duration::from_millis(knobs.audit_after_ms),
                 open_folder: folders(&seat, &drives),
-                machine: if chores.restore.is_some() { tap::machine } else { node::inspect::machine },
+                machine: if chores.restore.is_some() { tap::machine } else { node_local::raft_groups::machine },
             };
             first_settings.push(settings.clone());
             let name = format!("{}-{id}", site.machines());
@@ -248,7 +249,7 @@ impl Cluster {
         let older_level = lock(&self.seats[index]).older_level;
         let seat = Arc::new(Mutex::new(MachineState { files, upgraded, older_level, is_copy: true, ..MachineState::default() }));
         settings.gateway.listen = everywhere(S3_PORT);
-        settings.metrics = node::config::MetricsAddress::Address(everywhere(METRICS_PORT));
+        settings.metrics = node_local::config::MetricsAddress::Address(everywhere(METRICS_PORT));
         settings.open_folder = folders(&seat, &drives);
         let ([high, low], mounted) = (number.to_be_bytes(), drives.clone());
         let machine = Machine::start(&format!("copy-{number}"), Ipv4Addr::new(10, 3, high, low).into(), drives, move || {
@@ -300,7 +301,7 @@ impl Cluster {
     }
 
     /// How long the root leader waits for a drive that is away, by the settings of the first start.
-    pub fn rebuild_after(&self) -> settings::RebuildDelays {
+    pub fn rebuild_after(&self) -> placement::RebuildDelays {
         self.settings[0].rebuild_after
     }
 
@@ -414,15 +415,19 @@ impl Cluster {
 
     /// A line to its nodes, as of an operator; to be called as above.
     pub fn line(&self) -> Rpc {
-        if self.has_changes { self.contacts().connect() } else { node::operator::connect_rpc(&self.bootstrap.map, &self.site.secrets()) }
+        if self.has_changes {
+            self.contacts().connect()
+        } else {
+            node_local::discovery::connect_rpc(&self.bootstrap.map, &self.site.secrets())
+        }
     }
 
     /// What makes a line and a client of the groups, on the machine that calls it.
     pub fn root_clients(&self) -> impl FnOnce() -> (Rpc, consensus::Client) + Send + use<> {
         let (bootstrap, secrets) = (self.bootstrap.clone(), self.site.secrets());
         move || {
-            let rpc = node::operator::connect_rpc(&bootstrap.map, &secrets);
-            (rpc.clone(), consensus::Client::new(rpc, node::raft_groups::groups(&bootstrap)))
+            let rpc = node_local::discovery::connect_rpc(&bootstrap.map, &secrets);
+            (rpc.clone(), consensus::Client::new(rpc, node_local::raft_groups::groups(&bootstrap)))
         }
     }
 
@@ -508,8 +513,8 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
     };
     lock(&seat).starts += 1;
     lock(&seat).found_no_drive = false;
-    let section = node::config::AdminSection { listen: node::config::MetricsAddress::Nowhere, plain: false, public_url: None };
-    let admin = node::admin::Settings::new(&section, &settings.gateway, None, None).filter(|_| lock(&seat).has_admin_service);
+    let section = node_local::config::AdminSection { listen: node_local::config::MetricsAddress::Nowhere, plain: false, public_url: None };
+    let admin = node_admin::Settings::new(&section, &settings.gateway, None, None).filter(|_| lock(&seat).has_admin_service);
     let mut options = lock(&seat).options.clone();
     options.state_opener = membership::state_opener(&seat);
     match Node::start_configured(settings, slots, local, options).await {
@@ -537,14 +542,14 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
                 node.shut_down().await;
             }
         }
-        Err(node::node::Error::NoDrives(refused)) => {
+        Err(node_server::start::Error::NoDrives(refused)) => {
             refused
                 .iter()
                 .for_each(|refused| tracing::error!(drive = refused.label, reason = refused.reason, "a node ends, as it has no drive"));
             note(&refused);
             lock(&seat).found_no_drive = true;
         }
-        Err(node::node::Error::Founding(why)) if why == node::founding::removed(id) => {}
+        Err(node_server::start::Error::Founding(why)) if why == node_server::start::founding::removed(id) => {}
         Err(error) => panic!("node {id} does not start: {error}"),
     }
 }
@@ -612,9 +617,9 @@ fn edited(site: Site, file: &ClusterFile, random: &mut ChaCha12Rng) -> EditedCon
     EditedConfig { configured, drives_reversed: random.random() }
 }
 
-fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> settings::GatewaySettings {
+fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> gateway::Settings {
     let (access_key, secret_key) = site.keys();
-    settings::GatewaySettings {
+    gateway::Settings {
         listen: site.address(index, S3_PORT),
         region: REGION.to_string(),
         access_key: access_key.to_string(),
@@ -635,8 +640,8 @@ fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> settings::Gatewa
     }
 }
 
-fn consensus_settings(knobs: &Knobs) -> settings::ConsensusSettings {
-    settings::ConsensusSettings {
+fn consensus_settings(knobs: &Knobs) -> consensus::Settings {
+    consensus::Settings {
         checkpoint_bytes: knobs.checkpoint_bytes,
         checkpoint_after: Duration::from_millis(knobs.checkpoint_after_ms),
         tail_bytes: knobs.tail_bytes,
@@ -647,6 +652,6 @@ fn consensus_settings(knobs: &Knobs) -> settings::ConsensusSettings {
         entries_bytes: knobs.entries_bytes,
         log_memory_bytes: knobs.log_memory_bytes,
         snapshot_idle: Duration::from_millis(knobs.snapshot_idle_ms),
-        ..settings::ConsensusSettings::default()
+        ..consensus::Settings::default()
     }
 }

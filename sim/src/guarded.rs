@@ -13,7 +13,7 @@ use jepsen_like::protection::{Callers, Findings};
 use jepsen_like::s3::{Auth, Client, Request};
 use jepsen_like::scenario::{Fault, Protection, Scenario};
 use keys::event_target::Target;
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;

@@ -2,9 +2,9 @@
 //! documented delay, every gateway must refuse revoked keys and accept valid ones.
 
 use crate::violation::Violation;
+use control::IDENTITY_AGE_MAX;
 use jepsen_like::s3::{Client, Credentials, Request};
-use node::inspect::IDENTITY_AGE_MAX;
-use node::operator::{IssuedKeys, Operator};
+use node_operator::operator::{IssuedKeys, Operator};
 use runtime::side;
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;

@@ -40,7 +40,7 @@ impl World for SimulatedWorld {
         let status = operator.brief_overview(&[], time::now() + ANSWER).await.json();
         let status: serde_json::Value = serde_json::from_str(&status).map_err(|error| error.to_string())?;
         let map = operator.control().seeded_map(time::now() + ANSWER).await.map_err(|error| error.to_string())?;
-        Ok(vec![status["survival"].clone(), serde_json::json!(node::survival::Survival::of_store(&map))])
+        Ok(vec![status["survival"].clone(), serde_json::json!(node_health::survival::Survival::of_store(&map))])
     }
 
     fn strike(&self, loss: &Loss) -> Result<(), String> {

@@ -11,7 +11,7 @@ const COUNT: &[u8] = b"\xff\xffapplied at the next version";
 
 /// The machine of a group as the next program has it.
 pub fn machine(group: GroupId) -> Arc<dyn StateMachine> {
-    Arc::new(Next(node::inspect::machine(group)))
+    Arc::new(Next(node_local::raft_groups::machine(group)))
 }
 
 struct Next(Arc<dyn StateMachine>);

@@ -8,7 +8,7 @@ use control::policy::durability::Domain;
 use jepsen_like::protection::{Callers, PLAIN_MARK, TierView, Trial, Workload};
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::scenario::{Protection, Scenario};
-use node::operator::{self, ClassRequest, IssuedKeys, Operator};
+use node_operator::operator::{self, ClassRequest, IssuedKeys, Operator};
 use protocol::{ClassName, Scheme};
 use runtime::disk::Open;
 use runtime::time::Instant;

@@ -30,7 +30,7 @@ pub async fn rank_buckets(cluster: Arc<Cluster>) -> Option<Violation> {
 async fn rank_all(cluster: &Cluster) -> Result<(), Box<dyn Error + Send + Sync>> {
     let operator = cluster.operator();
     // A partition's leader may be on a node that has joined.
-    let groups = consensus::Client::new(cluster.line(), node::raft_groups::groups(operator.founded()));
+    let groups = consensus::Client::new(cluster.line(), node_local::raft_groups::groups(operator.founded()));
     let control = operator.control();
     let metadata = metadata::Client::new(groups, control.open_writer(now() + STEP_WAIT).await?);
     for bucket in operator.buckets(STEP_WAIT).await?.into_iter().rev() {

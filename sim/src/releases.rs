@@ -20,7 +20,7 @@ pub fn machines(level: u32) -> MachineOf {
 }
 
 fn machine<const LEVEL: u32>(group: GroupId) -> Arc<dyn StateMachine> {
-    Arc::new(OlderMachine { present: node::inspect::machine(group), version: command_version(group, LEVEL) })
+    Arc::new(OlderMachine { present: node_local::raft_groups::machine(group), version: command_version(group, LEVEL) })
 }
 
 struct OlderMachine {

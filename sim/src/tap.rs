@@ -13,7 +13,7 @@ static TAPS: Mutex<BTreeMap<GroupId, Option<MemoryRows>>> = Mutex::new(BTreeMap:
 
 /// The machine of a group as this release has it, with a tap.
 pub fn machine(group: GroupId) -> Arc<dyn StateMachine> {
-    Arc::new(TappedMachine { group, machine: node::inspect::machine(group) })
+    Arc::new(TappedMachine { group, machine: node_local::raft_groups::machine(group) })
 }
 
 /// Call it while no replica of `group` runs.

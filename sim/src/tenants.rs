@@ -4,7 +4,7 @@ use control::Holder;
 use control::level::LEVEL_8;
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::tenants::{FULL_USER, Tenant, Tenants};
-use node::operator::{IssuedKeys, Operator};
+use node_operator::operator::{IssuedKeys, Operator};
 use runtime::time::Instant;
 
 /// Make the accounts and their first users, before any fault.

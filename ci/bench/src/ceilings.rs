@@ -16,8 +16,8 @@ use control::root::buckets::BUCKETS_MAX;
 use control::root::identities::IDENTITIES_MAX;
 use jepsen_like::s3::{Client, Request};
 use metadata::{Partitions, Walks};
-use node::config::Encryption;
-use node::secrets::Secrets;
+use node_local::config::Encryption;
+use node_local::secrets::Secrets;
 use protocol::{BlobId, GroupId, ROOT, WriterId, wire};
 use runtime::rpc::Secret;
 use runtime::time::{now, sleep, wall_ms};
@@ -70,10 +70,10 @@ impl FullStore {
         init.arg(data.join("drive-1"));
         printed(init)?;
         let file = data.join("cluster.toml");
-        let founded = node::settings::bootstrap(&node::config::parse(&file, &std::fs::read_to_string(&file)?)?)?;
+        let founded = node_local::settings::bootstrap(&node_local::config::parse(&file, &std::fs::read_to_string(&file)?)?)?;
         let secret = Secret(hex::decode(std::fs::read_to_string(data.join("cluster.secret"))?.trim())?.into());
-        let rpc = node::discovery::connect_rpc(&founded.map, &Secrets::undivided(secret, Encryption::Require));
-        let groups = consensus::Client::new(rpc.clone(), node::raft_groups::groups(&founded));
+        let rpc = node_local::discovery::connect_rpc(&founded.map, &Secrets::undivided(secret, Encryption::Require));
+        let groups = consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(&founded));
         let control = control::Client::new(rpc, groups.clone());
         Ok(FullStore { binary: binary.to_owned(), folder: folder.to_owned(), endpoint, partitions: founded.partitions, groups, control })
     }

@@ -62,8 +62,6 @@ pub const LEVEL_8: u32 = 8;
 pub const LEVEL_9: u32 = 9;
 /// The level of doubts, and of ids that differ after a snapshot.
 pub const LEVEL_10: u32 = 10;
-/// The former names of the versions.
-pub use self::{VERSION_2 as SECOND, VERSION_3 as THIRD, VERSION_4 as FOURTH};
 
 /// What changes the root group's state.
 ///

@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 
 pub use classes::ClassDefinition;
 pub(crate) use edit::MapLimits;
-pub use edit::{DRIVES_MAX, DriveFacts, Invitation, MapEdit, NODES_MAX, Newcomer, check_address, check_name};
+pub use edit::{DRIVES_MAX, DriveFacts, Invitation, MapEdit, NODES_MAX, Newcomer, check_name};
 pub use promise::{survived_by, survives_word};
 pub use voters::Resizing;
 

@@ -25,8 +25,8 @@ mod superblock;
 mod unread;
 mod waste;
 
+pub use crate::compat::ShardBatch;
 pub use crate::drive::{Drive, DriveUsage, SLOTS_OF_DRIVE_MAX};
-pub use compat::ShardBatch;
 pub use filling::{Filling, Shards};
 pub use horizon::horizon_in;
 pub use read_error::ReadErrorPolicy;
@@ -42,9 +42,6 @@ pub use waste::SlotSpace;
 
 /// Part of the detail of [`Refusal::Corrupt`] for a slot whose file is missing. Other nodes rely on this text.
 pub const FILE_IS_GONE: &str = "its file is gone";
-
-/// The former name of [`metrics`].
-pub use metrics as figures;
 
 use protocol::Epoch;
 

@@ -9,6 +9,4 @@ pub use crate::metrics::trace::{Trace, TraceFilter, TracePage, TracedRequest};
 pub use crate::metrics::traffic::Traffic;
 pub use crate::request::body_notes::{BodyNotes, NotedDeletion};
 pub use crate::request::facts::PolicyWaiver;
-pub use keys::admin_token::{AdminScope, AdminToken};
-pub use keys::operators::{OperatorLogin, PasswordHash, is_vouched};
 pub use s3s::{Body, HttpResponse, S3Error};

@@ -8,4 +8,3 @@ pub use crate::buckets::lifecycle_cache::LifecycleCache;
 pub use crate::memory::admission::Admission;
 pub use crate::operations::part_checksums::{UploadedPart, object_checksum};
 pub use crate::operations::retries::{Call, Repeats};
-pub use keys::oidc::jwt::{Jwt, Rejection};

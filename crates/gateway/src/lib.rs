@@ -28,7 +28,6 @@ pub mod operations;
 mod outcomes;
 mod permission;
 mod quotas;
-mod released;
 pub mod replication;
 mod request;
 mod stopping;
@@ -37,7 +36,6 @@ mod tenants;
 mod values;
 mod website;
 
-pub use access::Network;
 pub use access_log::Spool;
 pub use auth::identity;
 pub use blobs::copier::{Copier, MoveOutcome};
@@ -54,12 +52,13 @@ pub use metrics::Figures;
 pub use metrics::buckets::{BucketFigures, BucketTraffic, TrafficByBucket};
 pub use operations::{Operations, is_bucket_name};
 pub use outcomes::{FailingRequests, RequestOutcomes};
-pub use released::{imported_keys, oidc, remotes, secret_keys};
 pub use request::facts::RequestFacts;
 pub use stopping::OrderlyStop;
 pub use values::version::{parse_version_id, shown as version_id};
 pub use website::port::WebsitePort;
 
+use access::Network;
+use keys::secret_keys::SecretKeys;
 use leading_slash::rule::SlashRule;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -122,7 +121,7 @@ pub struct Cluster {
     /// Where objects are recorded.
     pub partitions: Vec<protocol::GroupId>,
     /// Derives the secret keys of the root group's identities.
-    pub secret_keys: secret_keys::SecretKeys,
+    pub secret_keys: SecretKeys,
 }
 
 /// A running gateway; ends when dropped.

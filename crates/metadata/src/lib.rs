@@ -28,8 +28,9 @@ pub use machine::rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
 
 // These modules are public at the root of the crate, whichever folder holds them.
 pub use format::{commands, keys, rows};
-pub use machine::unconfirmed_restore as restoring;
-pub use machine::{catalog, contents, events, hold, losses, partition, queued, replication, short, staging, tiers, usage};
+pub use machine::{
+    catalog, contents, events, hold, losses, partition, queued, replication, short, staging, tiers, unconfirmed_restore, usage,
+};
 
 /// Splitting a partition: the steps of the state machine, and how clients learn of the children.
 pub mod split {

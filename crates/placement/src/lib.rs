@@ -2,15 +2,10 @@
 
 mod compat;
 mod policy;
-mod released;
 pub mod service;
 mod soft_state;
 
-pub use released::*;
 pub use service::{Service, ServiceOptions, StartCopy};
 pub use soft_state::copy_hold::CopyHold;
 pub use soft_state::rebuild_delays::RebuildDelays;
 pub use soft_state::{liveness, open_volumes};
-
-/// The former name of [`liveness`].
-pub use liveness as watch;

@@ -35,8 +35,6 @@ mod tests;
 mod timekeeping;
 mod vacuum;
 
-pub use control::messages::leader::{COMING_TO_DRIVE_MAX, DRIVE_AWAY, FULL};
-pub use control::root::time::MARK_EVERY;
 pub use healing::COMING_TO_NODE_MAX;
 pub use healing::reads::StartCopy;
 
@@ -49,7 +47,7 @@ use consensus::Host;
 use control::changes::Changes;
 use control::commands::{Command, Query, Reply, decoded};
 use control::level::LevelGate;
-use control::messages::leader::{LeaderClient, Refusal, SERVICE, WATCH, error_of};
+use control::messages::leader::{FULL, LeaderClient, Refusal, SERVICE, WATCH, error_of};
 use control::partitions::SplitDesk;
 use control::policy::replicas::locations;
 use control::policy::scheme_choice::Exclusion;

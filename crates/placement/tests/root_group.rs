@@ -519,7 +519,7 @@ struct OlderRoot;
 
 impl StateMachine for OlderRoot {
     fn version(&self) -> u32 {
-        control::commands::THIRD
+        control::commands::VERSION_3
     }
 
     fn apply(&self, rows: &mut consensus::RowsMut<'_>, command: &[u8]) -> Vec<u8> {

@@ -28,9 +28,9 @@ mod sources;
 mod usage_seeding;
 mod write_off;
 
+pub use crate::compat::{carry_out_and_report_lifecycles, carry_out_lifecycles, carry_out_lifecycles_and_tiers};
 pub use auditing::Auditor;
 pub use collecting::Collector;
-pub use compat::{carry_out_and_report_lifecycles, carry_out_lifecycles, carry_out_lifecycles_and_tiers};
 pub use cut_uploads::{NodeAccess, RollCall};
 pub use expiry::{Expiries, walk_for_expiry};
 pub use forgotten_volumes::FoundVolumes;
@@ -46,8 +46,3 @@ pub use seal::{Error, SealedVolume, seal};
 pub use slot_repairer::{CheckAccess, ComparisonProgress, ComparisonSchedule, SlotRepairer};
 pub use slot_repairer::{LossFinding, UnreadableObject, Waste};
 pub use usage_seeding::seed_usage;
-
-/// The former name of [`FoundVolumes`].
-pub use FoundVolumes as VolumeCensus;
-/// The former name of [`SlotRepairer`].
-pub use SlotRepairer as Keeper;

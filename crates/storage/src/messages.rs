@@ -220,9 +220,6 @@ pub const SOUGHT_MAX: usize = 1000;
 /// Most blobs that one message deletes from a slot.
 pub const DELETED_MAX: usize = 1000;
 
-/// Former names.
-pub use self::{DELETE as BURY, DELETED_MAX as BURIED_MAX, Delete as Bury};
-
 pub(crate) fn encode<T: Serialize>(message: &T) -> Bytes {
     Bytes::from(wire::encode(message))
 }

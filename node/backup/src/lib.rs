@@ -21,7 +21,6 @@ pub use copies::keeper::CopyKeeper;
 pub use copies::newer::{NewerCopy, RecoverySource, SourceRows};
 pub use copies::{COPY_AHEAD, COPY_FOLDER, gives_way};
 pub use name::BackupId;
-pub use node_local::facts::DriveCopy;
 pub use ranges::BackupRanges;
 pub use reader::{Backup, RowReader};
 pub use store::{FILE_BYTES_MAX, Store};

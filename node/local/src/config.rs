@@ -176,7 +176,7 @@ pub struct S3 {
     pub domains: Vec<String>,
     /// Addresses or networks of proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed.
     #[serde(default, deserialize_with = "networks")]
-    pub trusted_proxies: Vec<gateway::Network>,
+    pub trusted_proxies: Vec<access::Network>,
     /// Accept presigned URLs of signature version 2, which boto3, awscli v1 and s3cmd make by default.
     #[serde(default = "yes")]
     pub presigned_v2: bool,
@@ -336,8 +336,8 @@ pub fn base_url(text: &str) -> Result<String, String> {
 }
 
 /// Parses an IP address, or a network in CIDR notation.
-pub fn network(text: &str) -> Result<gateway::Network, String> {
-    gateway::Network::parse(text.trim_matches(is_blank))
+pub fn network(text: &str) -> Result<access::Network, String> {
+    access::Network::parse(text.trim_matches(is_blank))
         .ok_or_else(|| format!("{text:?} is neither an IP address nor a network such as 10.0.0.0/8"))
 }
 
@@ -385,7 +385,7 @@ fn metrics_listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MetricsA
     metrics_at(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }
 
-fn networks<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<gateway::Network>, D::Error> {
+fn networks<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<access::Network>, D::Error> {
     Vec::<String>::deserialize(deserializer)?.iter().map(|text| network(text).map_err(serde::de::Error::custom)).collect()
 }
 

@@ -6,6 +6,8 @@ use crate::drives::{OpenFolder, SecretKeeper};
 use crate::secrets::Secrets;
 use crate::state_folder::StateOpener;
 use consensus::StateMachine;
+use control::Bootstrap;
+use placement::RebuildDelays;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
 use runtime::disk::Disk;
 use std::collections::BTreeSet;
@@ -14,11 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use crate::memory::DefaultMemory;
-pub use consensus::Settings as ConsensusSettings;
-pub use control::Bootstrap;
-pub use gateway::Settings as GatewaySettings;
-pub use gateway::http::CONNECTIONS_MAX;
-pub use placement::RebuildDelays;
 
 /// How often lifecycle rules are applied. The rules count in days.
 pub const LIFECYCLE_EVERY: Duration = Duration::from_secs(3600);
@@ -65,10 +62,10 @@ pub struct Settings {
     /// Invalid parts of the cluster file. They prevent a bootstrap; an existing cluster ignores them.
     pub faults: Vec<Error>,
     pub listens: ListenPolicy,
-    pub gateway: GatewaySettings,
+    pub gateway: gateway::Settings,
     pub metrics: MetricsAddress,
     /// Limits of the metadata replicas; the same on every node.
-    pub consensus: ConsensusSettings,
+    pub consensus: consensus::Settings,
     /// How often lifecycle rules are applied: [`LIFECYCLE_EVERY`], except in tests.
     pub lifecycle_every: Duration,
     /// The delays before the slots of a closed drive or a silent node are rebuilt elsewhere. The root group's leader uses its own values.

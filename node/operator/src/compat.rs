@@ -64,24 +64,3 @@ impl Import {
         self.run_accepting(operator, &AcceptedGaps::new(Vec::new(), |_| ()), stop).await
     }
 }
-
-pub mod export {
-    pub use node_recovery::export::{Destination, ExportProgress, ExportReport, ExportRequest, ExportedVersion, MemoryDestination, export};
-}
-
-pub mod recover {
-    pub use node_recovery::offline::{Plan, RecoveryRequest, Refusal, carry_out, find_newer_copies, plan};
-    pub use node_recovery::warnings::describe_newer_copies;
-}
-
-pub mod restore {
-    pub use node_recovery::restore::{AbsentPolicy, RestoreRequest};
-}
-
-pub mod survey {
-    pub use node_recovery::survey::{Survey, SurveyedReplica, survey};
-}
-
-pub mod takeover {
-    pub use node_recovery::takeover::{Automation, ItemState, TakeoverItem, TakeoverProgress, TakeoverRequest};
-}

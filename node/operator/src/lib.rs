@@ -12,5 +12,3 @@ mod retry_budget;
 pub mod sizing;
 #[cfg(test)]
 mod tests;
-
-pub use compat::{export, recover, restore, survey, takeover};

@@ -45,7 +45,6 @@ pub use bucket_settings::{SettingSupport, SettingsGateway};
 pub use buckets::BucketSummary;
 pub use classes::{ClassChange, ClassRequest, ListedClass};
 pub use confirmation::{BucketPermissions, UnconfirmedPermissions};
-pub use control::directory::tenants::{Quota, RateLimit};
 pub use error::Error;
 pub use groups::{ClusterStatus, GroupStatus};
 pub use identities::{IdentityList, IssuedKeys, RequestedOwner};
@@ -53,9 +52,6 @@ pub use imported_keys::ExistingKeys;
 pub use keys::{KeyRing, RetirementWalk};
 pub use locks::EndingLocks;
 pub use logins::ListedLogin;
-pub use node_health::partition_list::{PartitionRow, SplitProgress};
-pub use node_health::usage::{AccountUsage, BucketUsage, DetailedUsage, Usage, UsageReport, UsageScope};
-pub use node_local::discovery::connect_rpc;
 pub use partitions::SplitStep;
 pub use providers::{ListedProvider, ProviderKeys};
 pub use question::bucket_facts;
@@ -73,11 +69,10 @@ pub use tenants::QuotaTarget;
 pub use users::ListedUser;
 
 use ::keys::secret_keys::SecretKeys;
-use control::Bucket;
+use control::{Bootstrap, Bucket};
 use node_health::overview::{ClusterView, Overview};
-use node_local::discovery::Contacts;
+use node_local::discovery::{Contacts, connect_rpc};
 use node_local::secrets::Secrets;
-use node_local::settings::Bootstrap;
 use protocol::{ClusterMap, GroupId};
 use runtime::rpc::Rpc;
 use runtime::task::Task;
@@ -98,9 +93,6 @@ pub struct Operator {
     /// Learns of nodes that join or move.
     _following: Option<Task<()>>,
 }
-
-/// The former name of [`connect_rpc`].
-pub use connect_rpc as line;
 
 impl Operator {
     /// Connects with the bootstrap record that a node returns by `deadline`, or else with `configured`.

@@ -17,13 +17,13 @@ mod remedies;
 mod stopped;
 
 pub use choice::plan_without_nodes;
-pub use node_health::cause::{Cause, CauseKind};
 pub use plan::{Loss, PlannedStep, RecoveryPlan, StepActor, StepKind};
 pub use stopped::{StoppedStore, plan_after_adoption};
 
 use crate::operator::{Error, Operator};
 use control::MapEdit;
 use node_backup::Backup;
+use node_health::cause::Cause;
 use node_recovery::outdated_notes;
 use node_recovery::restore::diagnosis::RestoreOutline;
 use plan::Action;

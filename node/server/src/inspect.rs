@@ -2,9 +2,8 @@
 
 use consensus::rows::MemoryRows;
 use control::commands::{Answer, Query, Reply};
-pub use control::root::time::{AGREE_MS as CLUSTER_TIME_AGREE_MS, STEP_MS_MAX as CLUSTER_TIME_STEP_MS_MAX};
-pub use control::{Bucket, IDENTITY_AGE_MAX, Identity};
-pub use node_local::raft_groups::{groups, machine};
+use control::{Bucket, Identity};
+use node_local::raft_groups::machine;
 use protocol::{DriveId, Lifecycle, ROOT, Volume, VolumeId, VolumeState, wire};
 
 /// The volume in these rows of the root group.

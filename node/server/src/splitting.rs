@@ -19,11 +19,11 @@ mod step;
 mod tests;
 
 pub(crate) use meter::LoadMeters;
-pub use node_local::split_figures::{SplitCounts, SplitFigures};
 
 use control::feature;
 use control::partitions::SplitDesk;
 use leader::{LeaderTools, PartitionLeader};
+use node_local::split_figures::SplitFigures;
 use node_local::table_follower::TableFollower;
 use protocol::GroupId;
 use runtime::jobs::{Job, JobPace};

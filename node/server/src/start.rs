@@ -22,6 +22,7 @@ mod skipping;
 mod stores;
 
 use crate::monitoring::ListenerState;
+use control::Bootstrap;
 use identity_check::IdentityCheck;
 use joining::Admissions;
 use keys::secret_keys::SecretKeys;
@@ -37,7 +38,7 @@ use node_local::plural::count;
 use node_local::progress_watch::{FoundNotes, ProgressWatch};
 use node_local::report::Reporter;
 use node_local::secrets::Secrets;
-use node_local::settings::{Bootstrap, LocalSettings, NodeOptions, Settings};
+use node_local::settings::{LocalSettings, NodeOptions, Settings};
 use node_local::state_folder::StateFolder;
 use protocol::NodeId;
 use runtime::rpc::Rpc;

@@ -9,7 +9,7 @@ use crate::cli::startup::data_folder;
 use crate::cli::{FIND_WAIT, Failure, author};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use runtime::time::now;
 use std::path::PathBuf;
 

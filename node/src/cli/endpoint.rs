@@ -12,7 +12,7 @@ use crate::cli::commands::getting_started::apply::Declaration;
 use crate::cli::{Failure, files, output};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, Uri, header};
-use node::admin::{CommandEvent, CommandRequest};
+use node_admin::{CommandEvent, CommandRequest};
 use rules::Judgement;
 use runtime::fetch::{Pool, ResponseBody, TrustAnchors, Url};
 use runtime::text::to_utf8;

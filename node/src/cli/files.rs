@@ -10,8 +10,8 @@ use crate::cli::flags::bucket_metrics::BucketMetrics;
 use crate::cli::flags::leniency::Leniency;
 use crate::cli::flags::mirror_flags::MirrorFlags;
 use crate::cli::flags::variables;
-use node::config::{self, ClusterFile, Credentials, Encryption, NodeFile};
-use node::secrets::Secrets;
+use node_local::config::{self, ClusterFile, Credentials, Encryption, NodeFile};
+use node_local::secrets::Secrets;
 use runtime::rpc::Secret;
 use runtime::text::{self, DecodedText, is_blank};
 use runtime::tls::Pem;
@@ -146,14 +146,14 @@ pub fn read_store_secret(path: &Path) -> Result<Secret, Error> {
 }
 
 /// The backups in a folder, which is neither locked nor changed.
-pub fn read_backups(folder: &Path) -> Result<node::backup::Store, Error> {
+pub fn read_backups(folder: &Path) -> Result<node_backup::Store, Error> {
     let names =
         fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect());
     let names = names.map_err(|error| Error::Read { path: folder.to_path_buf(), reason: error.to_string() })?;
     let (label, folder) = (folder.display().to_string(), folder.to_path_buf());
-    Ok(node::backup::Store::read_only(&label, names, move |name| {
+    Ok(node_backup::Store::read_only(&label, names, move |name| {
         let mut content = Vec::new();
-        File::open(folder.join(name))?.take(node::backup::FILE_BYTES_MAX as u64).read_to_end(&mut content)?;
+        File::open(folder.join(name))?.take(node_backup::FILE_BYTES_MAX as u64).read_to_end(&mut content)?;
         Ok(content)
     }))
 }

@@ -2,7 +2,7 @@
 //! server keeps running. Any other failure is reported at exit, because the lost output may be a secret key that is shown only once.
 
 use crate::cli::endpoint::served;
-use node::admin::CommandEvent;
+use node_admin::CommandEvent;
 use serde::Serialize;
 use std::ffi::OsStr;
 use std::fmt::Arguments;

@@ -16,9 +16,9 @@ pub mod start_obstacles;
 pub mod wide_scheme;
 
 use crate::cli::files;
-use node::config::Credentials;
-use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
-use node::settings;
+use node_local::config::Credentials;
+use node_local::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
+use node_local::settings;
 use protocol::{NodeId, Scheme};
 use runtime::rpc::Secret;
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ pub fn gateway_settings(
         tls: None,
         presigned_v2,
         bytes_max: settings::DefaultMemory::of_process().body_bytes,
-        connections_max: settings::CONNECTIONS_MAX,
+        connections_max: gateway::http::CONNECTIONS_MAX,
         domains,
         trusted_proxies: Vec::new(),
         inline_bytes_max: protocol::limits::INLINE_BYTES_MAX,
@@ -84,7 +84,7 @@ pub fn folders(node: NodeId, paths: &[PathBuf]) -> OpenFolder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use node::recovery::CauseKind;
+    use node_health::cause::CauseKind;
 
     #[test]
     fn a_folder_that_fails_is_not_called_missing() {

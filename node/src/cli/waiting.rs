@@ -4,10 +4,10 @@
 
 use crate::cli::endpoint::served;
 use crate::cli::startup::node_folders::{NodeFolders, resolved};
-use node::discovery::Contacts;
-use node::operator::Operator;
-use node::waiting_note;
+use node_local::discovery::Contacts;
+use node_local::notes::waiting_note;
 use node_local::report::{self, ReportAnswer};
+use node_operator::operator::Operator;
 use runtime::time::{Instant, now, since, sleep, wall_ms};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};

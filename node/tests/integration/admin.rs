@@ -26,7 +26,7 @@ fn names(page: &Value) -> Vec<&str> {
 fn the_committed_document_is_that_of_the_routes() {
     let committed = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json")).unwrap();
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap();
-    assert!(parse(&committed) == parse(&node::admin::openapi()), "save a node's /admin/v1/openapi.json as docs/openapi.json");
+    assert!(parse(&committed) == parse(&node_admin::openapi()), "save a node's /admin/v1/openapi.json as docs/openapi.json");
 }
 
 #[test]

@@ -5,7 +5,8 @@ mod slow {
     use consensus::{Rows, RowsMut, StateMachine};
     use control::commands::{Answer, Query};
     use jepsen_like::s3::{Client, Content, Credentials};
-    use node::{Node, drives};
+    use node::Node;
+    use node_local::drives;
     use protocol::{BlobId, GroupId, ROOT, VolumeId, wire};
     use runtime::process::block_on;
     use runtime::time::{now, sleep};
@@ -78,7 +79,7 @@ mod slow {
         let mut settings = settings();
         settings.configured.partitions = (1..=PARTITIONS).map(GroupId).collect();
         (settings.scrub_within, settings.audit_after) = (Duration::from_secs(2), Duration::from_secs(1));
-        settings.machine = |group| Arc::new(WatchedMachine(group, node::raft_groups::machine(group)));
+        settings.machine = |group| Arc::new(WatchedMachine(group, node_local::raft_groups::machine(group)));
         let open = |ordinal: u8| {
             std::fs::create_dir(data.join(ordinal.to_string())).unwrap();
             Ok(runtime::disk::open_folder(&data.join(ordinal.to_string())).unwrap())

@@ -48,8 +48,8 @@ mod slow {
     use crate::server::remove_drive;
     use crate::small_clusters::put_with_retries;
     use jepsen_like::s3::{Client, Credentials};
-    use node::operator::Operator;
-    use node::overview::{DriveCondition, Overview};
+    use node_health::overview::{DriveCondition, Overview};
+    use node_operator::operator::Operator;
     use runtime::disk::intercept::{Call, CallKind, Interceptor, wrap};
     use std::sync::{Arc, Weak};
     use std::time::Duration;
@@ -84,7 +84,9 @@ mod slow {
         fs::create_dir(&drives[2]).unwrap();
         let (told, up) = std::thread::scope(|scope| {
             let replacing = scope.spawn(|| said(&["drive", "replace", drives[2].to_str().unwrap(), "--wait", "400"]));
-            while !fs::read_to_string(drives[2].join(node::replacement::LEFT)).is_ok_and(|left| left.contains("which objects are lost")) {
+            while !fs::read_to_string(drives[2].join(node_local::drives::replacement::LEFT))
+                .is_ok_and(|left| left.contains("which objects are lost"))
+            {
                 assert!(!replacing.is_finished(), "{:?}", replacing.join());
                 std::thread::sleep(Duration::from_millis(100));
             }
@@ -295,14 +297,14 @@ int fdatasync(int file) {
         let folder = tempfile::tempdir().unwrap();
         let mut settings = crate::slow_slots::settings();
         settings.configured.map.nodes[0].address.set_port(crate::ports::reserve());
-        settings.listens = node::settings::ListenPolicy::Always;
+        settings.listens = node_local::settings::ListenPolicy::Always;
         let freezers: [Arc<Freezer>; 6] = Default::default();
         let open = |(path, freezer): (std::path::PathBuf, &Arc<Freezer>)| {
             fs::create_dir(&path).unwrap();
             Ok(wrap(runtime::disk::open_folder(&path).unwrap(), freezer.clone()))
         };
         let drives: Vec<_> = folders(folder.path()).into_iter().zip(&freezers).map(open).collect();
-        node::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
+        node_local::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
         block_on(async {
             let [operator, newcomer] = [(); 2].map(|()| Operator::new(&settings.configured, settings.secrets.clone()));
             let node = node::Node::start(settings, drives).await.unwrap();

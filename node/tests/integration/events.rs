@@ -260,7 +260,8 @@ fn access_logs_go_only_where_the_caller_may_write_and_outlive_a_restart() {
 mod slow {
     use super::*;
     use crate::server::{ACCESS_KEY, SECRET_KEY, folders, wait_until_unlocked};
-    use node::{Node, drives};
+    use node::Node;
+    use node_local::drives;
     use runtime::time::{sleep, timeout};
 
     const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><Expiration><Days>1</Days></Expiration>\

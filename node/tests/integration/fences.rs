@@ -7,8 +7,8 @@ mod slow {
     use crate::three_zones::Zones;
     use futures::future::{AbortHandle, Abortable};
     use jepsen_like::s3::Content;
-    use node::backup::{Backup, Store};
-    use node::restore::RestoreRequest;
+    use node_backup::{Backup, Store};
+    use node_recovery::restore::RestoreRequest;
     use runtime::process::block_on;
     use std::fs;
     use std::path::Path;

@@ -1,9 +1,9 @@
 //! Background jobs that panic or keep failing are seen from outside.
 
 use crate::slow_slots::settings;
-use node::config::MetricsAddress;
-use node::operator::Operator;
-use node::overview::Overview;
+use node_health::overview::Overview;
+use node_local::config::MetricsAddress;
+use node_operator::operator::Operator;
 use runtime::jobs::JobPace;
 use runtime::process::block_on;
 use runtime::task::spawn;
@@ -29,7 +29,7 @@ fn status_and_metrics_show_a_job_that_keeps_failing_and_one_that_panics() {
     let folder = tempfile::tempdir().unwrap();
     let mut settings = settings();
     settings.configured.map.nodes[0].address.set_port(crate::ports::reserve());
-    settings.listens = node::settings::ListenPolicy::Always;
+    settings.listens = node_local::settings::ListenPolicy::Always;
     settings.metrics = MetricsAddress::Address(([127, 0, 0, 1], 0).into());
     let open = |ordinal: u32| {
         let path = folder.path().join(ordinal.to_string());
@@ -37,7 +37,7 @@ fn status_and_metrics_show_a_job_that_keeps_failing_and_one_that_panics() {
         Ok(runtime::disk::open_folder(&path).unwrap())
     };
     let drives: Vec<_> = (0..6).map(open).collect();
-    node::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
+    node_local::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
     block_on(async {
         let operator = Operator::new(&settings.configured, settings.secrets.clone());
         let node = node::Node::start(settings, drives).await.unwrap();

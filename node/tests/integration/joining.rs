@@ -61,7 +61,7 @@ mod slow {
 
     #[test]
     fn an_invitation_ends_with_the_cluster_secret_whichever_key_it_names() {
-        use node::joining::Token;
+        use node_server::start::joining::Token;
         use protocol::wire;
         let mut machines = founded();
         let file = machines.path("a1", "../invitation");
@@ -120,7 +120,8 @@ mod slow {
         machines.start("c1", &join("c1", "/disks/1"));
         machines.logs("c1", "none of the drives can be used");
         machines.stop("c1", "KILL");
-        std::fs::write(machines.path("c1", "disks/1/new-drive"), node::replacement::print(runtime::time::wall_ms(), None)).unwrap();
+        std::fs::write(machines.path("c1", "disks/1/new-drive"), node_local::drives::replacement::print(runtime::time::wall_ms(), None))
+            .unwrap();
         machines.serve("c1", "keepstone node");
         machines.until("c1", "keepstone status", WELL);
 

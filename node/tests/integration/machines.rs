@@ -137,7 +137,7 @@ impl Machines {
     /// A client with the keys in the machine's own file.
     pub fn client(&self, machine: &str) -> Client {
         let text = fs::read_to_string(self.path(machine, "etc/keepstone/credentials.toml")).unwrap();
-        let keys: node::config::Credentials = toml::from_str(&text).unwrap();
+        let keys: node_local::config::Credentials = toml::from_str(&text).unwrap();
         Client::new(([127, 0, 0, 1], self.port(machine) + 1).into(), Credentials::new(keys.access_key, keys.secret_key), "us-east-1")
     }
 }

@@ -1,7 +1,7 @@
 //! The pages of `docs/reference/` say what the code has. The tests that run a store check its metrics and the keys of `status --json`.
 
 use crate::three_zones::said;
-use node::config::{ClusterFile, NodeFile};
+use node_local::config::{ClusterFile, NodeFile};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -18,7 +18,7 @@ use crate::three_zones::Zones;
 use crate::watched::{status_of, until};
 use answers::ExpectedAnswers;
 use jepsen_like::s3::{Content, Credentials, Request};
-use node::config;
+use node_local::config;
 use rights::ExpectedRights;
 use runtime::process::block_on;
 use std::path::{Path, PathBuf};
@@ -323,7 +323,7 @@ fn every_key_of_the_configuration_is_still_taken() {
         assert_eq!((node.s3.bytes_max, node.s3.presigned_v2, node.metadata.bytes_max), (100_000_000, false, 50_000_000));
         let cluster: config::ClusterFile = config::parse(&release.join("cluster.toml"), &text("cluster.toml")).unwrap();
         assert_eq!((cluster.partitions, cluster.region.as_str(), cluster.node[0].rack.as_deref()), (8, "eu-central-1", Some("a1")));
-        node::settings::bootstrap(&cluster).unwrap();
+        node_local::settings::bootstrap(&cluster).unwrap();
     }
 }
 

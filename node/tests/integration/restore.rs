@@ -7,9 +7,9 @@ mod slow {
     use crate::takeover::read_secret;
     use consensus::client::{Error, Session};
     use jepsen_like::s3::{Client, Content, Credentials, Request};
-    use node::discovery::Contacts;
-    use node::map_note::MapNote;
-    use node::secrets::Secrets;
+    use node_local::discovery::Contacts;
+    use node_local::notes::map_note::MapNote;
+    use node_local::secrets::Secrets;
     use protocol::{CommandId, GroupId, WriterId};
     use runtime::process::block_on;
     use std::collections::BTreeSet;
@@ -228,7 +228,7 @@ mod slow {
         let session = Session { id: CommandId { writer: WriterId(1 << 20), counter }, lowest_unfinished: counter };
         block_on(async {
             let rpc = Contacts { note: Some(note.clone()), ..Contacts::of(&note.founding, secrets) }.connect();
-            let groups = consensus::Client::new(rpc.clone(), node_server::raft_groups::groups(&note.founding));
+            let groups = consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(&note.founding));
             let deadline = runtime::time::now() + Duration::from_secs(60);
             // It makes the children known to `groups`.
             control::Client::new(rpc, groups.clone()).partition_table_now(deadline).await.unwrap();

@@ -4,13 +4,13 @@
 mod gated_disk;
 
 use gated_disk::{Gate, open_gated};
+use gateway::http::CONNECTIONS_MAX;
 use jepsen_like::s3::{Client, Content, Credentials};
-use node::config::MetricsAddress;
-use node::raft_groups::machine;
-use node::settings::{
-    AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, GatewaySettings, LIFECYCLE_EVERY, REBUILD_AFTER, SCRUB_WITHIN, Settings,
-};
-use node::{Node, drives};
+use node::Node;
+use node_local::config::MetricsAddress;
+use node_local::drives;
+use node_local::raft_groups::machine;
+use node_local::settings::{AUDIT_AFTER, COLLECT_AFTER, LIFECYCLE_EVERY, REBUILD_AFTER, SCRUB_WITHIN, Settings};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId, limits};
 use runtime::process::block_on;
 use runtime::rpc::Secret;
@@ -30,7 +30,7 @@ pub fn settings() -> Settings {
     let node = protocol::Node { id: THIS, zone: "here".into(), rack: "here".into(), address, drives: (0..6).map(drive).collect() };
     Settings {
         node: THIS,
-        secrets: node::secrets::Secrets::undivided(Secret(Arc::from(&b"secret"[..])), Default::default()),
+        secrets: node_local::secrets::Secrets::undivided(Secret(Arc::from(&b"secret"[..])), Default::default()),
         configured: control::Bootstrap {
             map: ClusterMap { cluster: CLUSTER, version: 1, nodes: vec![node] },
             partitions: (1..=4).map(GroupId).collect(),
@@ -39,8 +39,8 @@ pub fn settings() -> Settings {
             region: "us-east-1".into(),
         },
         faults: Vec::new(),
-        listens: node::settings::ListenPolicy::Never,
-        gateway: GatewaySettings {
+        listens: node_local::settings::ListenPolicy::Never,
+        gateway: gateway::Settings {
             listen: "127.0.0.1:0".parse().unwrap(),
             region: "us-east-1".into(),
             access_key: KEYS.0.into(),

@@ -1,9 +1,9 @@
 //! A cluster is lost, and the one with its replicas takes over its settings by the commands of `docs/operating/takeover.md`.
 
-use node::discovery::Contacts;
-use node::map_note::MapNote;
-use node::operator::Operator;
-use node::secrets::Secrets;
+use node_local::discovery::Contacts;
+use node_local::notes::map_note::MapNote;
+use node_local::secrets::Secrets;
+use node_operator::operator::Operator;
 use runtime::rpc::Secret;
 use std::fs;
 use std::path::Path;
@@ -28,8 +28,8 @@ mod slow {
     use crate::webhook::Webhook;
     use futures::future::{AbortHandle, Abortable};
     use jepsen_like::s3::{Auth, Client, Content, Credentials, Request, Tamper};
-    use node::backup::{Backup, Store};
-    use node::takeover::{TakeoverProgress, TakeoverRequest};
+    use node_backup::{Backup, Store};
+    use node_recovery::takeover::{TakeoverProgress, TakeoverRequest};
     use runtime::process::block_on;
     use serde_json::json;
     use std::fs;

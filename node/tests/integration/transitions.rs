@@ -8,7 +8,7 @@ mod slow {
     use crate::webhook::Webhook;
     use control::UploadExpiry;
     use jepsen_like::s3::{Client, Credentials, Request, Tamper};
-    use node::operator::Operator;
+    use node_operator::operator::Operator;
     use protocol::{DriveId, NodeId};
     use runtime::process::block_on;
     use runtime::time::{now, sleep, timeout};
@@ -146,11 +146,11 @@ mod slow {
         let (folder, mut settings) = (tempfile::tempdir().unwrap(), crate::slow_slots::settings());
         (settings.gateway.day_ms, settings.lifecycle_every) = (1000, Duration::from_secs(1));
         settings.configured.map.nodes[0].address.set_port(crate::ports::reserve());
-        settings.listens = node::settings::ListenPolicy::Always;
+        settings.listens = node_local::settings::ListenPolicy::Always;
         folders(folder.path()).iter().for_each(|drive| fs::create_dir(drive).unwrap());
         block_on(async {
             let drives: Vec<_> = folders(folder.path()).iter().map(|drive| Ok(runtime::disk::open_folder(drive).unwrap())).collect();
-            node::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
+            node_local::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
             let node = node::Node::start(settings.clone(), drives).await.unwrap();
             let client = Client::new(node.ready().await.unwrap(), Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1");
             client.create_bucket("bucket").await.unwrap();

@@ -48,7 +48,7 @@ pub async fn work(
     healed: Arc<OnceLock<Instant>>,
     mut random: ChaCha12Rng,
 ) -> Vec<Proposal> {
-    let client = consensus::Client::new(cluster.line(), node::inspect::groups(&cluster.bootstrap));
+    let client = consensus::Client::new(cluster.line(), node_local::raft_groups::groups(&cluster.bootstrap));
     let (mut proposals, mut last, mut lowest, own) = (Vec::new(), 0_u64, 1_u64, [own]);
     for number in 1..=PROPOSALS_MAX {
         time::sleep(Duration::from_millis(random.random_range(0..600))).await;

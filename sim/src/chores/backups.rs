@@ -10,7 +10,7 @@ use crate::fail_fast::offered;
 use crate::judge::Judge;
 use crate::violation::Violation;
 use jepsen_like::protection::Findings;
-use node::backup::{Backup, BackupRequest};
+use node_backup::{Backup, BackupRequest};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;
 use runtime::time::{Instant, now, sleep};

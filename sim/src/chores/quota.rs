@@ -16,7 +16,7 @@ use control::directory::tenants::Quota;
 use jepsen_like::protection::Findings;
 use jepsen_like::s3::{Client, Content, Credentials};
 use jepsen_like::scenario::Chores;
-use node::operator::QuotaTarget;
+use node_operator::operator::QuotaTarget;
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;

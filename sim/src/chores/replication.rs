@@ -13,7 +13,7 @@ use access::AccountId;
 use bytes::Bytes;
 use jepsen_like::protection::Findings;
 use jepsen_like::s3::{Checksum, Client, Content, Element, Request};
-use node::operator::{Error, RemoteOwner, RemoteSettings};
+use node_operator::operator::{Error, RemoteOwner, RemoteSettings};
 use protocol::Scheme;
 use rand::RngExt;
 use rand::seq::IndexedRandom;

@@ -10,7 +10,7 @@ use control::Holder;
 use control::directory::tenants::Quota;
 use futures::join;
 use jepsen_like::protection::Findings;
-use node::operator::{Operator, QuotaTarget};
+use node_operator::operator::{Operator, QuotaTarget};
 use runtime::time::{Instant, now, sleep};
 use std::sync::Arc;
 use std::time::Duration;

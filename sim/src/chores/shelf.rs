@@ -1,7 +1,7 @@
 //! [`Shelf`]: the backups that an operator keeps.
 
 use crate::judge::HeldBlobs;
-use node::backup::{BackupId, Store};
+use node_backup::{BackupId, Store};
 use protocol::GroupId;
 use runtime::side::SimDrive;
 use runtime::time::Instant;

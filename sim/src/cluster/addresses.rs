@@ -1,7 +1,7 @@
 //! The addresses of all simulated nodes.
 
-use node::config::Encryption;
-use node::secrets::Secrets;
+use node_local::config::Encryption;
+use node_local::secrets::Secrets;
 use runtime::rpc::Secret;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 

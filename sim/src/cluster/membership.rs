@@ -2,11 +2,11 @@
 
 use super::{Cluster, MachineState, RPC_PORT, lock, zone_name};
 use crate::plan::{DRIVE_BYTES, DriveAddress};
-use node::adoption::Adoption;
-use node::discovery::{AddressBook, Contacts};
-use node::joining::{self, Applicant, Token};
-use node::map_note::{MAP, MapNote};
-use node::settings::{LocalSettings, Settings};
+use node_local::discovery::{AddressBook, Contacts};
+use node_local::notes::map_note::{MAP, MapNote};
+use node_local::settings::{LocalSettings, Settings};
+use node_server::start::adoption::Adoption;
+use node_server::start::joining::{self, Applicant, Token};
 use protocol::{DriveId, NodeId};
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::Disk;
@@ -201,9 +201,9 @@ pub(super) async fn enter(seat: &Arc<Mutex<MachineState>>, settings: &mut Settin
 }
 
 /// Opens whatever the machine's state folder holds by then.
-pub(super) fn state_opener(seat: &Mutex<MachineState>) -> Option<node::drives::StateOpener> {
+pub(super) fn state_opener(seat: &Mutex<MachineState>) -> Option<node_local::state_folder::StateOpener> {
     let state = Mutex::new(lock(seat).files.state.clone()?);
-    Some(node::drives::StateOpener::new(move || Ok(state.lock().expect("nothing panics under this lock").mount())))
+    Some(node_local::state_folder::StateOpener::new(move || Ok(state.lock().expect("nothing panics under this lock").mount())))
 }
 
 /// The node's id and its seeds, as `node adopt` finds them.

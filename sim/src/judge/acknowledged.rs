@@ -11,7 +11,7 @@ use super::spoiled::SpoiledShards;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use jepsen_like::history::{Action, Operation, Outcome, Value};
-use node::inspect;
+use node_server::inspect;
 use protocol::layout::SlotAddress;
 use protocol::{BlobRef, DriveId, Home, Scheme, SlotIndex, Volume};
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,7 +4,7 @@
 use super::logs::Logs;
 use crate::violation::Violation;
 use metadata::Range;
-use node::inspect;
+use node_server::inspect;
 use runtime::time;
 use std::time::Duration;
 

@@ -19,9 +19,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// What one node takes for granted.
 struct NodeCache {
     node: usize,
-    buckets: Vec<Arc<node::inspect::Bucket>>,
+    buckets: Vec<Arc<control::Bucket>>,
     volumes: Vec<Arc<Volume>>,
-    identities: Option<Vec<node::inspect::Identity>>,
+    identities: Option<Vec<control::Identity>>,
 }
 
 impl Judge {
@@ -52,21 +52,21 @@ async fn judge(cluster: &Cluster, differing: impl Fn(&NodeCache) -> Vec<String>)
 fn differing(kept: &NodeCache, root: &MemoryRows) -> Vec<String> {
     let (mut found, node) = (Vec::new(), kept.node + 1);
     for bucket in &kept.buckets {
-        let row = node::inspect::bucket(root, &bucket.name);
+        let row = node_server::inspect::bucket(root, &bucket.name);
         if row.as_ref() != Some(&**bucket) {
             found.push(format!("node {node} takes bucket {} for granted, and {}", bucket.name, differences(&**bucket, row.as_ref())));
         }
     }
     for volume in &kept.volumes {
-        let row = node::inspect::volume(root, volume.id);
+        let row = node_server::inspect::volume(root, volume.id);
         if row.as_ref() != Some(&**volume) {
             found.push(format!("node {node} takes volume {} for granted, and {}", volume.id, differences(&**volume, row.as_ref())));
         }
     }
     if let Some(identities) = &kept.identities {
-        let rows = node::inspect::identities(root);
+        let rows = node_server::inspect::identities(root);
         if rows != *identities {
-            let others = |identity: &&node::inspect::Identity| !(rows.contains(identity) && identities.contains(identity));
+            let others = |identity: &&control::Identity| !(rows.contains(identity) && identities.contains(identity));
             let names: BTreeSet<&str> = identities.iter().chain(&rows).filter(others).map(|one| one.access_key.as_str()).collect();
             let names: Vec<&str> = names.into_iter().collect();
             found.push(format!("node {node} takes identities for granted, and these are other ones: {}", names.join(", ")));

@@ -26,7 +26,7 @@ impl Judge {
             return BTreeSet::new();
         }
         let state = self.state.lock().expect("nothing panics under this lock");
-        let id = node::inspect::bucket(state.logs.root().rows(), bucket).map(|bucket| bucket.id);
+        let id = node_server::inspect::bucket(state.logs.root().rows(), bucket).map(|bucket| bucket.id);
         ledger.lost().filter(|line| Some(line.bucket) == id).map(|line| line.key.as_str()).collect()
     }
 
@@ -37,7 +37,7 @@ impl Judge {
         }
         let state = self.state.lock().expect("nothing panics under this lock");
         let lacking = ledger::without_quorum(&Harm::now(&self.drives(), &self.cluster), &state.logs);
-        let Some(bucket) = node::inspect::bucket(state.logs.root().rows(), bucket) else { return BTreeSet::new() };
+        let Some(bucket) = node_server::inspect::bucket(state.logs.root().rows(), bucket) else { return BTreeSet::new() };
         let lineage = |key: &str| bucket.partitions[(protocol::key_hash(bucket.id, key) % bucket.partitions.len() as u64) as usize];
         let is_silent = |key: &&str| state.logs.owner(lineage(key), bucket.id, key).is_some_and(|owner| lacking.contains(&owner));
         keys.map(String::as_str).filter(is_silent).collect()

@@ -8,7 +8,7 @@ use super::drives::{DriveLocation, Drives};
 use super::mover::class_of;
 use consensus::rows::MemoryRows;
 use control::policy::durability::Domain;
-use node::inspect;
+use node_server::inspect;
 use protocol::{DriveId, Scheme, Volume};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -13,9 +13,9 @@ use crate::cluster::Cluster;
 use crate::violation::Violation;
 use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::s3::{self, Client};
-use node::LossFinding;
 use protocol::BucketId;
 use rand_chacha::ChaCha12Rng;
+use repair::LossFinding;
 use runtime::side::{Clock, Machine};
 use runtime::time::{Instant, now, sleep, wall_ms};
 use std::collections::BTreeSet;
@@ -64,7 +64,7 @@ impl Judge {
 
     /// The second part, once the history is judged: the operator deletes what is lost, and the run ends as any other.
     pub async fn gives_up_the_lost(&self, machine: &Machine) -> Vec<Violation> {
-        let (ledger, buckets) = (self.ledger(), node::inspect::buckets(self.advanced().logs.root().rows()));
+        let (ledger, buckets) = (self.ledger(), node_server::inspect::buckets(self.advanced().logs.root().rows()));
         for bucket in buckets {
             let keys = ledger.lost().filter(|line| line.bucket == bucket.id).map(|line| line.key.clone()).collect();
             if let Err(error) = machine.spawn(delete_with_uploads(self.cluster.client(0), bucket.name.to_string(), keys)).await {
@@ -110,7 +110,7 @@ impl Judge {
         crate::armed::note("stays-right");
         let begun = now();
         while now() < begun + rest {
-            let volumes = node::inspect::volumes(self.advanced().logs.root().rows());
+            let volumes = node_server::inspect::volumes(self.advanced().logs.root().rows());
             let mut problems = audit.ask().await;
             // The balance follows a deletion only at its next count, a minute later. `status` must tell of that move, and nothing is undone
             // by it: the slot stays on its drive until the other has it.
@@ -183,7 +183,7 @@ impl Judge {
     /// A lost blob whose parity covers the dead drives and its own rot.
     fn lost_for_no_reason(&self) -> Option<Violation> {
         let (ledger, state) = (self.ledger(), self.advanced());
-        let dead = node::inspect::lost_drives(state.logs.root().rows()).len();
+        let dead = node_server::inspect::lost_drives(state.logs.root().rows()).len();
         let mut lost = ledger.lost().flat_map(|line| &line.stripes).filter(|stripe| stripe.spare().is_none());
         let struck = |blob| state.aimed_at.get(&blob).copied().unwrap_or(0);
         let stripe = lost.find(|stripe| stripe.shards.len() - stripe.need >= dead + struck(stripe.blob.blob))?;

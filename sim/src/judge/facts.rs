@@ -8,7 +8,7 @@ use super::slots;
 use crate::cluster::Cluster;
 use control::policy::durability::Domain;
 use node::Node;
-use node::inspect;
+use node_server::inspect;
 use protocol::{DriveId, GroupId, ReplicaId, VolumeState};
 use runtime::side::Machine;
 use std::collections::{BTreeMap, BTreeSet};
@@ -157,7 +157,7 @@ fn truth(cluster: &Cluster, drives: &Drives, harm: &Harm, logs: &Logs) -> Truth 
     }
     let is_unwell = !away.is_empty() || !closed.is_empty() || volumes.lacking || groups.lacking || is_short || is_uneven || at_risk > 0;
     let is_idle = !present.damaged && lost.is_empty() && inspect::chosen(root).is_empty() && clocks_agree(&cluster.machines);
-    let is_ahead = inspect::cluster_time_ms(root) > cluster.slowest_wall_ms() + inspect::CLUSTER_TIME_AGREE_MS;
+    let is_ahead = inspect::cluster_time_ms(root) > cluster.slowest_wall_ms() + control::root::time::AGREE_MS;
     if is_unwell || (is_idle && !is_ahead && !super::mover::has_weak_volumes(logs)) {
         facts.insert("whether all is well".to_owned(), (!is_unwell).to_string());
     }

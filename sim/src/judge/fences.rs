@@ -7,9 +7,9 @@ use super::ledger::Ledger;
 use crate::violation::Violation;
 use drive::file_name;
 use drive::inspect::SlotView;
-use node::SealedVolume;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, Epoch, SlotIndex};
+use repair::SealedVolume;
 use runtime::disk::{Disk, Open};
 use std::collections::BTreeSet;
 
@@ -73,7 +73,7 @@ mod tests {
     use protocol::{BlobId, BlobRef, BucketId, Epoch, Generation, Home, NodeId, SlotPlace, Volume, VolumeId, VolumeState, WriterId};
     use std::sync::Arc;
 
-    fn list(blobs: &[BlobId]) -> node::List {
+    fn list(blobs: &[BlobId]) -> storage::List {
         let header = ShardHeader {
             home: Home::of(BucketId(1), "k"),
             scheme: "rs(1,1)".parse().unwrap(),
@@ -81,8 +81,8 @@ mod tests {
             blob_checksum: 0,
             shard_checksums: vec![0, 0],
         };
-        let shards = blobs.iter().map(|blob| node::ListedShard { blob: *blob, header: header.clone() });
-        node::List { shards: shards.collect(), intact: true }
+        let shards = blobs.iter().map(|blob| storage::ListedShard { blob: *blob, header: header.clone() });
+        storage::List { shards: shards.collect(), intact: true }
     }
 
     #[test]
@@ -122,7 +122,7 @@ mod tests {
                 .collect(),
         );
         assert_eq!(judge(&sealed(list(&[])), &later, &BTreeSet::new()), Vec::new());
-        let damaged = node::List { intact: false, ..list(&[]) };
+        let damaged = storage::List { intact: false, ..list(&[]) };
         assert_eq!(judge(&sealed(damaged), &ledger, &BTreeSet::new()), Vec::new());
     }
 }

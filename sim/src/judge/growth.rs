@@ -58,7 +58,7 @@ impl Growth {
     }
 
     fn note_outage(&mut self, cluster: &Cluster, logs: &Logs) {
-        let volumes = || node::inspect::volumes(logs.root().rows()).len();
+        let volumes = || node_server::inspect::volumes(logs.root().rows()).len();
         match self.outage {
             None => self.outage = cluster.machines.iter().position(|machine| machine.is_dead()).map(|node| (node, volumes())),
             Some((node, before)) if !cluster.machines[node].is_dead() => {
@@ -81,9 +81,9 @@ impl Growth {
         }
         self.next = Some(now + COUNT_EVERY);
         // A new drive may need a new volume in order to take writes.
-        let made_for_drives = node::inspect::lost_drives(logs.root().rows()).len();
+        let made_for_drives = node_server::inspect::lost_drives(logs.root().rows()).len();
         // A retired volume with an orphan stays until the audit, which comes later than most runs end.
-        let retired = node::inspect::retired_volumes(logs.root().rows()).len();
+        let retired = node_server::inspect::retired_volumes(logs.root().rows()).len();
         self.counts.push(count(cluster, drives, logs, self.made_for_outages.values().sum::<usize>() + made_for_drives + retired));
     }
 
@@ -112,7 +112,7 @@ impl Growth {
     /// Drives that were lost longer than `within` ago, and that a volume or a group has yet.
     fn unmended(&mut self, logs: &Logs, drives: &Drives, within: Duration) -> Vec<Violation> {
         let now = time::now();
-        for drive in node::inspect::lost_drives(logs.root().rows()) {
+        for drive in node_server::inspect::lost_drives(logs.root().rows()) {
             self.lost.entry(drive).or_insert(now);
         }
         let is_late = |(drive, since): &(&DriveId, &Instant)| now.saturating_duration_since(**since) > within && !self.told.contains(drive);
@@ -120,7 +120,7 @@ impl Growth {
         if late.is_empty() {
             return Vec::new();
         }
-        let (volumes, mut found) = (node::inspect::volumes(logs.root().rows()), Vec::new());
+        let (volumes, mut found) = (node_server::inspect::volumes(logs.root().rows()), Vec::new());
         for drive in late {
             self.told.push(drive);
             let of_volumes = volumes.iter().filter(|volume| volume.slots.iter().any(|slot| slot.drive == drive)).count();
@@ -143,7 +143,7 @@ fn count(cluster: &Cluster, drives: &Drives, logs: &Logs, excused_volumes: usize
     let running = (0..cluster.machines.len()).filter(|index| !cluster.machines[*index].is_dead());
     let nodes: Vec<_> = running.filter_map(|index| cluster.node(index)).collect();
     let counts = [
-        node::inspect::volumes(logs.root().rows()).len().saturating_sub(excused_volumes),
+        node_server::inspect::volumes(logs.root().rows()).len().saturating_sub(excused_volumes),
         files("slots", |name| address_of(name).is_some()).saturating_sub(excused_volumes * cluster.bootstrap.scheme.total()),
         // Each slot has an index once it was sealed.
         files("slots", |name| address_of(name).is_none() && !name.ends_with(".index")),

@@ -23,7 +23,7 @@ impl Judge {
         let mut state = self.advanced();
         let (State { logs, slots, .. }, drives) = (&mut *state, self.drives());
         held.values().filter(|_| !self.beyond_budget()).find_map(|(blob, home, key)| {
-            let lack = match node::inspect::volume(logs.root().rows(), blob.volume) {
+            let lack = match node_server::inspect::volume(logs.root().rows(), blob.volume) {
                 None => "its volume is removed".to_owned(),
                 Some(volume) => {
                     let shards = (0..volume.slots.len()).map(|slot| acknowledged::shard(&volume, slot, blob, *home, &drives, slots));

@@ -4,7 +4,7 @@ use super::{Judge, State, acknowledged, orphans, redundancy};
 use crate::violation::Violation;
 use drive::file_name;
 use jepsen_like::deadline::ProgressDeadline;
-use node::inspect;
+use node_server::inspect;
 use protocol::{BlobRef, DriveId, Home, VolumeId};
 use rand::RngExt;
 use rand::seq::{IteratorRandom, SliceRandom};

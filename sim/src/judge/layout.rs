@@ -7,7 +7,7 @@ use protocol::{DriveId, Volume};
 impl Judge {
     /// All volumes, as the root group's log has them.
     pub fn volumes(&self) -> Vec<Volume> {
-        node::inspect::volumes(self.advanced().logs.root().rows())
+        node_server::inspect::volumes(self.advanced().logs.root().rows())
     }
 
     /// The drives of each group's voters, as its log has them.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use drive::file_name;
 use erasure::Code;
 use jepsen_like::check::FinalRead;
-use node::inspect;
+use node_server::inspect;
 use protocol::{BlobRef, BucketId, Epoch, GroupId, Home};
 use runtime::side::Corruption;
 use std::collections::{BTreeMap, BTreeSet};

@@ -16,7 +16,7 @@ impl Judge {
     pub fn living_sizes(&self) -> LivingSizes {
         let (state, mut living) = (self.advanced(), LivingSizes::new());
         let names: BTreeMap<_, _> =
-            node::inspect::buckets(state.logs.root().rows()).into_iter().map(|bucket| (bucket.id, bucket.name)).collect();
+            node_server::inspect::buckets(state.logs.root().rows()).into_iter().map(|bucket| (bucket.id, bucket.name)).collect();
         for (group, key, written, _) in state.logs.living() {
             let rows = state.logs.shadow(group).rows().rows();
             let record = rows.get(&written.row).and_then(|value| decode_with::<protocol::Version>(&written.row, &value).ok()?.1.record());

@@ -4,7 +4,6 @@
 use super::drives::{Drives, Harm};
 use crate::cluster::Cluster;
 use crate::violation::Violation;
-use node::settings::ConsensusSettings;
 use protocol::DriveId;
 use runtime::time;
 use std::collections::BTreeSet;
@@ -18,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// The clients are gone: whether the log of each drive is as short as it should be at some moment from now on. `touched`: drives that
 /// a fault struck; what is rotten may be kept.
 pub(super) async fn judge(cluster: &Cluster, drives: &Drives, touched: &BTreeSet<DriveId>) -> Vec<Violation> {
-    let max = ConsensusSettings::default().segments_max;
+    let max = consensus::Settings::default().segments_max;
     let deadline = time::now() + WITHIN;
     let mut left: Vec<DriveId> = drives.iter().map(|(drive, _)| drive).filter(|drive| !touched.contains(drive)).collect();
     loop {

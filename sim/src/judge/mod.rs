@@ -188,7 +188,7 @@ impl State {
 impl Judge {
     /// Begin to watch `cluster`.
     pub fn new(scenario: &Scenario, cluster: Arc<Cluster>) -> Judge {
-        let (drives, mut logs) = (Drives::of(&cluster), Logs::new(node::inspect::groups(&cluster.bootstrap)));
+        let (drives, mut logs) = (Drives::of(&cluster), Logs::new(node_local::raft_groups::groups(&cluster.bootstrap)));
         if scenario.chores.restore.is_some() {
             logs.keep_entries();
         }
@@ -280,7 +280,7 @@ impl Judge {
     }
 
     /// A volume was sealed, as its answer says at this moment: a fence is durable before it is answered.
-    pub fn fenced(&self, sealed: &node::SealedVolume) {
+    pub fn fenced(&self, sealed: &repair::SealedVolume) {
         let found = fences::judge_headers(sealed, &self.drives());
         self.state.lock().expect("nothing panics under this lock").missing.extend(found);
     }
@@ -288,7 +288,7 @@ impl Judge {
     /// Buckets by incarnation, with their partitions, as the root group's log knows them.
     pub fn buckets(&self) -> BTreeMap<BucketId, Vec<GroupId>> {
         let state = self.advanced();
-        let buckets = node::inspect::buckets(state.logs.root().rows());
+        let buckets = node_server::inspect::buckets(state.logs.root().rows());
         buckets.into_iter().map(|bucket| (bucket.id, bucket.partitions)).collect()
     }
 
@@ -336,7 +336,7 @@ impl Judge {
 
     /// The drives that were founded or added in these places, without their replacements.
     pub fn drives_at(&self, places: &BTreeSet<DriveAddress>) -> BTreeSet<DriveId> {
-        let new = node::inspect::new_drives(self.advanced().logs.root().rows());
+        let new = node_server::inspect::new_drives(self.advanced().logs.root().rows());
         self.all_drives_at(places).into_iter().filter(|id| new.iter().all(|(_, new)| new != id)).collect()
     }
 
@@ -361,7 +361,7 @@ impl Judge {
         state.found.extend(unkept);
         let unexplained = state.damage.unexplained(&excused, &drives);
         state.found.extend(unexplained);
-        let lost = node::inspect::lost_drives(state.logs.root().rows());
+        let lost = node_server::inspect::lost_drives(state.logs.root().rows());
         state.voters_full = redundancy::has_room_for_voters(&self.scenario, &damaged.iter().copied().chain(lost).collect());
         let missing = std::mem::take(&mut state.missing);
         let blamed = missing.into_iter().filter(|missing| missing.drive.is_none_or(|drive| !exchanged.contains(&drive)));
@@ -413,7 +413,7 @@ impl Judge {
             let mut state = self.advanced();
             let State { logs, slots, .. } = &mut *state;
             let ledger = Ledger::take(&self.drives(), &Harm::now(&self.drives(), &self.cluster), logs, slots);
-            losses::names(&ledger, &node::inspect::buckets(logs.root().rows()))
+            losses::names(&ledger, &node_server::inspect::buckets(logs.root().rows()))
         };
         let found = losses::judge(&self.cluster, lost, healed + within).await;
         self.state.lock().expect("nothing panics under this lock").found.extend(found);
@@ -436,7 +436,7 @@ impl Judge {
             self.state.lock().expect("nothing panics under this lock").found.extend(found);
         }
         if self.scenario.expect.no_orphans {
-            let open = || node::inspect::open_volumes(self.advanced().logs.root().rows()).iter().map(|volume| volume.id).collect();
+            let open = || node_server::inspect::open_volumes(self.advanced().logs.root().rows()).iter().map(|volume| volume.id).collect();
             let found = orphans::judge(&self.cluster, open, || self.without_record(), runtime::time::now() + ORPHANS_WITHIN).await;
             self.state.lock().expect("nothing panics under this lock").found.extend(found);
         }
@@ -467,7 +467,7 @@ impl Judge {
             Some(false) => return self.time_stands().await,
             None => return None,
         }
-        let aim = if from == 0 { shown } else { shown.min(from + node::inspect::CLUSTER_TIME_STEP_MS_MAX) };
+        let aim = if from == 0 { shown } else { shown.min(from + control::root::time::STEP_MS_MAX) };
         let deadline = runtime::time::now() + time::GOES_ON_WITHIN;
         while self.advanced().time.seen_ms() < aim {
             if runtime::time::now() >= deadline {
@@ -494,7 +494,7 @@ impl Judge {
         &self,
         history: &History,
         read_back: &BTreeMap<String, BucketContents>,
-        sealed: &[node::SealedVolume],
+        sealed: &[repair::SealedVolume],
     ) -> Vec<Violation> {
         let over_ns = side::elapsed_ns();
         self.watch();
@@ -506,7 +506,7 @@ impl Judge {
             let state = self.advanced();
             let logs = &state.logs;
             let groups = logs.groups().map(|group| (group, logs.members(group).clone())).collect();
-            let lost: BTreeSet<DriveId> = node::inspect::lost_drives(logs.root().rows()).into_iter().collect();
+            let lost: BTreeSet<DriveId> = node_server::inspect::lost_drives(logs.root().rows()).into_iter().collect();
             let heal = rotten_states.difference(&lost).copied().collect();
             replicas::GroupPlacement {
                 founded: logs.first_voters(),
@@ -524,7 +524,7 @@ impl Judge {
         found.extend(log_files::judge(&self.cluster, &self.drives(), &touched).await);
         found.extend(self.caches_are_current().await);
         if !self.beyond_budget() {
-            found.extend(buckets::judge(|| node::inspect::unfinished_buckets(self.advanced().logs.root().rows())).await);
+            found.extend(buckets::judge(|| node_server::inspect::unfinished_buckets(self.advanced().logs.root().rows())).await);
             found.extend(buckets::lifecycles_differ(&self.advanced().logs));
         }
         if self.scenario.expect.memory_bounded {
@@ -575,12 +575,12 @@ impl Judge {
 
     /// Takes in the drives that the root group has added, replaced or removed since it had applied `applied`.
     fn follow_drives(&self, logs: &Logs, applied: u64, map: &mut Option<control::LiveMap>) {
-        if let Some(more) = self.drives().with(&node::inspect::new_drives(logs.root().rows())) {
+        if let Some(more) = self.drives().with(&node_server::inspect::new_drives(logs.root().rows())) {
             *self.drives.lock().expect("nothing panics under this lock") = Arc::new(more);
         }
         if (self.cluster.has_changes || matches!(self.scenario.knobs.protection, Some(Protection::Classes | Protection::Tiers)))
             && logs.root().applied() != applied
-            && let Some(newer) = node::inspect::live_map(logs.root().rows())
+            && let Some(newer) = node_server::inspect::live_map(logs.root().rows())
         {
             let followed = self.drives().following(map.insert(newer), &self.cluster);
             *self.drives.lock().expect("nothing panics under this lock") = Arc::new(followed);
@@ -630,7 +630,7 @@ impl Judge {
         let readings = logs.take_readings();
         let bound_ms = time.bound_ms();
         let most = || time::most_showed(&self.cluster, logs).min(bound_ms);
-        found.extend(time.judge(node::inspect::cluster_time_ms(logs.root().rows()), most));
+        found.extend(time.judge(node_server::inspect::cluster_time_ms(logs.root().rows()), most));
         if !readings.is_empty() {
             found.extend(time::judge_readings(&readings, most()));
         }

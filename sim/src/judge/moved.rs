@@ -6,7 +6,7 @@ use super::logs::Logs;
 use super::slots::Slots;
 use crate::violation::Violation;
 use drive::file_name;
-use node::inspect;
+use node_server::inspect;
 use protocol::layout::SlotAddress;
 use protocol::{BlobRef, Home, SlotIndex, VolumeId};
 

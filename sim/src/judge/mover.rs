@@ -51,7 +51,7 @@ pub fn vacated(logs: &Logs) -> BTreeSet<VolumeId> {
 
 /// Whether an operator holds the movers back.
 fn is_held(logs: &Logs) -> bool {
-    !logs.founded_anew().is_empty() || node::inspect::live_map(logs.root().rows()).is_some_and(|map| map.head.balance_paused)
+    !logs.founded_anew().is_empty() || node_server::inspect::live_map(logs.root().rows()).is_some_and(|map| map.head.balance_paused)
 }
 
 /// What is still to move, up to `most` versions.
@@ -84,7 +84,7 @@ impl Judge {
 
     /// Whether there is a drive that is not lost for each slot of `class`.
     pub fn has_drives_for(&self, class: ClassName) -> bool {
-        node::inspect::live_map(self.advanced().logs.root().rows())
+        node_server::inspect::live_map(self.advanced().logs.root().rows())
             .is_none_or(|map| map.drives.values().filter(|drive| !drive.lost).count() >= map.class(class).scheme.total())
     }
 
@@ -94,7 +94,7 @@ impl Judge {
         loop {
             let left = pending(&self.advanced().logs, usize::MAX);
             let example = left.first()?;
-            let has_lost = !node::inspect::lost_drives(self.advanced().logs.root().rows()).is_empty();
+            let has_lost = !node_server::inspect::lost_drives(self.advanced().logs.root().rows()).is_empty();
             let must_wait = has_lost || is_held(&self.advanced().logs);
             if must_wait || Harm::now(&self.drives(), &self.cluster).outs().next().is_some() {
                 return None;

@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::violation::Violation;
 use jepsen_like::deadline::ProgressDeadline;
 use metadata::keys;
-use node::inspect;
+use node_server::inspect;
 use protocol::{BlobId, VolumeId};
 use runtime::time::{Instant, now, sleep};
 use std::fmt;

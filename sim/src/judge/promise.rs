@@ -7,7 +7,7 @@ use control::Membership;
 use control::level::LEVEL_9;
 use control::policy::durability::Domain;
 use control::policy::stand_in::StandIns;
-use node::inspect;
+use node_server::inspect;
 use protocol::{DriveId, Scheme, Volume, VolumeState};
 use std::collections::BTreeSet;
 

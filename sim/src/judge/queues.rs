@@ -32,7 +32,7 @@ pub fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {
 /// For how long deleted data rightly stays: its grace period, and with the default one also until the metadata copies are renewed.
 async fn fetch_delay(judge: &Judge, machine: &Machine, plan: &Plan) -> Duration {
     let grace_period = Duration::from_millis(plan.knobs.collect_after_ms);
-    if grace_period < node::settings::COLLECT_AFTER {
+    if grace_period < node_local::settings::COLLECT_AFTER {
         return grace_period;
     }
     let cluster = judge.cluster.clone();

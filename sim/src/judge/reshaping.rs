@@ -6,7 +6,7 @@ use super::tidiness::replica_of;
 use super::{Judge, removals, slots};
 use crate::violation::Violation;
 use control::policy::durability::Domain;
-use node::inspect;
+use node_server::inspect;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, SlotIndex, Volume, VolumeState};
 use runtime::side::SimDrive;

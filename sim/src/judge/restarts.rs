@@ -104,7 +104,7 @@ impl Judge {
 
     /// Whether the drives that may hold metadata are all on one node. Only then is a failover automatic.
     pub fn is_one_node(&self) -> bool {
-        node::inspect::live_map(self.advanced().logs.root().rows()).is_none_or(|map| {
+        node_server::inspect::live_map(self.advanced().logs.root().rows()).is_none_or(|map| {
             map.drives.values().filter(|drive| drive.takes_replicas()).map(|drive| drive.node).collect::<BTreeSet<_>>().len() == 1
         })
     }

@@ -8,7 +8,7 @@ use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use metadata::keys;
 use metadata::rows::{BucketRow, BucketState, Counters, GarbageContent, GarbageRow, PartRow, decode};
-use node::inspect;
+use node_server::inspect;
 use protocol::{BlobId, BlobRef, Body, RankedId, Revision, Version, VolumeId, VolumeState, WriterId};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};

@@ -88,7 +88,7 @@ impl Judge {
         }
         for (_, key, written, version) in logs.living() {
             for blob in &version.blobs {
-                let Some(volume) = node::inspect::volume(logs.root().rows(), blob.volume) else { continue };
+                let Some(volume) = node_server::inspect::volume(logs.root().rows(), blob.volume) else { continue };
                 let name = format!("blob {} of {key} in volume {}", blob.blob, volume.id);
                 for (slot, place) in volume.slots.iter().enumerate() {
                     note(&name, place.drive, acknowledged::shard(&volume, slot, blob, Home::of(written.bucket, key), &drives, slots).err());

@@ -38,7 +38,7 @@ impl Judge {
     /// Since the start of the run.
     pub fn reactions(&self) -> Reactions {
         let (state, probes) = (self.advanced(), side::probes());
-        let volumes = node::inspect::volumes(state.logs.root().rows()).into_iter();
+        let volumes = node_server::inspect::volumes(state.logs.root().rows()).into_iter();
         Reactions {
             suspicions: SUSPICION_PROBES.iter().filter_map(|name| probes.get(name)).sum(),
             stand_ins: volumes.filter(|volume| self.scenario.schemes().all(|own| own != volume.scheme)).map(|volume| volume.id).collect(),

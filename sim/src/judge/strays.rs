@@ -6,7 +6,7 @@ use super::logs::Logs;
 use super::slots::{self, Slots};
 use crate::violation::Violation;
 use drive::file_name;
-use node::inspect;
+use node_server::inspect;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, Home, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, sleep};

@@ -63,7 +63,7 @@ impl ClusterTime {
             *fastest_ms =
                 cluster.machines.iter().map(|machine| machine.wall_ms().0).fold(runtime::time::wall_ms().max(*fastest_ms), u64::max);
         }
-        if self.is_of_first_clocks() { cluster.slowest_wall_ms() - node::inspect::CLUSTER_TIME_AGREE_MS } else { self.seen_ms }
+        if self.is_of_first_clocks() { cluster.slowest_wall_ms() - control::root::time::AGREE_MS } else { self.seen_ms }
     }
 
     fn is_of_first_clocks(&self) -> bool {
@@ -121,7 +121,7 @@ fn agree(mut shown: Vec<u64>) -> Option<bool> {
     shown.sort_unstable();
     let majority = shown.len() / 2 + 1;
     let apart = shown.windows(majority).map(|some| some[majority - 1] - some[0]).min()?;
-    let bound = node::inspect::CLUSTER_TIME_AGREE_MS;
+    let bound = control::root::time::AGREE_MS;
     let near = apart.abs_diff(bound) < READING_MS;
     (!near).then_some(apart < bound)
 }

@@ -12,7 +12,7 @@ use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use drive::file_name;
 use drive::inspect::{SlotView, address_of};
-use node::inspect;
+use node_server::inspect;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, Epoch, ROOT, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::disk::{Disk, Entry, Open};

@@ -3,7 +3,7 @@
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use control::commands::Command;
-use node::inspect;
+use node_server::inspect;
 use protocol::{VolumeId, wire};
 
 /// A work that a command of the root group must leave alone.

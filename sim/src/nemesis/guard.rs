@@ -5,7 +5,7 @@
 //!
 //! Change only the disks of machines that are off.
 
-use ::node::backup::COPY_FOLDER;
+use node_backup::COPY_FOLDER;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Disk, Open};

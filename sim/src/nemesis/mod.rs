@@ -84,7 +84,7 @@ pub struct FaultLog {
     /// The change or procedure of the scenario that could not be made.
     pub failed_change: Option<Violation>,
     /// What fenced slots said that they hold.
-    pub sealed: Vec<node::SealedVolume>,
+    pub sealed: Vec<repair::SealedVolume>,
 }
 
 impl FaultLog {
@@ -350,7 +350,7 @@ impl World {
     }
 
     fn id(&self, place: DriveAddress) -> DriveId {
-        let founded = ::node::drives::ids(NodeId(place.node as u64 + 1)).nth(place.drive).expect("a node has few drives");
+        let founded = node_local::drives::ids(NodeId(place.node as u64 + 1)).nth(place.drive).expect("a node has few drives");
         if self.is_attended {
             return self.judge.last_drive_at(place).unwrap_or(founded);
         }

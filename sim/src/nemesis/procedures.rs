@@ -11,12 +11,12 @@ use crate::cluster::{Outsider, Site};
 use crate::judge::Rollback;
 use crate::releases::KNOWN_LEVEL;
 use crate::violation::Violation;
-use ::node::backup::Backup;
-use ::node::operator::Operator;
-use ::node::restore::RestoreRequest;
 use control::Membership;
 use control::level::{HOLD_LEVELS, LEVEL};
 use jepsen_like::scenario::{Chores, Fault, LostGroups, Restore, Upgrade};
+use node_backup::Backup;
+use node_operator::operator::Operator;
+use node_recovery::restore::RestoreRequest;
 use protocol::{GroupId, ROOT};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -373,10 +373,7 @@ fn entries_of(copy: &Backup) -> Entries {
     copy.manifest().groups.iter().map(|file| (file.group, file.head.applied)).collect()
 }
 
-pub(super) async fn restore(
-    operator: Operator,
-    opening: impl Future<Output = Result<Backup, ::node::backup::Error>>,
-) -> Result<(), Failure> {
+pub(super) async fn restore(operator: Operator, opening: impl Future<Output = Result<Backup, node_backup::Error>>) -> Result<(), Failure> {
     let backup = opening.await?;
     let request = RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
     operator.restore(request, progress).await?;

@@ -13,13 +13,11 @@ use super::{FaultStrike, Stage, World};
 use crate::cluster::OfflineTask;
 use crate::plan::budget::{Cost, cost};
 use crate::plan::node_names;
-use ::node::recover::{Plan, RecoveryRequest, Refusal, carry_out as tool, plan};
-use ::node::settings::ConsensusSettings;
-use ::node::survey::{Survey, survey};
-use consensus::ReplicaPlace;
-use consensus::ReplicaStatus;
 use consensus::group_recovery::{RecoveredGroup, RecoveryDecision};
+use consensus::{ReplicaPlace, ReplicaStatus};
 use jepsen_like::scenario::Fault;
+use node_recovery::offline::{Plan, RecoveryRequest, Refusal, carry_out as tool, plan};
+use node_recovery::survey::{Survey, survey};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
@@ -176,7 +174,7 @@ async fn run(world: &World, plan: Plan, cut: Option<u64>, random: &mut ChaCha12R
     let Some(place) = node.and_then(|node| world.place(node, drive)) else { return Err("its drive is nowhere".to_owned()) };
     let outcome: Arc<Mutex<Option<Result<RecoveredGroup, String>>>> = Arc::default();
     let told = outcome.clone();
-    let work = move |drives: &[(DriveId, Arc<dyn Disk>)], settings: &ConsensusSettings| {
+    let work = move |drives: &[(DriveId, Arc<dyn Disk>)], settings: &consensus::Settings| {
         let done = tool(&plan, drives, settings);
         *told.lock().expect("nothing panics under this lock") = Some(done);
     };

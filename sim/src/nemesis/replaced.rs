@@ -4,7 +4,7 @@
 use super::{FaultStrike, Stage, World};
 use crate::plan::{DRIVE_BYTES, DriveAddress};
 use ::drive::{Inspection, REQUEST};
-use ::node::replacement::{REFUSED, print};
+use node_local::drives::replacement::{REFUSED, print};
 use protocol::DriveId;
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;

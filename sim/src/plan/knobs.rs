@@ -4,9 +4,10 @@
 use super::budget::{Cost, cost};
 use super::{Phase, Shape};
 use crate::inventory::{self, SCALE_LIMITS, SCARCE_LIMIT, SPLIT_LIMIT};
+use gateway::http::CONNECTIONS_MAX;
 use jepsen_like::scenario::{Chores, Fault, FileSystem, Protection, Scenario, When};
 use jepsen_like::swarm::WIDE_DRIVES_MIN;
-use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, DefaultMemory, REBUILD_AFTER, SCRUB_WITHIN};
+use node_local::settings::{AUDIT_AFTER, COLLECT_AFTER, DefaultMemory, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
@@ -149,15 +150,15 @@ fn connections_max() -> usize {
 }
 
 fn entries_bytes() -> usize {
-    ConsensusSettings::default().entries_bytes
+    consensus::Settings::default().entries_bytes
 }
 
 fn log_memory_bytes() -> usize {
-    ConsensusSettings::default().log_memory_bytes
+    consensus::Settings::default().log_memory_bytes
 }
 
 fn snapshot_idle_ms() -> u64 {
-    u64::try_from(ConsensusSettings::default().snapshot_idle.as_millis()).expect("less than a year")
+    u64::try_from(consensus::Settings::default().snapshot_idle.as_millis()).expect("less than a year")
 }
 
 fn rebuild_after_ms() -> u64 {
@@ -248,7 +249,7 @@ impl Knobs {
 
     /// Gives each node these budgets.
     pub fn set_memory(&mut self, memory: DefaultMemory) {
-        let consensus = ConsensusSettings::within(memory.metadata_bytes);
+        let consensus = consensus::Settings::within(memory.metadata_bytes);
         self.gateway_bytes_max = memory.body_bytes;
         self.cache_bytes = consensus.cache_bytes;
         self.entries_bytes = consensus.entries_bytes;
@@ -325,7 +326,7 @@ impl Knobs {
 
     /// A node's default settings, on even drives and with perfect clocks. Only the cache is smaller, and the log's segments.
     pub fn usual(shape: &Shape) -> Knobs {
-        let consensus = ConsensusSettings::default();
+        let consensus = consensus::Settings::default();
         Knobs {
             small_limits: BTreeSet::new(),
             tail: None,

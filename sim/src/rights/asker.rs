@@ -5,7 +5,7 @@
 use crate::violation::Violation;
 use jepsen_like::s3::{Auth, Client, Credentials, Element, REPLY_BYTES_MAX, Request};
 use jepsen_like::workload::Draws;
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
 use std::fmt::Debug;

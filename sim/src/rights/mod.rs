@@ -10,7 +10,7 @@ use asker::Asker;
 pub use drawn::matches;
 use futures::future::{BoxFuture, join_all};
 use jepsen_like::s3::Client;
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use runtime::time;
 use std::sync::Arc;
 use std::time::Duration;

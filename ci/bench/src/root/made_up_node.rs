@@ -12,7 +12,7 @@ use control::messages::movement::{DriveInventory, Inventory};
 use control::{Client, DriveHealth, DriveRoom, Heartbeat, Plan, RoomySlot};
 use futures::FutureExt;
 use futures::future::{join_all, ready};
-use node::report::{DriveReport, Report};
+use node_local::report::{DriveReport, Report};
 use protocol::layout::SlotAddress;
 use protocol::limits::large_slot_bytes;
 use protocol::{DriveId, Generation, NodeId, ROOT, SlotIndex, VolumeId, wire};

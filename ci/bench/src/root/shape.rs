@@ -106,7 +106,7 @@ impl ClusterShape {
     }
 
     pub fn groups(&self, rpc: &Rpc) -> consensus::Client {
-        consensus::Client::new(rpc.clone(), node::raft_groups::groups(&self.founding()))
+        consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(&self.founding()))
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use consensus::{Host, HostDrive, Rows, RowsMut, StateMachine};
 use control::{Changes, Root};
-use node::raft_groups;
+use node_local::raft_groups;
 use placement::{RebuildDelays, Service};
 use protocol::{ROOT, wire};
 

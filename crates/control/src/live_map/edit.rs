@@ -5,9 +5,8 @@
 
 use super::{ClassDefinition, FIRST_ORDINAL, Holds, LiveMap, MapDrive, MapNode, Membership, StorageClass, WEIGHT, survives_word};
 use protocol::{ClassName, DriveId, NodeId, Scheme};
+use runtime::net::check_address;
 use serde::{Deserialize, Serialize};
-
-pub use runtime::net::check_address;
 
 /// Most rows, those of removed nodes and drives included: the map must fit in one message.
 pub const NODES_MAX: usize = 16_384;

@@ -98,7 +98,7 @@ impl Identities {
             return Ok(Some(self.own.clone()));
         }
         let Some(RootIdentities { control, secret_keys, sessions }) = &self.of_the_root else { return Ok(None) };
-        if sessions::is_temporary(access_key) {
+        if keys::secret_keys::is_temporary(access_key) {
             return Ok(Some(Identity::new(access_key, &sessions.keys.secret_key(access_key))));
         }
         let row = control.identity_even_if_new(access_key, now() + REPLY_TIMEOUT).await?.filter(|row| row.enabled);
@@ -131,7 +131,7 @@ impl Identities {
 
     /// Whether `access_key` counts only with a session token.
     pub(crate) fn is_temporary(&self, access_key: &str) -> bool {
-        sessions::is_temporary(access_key) && access_key != self.own.access_key()
+        keys::secret_keys::is_temporary(access_key) && access_key != self.own.access_key()
     }
 
     /// Whether these credentials of a root are [a command's](sessions::operator_credentials), or an import's. Only an operator makes either.

@@ -5,5 +5,3 @@
 
 pub(crate) mod blocked;
 pub(crate) mod headers;
-
-pub use crate::released::encryption::*;

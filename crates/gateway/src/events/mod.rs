@@ -6,5 +6,4 @@ pub(crate) mod configuration;
 pub(crate) mod message;
 pub(crate) mod minio;
 
-pub use keys::event_target::{Target, Webhook};
 pub use minio::MINIO_PREFIX;

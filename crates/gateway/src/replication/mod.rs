@@ -7,7 +7,6 @@ mod copy_headers;
 mod digests;
 mod resync_marks;
 
-pub use crate::released::remotes;
 pub use crate::values::encoded_words::decode as decode_words;
 pub use crate::values::text::shown as original_header;
 pub use configuration::rules_of;

@@ -3,9 +3,9 @@
 //!
 //! The nodes' reports of room are soft state and may be wrong. The state machine and the slots check each reopening.
 
-use super::{DRIVE_AWAY, RootLeader, State};
+use super::{RootLeader, State};
 use control::commands::{Command, Query, Reply, unexpected};
-use control::messages::leader::{DriveRoom, RoomySlot};
+use control::messages::leader::{DRIVE_AWAY, DriveRoom, RoomySlot};
 use control::messages::relocation::VolumeUse;
 use control::policy::scheme_choice::{Exclusion, SchemeChoice};
 use control::{Error, Work};

@@ -4,13 +4,13 @@
 
 use super::following::VOUCH_EVERY;
 use super::offering::VolumeOffer;
-use super::{FULL, RootLeader, State};
+use super::{RootLeader, State};
 use crate::soft_state::open_volumes::Decision;
 use bytes::Bytes;
 use control::commands::{Command, Reply, unexpected};
 use control::messages::leader::{
-    ASK, DIAL, HAND_OVER, HEARD, HEARTBEAT, HELD_LEVEL, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, PARTITION_REPORTS, PERMIT_LEVEL,
-    Refusal,
+    ASK, DIAL, FULL, HAND_OVER, HEARD, HEARTBEAT, HELD_LEVEL, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, PARTITION_REPORTS,
+    PERMIT_LEVEL, Refusal,
 };
 use control::policy::scheme_choice::SchemeChoice;
 use control::{Error, Health, Heartbeat};

@@ -3,7 +3,7 @@
 //! Always holds: all of this runs in the leader's tick, one step after the other. So a jump that the watch has seen is stored before any
 //! further mark is proposed.
 
-use super::{MARK_EVERY, RootLeader, State, WORK};
+use super::{RootLeader, State, WORK};
 use crate::soft_state::clock_watch::Uptime;
 use consensus::ReplicaPlace;
 use control::catch_up::{CatchUp, HurriedMarks, WatchedClocks};
@@ -11,7 +11,7 @@ use control::clock::{AHEAD_MS_MAX, FLOOR_MS};
 use control::commands::{Command, Query, Reply, VERSION_12, decoded};
 use control::directory::Writes;
 use control::messages::leader::error_of;
-use control::root::time::{AGREE_MS, agreed_ms};
+use control::root::time::{AGREE_MS, MARK_EVERY, agreed_ms};
 use control::root_messages::{RootCommand, RootQuery, RootReply};
 use control::{Error, feature};
 use protocol::{NodeId, ROOT, ReplicaId};

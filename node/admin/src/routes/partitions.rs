@@ -5,7 +5,8 @@ use crate::call::{Call, Outcome, Page};
 use crate::schema::Schema::{Flag, Object, OneOf, Text};
 use crate::schema::{COUNT, Fields, Schema};
 use crate::state::ANSWER_WAIT;
-use node_operator::operator::{PartitionRow, SplitStep};
+use node_health::partition_list::PartitionRow;
+use node_operator::operator::SplitStep;
 use protocol::GroupId;
 use runtime::time::now;
 

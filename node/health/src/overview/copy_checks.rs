@@ -3,7 +3,7 @@
 use super::judging::Finding;
 use super::{Overview, Root};
 use control::feature;
-use node_backup::DriveCopy;
+use node_local::facts::DriveCopy;
 use node_local::plural::count;
 use node_local::units::{lasting, size};
 use protocol::{DriveId, NodeId};

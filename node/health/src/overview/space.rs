@@ -378,7 +378,7 @@ impl SpaceEvidence<'_> {
         drive_bytes / self.scheme.total() as u64 * self.scheme.data() as u64
     }
 
-    fn copies(&self) -> impl Iterator<Item = &node_backup::DriveCopy> {
+    fn copies(&self) -> impl Iterator<Item = &node_local::facts::DriveCopy> {
         self.facts.iter().flat_map(|facts| facts.metadata_copies.iter().flatten()).filter_map(|(_, copy)| copy.as_ref())
     }
 

@@ -2,12 +2,12 @@
 
 use super::Operator;
 use crate::admin_rpc::{AdminQuestion, S3Port};
+use control::Bootstrap;
 use futures::future::join_all;
 use gateway::admin::{TraceFilter, TracePage, Traffic};
 use keys::admin_token::AdminScope;
 use keys::secret_keys::SecretKeys;
 use node_health::overview::ClusterView;
-use node_local::settings::Bootstrap;
 use protocol::NodeId;
 use runtime::rpc::OPERATOR_ID_MIN;
 use runtime::time::Instant;

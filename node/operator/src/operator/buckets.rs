@@ -3,13 +3,15 @@
 //! Always holds: there is no second way to change a bucket. A node makes each change as an S3 request of the account's root, so S3's
 //! rules for names, quotas, policies and emptiness apply.
 
-use super::{DetailedUsage, Error, Operator, Quota, UsageScope, bucket_facts};
+use super::{Error, Operator, bucket_facts};
 use crate::admin_rpc::{AdminQuestion, BucketRequest, S3Refusal};
 use access::{AccountId, Acl, Policy};
+use control::directory::tenants::Quota;
 use control::{BucketView, Directory};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use node_health::usage::{DetailedUsage, UsageScope};
 use node_local::discovery;
 use protocol::{NodeId, Versioning};
 use runtime::time::now;

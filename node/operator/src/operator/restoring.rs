@@ -3,7 +3,7 @@
 use super::{Error, Operator};
 use control::rows::recoveries::RecoveryNumbers;
 use control::{Directory, Edit};
-use metadata::restoring::RestoreMark;
+use metadata::unconfirmed_restore::RestoreMark;
 use metadata::{BucketRef, VersionQuery, Walks};
 use node_backup::Backup;
 use node_health::missed_restores::MissedRestore;

@@ -3,11 +3,12 @@
 //! Always holds: the ways that lose nothing come before any that does. No drive is replaced or given up while a group lacks its quorum.
 
 use super::findings::{Findings, OF_CONFIRMATIONS};
-use super::plan::{Action, CAUSES_MAX, Loss, RecoveryPlan, StepKind, listed, numbered, quoted};
+use super::plan::{Action, CAUSES_MAX, Loss, RecoveryPlan, StepKind, quoted};
 use super::{FolderState, newer_copies};
 use node_backup::RecoverySource;
 use node_health::cause::{Cause, CauseKind};
 use node_health::mirror::SET_BACK;
+use node_local::plural::{listed, numbered};
 use node_recovery::restore::AbsentPolicy;
 use node_recovery::restore::diagnosis::{GroupTrouble, RestoreOutline, RestoredFrom};
 use node_recovery::warnings::FORGETS_MOVE;

@@ -2,12 +2,12 @@
 
 use super::choice::use_copies_ahead;
 use super::findings::Findings;
-use super::plan::{Action, CAUSES_MAX, Loss, RecoveryPlan, StepKind, numbered};
+use super::plan::{Action, CAUSES_MAX, Loss, RecoveryPlan, StepKind};
 use super::{ANSWER_WAIT, Recovery};
 use crate::operator::SetAsideObjects;
 use futures::StreamExt;
 use node_health::cause::CauseKind;
-use node_local::plural::count;
+use node_local::plural::{count, numbered};
 use protocol::ROOT;
 use runtime::time::now;
 use sha2::{Digest, Sha256};

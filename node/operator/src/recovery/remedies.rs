@@ -2,8 +2,9 @@
 //!
 //! Always holds: while a cause shows that what is away still exists, a plan offers no loss.
 
-use super::plan::{Action, CAUSES_MAX, PlannedStep, RecoveryPlan, StepActor, StepKind, listed, quoted};
+use super::plan::{Action, CAUSES_MAX, PlannedStep, RecoveryPlan, StepActor, StepKind, quoted};
 use node_health::cause::{Cause, CauseKind};
+use node_local::plural::listed;
 use protocol::ClusterId;
 
 impl RecoveryPlan {

@@ -4,9 +4,10 @@
 //! majority even while the rest of the store runs. The plan names each metadata copy on the drives that the recovery would leave out.
 
 use super::newer_copies;
-use super::plan::{Loss, RecoveryPlan, StepKind, listed, numbered, quoted};
+use super::plan::{Loss, RecoveryPlan, StepKind, quoted};
 use crate::operator::Error;
 use node_local::notes::map_note::{MAP, MapNote};
+use node_local::plural::{listed, numbered};
 use node_recovery::offline::{self, RecoveryRequest, Refusal};
 use node_recovery::survey::{Survey, survey};
 use node_recovery::warnings::FORGETS_MOVE;

@@ -15,7 +15,7 @@ use super::stores::Stores;
 use crate::monitoring::{self, ListenerState};
 use crate::splitting::Splitter;
 use control::partitions::SplitDesk;
-use control::{DeletionDeferral, Heartbeat};
+use control::{Bootstrap, DeletionDeferral, Heartbeat};
 use keys::secret_keys::SecretKeys;
 use metadata::Walks;
 use node_backup::{BackupClient, CopyKeeper};
@@ -31,7 +31,7 @@ use node_local::notes::level_note;
 use node_local::notes::mirror_note::MirrorNote;
 use node_local::progress_watch::{FoundNotes, ProgressWatch};
 use node_local::report::Reporter;
-use node_local::settings::{Bootstrap, LocalSettings, Settings};
+use node_local::settings::{LocalSettings, Settings};
 use node_local::state_folder::StateFolder;
 use node_local::table_follower::TableFollower;
 use protocol::{GroupId, NodeId};
@@ -353,7 +353,7 @@ impl<'a> Launch<'a> {
             view: self.view(member),
         };
         let joined = member.founded.map.node(settings.node).is_none().then(|| (self.follower.clone(), member.pending.clone()));
-        let held = gateway::encryption::keys::StoreKey::new(&keys).fingerprint();
+        let held = keys::object_keys::StoreKey::new(&keys).fingerprint();
         let admissions = Admissions::start(self.follower.clone(), settings, held);
         let check =
             FingerprintCheck { control: self.control(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };

@@ -5,7 +5,7 @@
 use super::Error;
 use crate::start::founding::{self, FoundingState};
 use consensus::inspect::{read_checkpoint, stored_replicas};
-use control::{LiveMap, MapDrive, Membership};
+use control::{Bootstrap, LiveMap, MapDrive, Membership};
 use node_local::discovery::{self, Contacts};
 use node_local::drives::{self, DriveFolder, MountedDrive, Mounts, RefusedDrive, addition};
 use node_local::look_alikes;
@@ -16,7 +16,7 @@ use node_local::notes::loss_note::LossNotes;
 use node_local::notes::map_note::{MAP, MapNote};
 use node_local::notes::mirror_note::{MirrorNote, MirrorRecord};
 use node_local::notes::reached_note::ReachedNote;
-use node_local::settings::{Bootstrap, LocalSettings, Settings};
+use node_local::settings::{LocalSettings, Settings};
 use protocol::{ClusterId, DriveId, GroupId, NodeId};
 use runtime::rpc::{self, Rpc};
 use runtime::time;

@@ -5,12 +5,13 @@
 
 use crate::start::founding::{self, FoundingAnswer, FoundingState};
 use crate::start::serving::WRITER_TRY;
+use control::Bootstrap;
 use node_local::discovery::{self, Caller, Contacts};
 use node_local::drives::{DriveFolder, replacement};
 use node_local::map_follower::{Callers, serve_note};
 use node_local::notes::waiting_note::{Causes, WaitingNote};
 use node_local::raft_groups;
-use node_local::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
+use node_local::settings::{ListenPolicy, LocalSettings, Settings};
 use protocol::NodeId;
 use runtime::rpc::{self, Rpc};
 use runtime::sync::watch;

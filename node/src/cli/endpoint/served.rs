@@ -3,7 +3,7 @@
 //! Always holds: while such a command is polled, [`current`] returns it. Then what it prints goes to the client, it can read only the files
 //! that the client has sent, and its store is the node's. A task that it spawns has none of this, so it must neither print nor read files.
 
-use node::admin::{CommandCall, CommandEvent, CommandSetting};
+use node_admin::{CommandCall, CommandEvent, CommandSetting};
 use runtime::sync::{Notify, Receiver, Sender, channel};
 use runtime::time::sleep;
 use std::cell::RefCell;

@@ -11,7 +11,7 @@ use clap::{ArgMatches, Command};
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use node::admin::{AdmittedCommand, CommandCall};
+use node_admin::{AdmittedCommand, CommandCall};
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;

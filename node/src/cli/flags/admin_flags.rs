@@ -1,6 +1,6 @@
 //! The admin port of `up`, `init` and `node join`.
 
-use node::config::{self, AdminSection, MetricsAddress};
+use node_local::config::{self, AdminSection, MetricsAddress};
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(clap::Args, Debug, Clone)]

@@ -1,6 +1,6 @@
 //! How many buckets the metrics name: a flag of `up` and `server`, and a key under `[metrics]` in a node's file.
 
-use node::config;
+use node_local::config;
 use serde::Deserialize;
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! What a node accepts from clients although S3 would not. These are flags of `up`, and keys under `[s3]` in a node's file.
 
 use crate::cli::flags::mirror_flags::MirrorFlags;
-use node::config::{self, NodeFile};
+use node_local::config::{self, NodeFile};
 use serde::{Deserialize, Deserializer};
 use std::path::Path;
 use toml::de::{DeTable, DeValue};

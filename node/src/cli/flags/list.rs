@@ -17,7 +17,7 @@ pub struct ListFlags {
     pub json: bool,
 }
 
-/// Something that a command lists. If an admin route lists the same, it is or contains a type of [`node::answers`].
+/// Something that a command lists. If an admin route lists the same, it is or contains a type of [`node_operator::answers`].
 pub trait Listed: Serialize {
     /// The key of the list in JSON.
     const KEY: &'static str;

@@ -1,6 +1,6 @@
 //! What a node does when one drive is left. These are flags of `up`, and keys at the top of a node's file.
 
-use node::settings::NodeOptions;
+use node_local::settings::NodeOptions;
 use serde::Deserialize;
 
 // No doc comment: clap would show it as the description of the command.

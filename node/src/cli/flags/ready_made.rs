@@ -1,7 +1,7 @@
 //! Checks the names of ready-made policies.
 
 use crate::cli::ANSWER_WAIT;
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use runtime::time::now;
 
 /// Says which of these policies name a bucket that does not exist. That is no error, as a key may be made before its bucket.

@@ -2,7 +2,7 @@
 
 use crate::cli::files;
 use clap::Args;
-use node::operator::RemoteSettings;
+use node_operator::operator::RemoteSettings;
 use remote::{Credentials, Endpoint};
 use std::path::{Path, PathBuf};
 

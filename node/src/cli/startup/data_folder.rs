@@ -1,13 +1,12 @@
 //! The data folder of `up` and `server`: the store's identity, and how commands reach the process that runs on it.
 
-pub use node_local::store_folders::layout::{self, STATE};
-
 use crate::cli::files;
 use crate::cli::startup::default_scheme;
 use crate::cli::startup::node_folders::NodeFolders;
-use node::discovery::{AddressBook, Contacts};
-use node::secrets::Secrets;
-use node::settings;
+use node_local::discovery::{AddressBook, Contacts};
+use node_local::secrets::Secrets;
+use node_local::settings;
+use node_local::store_folders::layout::{self, STATE};
 use node_local::store_folders::{self, StoreIdentity, address};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId};
 use runtime::rpc::Secret;
@@ -64,7 +63,7 @@ impl Identity {
         hex::decode_to_slice(self.secret.trim_matches(runtime::text::is_blank), &mut secret)
             .map_err(|_| Error::Credentials("the store's secret must be 64 hex digits".to_string()))?;
         // Only loopback is used, and a command may meet the process of an older release.
-        Ok((settings::cluster_id(&self.id)?, Secrets::undivided(Secret(Arc::from(&secret[..])), node::config::Encryption::Accept)))
+        Ok((settings::cluster_id(&self.id)?, Secrets::undivided(Secret(Arc::from(&secret[..])), node_local::config::Encryption::Accept)))
     }
 }
 

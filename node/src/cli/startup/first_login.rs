@@ -4,7 +4,7 @@
 
 use crate::cli::files;
 use keys::operators::PasswordHash;
-use node::admin::Settings;
+use node_admin::Settings;
 use serde::Deserialize;
 use std::path::Path;
 

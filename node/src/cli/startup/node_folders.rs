@@ -4,13 +4,14 @@
 
 use crate::cli::files::{self, Error, NodeConfig};
 use crate::cli::startup;
-use node::discovery::{AddressBook, Contacts};
-use node::drives::{OpenFolder, RefusedDrive, StateOpener};
-use node::map_note::{self, MAP, MapNote};
-use node::replacement::NO_REQUEST;
-use node::settings::{self, LocalSettings};
-use node::survival::{shared_disks, unknown_disks};
+use node_health::survival::{shared_disks, unknown_disks};
+use node_local::discovery::{AddressBook, Contacts};
+use node_local::drives::replacement::NO_REQUEST;
+use node_local::drives::{OpenFolder, RefusedDrive};
 use node_local::notes::founding_note::FOUNDING;
+use node_local::notes::map_note::{self, MAP, MapNote};
+use node_local::settings::{self, LocalSettings};
+use node_local::state_folder::StateOpener;
 use node_local::store_folders::AddedDrives;
 use protocol::{ClusterId, DriveId, NodeId, Scheme};
 use runtime::disk::{Backing, Disk, unless_blocked};
@@ -152,7 +153,7 @@ impl NodeFolders {
 
     /// Forgets a former node of this machine.
     pub fn clear_state(&self) -> Result<(), Error> {
-        for path in [AddedDrives::FILE, map_note::NOTE, node::joining::NONCE_NOTE].map(|name| self.state.join(name)) {
+        for path in [AddedDrives::FILE, map_note::NOTE, node_server::start::joining::NONCE_NOTE].map(|name| self.state.join(name)) {
             match fs::remove_file(&path).and_then(|()| File::open(&self.state)?.sync_all()) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(Error::Write { path, reason: error.to_string() }),
                 _ => {}

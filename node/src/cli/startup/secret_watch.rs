@@ -4,7 +4,7 @@
 
 use crate::cli::files::{self, Error};
 use node::Node;
-use node::secrets::Secrets;
+use node_local::secrets::Secrets;
 use runtime::time::{self, Instant};
 use std::path::PathBuf;
 use std::time::Duration;

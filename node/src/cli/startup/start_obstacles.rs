@@ -5,8 +5,8 @@
 use crate::cli::commands::cluster::drive;
 use crate::cli::files;
 use crate::cli::startup::node_folders::{NodeFolders, resolved};
-use node::recovery::{Cause, CauseKind};
-use node::waiting_note;
+use node_health::cause::{Cause, CauseKind};
+use node_local::notes::waiting_note;
 use protocol::{DriveId, NodeId};
 use runtime::net::TcpListener;
 use std::fs::OpenOptions;

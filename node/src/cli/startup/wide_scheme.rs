@@ -6,7 +6,7 @@
 
 use crate::cli::files;
 use control::policy::durability::{WIDE_DRIVES_MIN, WIDE_SCHEME, nines};
-use node::map_note::MapNote;
+use node_local::notes::map_note::MapNote;
 use protocol::Scheme;
 use runtime::disk::{Backing, unless_blocked};
 use std::collections::BTreeSet;

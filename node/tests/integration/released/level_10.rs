@@ -108,7 +108,7 @@ fn server_starts_with_its_generated_keys_although_its_first_folder_is_empty() {
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("server-killed.tar.zst"), folder.path());
         let first = folder.path().join("disks/1");
-        let keys: node::config::Credentials = toml::from_str(&fs::read_to_string(first.join("credentials.toml")).unwrap()).unwrap();
+        let keys: node_local::config::Credentials = toml::from_str(&fs::read_to_string(first.join("credentials.toml")).unwrap()).unwrap();
         fs::remove_dir_all(&first).unwrap();
         fs::create_dir(&first).unwrap();
         let no_keys = [("MINIO_ROOT_USER", ""), ("MINIO_ROOT_PASSWORD", "")];

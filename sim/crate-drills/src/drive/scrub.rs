@@ -3,8 +3,8 @@
 use super::bench::{Bench, DRIVE_BYTES, RECORDS, address, rpc};
 use super::tricks::{Step, StepKind, Trick, Tricks};
 use crate::{Verdict, demand, done, same};
-use drive::figures::figures;
 use drive::file_name;
+use drive::metrics::figures;
 use protocol::DriveId;
 use rand::RngExt;
 use runtime::time::{now, sleep};

@@ -5,7 +5,7 @@ use super::shards::{AT, UNKNOWN};
 use super::tricks::{ALL, StepKind, Trick};
 use crate::{Verdict, demand, done, same};
 use bytes::Bytes;
-use drive::figures::figures;
+use drive::metrics::figures;
 use drive::{Refusal, Slot, file_name};
 use protocol::{BlobId, Epoch};
 use rand::RngExt;

@@ -21,7 +21,8 @@ use protocol::{
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
-use repair::{ComparisonSchedule, Keeper};
+use repair::ComparisonSchedule;
+use repair::SlotRepairer;
 use runtime::rpc::{Rpc, Service};
 use runtime::side::SimDrive;
 use runtime::task::Task;
@@ -72,7 +73,7 @@ pub struct Bench {
     pub control: control::Client,
     pub storage: storage::Client,
     pub walks: Walks,
-    pub keeper: Arc<Keeper>,
+    pub keeper: Arc<SlotRepairer>,
     pub tasks: Vec<Task<()>>,
     script: Script,
     groups: consensus::Client,
@@ -123,7 +124,8 @@ impl Bench {
         let (storage, walks) = (storage::Client::new(rpc.clone()), Walks::new(groups.clone()));
         let reads = ReadAges { unnamed: Duration::from_millis(READING_MS), ..ReadAges::default() };
         let reading = move || ReadReport { reads: reads.clone(), gateway_age: Duration::MAX };
-        let keeper = Keeper::new(NODE, control.clone(), storage.clone(), servers[0].clone(), walks.clone(), PARTITIONS.to_vec(), reading);
+        let keeper =
+            SlotRepairer::new(NODE, control.clone(), storage.clone(), servers[0].clone(), walks.clone(), PARTITIONS.to_vec(), reading);
 
         let mut others: Vec<File> = (0..scheme.total() as u8).map(|index| (DriveId(u64::from(index) + 1), SlotIndex(index))).collect();
         let volume = VolumeId(random.random_range(2..=12));

@@ -7,7 +7,7 @@ use runtime::rpc::{Class, Reply, Request, Rpc};
 use runtime::time::now;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use storage::messages::{self, Bury, Fence, HeaderQuery, PresenceQuery, Read, SlotQuery};
+use storage::messages::{self, Delete, Fence, HeaderQuery, PresenceQuery, Read, SlotQuery};
 use storage::{Digest, Error, Page, PresenceReply};
 
 /// `server` gives the end behind which a drive is served.
@@ -33,7 +33,7 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
             (if first == 0 { Call::Read } else { Call::LaterBlock }, drive)
         }
         messages::READ_BATCH => (Call::Batch, decode::<messages::BatchQuery>(&meta).drive),
-        messages::BURY => (Call::Bury, bury.insert(decode::<Bury>(&meta)).drive),
+        storage::messages::DELETE => (Call::Bury, bury.insert(decode::<Delete>(&meta)).drive),
         messages::DIGEST | messages::SIZE => (Call::Digest, decode::<SlotQuery>(&meta).drive),
         messages::IDS => (Call::Ids, decode::<SlotQuery>(&meta).drive),
         messages::HELD => (Call::Held, decode::<PresenceQuery>(&meta).drive),
@@ -64,7 +64,7 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
     let server = server(drive);
     let reply = server.call(server.node(), Class::Control, method, epoch, meta, Vec::new(), deadline).await?;
     let mut state = script.state();
-    if let Some(Bury { at, blobs, .. }) = bury {
+    if let Some(Delete { at, blobs, .. }) = bury {
         decode::<Result<(), Error>>(&reply.meta)?;
         state.tombstones.extend(blobs.into_iter().map(|blob| (drive, at.volume, blob)));
     }

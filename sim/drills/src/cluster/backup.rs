@@ -12,9 +12,9 @@ use super::shards::Shard;
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until_done};
 use crate::{Verdict, demand, done, same, small_limits};
 use jepsen_like::s3::{Content, Request};
-use node::backup::{self, Backup, BackupRequest};
-use node::operator::{ClassRequest, Hardware, Operator};
-use node::restore::RestoreRequest;
+use node_backup::{Backup, BackupRequest};
+use node_operator::operator::{ClassRequest, Hardware, Operator};
+use node_recovery::restore::RestoreRequest;
 use protocol::{GroupId, ROOT, Scheme};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -81,9 +81,9 @@ impl BackupTrial {
         self.write_all(true).await?;
 
         let medium = SimDrive::new("backups", 1 << 30);
-        self.back_up(&backup::Store::folder(medium.mount())).await?;
+        self.back_up(&node_backup::Store::folder(medium.mount())).await?;
         medium.cut_power(&mut self.store.random);
-        let folder = backup::Store::folder(medium.mount());
+        let folder = node_backup::Store::folder(medium.mount());
         same("the backups that are kept", done("listing", folder.backups().await)?.len(), 1)?;
         let backup = done("opening", Backup::open(&folder, None, &Site::Drill.secrets().store.0).await)?;
         for (round, lost) in losses.into_iter().enumerate() {
@@ -119,7 +119,7 @@ impl BackupTrial {
     }
 
     /// Two backups, of which the second replaces the first. Each movement of data begins before it, or after it.
-    async fn back_up(&mut self, folder: &backup::Store) -> Verdict {
+    async fn back_up(&mut self, folder: &node_backup::Store) -> Verdict {
         let operator = self.store.cluster.operator();
         done("the first backup", self.store.command(|| operator.create_backup(folder, REQUEST, |_| progress("a group is saved"))).await)?;
         self.write_all(true).await?;

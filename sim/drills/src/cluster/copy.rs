@@ -16,10 +16,11 @@ use super::backup::{repeated, soon, wipe};
 use super::{BUCKET, PATIENCE, Store, on_own_machine, until, until_done, until_within};
 use crate::{Verdict, demand, done, same};
 use jepsen_like::s3::Content;
-use node::adoption::Adoption;
-use node::backup::{self, Backup, COPY_FOLDER, DriveCopy};
-use node::operator::ClassRequest;
-use node::restore::RestoreRequest;
+use node_backup::{Backup, COPY_FOLDER};
+use node_local::facts::DriveCopy;
+use node_operator::operator::ClassRequest;
+use node_recovery::restore::RestoreRequest;
+use node_server::start::adoption::Adoption;
 use protocol::limits::{is_short, room_for_large_shards};
 use protocol::{GroupId, NodeId, Scheme};
 use rand::RngExt;
@@ -401,7 +402,7 @@ fn files_on(drive: &SimDrive) -> Vec<String> {
 
 /// The start of the drive's newest copy. Fails if it has none, or a damaged one.
 async fn intact_since_ms(drive: &SimDrive) -> Result<u64, String> {
-    let (stores, mut lines) = ([backup::Store::of_drive(drive.copy("an image").mount())], String::new());
+    let (stores, mut lines) = ([node_backup::Store::of_drive(drive.copy("an image").mount())], String::new());
     let copy = Backup::newest_copy(&stores, &Site::Drill.secrets().store.0, &mut |line| lines.push_str(line)).await;
     let intact = copy.filter(|_| !lines.contains("WARNING"));
     intact.map(|copy| copy.manifest().started_ms).ok_or_else(|| format!("{} has no intact copy: {lines}", drive.label()))

@@ -207,7 +207,7 @@ impl Disaster {
             for (drive, fate) in machine.drives().iter().zip(fates).filter(|(drive, _)| !drive.has_failed()) {
                 let files =
                     |folder: &'static str| drive.files().into_iter().filter(move |file| file.name.starts_with(folder) && file.bytes > 0);
-                let of_copy = files(node::backup::COPY_FOLDER).choose(&mut store.random).filter(|_| self.has_rotten_copies);
+                let of_copy = files(node_backup::COPY_FOLDER).choose(&mut store.random).filter(|_| self.has_rotten_copies);
                 let of_replicas = Vec::from_iter(files("raft/").filter(|_| *fate == DriveFate::Rots && store.random.random()));
                 for file in of_replicas.into_iter().chain(of_copy) {
                     // The rest of a longer file is mostly unused.

@@ -10,7 +10,7 @@ use super::{BUCKET, DATA, PARITY, Store, on_own_machine, served};
 use crate::{Verdict, demand, done};
 use futures::future::try_join;
 use jepsen_like::s3::{Content, Verifier};
-use node::backup::COPY_FOLDER;
+use node_backup::COPY_FOLDER;
 use protocol::{BlobId, GroupId, Scheme};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;

@@ -8,7 +8,7 @@ use crate::{Verdict, demand};
 use access::AccountId;
 use control::directory::tenants::Quota;
 use jepsen_like::s3::Content;
-use node::operator::QuotaTarget;
+use node_operator::operator::QuotaTarget;
 use protocol::{GroupId, ROOT, Scheme};
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;

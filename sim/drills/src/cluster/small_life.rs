@@ -22,8 +22,7 @@ use jepsen_like::s3::{Client, Error};
 use jepsen_like::violation::Violation;
 use ledger::Ledger;
 use life::{DAY, Ending, HOUR, Life, MINUTE, Run};
-use node::operator::Operator;
-use node::settings::ConsensusSettings;
+use node_operator::operator::Operator;
 use protocol::BlobId;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine, SimDrive};
@@ -95,7 +94,7 @@ struct LifeTrial {
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
     let life = stories::of_seed(seed).unwrap_or_else(|| drawn::life(&mut random));
     let shape = Shape { zones: 1, nodes_per_zone: 1, drives_per_node: life.drives, scheme: life.scheme() };
-    let consensus = ConsensusSettings::default();
+    let consensus = consensus::Settings::default();
     let knobs = Knobs {
         partitions: PARTITIONS,
         drive_bytes: life.drive_bytes,

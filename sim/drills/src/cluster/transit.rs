@@ -16,10 +16,10 @@ use crate::{Verdict, demand, done, same};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use engine::{Engine, EngineFault, FAULTS, TOKEN_PREFIX, TRANSIT_KEY};
 use jepsen_like::s3::{Content, Request};
-use node::backup::{self, Backup, BackupRequest};
-use node::check::CheckResult;
-use node::export::{ExportProgress, ExportRequest, MemoryDestination, export};
-use node::restore::RestoreRequest;
+use node_backup::{Backup, BackupRequest};
+use node_health::check::CheckResult;
+use node_recovery::export::{ExportProgress, ExportRequest, MemoryDestination, export};
+use node_recovery::restore::RestoreRequest;
 use protocol::encryption::DEFAULT_KEY;
 use protocol::{BlobId, ROOT, Scheme};
 use rand::RngExt;
@@ -95,7 +95,7 @@ impl TransitTrial {
         let part = Content::repeating(seed, 20_000);
         let upload = served("an upload", || client.create_upload_with(self.encrypted("POST", "upload"))).await?;
         let parts = [(1, served("a part", || client.upload_part(BUCKET, "upload", &upload, 1, part)).await?)];
-        let backups = backup::Store::folder(SimDrive::new("backups", 1 << 30).mount());
+        let backups = node_backup::Store::folder(SimDrive::new("backups", 1 << 30).mount());
         let request = BackupRequest { hold: Duration::from_secs(86_400), keep: None };
         done("a backup", operator.create_backup(&backups, request, |_| ()).await)?;
 
@@ -241,7 +241,7 @@ impl TransitTrial {
     }
 
     /// The backup knows neither the engine nor the generation that the objects are under.
-    async fn restore_root(&self, backups: &backup::Store) -> Verdict {
+    async fn restore_root(&self, backups: &node_backup::Store) -> Verdict {
         let backup = done("opening the backup", Backup::open(backups, None, &Site::Drill.secrets().store.0).await)?;
         wipe(&self.store.cluster.machines, Some(ROOT)).await?;
         let operator = self.store.cluster.operator();

@@ -8,7 +8,7 @@ use gateway::{Gateway, Settings};
 use jepsen_like::s3::{Client, Content, Credentials, Element, Payload, REPLY_BYTES_MAX, Request};
 use keys::secret_keys::SecretKeys;
 use metadata::{BucketRef, Extra};
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use prometheus_client::registry::Registry;
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use protocol::{Record, Version};

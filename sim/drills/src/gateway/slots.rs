@@ -16,7 +16,7 @@ use runtime::side::{self, Fate, SimDrive};
 use runtime::time;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::messages::{APPEND, BURY, CREATE_SLOT, READ, REOPEN};
+use storage::messages::{APPEND, CREATE_SLOT, DELETE, READ, REOPEN};
 
 pub const BLOB_BYTES: usize = 20_000;
 /// Too little for shards, and enough for logs.
@@ -71,7 +71,7 @@ pub async fn orphans_are_proved(mut bench: Bench) -> Verdict {
     cases.extend(refusals.sample(&mut bench.random, 4).map(|error| (Err(error.clone()), true)));
     // Any orphan of the write above goes first.
     pause(2_000).await;
-    let (buried, counting) = bench.count(BURY);
+    let (buried, counting) = bench.count(DELETE);
     // As a machine that was restored to an earlier state would.
     queue.add(volume, blob);
     for (counter, (outcome, is_deleted)) in (1_000..).zip(cases) {

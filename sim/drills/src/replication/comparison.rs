@@ -7,7 +7,7 @@ use super::oracle::versions;
 use super::plain::PlainBucket;
 use super::site::{Finding, require};
 use super::stage::Stage;
-use node::replication::VerifyOptions;
+use node_replication::VerifyOptions;
 use std::collections::BTreeSet;
 
 pub async fn compare(stage: &Stage) -> Finding {

@@ -20,7 +20,7 @@ mod writer;
 use futures::future::{join, join_all, join3};
 use jepsen_like::violation::Violation;
 use journal::{EXPIRING, SENT, SOURCE, UNTOUCHED};
-use node::replication::VerifyOptions;
+use node_replication::VerifyOptions;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;

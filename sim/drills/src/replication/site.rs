@@ -7,7 +7,7 @@ use http::HeaderMap;
 use jepsen_like::history::History;
 use jepsen_like::s3::{Checksum, Client, Request};
 use jepsen_like::violation::Violation;
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use runtime::side::Machine;
 use runtime::task::{self, Task};
 use runtime::time::{now, sleep};

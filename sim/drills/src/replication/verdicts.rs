@@ -16,10 +16,10 @@ use crate::cluster::backup::wipe;
 use control::DivergedReplica;
 use jepsen_like::s3::{Request, iso_date};
 use jepsen_like::violation::Violation;
-use node::backup::{self, Backup, BackupRequest};
-use node::operator::{Error, Operator};
-use node::replication::{Gap, GapKind, LinkSummary, VerifyOptions};
-use node::restore::RestoreRequest;
+use node_backup::{Backup, BackupRequest};
+use node_operator::operator::{Error, Operator};
+use node_recovery::restore::RestoreRequest;
+use node_replication::{Gap, GapKind, LinkSummary, VerifyOptions};
 use protocol::{GroupId, ROOT};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -229,7 +229,7 @@ impl History {
         self.backup = Some((medium.clone(), self.shown));
         let create = move |operator: Operator| {
             let (folder, request) =
-                (backup::Store::folder(medium.mount()), BackupRequest { hold: Duration::from_secs(86_400), keep: None });
+                (node_backup::Store::folder(medium.mount()), BackupRequest { hold: Duration::from_secs(86_400), keep: None });
             async move { operator.create_backup(&folder, request, |_| ()).await.map(drop) }
         };
         self.stage.sites[SOURCE].operate("`backup create`", create).await
@@ -259,7 +259,7 @@ impl History {
         source.operate("wiping", lose).await?;
         let ahead_ms = self.ahead_ms_max.unsigned_abs();
         let restore = move |operator: Operator| {
-            let folder = backup::Store::folder(medium.mount());
+            let folder = node_backup::Store::folder(medium.mount());
             async move {
                 let backup = Backup::open(&folder, None, &Site::Run.secrets().store.0).await?;
                 let request = RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };

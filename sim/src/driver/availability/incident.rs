@@ -7,7 +7,7 @@ use crate::nemesis::replaced;
 use crate::plan::{DRIVE_BYTES, Shape};
 use clap::ValueEnum;
 use jepsen_like::margin::World;
-use node::replacement::REFUSED;
+use node_local::drives::replacement::REFUSED;
 use rand::RngExt;
 use runtime::side::{Machine, SimDrive, stream_for};
 use runtime::time::{self, Instant};

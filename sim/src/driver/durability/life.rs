@@ -10,7 +10,7 @@ use crate::nemesis::replaced;
 use crate::plan::{DRIVE_BYTES, DriveAddress, Plan};
 use crate::run;
 use jepsen_like::s3::Client;
-use node::replacement::REFUSED;
+use node_local::drives::replacement::REFUSED;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, SlotIndex, VolumeId, VolumeState};
 use rand::RngExt;
@@ -187,7 +187,7 @@ async fn fail(world: Arc<World>, place: DriveAddress) {
 /// Make volumes that are sealed at once: they are rebuilt as any, and no client has to fill them.
 async fn make_volumes(cluster: &Cluster, count: usize) -> Result<(), String> {
     let line = cluster.line();
-    let groups = consensus::Client::new(line.clone(), node::inspect::groups(&cluster.bootstrap));
+    let groups = consensus::Client::new(line.clone(), node_local::raft_groups::groups(&cluster.bootstrap));
     let (control, storage) = (control::Client::new(line.clone(), groups), storage::Client::new(line));
     let until = time::now() + run::START_MAX * 2;
     let mut made: BTreeSet<VolumeId> = BTreeSet::new();

@@ -12,7 +12,6 @@ use crate::cluster::Cluster;
 use crate::driver::study;
 use crate::plan::{Knobs, LOAD_LIMIT};
 use clap::{Args, value_parser};
-use node::settings::ConsensusSettings;
 use protocol::{GroupId, ROOT};
 use runtime::{side, time};
 use serde::{Deserialize, Serialize};
@@ -52,7 +51,7 @@ pub struct PutBurst {
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = value_parser!(u16).range(1..=64))]
     partitions: u16,
     /// For `--only metadata`: the time between a replica's checkpoints. A long one shows the rate without them
-    #[arg(long, value_name = "SECONDS", default_value_t = ConsensusSettings::default().checkpoint_after.as_secs())]
+    #[arg(long, value_name = "SECONDS", default_value_t = consensus::Settings::default().checkpoint_after.as_secs())]
     #[arg(value_parser = value_parser!(u64).range(1..=3600))]
     checkpoint_after: u64,
 }
@@ -75,7 +74,7 @@ pub struct PutRate {
 impl PutBurst {
     /// Fails if a listing lacks objects in the end.
     pub async fn measure(self, seed: u64, hardware: Hardware, nodes: usize) -> Result<PutRate, String> {
-        let (shape, usual, at_once) = (hardware.shape(nodes), ConsensusSettings::default(), usize::from(self.puts_at_once));
+        let (shape, usual, at_once) = (hardware.shape(nodes), consensus::Settings::default(), usize::from(self.puts_at_once));
         let knobs = Knobs {
             partitions: self.partitions,
             checkpoint_after_ms: self.checkpoint_after * 1000,

@@ -127,7 +127,7 @@ fn garbage(subject: &Subject, shadow: &ShadowReplica) -> Vec<(BlobId, Vec<u64>)>
 }
 
 fn bucket_name(id: BucketId, logs: &Logs) -> String {
-    let bucket = node::inspect::buckets(logs.root().rows()).into_iter().find(|bucket| bucket.id == id);
+    let bucket = node_server::inspect::buckets(logs.root().rows()).into_iter().find(|bucket| bucket.id == id);
     bucket.map_or_else(|| format!("bucket {id}"), |bucket| bucket.name)
 }
 

@@ -130,7 +130,7 @@ impl FollowedShards {
         let mut before = std::mem::take(&mut self.layouts);
         for id in self.living().map(|(volume, _)| volume).collect::<BTreeSet<_>>() {
             let was = before.remove(&id).unwrap_or_default();
-            let slots = node::inspect::volume(logs.root().rows(), id).into_iter().flat_map(|volume| volume.slots);
+            let slots = node_server::inspect::volume(logs.root().rows(), id).into_iter().flat_map(|volume| volume.slots);
             let layout: Vec<DriveId> = slots.map(|place| place.drive).collect();
             if layout.is_empty() && !was.is_empty() {
                 story.add(side::elapsed_ns(), "removed", format!("volume {id}, from the root group"), None);

@@ -3,7 +3,7 @@
 use crate::judge::{Judge, slots};
 use drive::file_name;
 use drive::inspect::SlotView;
-use node::inspect;
+use node_server::inspect;
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, SlotIndex, VolumeId};
 use rand::RngExt;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use control::Plan;
 use control::commands::Command;
 use control::policy::durability::Domain;
-use node::inspect;
+use node_server::inspect;
 use protocol::{DriveId, ROOT, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState, wire};
 use rand::RngExt;
 use rand::seq::IteratorRandom;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use erasure::Code;
 use futures::future::try_join_all;
 use metadata::{BucketRef, Preconditions};
-use node::inspect;
+use node_server::inspect;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::record::Headers;
 use protocol::{BlobId, BlobRef, Body, Home, Record, Revision, SlotIndex, Volume, VolumeId, WriterId};

@@ -14,7 +14,6 @@ use s3s::{S3Result, s3_error};
 use keys::oidc::Provider;
 use keys::operators::is_vouched;
 use keys::secret_keys::SecretKeys;
-pub(crate) use keys::secret_keys::is_temporary;
 pub(crate) use token::{AssumedRole, Origin, Parent, SessionGrant, SessionKeys};
 
 /// The header, and in any case of letters the parameter and form field, that carries a token.

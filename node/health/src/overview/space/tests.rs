@@ -1,5 +1,5 @@
 use super::*;
-use node_backup::DriveCopy;
+use node_local::facts::DriveCopy;
 
 const MIB: u64 = 1 << 20;
 

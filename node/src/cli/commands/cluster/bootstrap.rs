@@ -2,11 +2,12 @@
 
 use crate::cli::{Failure, files, startup};
 use control::root::buckets::{PARTITIONS_PER_WIDE_BUCKET, WIDE_FROM_NODES};
-use node::discovery::Contacts;
-use node::plural::count;
-use node::survival::Survival;
-use node::tolerance::Tolerance;
-use node::{drives, founding, settings};
+use node_health::survival::Survival;
+use node_health::tolerance::Tolerance;
+use node_local::discovery::Contacts;
+use node_local::plural::count;
+use node_local::{drives, settings};
+use node_server::start::founding;
 use protocol::NodeId;
 use std::path::Path;
 

@@ -4,15 +4,15 @@
 use crate::cli::files;
 use crate::cli::flags::duration;
 use crate::cli::startup::data_folder;
-use crate::cli::startup::data_folder::layout::is_on_empty_disk;
 use crate::cli::startup::node_folders::{NodeFolders, resolved};
 use crate::cli::waiting::RequestWatch;
 use clap::Subcommand;
 use control::Membership;
 use drive::Inspection;
-use node::map_note::{MAP, MapNote};
-use node::replacement::{LEFT, LOST, REFUSED, is_begun, print};
 use node_local::drives::REPLICAS_CREATED_FILE;
+use node_local::drives::replacement::{LEFT, LOST, REFUSED, is_begun, print};
+use node_local::notes::map_note::{MAP, MapNote};
+use node_local::store_folders::layout::is_on_empty_disk;
 use protocol::DriveId;
 use runtime::time::{now, sleep};
 use std::fs;

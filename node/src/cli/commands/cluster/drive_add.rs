@@ -9,8 +9,8 @@ use crate::cli::startup::node_folders::{NodeFolders, check_owner, name_apart, re
 use crate::cli::waiting::RequestWatch;
 use crate::cli::{ANSWER_WAIT, Failure, files};
 use control::{Holds, LiveMap, MapDrive};
-use node::addition::AdditionRequest;
-use node::replacement::REFUSED;
+use node_local::drives::addition::AdditionRequest;
+use node_local::drives::replacement::REFUSED;
 use protocol::{DriveId, NodeId};
 use runtime::time::{now, since, sleep, wall_ms};
 use serde::Serialize;
@@ -75,7 +75,7 @@ struct AddedDrive {
 impl DriveFlags {
     /// A request under a new uuid, or under that of an `earlier` one, which may be in the map already.
     pub fn request(&self, earlier: Option<AdditionRequest>) -> AdditionRequest {
-        let uuid = earlier.map_or_else(node::joining::new_nonce, |earlier| earlier.uuid);
+        let uuid = earlier.map_or_else(node_server::start::joining::new_nonce, |earlier| earlier.uuid);
         AdditionRequest {
             uuid,
             asked_ms: wall_ms(),

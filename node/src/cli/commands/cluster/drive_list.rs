@@ -4,7 +4,8 @@ use crate::cli::flags::list;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use gateway::gate::signing::format_iso;
-use node::overview::{DriveCondition, ListedDrive, size};
+use node_health::overview::{DriveCondition, ListedDrive};
+use node_local::units::size;
 use runtime::time::now;
 
 const HEADINGS: [&str; 13] =

@@ -6,11 +6,11 @@ use crate::cli::startup::{first_login, wide_scheme};
 use crate::cli::{Failure, files, startup};
 use control::Bootstrap;
 use control::policy::stand_in::StandIns;
-use node::config::{self, ClusterFile, Repair};
-use node::plural::count;
-use node::survival::Survival;
-use node::tolerance::Tolerance;
-use node::{drives, settings};
+use node_health::survival::Survival;
+use node_health::tolerance::Tolerance;
+use node_local::config::{self, ClusterFile, Repair};
+use node_local::plural::count;
+use node_local::{drives, settings};
 use protocol::{ClusterId, ClusterMap, GroupId, Scheme};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ pub fn run(init: &Init) -> Result<(), Failure> {
         settings::cluster_id(&files::read_toml::<ClusterFile>(&cluster_file)?.id)?
     } else {
         setup::check_empty(&folders)?;
-        ClusterId(node::joining::new_nonce())
+        ClusterId(node_server::start::joining::new_nonce())
     };
     let (text, bootstrap) = init.cluster(id, false).or_else(|_| init.cluster(id, true))?;
     if !setup.dry_run {

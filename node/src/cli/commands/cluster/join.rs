@@ -9,9 +9,9 @@ use crate::cli::startup::setup::{self, CLUSTER_FILE, CREDENTIALS, SetupFlags};
 use crate::cli::{Failure, files};
 use clap::value_parser;
 use control::LiveMap;
-use node::joining::{self, Applicant, Token, Welcome};
-use node::overview::lasting;
-use node::plural::count;
+use node_local::plural::count;
+use node_local::units::lasting;
+use node_server::start::joining::{self, Applicant, Token, Welcome};
 use protocol::NodeId;
 use runtime::time::now;
 use serde::Serialize;
@@ -148,7 +148,7 @@ impl Join {
         for warning in folders.disk_warnings() {
             errln!("keepstone: {warning}");
         }
-        let listen = setup.rpc_listen.or_else(|| node::discovery::default_listen(&setup.address)).expect("the address was checked");
+        let listen = setup.rpc_listen.or_else(|| node_local::discovery::default_listen(&setup.address)).expect("the address was checked");
         let zone = self.witness.then(|| WITNESS_ZONE.to_owned()).or_else(|| self.zone.clone());
         let applicant = Applicant { address: setup.address.clone(), listen, zone, rack: setup.rack.clone() };
         let (cluster, drives) = (token.cluster.to_string(), count(self.folders.len() as u64, "drive"));
@@ -170,7 +170,7 @@ impl Join {
                 request.holds = control::Holds::Metadata;
             }
             map = map.edited(&request.edit(node, disk.label().to_owned(), disk.space()?.total))?;
-            node::addition::request(disk, &request)?;
+            node_local::drives::addition::request(disk, &request)?;
         }
         self.write_files(&welcome, &NodeFolders { node, ..folders })?;
         let (zone, waiting) = (map.nodes.get(&node).map_or("", |row| &row.zone), map.waiting_advice());

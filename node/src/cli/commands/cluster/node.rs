@@ -8,8 +8,9 @@ use crate::cli::startup::first_login;
 use crate::cli::startup::running::{StopFlags, run_until, shut_down};
 use crate::cli::startup::secret_watch::SecretWatch;
 use crate::cli::{Failure, journal, startup};
-use node::discovery::Contacts;
-use node::settings::{self, Bootstrap, LocalSettings, Settings};
+use control::Bootstrap;
+use node_local::discovery::Contacts;
+use node_local::settings::{self, LocalSettings, Settings};
 use protocol::NodeId;
 use runtime::process::stop_requested;
 use std::path::{Path, PathBuf};
@@ -44,7 +45,7 @@ pub async fn run(
     let mut settings = node_settings(&config, cluster, faults, certificate.as_ref())?;
     settings.lifecycle_every = lifecycle_every.unwrap_or(settings.lifecycle_every);
     let website = config.file.website.as_ref().map(|website| website.listen);
-    let admin = node::admin::Settings::new(&config.file.admin, &settings.gateway, config.file.s3.public_url.clone(), website)
+    let admin = node_admin::Settings::new(&config.file.admin, &settings.gateway, config.file.s3.public_url.clone(), website)
         .ok_or_else(|| format!("{NEEDS_TLS}. Set `tls_certificate` and `tls_key` under `[s3]`, or `plain = true` under `[admin]`"))?;
     let admin = admin.with_commands(served::calls());
     let admin = first_login::add_to(admin, &first_login);
@@ -111,8 +112,9 @@ fn node_settings(
 ) -> Result<Settings, settings::Error> {
     let (node, s3) = (NodeId(config.file.node), &config.file.s3);
     // Earlier releases start with any text here, so an invalid one must not stop an upgrade.
-    let domain =
-        |text: &String| node::config::domain(text).inspect_err(|fault| tracing::warn!("ignoring a part of `[s3] domains`: {fault}")).ok();
+    let domain = |text: &String| {
+        node_local::config::domain(text).inspect_err(|fault| tracing::warn!("ignoring a part of `[s3] domains`: {fault}")).ok()
+    };
     let domains = s3.domains.iter().filter_map(domain).collect();
     let mut gateway = startup::gateway_settings(s3.listen, &cluster.region, &config.credentials, domains, s3.presigned_v2);
     gateway.trusted_proxies = s3.trusted_proxies.clone();
@@ -138,6 +140,6 @@ fn node_settings(
         collect_after: settings::collect_after(&config.file.repair)?,
         audit_after: settings::AUDIT_AFTER,
         open_folder: config.folders().opener(),
-        machine: node::raft_groups::machine,
+        machine: node_local::raft_groups::machine,
     })
 }

@@ -2,7 +2,7 @@
 
 use crate::cli::Failure;
 use crate::cli::flags::{duration, size};
-use node::sizing::{Assumptions, ClusterPlan, DriveKind, Hardware, Speeds};
+use node_operator::sizing::{Assumptions, ClusterPlan, DriveKind, Hardware, Speeds};
 use protocol::Scheme;
 use std::time::Duration;
 

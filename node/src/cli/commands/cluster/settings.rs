@@ -2,7 +2,7 @@
 
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, files};
-use node::file_edits;
+use node_local::file_edits;
 use runtime::time::now;
 use serde::Serialize;
 

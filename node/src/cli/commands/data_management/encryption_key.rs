@@ -7,7 +7,7 @@ use crate::cli::startup::data_folder;
 use crate::cli::{ANSWER_WAIT, Failure, files};
 use clap::Subcommand;
 use gateway::gate::signing::format_iso;
-use node::answers::EncryptionKeyRow;
+use node_operator::answers::EncryptionKeyRow;
 use protocol::encryption::Fingerprint;
 use runtime::time::now;
 

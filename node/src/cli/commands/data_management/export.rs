@@ -4,12 +4,13 @@ mod tree;
 
 use crate::cli::commands::data_management::transit::ExportEngineFlags;
 use crate::cli::commands::recovery::backup::SourceFlags;
-use crate::cli::startup::data_folder::{self, Identity, layout};
+use crate::cli::startup::data_folder::{self, Identity};
 use crate::cli::startup::node_folders::{NodeFolders, resolved};
 use crate::cli::{Failure, files, output};
-use node::export::{ExportProgress, ExportReport, ExportRequest, export};
-use node::overview::size;
-use node::plural::count;
+use node_local::plural::count;
+use node_local::store_folders::layout;
+use node_local::units::size;
+use node_recovery::export::{ExportProgress, ExportReport, ExportRequest, export};
 use protocol::{GroupId, ReplicaId};
 use runtime::disk::{Disk, Reason, read_only};
 use runtime::rpc::Secret;

@@ -3,9 +3,9 @@
 use crate::cli::flags::remote_flags::RemoteFlags;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{Failure, output};
-use node::import::{AcceptedGaps, BucketReport, FolderImport, Import, ImportEvent, ImportGap, ImportOptions, Observer};
-use node::overview::size;
-use node::plural::count;
+use node_local::plural::count;
+use node_local::units::size;
+use node_operator::import::{AcceptedGaps, BucketReport, FolderImport, Import, ImportEvent, ImportGap, ImportOptions, Observer};
 use remote::Location;
 use runtime::private_folder::FolderReader;
 use std::sync::{Arc, Mutex};
@@ -141,7 +141,7 @@ impl ImportPrinter {
         (printer, Arc::new(move |event: ImportEvent<'_>| printing.lock().expect("printing does not panic").print(event)))
     }
 
-    fn end(&mut self, outcome: Result<(), node::operator::Error>) -> Result<Vec<BucketReport>, Failure> {
+    fn end(&mut self, outcome: Result<(), node_operator::operator::Error>) -> Result<Vec<BucketReport>, Failure> {
         if self.json {
             let error = outcome.as_ref().err().map(ToString::to_string);
             outln!("\n],\"buckets\":{},\"error\":{}}}", output::json(&self.reports), output::json(&error));

@@ -8,7 +8,7 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, files, output};
 use clap::{Args, Subcommand};
 use control::TransitEngine;
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use protocol::encryption::DEFAULT_KEY;
 use runtime::fetch::Url;
 use runtime::time::now;

@@ -5,7 +5,7 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, files};
 use clap::{Args, Subcommand};
 use keys::event_target::Webhook;
-use node::answers::WebhookRow;
+use node_operator::answers::WebhookRow;
 use runtime::time::now;
 use std::path::PathBuf;
 

@@ -12,9 +12,9 @@ use crate::cli::output::json;
 use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files};
 use clap::{Args, Subcommand};
 use control::Error;
-use node::answers::KeyPair;
-use node::import::{IamExport, IamOutcome};
-use node::operator::{self, IssuedKeys, Operator, RequestedOwner};
+use node_operator::answers::KeyPair;
+use node_operator::import::{IamExport, IamOutcome};
+use node_operator::operator::{self, IssuedKeys, Operator, RequestedOwner};
 use runtime::time::now;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -301,13 +301,14 @@ async fn import_minio(store: &StoreFlags, export: &IamExport, minio_root: Option
     if let keys @ 1.. = without_rights.load(Ordering::Relaxed) {
         errln!(
             "The output marks {} with NO RIGHTS. If an application uses such a key, run `keepstone policy attach` before you switch.",
-            node::plural::count(keys, "key")
+            node_local::plural::count(keys, "key")
         );
     }
     match incomplete.load(Ordering::Relaxed) {
         0 => Ok(()),
         items => {
-            Err(format!("{} left out or narrowed: the output lists each. The rest is imported", node::plural::count(items, "item")).into())
+            Err(format!("{} left out or narrowed: the output lists each. The rest is imported", node_local::plural::count(items, "item"))
+                .into())
         }
     }
 }

@@ -21,7 +21,7 @@ pub use start::{Differences, at_start};
 
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{Failure, output};
-use node::plural::count;
+use node_local::plural::count;
 use plan::{Occasion, Plan};
 use serde::Serialize;
 use std::path::PathBuf;

@@ -7,9 +7,10 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{Args, Subcommand};
 use gateway::gate::signing::format_iso;
-use node::operator::{BucketSummary, UsageScope};
-use node::overview::size;
-use node::plural::count;
+use node_health::usage::UsageScope;
+use node_local::plural::count;
+use node_local::units::size;
+use node_operator::operator::BucketSummary;
 
 #[derive(Subcommand)]
 pub enum BucketCommand {

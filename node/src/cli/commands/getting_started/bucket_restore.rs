@@ -4,8 +4,8 @@ use crate::cli::Failure;
 use crate::cli::endpoint::served;
 use crate::cli::flags::preview::PreviewFlags;
 use crate::cli::flags::store_flags::StoreFlags;
-use node::bucket_restore::{BucketRestore, RestoreAction, RestoreEvent, RestoreTotals, RestoredKey};
-use node::overview::size;
+use node_local::units::size;
+use node_operator::bucket_restore::{BucketRestore, RestoreAction, RestoreEvent, RestoreTotals, RestoredKey};
 use serde::Serialize;
 use std::sync::{Mutex, MutexGuard};
 

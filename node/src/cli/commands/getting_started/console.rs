@@ -3,7 +3,7 @@
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, author};
 use keys::admin_token::AdminScope;
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use runtime::time::now;
 
 #[derive(clap::Args)]

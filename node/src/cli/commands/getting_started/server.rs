@@ -10,11 +10,11 @@ mod webhooks;
 
 use crate::cli::commands::getting_started::up::{self, ServeFlags, Store};
 use crate::cli::flags::{leniency, variables};
-use crate::cli::startup::data_folder::layout::{Layout, has_identity};
 use crate::cli::startup::{data_folder, run_as};
 use crate::cli::{Failure, files};
 use environment::Environment;
-use node::config::{self, AdminSection, MetricsAddress};
+use node_local::config::{self, AdminSection, MetricsAddress};
+use node_local::store_folders::layout::{Layout, has_identity};
 use std::io::IsTerminal;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};

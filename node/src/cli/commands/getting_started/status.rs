@@ -3,9 +3,9 @@
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::waiting::explain_silence;
 use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, files, output};
-use node::file_edits;
-use node::operator::Operator;
-use node::overview::Overview;
+use node_health::overview::Overview;
+use node_local::file_edits;
+use node_operator::operator::Operator;
 use protocol::NodeId;
 use runtime::time::now;
 use std::time::Duration;

@@ -16,8 +16,7 @@ use crate::cli::flags::leniency::Leniency;
 use crate::cli::flags::mirror_flags::MirrorFlags;
 use crate::cli::flags::{duration, variables};
 use crate::cli::startup::certificate::CertificateFiles;
-use crate::cli::startup::data_folder::layout::{self, FOLDERS_MAX, IDENTITY, Layout};
-use crate::cli::startup::data_folder::{DATA, Identity, STATE, THIS, bootstrap, read_identity, write_list};
+use crate::cli::startup::data_folder::{DATA, Identity, THIS, bootstrap, read_identity, write_list};
 use crate::cli::startup::node_folders::NodeFolders;
 use crate::cli::startup::running::{StopFlags, run_until};
 use crate::cli::startup::setup::CREDENTIALS;
@@ -29,13 +28,14 @@ use clap::Args;
 use key_flags::KeyFlags;
 use keys::admin_token::AdminScope;
 use node::Node;
-use node::config::{AdminSection, Credentials, MetricsAddress, Website};
-use node::discovery::AddressBook;
-use node::drives;
-use node::map_note::MapNote;
-use node::settings::{self, ListenPolicy, LocalSettings, Settings};
+use node_local::config::{AdminSection, Credentials, MetricsAddress, Website};
+use node_local::discovery::AddressBook;
+use node_local::drives;
+use node_local::notes::map_note::MapNote;
 use node_local::notes::state_memory;
+use node_local::settings::{self, ListenPolicy, LocalSettings, Settings};
 use node_local::store_folders::address::ADDRESS;
+use node_local::store_folders::layout::{self, FOLDERS_MAX, IDENTITY, Layout, STATE};
 use node_local::store_folders::{FOLDER_WAIT, FolderKeeper, StoreFolders, StoreIdentity};
 use runtime::process::stop_requested;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -61,7 +61,7 @@ pub struct Up {
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(FOLDERS_MAX)))]
     folders: Option<u16>,
     /// Address of the S3 endpoint. A port alone listens on localhost; `:PORT` listens on all interfaces
-    #[arg(long, default_value = "127.0.0.1:9000", value_name = "ADDRESS:PORT", value_parser = node::config::listen_address)]
+    #[arg(long, default_value = "127.0.0.1:9000", value_name = "ADDRESS:PORT", value_parser = node_local::config::listen_address)]
     listen: SocketAddr,
     #[command(flatten)]
     admin: AdminFlags,
@@ -89,22 +89,22 @@ pub struct ServeFlags {
     #[command(flatten)]
     websites: WebsiteFlags,
     /// Where others reach S3, for the links that the console shares. Default: the address of the S3 endpoint
-    #[arg(long, value_name = "URL", value_parser = node::config::origin)]
+    #[arg(long, value_name = "URL", value_parser = node_local::config::origin)]
     pub public_url: Option<String>,
     /// Trust `X-Forwarded-For` and `X-Forwarded-Proto` from these IP addresses or networks. Separate them by commas, or repeat the flag
-    #[arg(long, value_name = "NETWORK", value_delimiter = ',', value_parser = node::config::network)]
-    trusted_proxies: Vec<gateway::Network>,
+    #[arg(long, value_name = "NETWORK", value_delimiter = ',', value_parser = node_local::config::network)]
+    trusted_proxies: Vec<access::Network>,
     /// Serve virtual-host requests (BUCKET.DOMAIN) under these domains. Separate them by commas, or repeat the flag
-    #[arg(long, value_name = "DOMAIN", value_delimiter = ',', value_parser = node::config::domain)]
+    #[arg(long, value_name = "DOMAIN", value_delimiter = ',', value_parser = node_local::config::domain)]
     pub domains: Vec<String>,
     /// Region that clients must sign for. It cannot change after the first start. Default: us-east-1
     #[arg(long)]
     pub region: Option<String>,
     /// Where other machines reach this one, so that they can join. It is remembered after the first one has joined
-    #[arg(long, value_name = "HOST:PORT", value_parser = node::config::dial_address)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = node_local::config::dial_address)]
     rpc: Option<String>,
     /// Where to listen for other machines. Default: the IP address of --rpc, or all interfaces for a host name
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = node::config::listen_address)]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = node_local::config::listen_address)]
     rpc_listen: Option<SocketAddr>,
     /// This machine's availability zone. After another machine has joined, `keepstone node set` changes it
     #[arg(long, value_name = "NAME", value_parser = crate::cli::flags::label::parse)]
@@ -113,10 +113,10 @@ pub struct ServeFlags {
     #[arg(long)]
     no_presigned_v2: bool,
     /// Maximum number of client connections. At the limit, idle ones are closed
-    #[arg(long, value_name = "NUMBER", default_value_t = settings::CONNECTIONS_MAX)]
+    #[arg(long, value_name = "NUMBER", default_value_t = gateway::http::CONNECTIONS_MAX)]
     connections_max: usize,
     /// Address for Prometheus metrics, or `off`. Default: 127.0.0.1:9180, if it is free
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = node::config::metrics_at)]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = node_local::config::metrics_at)]
     metrics: Option<MetricsAddress>,
     #[command(flatten)]
     bucket_metrics: BucketMetrics,
@@ -166,7 +166,7 @@ pub enum Error {
     Files(#[from] files::Error),
     /// A port cannot be opened. The text is the flag that sets its address.
     #[error("{0}; {1} takes another address")]
-    Address(node::node::Error, &'static str),
+    Address(node_server::start::Error, &'static str),
     #[error("{NEEDS_TLS}. Add --tls or a certificate, or else --admin-plain")]
     AdminExposed,
     #[error("{0}")]
@@ -356,7 +356,7 @@ impl Store {
         gateway.day_ms = self.flags.test_day_ms;
         gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
         let website = self.flags.websites.section();
-        let admin = node::admin::Settings::new(&self.admin, &gateway, self.flags.public_url, website.as_ref().map(|one| one.listen));
+        let admin = node_admin::Settings::new(&self.admin, &gateway, self.flags.public_url, website.as_ref().map(|one| one.listen));
         let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls()).with_notice_at(self.admin_notice_ip);
         let admin = first_login::add_to(admin, &self.data.join(first_login::FILE));
         let settings = Settings {
@@ -367,7 +367,7 @@ impl Store {
             listens,
             gateway,
             metrics: self.flags.metrics.unwrap_or_default(),
-            consensus: consensus::Settings::within(node::settings::DefaultMemory::of_process().metadata_bytes),
+            consensus: consensus::Settings::within(node_local::settings::DefaultMemory::of_process().metadata_bytes),
             lifecycle_every: self.flags.lifecycle_every,
             rebuild_after: settings::REBUILD_AFTER.into(),
             stand_ins: Default::default(),
@@ -375,7 +375,7 @@ impl Store {
             collect_after: settings::COLLECT_AFTER,
             audit_after: settings::AUDIT_AFTER,
             open_folder: folders.opener(),
-            machine: node::raft_groups::machine,
+            machine: node_local::raft_groups::machine,
         };
         let mut options = self.flags.leniency.options();
         options.starts_closed = true;
@@ -493,7 +493,7 @@ impl Store {
             let (mut id, mut secret) = ([0; 16], [0; 32]);
             runtime::entropy::fill(&mut id);
             runtime::entropy::fill(&mut secret);
-            let region = self.flags.region.clone().unwrap_or_else(node::config::default_region);
+            let region = self.flags.region.clone().unwrap_or_else(node_local::config::default_region);
             // The region is permanent, so check it before it is written.
             control::root::map::check_region(&region).map_err(Error::Region)?;
             files::create_folder(&found.home)?;

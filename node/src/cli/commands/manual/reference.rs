@@ -14,7 +14,7 @@ pub fn completions(mut command: clap::Command, shell: clap_complete::Shell) -> R
 
 /// Prints the page of health checks.
 pub fn checks() -> Result<(), Failure> {
-    out!("{}", node::overview::check_reference());
+    out!("{}", node_health::overview::check_reference());
     Ok(())
 }
 

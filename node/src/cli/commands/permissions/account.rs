@@ -6,8 +6,8 @@ use crate::cli::{ANSWER_WAIT, Failure};
 use access::{AccountId, Ownership, PublicAccessBlock};
 use clap::{Args, Subcommand};
 use control::Account;
-use node::answers::AccountRow;
-use node::operator::{AccountChange, ListedAccount, Operator};
+use node_operator::answers::AccountRow;
+use node_operator::operator::{AccountChange, ListedAccount, Operator};
 use runtime::time::now;
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@ use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files};
 use gateway::gate::signing::format_iso;
 use keys::admin_token::AdminScope;
 use keys::operators::PasswordHash;
-use node::operator::ListedLogin;
+use node_operator::operator::ListedLogin;
 use runtime::time::now;
 use std::path::PathBuf;
 

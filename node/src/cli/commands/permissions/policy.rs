@@ -10,8 +10,8 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files};
 use access::AccountId;
 use clap::{Args, Subcommand};
-use node::answers::PolicyRow;
-use node::operator::KeyRights;
+use node_operator::answers::PolicyRow;
+use node_operator::operator::KeyRights;
 use runtime::time::now;
 use std::path::PathBuf;
 

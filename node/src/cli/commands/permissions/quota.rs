@@ -5,8 +5,10 @@ use crate::cli::flags::maximum::{Maximum, changed, listed};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{ArgGroup, Args, Subcommand};
-use node::operator::{DetailedUsage, Quota, QuotaTarget, UsageScope};
-use node::overview::size;
+use control::directory::tenants::Quota;
+use node_health::usage::{DetailedUsage, UsageScope};
+use node_local::units::size;
+use node_operator::operator::QuotaTarget;
 use runtime::time::now;
 use serde::Serialize;
 

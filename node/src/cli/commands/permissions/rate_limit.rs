@@ -5,8 +5,9 @@ use crate::cli::flags::maximum::{Maximum, changed, listed};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{ArgGroup, Args, Subcommand};
-use node::operator::{RateLimit, UsageScope};
-use node::overview::size;
+use control::directory::tenants::RateLimit;
+use node_health::usage::UsageScope;
+use node_local::units::size;
 use runtime::time::now;
 use serde::Serialize;
 

@@ -5,7 +5,7 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files};
 use keys::admin_token::AdminScope;
 use keys::oidc::{OperatorRule, Provider, SessionNames};
-use node::operator::{ListedSignOn, SignOnSettings};
+use node_operator::operator::{ListedSignOn, SignOnSettings};
 use runtime::time::now;
 use std::path::PathBuf;
 
@@ -45,7 +45,7 @@ pub struct SignOnFlags {
     #[arg(long, value_name = "FILE")]
     client_secret_file: Option<PathBuf>,
     /// Where browsers open the console: https, or loopback. May be repeated
-    #[arg(long, value_name = "URL", required = true, value_parser = node::config::base_url)]
+    #[arg(long, value_name = "URL", required = true, value_parser = node_local::config::base_url)]
     console_url: Vec<String>,
     /// The OAuth scopes to ask for besides openid. Separate them by commas
     #[arg(long, value_name = "SCOPES", value_delimiter = ',', default_value = "profile,email")]

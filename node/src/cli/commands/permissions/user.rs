@@ -6,8 +6,8 @@ use crate::cli::flags::ready_made::warn_of_missing_buckets;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{Args, Subcommand};
-use node::answers::UserRow;
-use node::operator::{ListedUser, Operator};
+use node_operator::answers::UserRow;
+use node_operator::operator::{ListedUser, Operator};
 use runtime::time::now;
 use serde::Serialize;
 

@@ -8,7 +8,7 @@ use control::clock::ClockDoubt;
 use control::feature;
 use control::root::time::MARK_EVERY;
 use control::root::time::STEP_MS_MAX;
-use node::overview::lasting;
+use node_local::units::lasting;
 use remote::format_time;
 use runtime::time::{now, since};
 use std::ops::RangeInclusive;
@@ -84,7 +84,7 @@ pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(
 }
 
 /// Says how many retentions have their dates in the gap, or why that is unknown.
-async fn show_ending_locks(operator: &node::operator::Operator, gap_ms: RangeInclusive<u64>) {
+async fn show_ending_locks(operator: &node_operator::operator::Operator, gap_ms: RangeInclusive<u64>) {
     let mut shown_at = now();
     let mut progress = |count: node_operator::operator::EndingLocks| {
         if since(shown_at) >= PROGRESS_EVERY {

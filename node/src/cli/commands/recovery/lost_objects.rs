@@ -4,8 +4,8 @@ mod salvage;
 
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, output};
-use node::operator::Operator;
-use node::plural::count;
+use node_local::plural::count;
+use node_operator::operator::Operator;
 use protocol::{BucketId, DriveId};
 use repair::{LossFinding, UnreadableObject};
 use runtime::time::now;

@@ -11,9 +11,9 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::startup::node_folders::resolved;
 use crate::cli::{ANSWER_WAIT, Failure, files};
 use clap::Subcommand;
-use node::answers::GroupRow;
-use node::plural::count;
-use node::{drives, recover, settings};
+use node_local::drives;
+use node_local::plural::count;
+use node_operator::answers::GroupRow;
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::Disk;
 use runtime::rpc::Secret;
@@ -108,7 +108,7 @@ pub async fn run(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::Inspect { secret, drives } => inspect_groups(&drives, secret.read(&drives)?).await,
         GroupCommand::Recover { group, lost, from, secret, mode, drives } => {
             let lost = lost.into_iter().map(ReplicaId).collect();
-            let wish = recover::RecoveryRequest { from: from.map(ReplicaId), lost };
+            let wish = node_recovery::offline::RecoveryRequest { from: from.map(ReplicaId), lost };
             recover_group(GroupId(group), &wish, mode.apply, &drives, secret.read(&drives)?).await
         }
         GroupCommand::Restore(flags) => restore::run(flags).await,
@@ -143,39 +143,39 @@ async fn replace_drive(store: &StoreFlags, drive: DriveId, wait: Duration) -> Re
 
 async fn inspect_groups(paths: &[PathBuf], store_secret: Option<Secret>) -> Result<(), Failure> {
     let drives = drives_at(paths, runtime::disk::open_folder)?;
-    let (surveys, unreadable) = node::survey::survey(&drives);
+    let (surveys, unreadable) = node_recovery::survey::survey(&drives);
     surveys.iter().for_each(|survey| out!("{survey}"));
     unreadable.iter().for_each(|reason| outln!("{reason}"));
     // A group that has its quorum here needs no recovery.
     let lost = surveys.iter().filter(|survey| !survey.has_quorum(&Default::default()));
     let sources = Vec::from_iter(lost.filter_map(|survey| Some(survey.best()?.as_source(survey.group))));
-    let copies = recover::find_newer_copies(&drives, store_secret.as_ref(), &sources).await;
-    recover::describe_newer_copies(&copies, Some(BY_RESTORE)).iter().for_each(|line| outln!("{line}"));
+    let copies = node_recovery::offline::find_newer_copies(&drives, store_secret.as_ref(), &sources).await;
+    node_recovery::warnings::describe_newer_copies(&copies, Some(BY_RESTORE)).iter().for_each(|line| outln!("{line}"));
     outln!("other drives may hold newer replicas: inspect all readable drives together before you decide");
     Ok(())
 }
 
 async fn recover_group(
     group: GroupId,
-    wish: &recover::RecoveryRequest,
+    wish: &node_recovery::offline::RecoveryRequest,
     apply: bool,
     paths: &[PathBuf],
     store_secret: Option<Secret>,
 ) -> Result<(), Failure> {
     let drives = drives_at(paths, runtime::disk::open_folder)?;
-    let (surveys, unreadable) = node::survey::survey(&drives);
+    let (surveys, unreadable) = node_recovery::survey::survey(&drives);
     unreadable.iter().for_each(|reason| outln!("{reason}"));
-    let survey = surveys.into_iter().find(|survey| survey.group == group).ok_or(recover::Refusal::Nothing)?;
+    let survey = surveys.into_iter().find(|survey| survey.group == group).ok_or(node_recovery::offline::Refusal::Nothing)?;
     out!("{survey}");
-    let plan = recover::plan(&survey, wish, runtime::time::wall_ms() / 1000, runtime::entropy::u64())?;
+    let plan = node_recovery::offline::plan(&survey, wish, runtime::time::wall_ms() / 1000, runtime::entropy::u64())?;
     out!("{plan}");
-    let copies = recover::find_newer_copies(&drives, store_secret.as_ref(), std::slice::from_ref(&plan.source)).await;
-    recover::describe_newer_copies(&copies, Some(BY_RESTORE)).iter().for_each(|line| outln!("{line}"));
+    let copies = node_recovery::offline::find_newer_copies(&drives, store_secret.as_ref(), std::slice::from_ref(&plan.source)).await;
+    node_recovery::warnings::describe_newer_copies(&copies, Some(BY_RESTORE)).iter().for_each(|line| outln!("{line}"));
     if !apply {
         outln!("nothing was changed; add --apply to recover the group");
         return Ok(());
     }
-    let done = recover::carry_out(&plan, &drives, &settings::ConsensusSettings::default())?;
+    let done = node_recovery::offline::carry_out(&plan, &drives, &consensus::Settings::default())?;
     let to = plan.refounding.whole_to;
     let new = done.members.voters.first().map_or(ReplicaId(0), |voter| voter.replica);
     outln!(

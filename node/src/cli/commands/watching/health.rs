@@ -15,7 +15,7 @@ const WAIT: Duration = Duration::from_secs(5);
 #[derive(Args)]
 pub struct Flags {
     /// The node's metrics address, or its S3 address if that has no TLS
-    #[arg(value_name = "ADDRESS:PORT", default_value_t = node::config::METRICS, value_parser = node::config::listen_address)]
+    #[arg(value_name = "ADDRESS:PORT", default_value_t = node_local::config::METRICS, value_parser = node_local::config::listen_address)]
     address: SocketAddr,
     /// Ask only whether the process answers, even if it cannot serve objects
     #[arg(long)]

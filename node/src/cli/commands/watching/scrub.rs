@@ -5,9 +5,9 @@
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::output::json;
 use crate::cli::{ANSWER_WAIT, Failure};
-use node::operator::{DriveScrub, Operator};
-use node::overview::size;
-use node::plural::count;
+use node_local::plural::count;
+use node_local::units::size;
+use node_operator::operator::{DriveScrub, Operator};
 use protocol::DriveId;
 use repair::{LossFinding, LossSurvey};
 use runtime::time::{now, since, sleep};

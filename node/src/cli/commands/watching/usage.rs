@@ -6,8 +6,8 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::Args;
 use metadata::usage::Amount;
-use node::operator::{DetailedUsage, UsageReport, UsageScope};
-use node::overview::size;
+use node_health::usage::{DetailedUsage, UsageReport, UsageScope};
+use node_local::units::size;
 use runtime::time::now;
 use std::collections::BTreeMap;
 

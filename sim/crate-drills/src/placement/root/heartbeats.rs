@@ -6,7 +6,7 @@ use super::spread;
 use consensus::ReplicaPlace;
 use control::{DriveHealth, Heartbeat};
 use placement::RebuildDelays;
-use placement::watch::Liveness;
+use placement::liveness::Liveness;
 use protocol::{ClusterMap, DriveId, GroupId, Node, NodeId, ReplicaId};
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;

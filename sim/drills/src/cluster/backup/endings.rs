@@ -6,9 +6,9 @@
 use super::{BackupTrial, REQUEST, UPKEEP, repeated, soon, wipe};
 use crate::cluster::PATIENCE;
 use crate::{Verdict, demand, done, same};
-use node::backup::{self, Backup, BackupId};
-use node::operator::{RemoteOwner, RemoteSettings};
-use node::restore::{AbsentPolicy, RestoreRequest};
+use node_backup::{Backup, BackupId};
+use node_operator::operator::{RemoteOwner, RemoteSettings};
+use node_recovery::restore::{AbsentPolicy, RestoreRequest};
 use protocol::{NodeId, ROOT, Scheme};
 use rand::RngExt;
 use remote::Credentials;
@@ -60,7 +60,7 @@ impl BackupTrial {
         await_next_backup(&remote).await
     }
 
-    async fn schedule_backups(&self, vault: &Cluster) -> Result<backup::Store, String> {
+    async fn schedule_backups(&self, vault: &Cluster) -> Result<node_backup::Store, String> {
         create_buckets(vault.client(0), vec![VAULT.to_owned()], soon()).await?;
         let (operator, secret, (access_key, secret_key)) = (self.store.cluster.operator(), Site::Drill.secrets().store, Site::Peer.keys());
         let settings = RemoteSettings {
@@ -132,11 +132,11 @@ impl BackupTrial {
     }
 }
 
-async fn newest(remote: &backup::Store) -> Result<Option<BackupId>, String> {
+async fn newest(remote: &node_backup::Store) -> Result<Option<BackupId>, String> {
     Ok(repeated("listing backups", || remote.backups()).await?.into_iter().map(|(id, _)| id).max())
 }
 
-async fn await_next_backup(remote: &backup::Store) -> Verdict {
+async fn await_next_backup(remote: &node_backup::Store) -> Verdict {
     let (last, deadline) = (newest(remote).await?, soon());
     while newest(remote).await? <= last {
         demand(now() < deadline, || format!("the schedule takes no backup for {PATIENCE:?}"))?;

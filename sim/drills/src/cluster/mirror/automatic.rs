@@ -10,8 +10,8 @@
 use super::{BUCKET, DriveFailure, KeyState, MirrorTrial, OPERATIONS_A_GROUP, PATIENCE, PAUSE, lock};
 use crate::{Verdict, demand, done};
 use jepsen_like::s3::Content;
-use node::check::CheckResult;
-use node::overview::Overview;
+use node_health::check::CheckResult;
+use node_health::overview::Overview;
 use rand::RngExt;
 use runtime::side::SimDrive;
 use runtime::time::{now, since, sleep, timeout};

@@ -3,7 +3,7 @@
 use crate::cluster::Store;
 use crate::done;
 use jepsen_like::s3::Content;
-use node::export::{ExportProgress, ExportRequest, MemoryDestination, export};
+use node_recovery::export::{ExportProgress, ExportRequest, MemoryDestination, export};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;

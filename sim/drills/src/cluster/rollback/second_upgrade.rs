@@ -13,7 +13,7 @@ use crate::cluster::{BUCKET, Store, on_own_machine};
 use crate::{Verdict, demand, done, same};
 use control::trust::{Basis, Purpose};
 use jepsen_like::s3::Credentials;
-use node::recovery::{Loss, Recovery, StepKind};
+use node_operator::recovery::{Loss, Recovery, StepKind};
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};

@@ -4,7 +4,7 @@
 //! some calendar time, and ends with the first full run that begins after that. The work is overdue when its last stage has ended.
 
 use super::life::DAY;
-use node::settings::{AUDIT_AFTER, SCRUB_WITHIN};
+use node_local::settings::{AUDIT_AFTER, SCRUB_WITHIN};
 use std::time::Duration;
 
 /// A run of ten minutes or more, with a right clock and working drives.

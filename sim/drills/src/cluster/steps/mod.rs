@@ -18,7 +18,7 @@ use answer::Answer;
 use bucket::{Bucket, Recipe};
 use disturbance::Disturbance;
 use jepsen_like::s3::Client;
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use operation::Operation;
 use protocol::Scheme;
 use rand::RngExt;

@@ -3,7 +3,7 @@
 use crate::cluster::shards::{Shard, Stored};
 use crate::cluster::{PARITY, PATIENCE, Store, until_done};
 use crate::{Verdict, done, same};
-use node::operator::Hardware;
+use node_operator::operator::Hardware;
 use protocol::layout::{ShardAddress, SlotAddress};
 use runtime::time::{now, sleep};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use crate::Verdict;
 use crate::cluster::{BUCKET, PATIENCE, Store, served};
 use jepsen_like::s3::{Content, Verifier};
-use node::operator::ClassRequest;
+use node_operator::operator::ClassRequest;
 use protocol::Scheme;
 use runtime::time::{now, sleep};
 use std::time::Duration;

@@ -8,9 +8,9 @@ use rand::seq::IndexedRandom;
 use runtime::rpc::Method;
 use runtime::time;
 use std::time::Duration;
-use storage::messages::{BURY, DIGEST, HEADERS, HELD, IDS, POSITIONS, READ_TO_REPAIR};
+use storage::messages::{DELETE, DIGEST, HEADERS, HELD, IDS, POSITIONS, READ_TO_REPAIR};
 
-pub const LATER_METHODS: [Method; 8] = [POSITIONS, HEADERS, BURY, DIGEST, IDS, READ_TO_REPAIR, HELD, LEVEL];
+pub const LATER_METHODS: [Method; 8] = [POSITIONS, HEADERS, DELETE, DIGEST, IDS, READ_TO_REPAIR, HELD, LEVEL];
 /// The index of the older node.
 pub const OLDER: usize = 2;
 /// Several rounds of the scrub, the audit and the garbage collection.

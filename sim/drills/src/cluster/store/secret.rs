@@ -3,7 +3,7 @@
 use crate::cluster::{BUCKET, LOOK_EVERY, Store, answered, served};
 use crate::{Verdict, demand, same};
 use jepsen_like::s3::{Auth, Content, Request};
-use node::settings::Settings;
+use node_local::settings::Settings;
 use protocol::NodeId;
 use runtime::rpc::Secret;
 use runtime::side::Machine;

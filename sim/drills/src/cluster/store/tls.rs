@@ -3,7 +3,7 @@
 use crate::cluster::{BUCKET, Store, answered, served};
 use crate::{Verdict, demand, same};
 use jepsen_like::s3::{Content, Request};
-use node::settings::Settings;
+use node_local::settings::Settings;
 use protocol::NodeId;
 use runtime::io::{AsyncReadExt, AsyncWriteExt};
 use runtime::net::TcpStream;

@@ -212,7 +212,7 @@ impl Survivor {
             }
         }
         let id = self.place.drive;
-        let (surveys, told) = on_drive(drive, move |disk| node::survey::survey(&[(id, disk.clone())])).await;
+        let (surveys, told) = on_drive(drive, move |disk| node_recovery::survey::survey(&[(id, disk.clone())])).await;
         same("whether the operator is warned", !told.is_empty(), warnings != (0, false))?;
         for survey in surveys {
             let (shown, intact) = (survey.best().and_then(|best| best.whole_to()), &self.replicas[&survey.group]);

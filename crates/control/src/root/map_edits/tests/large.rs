@@ -3,9 +3,10 @@
 use super::*;
 use crate::MapNode;
 use crate::commands::{VERSION_8, VERSION_9};
-use crate::live_map::{DRIVES_MAX, NODES_MAX, check_address};
+use crate::live_map::{DRIVES_MAX, NODES_MAX};
 use crate::root::map_changes::CHANGES_MAX;
 use protocol::limits::{COMMAND_BYTES_MAX, FRAME_BODY_BYTES_MAX};
+use runtime::net::check_address;
 
 fn at_level_7() -> Model {
     let mut model = unseeded(1, 7, "rs(4,2)");

@@ -1,14 +1,14 @@
 //! Adopts the drives of `up` or `server`. It rebuilds the data folder, so that the store starts with its former command line.
 
 use super::{AdoptionRun, INVITED_WAIT, SecretSource};
-use crate::cli::startup::data_folder::layout::{self, IDENTITY, IDENTITY_COPY};
 use crate::cli::startup::data_folder::{self, Identity, THIS};
 use crate::cli::startup::node_folders::name_apart;
 use crate::cli::startup::setup::CREDENTIALS;
 use crate::cli::{Failure, files};
-use node::config::{AdminSection, Encryption};
-use node::discovery::AddressBook;
-use node::secrets::Secrets;
+use node_local::config::{AdminSection, Encryption};
+use node_local::discovery::AddressBook;
+use node_local::secrets::Secrets;
+use node_local::store_folders::layout::{self, IDENTITY, IDENTITY_COPY};
 use runtime::disk::Disk;
 use runtime::rpc::Secret;
 use runtime::time::now;
@@ -31,7 +31,7 @@ impl AdoptionRun<'_> {
             self.accept_existing(&file, cluster, THIS)?;
             return Ok(false);
         }
-        let source = match self.check_invitation(&data.join(data_folder::STATE)).await? {
+        let source = match self.check_invitation(&data.join(node_local::store_folders::layout::STATE)).await? {
             Some((token, _)) => SecretSource::Invitation(token),
             None => {
                 let secret = self.store_secret(self.copied_secret())?;

@@ -9,9 +9,9 @@
 use crate::cli::{Failure, output};
 use bytes::Bytes;
 use consensus::stopped_rows::StoppedRows;
-use node::export::{Destination, ExportProgress, ExportReport, ExportedVersion};
-use node::overview::size;
-use node::plural::count;
+use node_local::plural::count;
+use node_local::units::size;
+use node_recovery::export::{Destination, ExportProgress, ExportReport, ExportedVersion};
 use runtime::disk::Disk;
 use runtime::private_folder::{NewFile, PrivateFolder};
 use serde::{Deserialize, Serialize};

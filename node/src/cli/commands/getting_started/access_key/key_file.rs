@@ -3,7 +3,7 @@
 //! Always holds: no error quotes the file. An entry that states a restriction which cannot be kept is refused.
 
 use csv_core::{ReadFieldResult, ReaderBuilder};
-use node::operator::{ExistingKeys, RequestedOwner};
+use node_operator::operator::{ExistingKeys, RequestedOwner};
 use runtime::text::is_blank;
 use serde_json::Value;
 use std::collections::BTreeMap;

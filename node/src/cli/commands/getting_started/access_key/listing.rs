@@ -3,7 +3,7 @@
 use crate::cli::flags::list::{ListFlags, Listed, optional};
 use crate::cli::{ANSWER_WAIT, Failure};
 use gateway::gate::signing::format_iso;
-use node::answers::AccessKeyRow;
+use node_operator::answers::AccessKeyRow;
 use runtime::time::now;
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use crate::cli::Failure;
 use crate::cli::flags::leniency;
 use access::{Kind, Policy};
 use control::BucketView;
-use node::plural::count;
+use node_local::plural::count;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

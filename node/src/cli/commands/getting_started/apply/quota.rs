@@ -1,7 +1,7 @@
 //! The declared quota of an account or a bucket.
 
 use crate::cli::flags::maximum::{Maximum, changed};
-use node::operator::Quota;
+use control::directory::tenants::Quota;
 use serde::{Deserialize, Deserializer};
 
 /// A limit that is not named stays.

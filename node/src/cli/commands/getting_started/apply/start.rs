@@ -14,7 +14,7 @@ use crate::cli::startup::data_folder;
 use gateway::events::MINIO_PREFIX;
 use keys::event_target::Target;
 use node::Node;
-use node::operator::Operator;
+use node_operator::operator::Operator;
 use runtime::time::{now, since, sleep};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};

@@ -7,8 +7,7 @@ use super::events::{self, DeclaredEventRule, DeclaredWebhook};
 use crate::cli::endpoint::served;
 use crate::cli::{ANSWER_WAIT, Failure};
 use control::{Directory, Edit, KeyChange};
-use node::operator::{AccountChange, ExistingKeys, Operator, QuotaTarget, RequestedOwner};
-use node_operator::operator::{SettingSupport, SettingsGateway};
+use node_operator::operator::{AccountChange, ExistingKeys, Operator, QuotaTarget, RequestedOwner, SettingSupport, SettingsGateway};
 use runtime::time::now;
 
 pub(super) enum Step<'a> {

@@ -6,7 +6,7 @@ use crate::cli::commands::getting_started::apply::{DeclaredBucket, PublicRight};
 use crate::cli::commands::getting_started::up::HiddenSecret;
 use crate::cli::files;
 use crate::cli::flags::variables;
-use node::config::Credentials;
+use node_local::config::Credentials;
 use runtime::text::is_blank;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -2,11 +2,11 @@
 
 use crate::cli::commands::cluster::drive;
 use crate::cli::commands::getting_started::apply::DeclaredBucket;
-use crate::cli::startup::data_folder::layout::{self, FOLDERS_MAX, IDENTITY};
 use crate::cli::startup::node_folders::name_apart;
 use crate::cli::startup::{data_folder, minio_drives};
 use crate::cli::{ANSWER_WAIT, Failure, files};
-use node::operator::Operator;
+use node_local::store_folders::layout::{self, FOLDERS_MAX, IDENTITY};
+use node_operator::operator::Operator;
 use runtime::time::{now, sleep};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 //! Always holds: it chooses the scheme of a new store only. An existing store is judged by the scheme that it has stored.
 
 use crate::cli::startup::default_scheme;
-use node::survival::Survival;
+use node_health::survival::Survival;
 use protocol::Scheme;
 
 /// The variable that asks for a parity.

@@ -9,8 +9,8 @@ use super::environment::Environment;
 use super::folders;
 use crate::cli::files;
 use crate::cli::flags::variables;
-use crate::cli::startup::data_folder::layout;
 use crate::cli::startup::minio_drives;
+use node_local::store_folders::layout;
 use std::path::{Path, PathBuf};
 
 const VOLUMES: &str = "MINIO_VOLUMES";

@@ -7,7 +7,7 @@ use crate::cli::flags::leniency::Leniency;
 use crate::cli::flags::mirror_flags::MirrorFlags;
 use crate::cli::startup::first_login;
 use node::Node;
-use node::config::{Credentials, Website};
+use node_local::config::{Credentials, Website};
 use node_local::plural::count;
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -74,7 +74,7 @@ pub fn banner(
         // A mirror is founded with one voter, and gets its second by itself.
         None if bootstrap.map.nodes[0].drives.len() == 2 => {
             let place = if is_on_one_disk { " on one disk" } else { "" };
-            format!("{} over two folders{place}: {}", bootstrap.scheme, node::survival::Survival::at_bootstrap(bootstrap))
+            format!("{} over two folders{place}: {}", bootstrap.scheme, node_health::survival::Survival::at_bootstrap(bootstrap))
         }
         None if is_brief && is_on_one_disk => format!("none against a disk failure: {} over folders on one disk", bootstrap.scheme),
         None => control::describe(&bootstrap.map, bootstrap.scheme, is_on_one_disk),

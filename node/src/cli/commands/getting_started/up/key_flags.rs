@@ -5,7 +5,7 @@
 use crate::cli::files;
 use crate::cli::startup::setup::CREDENTIALS;
 use clap::Args;
-use node::config::Credentials;
+use node_local::config::Credentials;
 use std::path::{Path, PathBuf};
 
 /// Not AWS's variables: those often hold the keys of a real AWS account.

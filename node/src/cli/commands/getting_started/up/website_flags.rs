@@ -1,7 +1,7 @@
 //! The website port of `keepstone up`.
 
 use clap::Args;
-use node::config::{self, Website};
+use node_local::config::{self, Website};
 use std::net::SocketAddr;
 
 // No doc comment: clap would show it as the description of `up`.

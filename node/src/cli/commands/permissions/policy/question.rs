@@ -3,7 +3,7 @@
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::Args;
-use node::operator::{AccessQuestion, SigningIdentity};
+use node_operator::operator::{AccessQuestion, SigningIdentity};
 use runtime::time::now;
 
 #[derive(Args)]

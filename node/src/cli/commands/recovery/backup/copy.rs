@@ -2,9 +2,9 @@
 
 use crate::cli::Failure;
 use crate::cli::flags::list::ListFlags;
-use node::backup::DriveCopy;
-use node::overview::size;
-use node::plural::count;
+use node_local::facts::DriveCopy;
+use node_local::plural::count;
+use node_local::units::size;
 use serde::Serialize;
 
 /// Renew the metadata copy on the data drives now. The store also does that by itself

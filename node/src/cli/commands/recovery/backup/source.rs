@@ -2,7 +2,7 @@
 
 use crate::cli::flags::remote_flags::RemoteFlags;
 use crate::cli::{Failure, files};
-use node::backup::{Backup, BackupId, Store};
+use node_backup::{Backup, BackupId, Store};
 use std::path::Path;
 
 #[derive(clap::Args)]

@@ -4,7 +4,7 @@ use super::SourceFlags;
 use crate::cli::flags::list::{ListFlags, json_list};
 use crate::cli::flags::preview::{PreviewFlags, apply_help};
 use crate::cli::{ANSWER_WAIT, Failure, files};
-use node::takeover::{Automation, ItemState, TakeoverItem, TakeoverProgress, TakeoverRequest};
+use node_recovery::takeover::{Automation, ItemState, TakeoverItem, TakeoverProgress, TakeoverRequest};
 use runtime::time::{now, since};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use super::BucketNames;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::output::json;
 use crate::cli::{ANSWER_WAIT, Failure, files};
-use node::plural::count;
+use node_local::plural::count;
 use protocol::{BlobRef, Home};
 use repair::LossFinding;
 use runtime::time::now;

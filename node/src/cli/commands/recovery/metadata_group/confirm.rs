@@ -5,7 +5,7 @@ use crate::cli::flags::preview::{PreviewFlags, apply_help, preview_help};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use control::feature;
-use node::plural::count;
+use node_local::plural::count;
 use repair::{Inventory, LossReview};
 use runtime::time::now;
 

@@ -4,8 +4,8 @@ use crate::cli::Failure;
 use crate::cli::commands::recovery::backup::SourceFlags;
 use crate::cli::flags::preview::{PreviewFlags, apply_help};
 use crate::cli::flags::store_flags::StoreFlags;
-use node::plural::count;
-use node::restore::{AbsentPolicy, RestoreRequest};
+use node_local::plural::count;
+use node_recovery::restore::{AbsentPolicy, RestoreRequest};
 use protocol::{GroupId, ROOT};
 
 const NO_COPY: &str = "nothing was changed: no drive that answers has a readable metadata copy. Start all nodes, or use --backup SOURCE";

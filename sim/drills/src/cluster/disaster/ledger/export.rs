@@ -3,7 +3,7 @@
 use super::Ledger;
 use crate::cluster::Store;
 use crate::{Verdict, demand};
-use node::export::{ExportProgress, ExportRequest, MemoryDestination, export};
+use node_recovery::export::{ExportProgress, ExportRequest, MemoryDestination, export};
 use runtime::side::SimDrive;
 use sim::cluster::Site;
 

@@ -9,8 +9,7 @@ use crate::cli::commands::getting_started::apply::step::Step;
 use crate::cli::{ANSWER_WAIT, Failure};
 use control::BucketView;
 use keys::event_target::Target;
-use node::operator::BucketSummary;
-use node_operator::operator::SettingSupport;
+use node_operator::operator::{BucketSummary, SettingSupport};
 use runtime::time::now;
 use std::collections::BTreeSet;
 

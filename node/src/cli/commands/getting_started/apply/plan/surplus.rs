@@ -16,8 +16,8 @@ use control::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind};
 use control::directory::roles::Role;
 use control::{BucketLifecycle, BucketView};
 use futures::future::join_all;
-use node::operator::BucketSummary;
-use node::plural::count;
+use node_local::plural::count;
+use node_operator::operator::BucketSummary;
 use runtime::time::now;
 use std::collections::{BTreeMap, BTreeSet};
 

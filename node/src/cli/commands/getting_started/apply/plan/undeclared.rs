@@ -13,11 +13,11 @@ use crate::cli::commands::getting_started::apply::step::Step;
 use crate::cli::commands::permissions::quota;
 use access::AccountId;
 use control::directory::accounts::{Account, StoredPolicy};
+use control::directory::tenants::Quota;
 use control::{BucketView, KeyDescription};
 use keys::event_target::Target;
 use metadata::{BucketLock, DefaultRetention, LockMode, Period};
-use node::operator::Quota;
-use node::plural::count;
+use node_local::plural::count;
 use protocol::Versioning;
 use std::collections::{BTreeMap, BTreeSet};
 
