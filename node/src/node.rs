@@ -79,7 +79,7 @@ impl Node {
     }
 
     /// The node's current report.
-    pub fn report(&self) -> node_local::report::Report {
+    pub fn report(&self) -> node_local::report::NodeReport {
         self.0.report()
     }
 

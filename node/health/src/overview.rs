@@ -64,7 +64,7 @@ use control::policy::stand_in::{StandIns, lone_short_drive};
 use control::{Error, Health};
 use node_backup::BackupSummary;
 use node_local::facts::NodeFacts;
-use node_local::report::{self, Report, ReportAnswer, StoppedReplica};
+use node_local::report::{self, NodeReport, ReportAnswer, StoppedReplica};
 use node_local::units::size;
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, SlotPlace, Volume, VolumeId};
 use runtime::rpc::Rpc;
@@ -91,8 +91,6 @@ pub struct Overview {
     /// Where each node is dialled, as `HOST:PORT`.
     addresses: BTreeMap<NodeId, String>,
     nodes: BTreeMap<NodeId, ReportAnswer>,
-    addenda: report::Addenda,
-    facts: BTreeMap<NodeId, NodeFacts>,
     /// The silent nodes that answered, but with no report.
     unreported: BTreeMap<NodeId, report::NoReport>,
     /// The root group's answer, or why there is none.
@@ -273,12 +271,21 @@ impl Overview {
         }
     }
 
+    fn report_of(&self, node: NodeId) -> Option<&NodeReport> {
+        self.nodes.get(&node)?.report()
+    }
+
     /// Each node that sent a report, the report, and how many milliseconds its clock is ahead.
-    fn reports(&self) -> impl Iterator<Item = (NodeId, &Report, i64)> {
+    fn reports(&self) -> impl Iterator<Item = (NodeId, &NodeReport, i64)> {
         self.nodes.iter().filter_map(|(node, heard)| match heard {
             ReportAnswer::Said(report, ahead) => Some((*node, &**report, *ahead)),
             ReportAnswer::Older | ReportAnswer::Silent(_) => None,
         })
+    }
+
+    /// Each node that sent a report, with the facts in it.
+    fn facts(&self) -> impl Iterator<Item = (&NodeId, &NodeFacts)> {
+        self.nodes.iter().filter_map(|(node, heard)| Some((node, &heard.report()?.facts)))
     }
 
     /// Shard bytes in stand-in schemes that are not being re-encoded yet, by the scheme's name.
@@ -311,11 +318,10 @@ impl Overview {
 
     /// The cluster's measured rebuild rate in bytes a second, and the time left at it if each slot gets the mean size of the whole ones.
     fn rebuilding(&self) -> (u64, Option<Duration>) {
-        let mean_of = |node: NodeId| self.facts.get(&node)?.filled_bytes_per_s;
-        let speed: u64 = self.reports().map(|(node, report, _)| mean_of(node).unwrap_or(report.rebuilt_bytes_per_s)).sum();
+        let speed: u64 = self.reports().map(|(_, report, _)| report.facts.filled_bytes_per_s.unwrap_or(report.rebuilt_bytes_per_s)).sum();
         let drives = || self.reports().flat_map(|(_, report, _)| &report.drives);
         let (slots, bytes) = drives().fold((0, 0), |(slots, bytes), drive| (slots + drive.slots - drive.unread, bytes + drive.shard_bytes));
-        let begun = Vec::from_iter(self.facts.values().flat_map(|facts| facts.fills.iter().flatten()).map(|(_, bytes)| *bytes));
+        let begun = Vec::from_iter(self.facts().flat_map(|(_, facts)| facts.fills.iter().flatten()).map(|(_, bytes)| *bytes));
         let mean = u64::checked_div(bytes, slots).unwrap_or(0);
         let waiting = self.root.as_ref().map_or(0, |root| root.slots_left()).saturating_sub(begun.len() as u64);
         let left = waiting.saturating_mul(mean).saturating_add(begun.iter().map(|bytes| mean.saturating_sub(*bytes)).sum());

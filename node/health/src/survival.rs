@@ -4,7 +4,6 @@
 
 use control::policy::durability::{Domain, ToleratedLosses, durability};
 use control::{Bootstrap, LiveMap};
-use node_local::facts::NodeFacts;
 use node_local::plural::count;
 use node_local::report::ReportAnswer;
 use protocol::{ClassName, NodeId};
@@ -118,26 +117,26 @@ pub(crate) fn named(folders: &[String]) -> Option<String> {
 }
 
 /// [`shared_disks`] for the open drives of the nodes that answer. An older release tells only their file systems.
-pub fn traced_shared_disks(nodes: &BTreeMap<NodeId, ReportAnswer>, facts: &BTreeMap<NodeId, NodeFacts>) -> Option<String> {
-    shared_disks(traced_folders(nodes, facts))
+pub fn traced_shared_disks(nodes: &BTreeMap<NodeId, ReportAnswer>) -> Option<String> {
+    shared_disks(traced_folders(nodes))
 }
 
 /// How many of those drives lie on each disk, the highest number first.
-pub(crate) fn folders_per_disk(nodes: &BTreeMap<NodeId, ReportAnswer>, facts: &BTreeMap<NodeId, NodeFacts>) -> Vec<usize> {
+pub(crate) fn folders_per_disk(nodes: &BTreeMap<NodeId, ReportAnswer>) -> Vec<usize> {
     let mut disks: BTreeMap<(NodeId, String), usize> = BTreeMap::new();
-    traced_folders(nodes, facts).into_iter().for_each(|(disk, _)| *disks.entry(disk).or_default() += 1);
+    traced_folders(nodes).into_iter().for_each(|(disk, _)| *disks.entry(disk).or_default() += 1);
     let mut numbers = Vec::from_iter(disks.into_values());
     numbers.sort_unstable_by(|a, b| b.cmp(a));
     numbers
 }
 
 /// Each disk below an open drive, with that drive's name.
-fn traced_folders(nodes: &BTreeMap<NodeId, ReportAnswer>, facts: &BTreeMap<NodeId, NodeFacts>) -> Vec<((NodeId, String), String)> {
+fn traced_folders(nodes: &BTreeMap<NodeId, ReportAnswer>) -> Vec<((NodeId, String), String)> {
     let mut folders = Vec::new();
     for (node, answer) in nodes {
         let ReportAnswer::Said(report, _) = answer else { continue };
         for drive in report.drives.iter().filter(|drive| drive.closed.is_none()) {
-            let disks = match facts.get(node).and_then(|facts| facts.backing(drive.drive)) {
+            let disks = match report.facts.backing(drive.drive) {
                 Some(backing) => backing.disks.clone(),
                 None => drive.device.iter().map(u64::to_string).collect(),
             };

@@ -1,4 +1,4 @@
-//! The part of a node's report that can grow. Callers can build `Report` and `Addendum`, so those gain no field.
+//! The part of a node's [report](crate::report::NodeReport) that it sends as the nested object `facts`.
 //!
 //! Always holds: every field is an `Option`, and `None` says only that the node's release does not know the field. A node that has not
 //! looked yet, or cannot, says so inside the value.

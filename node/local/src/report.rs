@@ -29,11 +29,11 @@ use std::time::Duration;
 
 /// Number of this service among those of a node.
 const SERVICE: u8 = 5;
-/// Asks a node for its [`Report`].
+/// Asks a node for its [`NodeReport`].
 const REPORT: Method = Method(0x0501);
-/// Starts a full scrub of the drive whose number the request holds in JSON, or of all for `null`. The answer is a [`Report`].
+/// Starts a full scrub of the drive whose number the request holds in JSON, or of all for `null`. The answer is a [`NodeReport`].
 const SCRUB: Method = Method(0x0502);
-/// Starts a search of all partitions for lost objects. The answer is a [`Report`].
+/// Starts a search of all partitions for lost objects. The answer is a [`NodeReport`].
 const SEEK_LOSSES: Method = Method(0x0503);
 /// A drive that has stalled for this many seconds makes PUTs fail.
 const STALLED_S: u64 = runtime::rpc::flow::STALL_MAX.as_secs();
@@ -52,11 +52,9 @@ const NOTES: usize = 7;
 pub static COMMIT: OnceLock<&str> = OnceLock::new();
 
 /// The state of a node. Fields are never removed and never change meaning. Fields that an older release lacks are 0 or empty.
-///
-/// This type is released and closed. Additions go into [`NodeFacts`], read through [`NodeSurvey`].
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Report {
+pub struct NodeReport {
     /// The version of the binary.
     pub version: String,
     pub running_s: u64,
@@ -89,35 +87,15 @@ pub struct Report {
     pub wrong_store_secret: Option<String>,
     /// The schemes that it allows during an outage.
     pub stand_ins: Option<StandIns>,
-}
-
-/// What a node sends: the fields of its report, beside them those of its addendum, and its facts.
-#[derive(Default, Serialize, Deserialize)]
-struct SentReport {
-    #[serde(flatten)]
-    report: Report,
-    #[serde(flatten)]
-    addendum: Addendum,
-    #[serde(default)]
-    facts: NodeFacts,
-}
-
-/// What a node reports beyond the fields of [`Report`].
-///
-/// This type is released and closed. Additions go into [`NodeFacts`], read through [`NodeSurvey`].
-#[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Addendum {
     pub jobs: Vec<JobStatus>,
     /// Of its open drives.
     pub comparisons: Vec<DriveComparison>,
     /// See [`COMMIT`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
+    /// Nodes send these as a nested object. A new field belongs here if a reader must tell its absence from an empty value.
+    pub facts: NodeFacts,
 }
-
-/// Those of the nodes that were asked. One that did not answer has an empty one.
-pub type Addenda = BTreeMap<NodeId, Addendum>;
 
 /// A drive's [`repair::ComparisonProgress`].
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -226,11 +204,21 @@ impl DriveReport {
 #[derive(Clone, PartialEq, Debug)]
 pub enum ReportAnswer {
     /// The report, and how many milliseconds the node's clock is ahead of ours.
-    Said(Box<Report>, i64),
+    Said(Box<NodeReport>, i64),
     /// The node is proven to run a release without reports.
     Older,
     /// Why there is no report. The node may also be starting, or have sent one that cannot be read.
     Silent(String),
+}
+
+impl ReportAnswer {
+    /// The report, if the node has sent one.
+    pub fn report(&self) -> Option<&NodeReport> {
+        match self {
+            ReportAnswer::Said(report, _) => Some(&**report),
+            ReportAnswer::Older | ReportAnswer::Silent(_) => None,
+        }
+    }
 }
 
 /// Sets the facts about metadata copies.
@@ -313,9 +301,9 @@ impl Reporter {
             SERVICE,
             Arc::new(move |request| {
                 // A node that is stopping sends a report without a version.
-                let (facts, report, comparisons) = asked.upgrade().map(|reporter| reporter.answer(&request)).unwrap_or_default();
-                let addendum = Addendum { jobs: jobs.statuses(), comparisons, commit: COMMIT.get().map(|commit| (*commit).to_owned()) };
-                let meta = Bytes::from(serde_json::to_vec(&SentReport { report, addendum, facts }).expect("text and numbers"));
+                let own = asked.upgrade().map(|reporter| reporter.answer(&request)).unwrap_or_default();
+                let report = NodeReport { jobs: jobs.statuses(), commit: COMMIT.get().map(|commit| (*commit).to_owned()), ..own };
+                let meta = Bytes::from(serde_json::to_vec(&report).expect("text and numbers"));
                 Box::pin(std::future::ready(Reply { meta, body: Vec::new() }))
             }),
         );
@@ -326,7 +314,7 @@ impl Reporter {
         }))
     }
 
-    fn answer(&self, request: &Request) -> (NodeFacts, Report, Vec<DriveComparison>) {
+    fn answer(&self, request: &Request) -> NodeReport {
         if request.method == SCRUB
             && let (Some(storage), Ok(only)) = (self.storage.upgrade(), serde_json::from_slice::<Option<DriveId>>(&request.meta))
         {
@@ -341,7 +329,8 @@ impl Reporter {
         }
         // In this order, the report shows all that a finished comparison has found.
         let comparisons = self.repairer.upgrade().map(|repairer| comparisons(&repairer)).unwrap_or_default();
-        (self.facts(), self.report(), comparisons)
+        let facts = self.facts();
+        NodeReport { comparisons, facts, ..self.report() }
     }
 
     fn facts(&self) -> NodeFacts {
@@ -424,7 +413,7 @@ impl Reporter {
         *self.unapplied.lock().expect("nothing panics under this lock") = lines;
     }
 
-    /// Sets [`Report::wrong_store_secret`].
+    /// Sets [`NodeReport::wrong_store_secret`].
     pub fn note_wrong_store_secret(&self, complaint: Option<String>) {
         *self.store_secret.lock().expect("nothing panics under this lock") = Some(complaint.map_or(Ok(()), Err));
     }
@@ -469,7 +458,7 @@ impl Reporter {
         self.address_overrides.get_or_init(|| Vec::from_iter(overrides));
     }
 
-    /// Sets [`Report::stand_ins`], once.
+    /// Sets [`NodeReport::stand_ins`], once.
     pub fn note_stand_ins(&self, stand_ins: StandIns) {
         self.stand_ins.get_or_init(|| stand_ins);
     }
@@ -489,12 +478,12 @@ impl Reporter {
         self.transit_keys.get_or_init(|| keys);
     }
 
-    /// The node's current report.
-    pub fn report(&self) -> Report {
+    /// The node's current report, for its own metrics. Jobs, comparisons, commit and facts are added only when another process asks.
+    pub fn report(&self) -> NodeReport {
         let (rebuilt_bytes, rebuilt_bytes_per_s) = self.rebuilt();
         let repairer = self.repairer.upgrade();
         let drive::metrics::Figures { given_back_bytes, scrubbed_bytes, found_damaged } = drive::metrics::figures();
-        Report {
+        NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             running_s: time::since(self.since).as_secs(),
             clock_ms: time::wall_ms(),
@@ -513,6 +502,7 @@ impl Reporter {
             lost: repairer.as_ref().map(|repairer| lost(repairer.losses().told())).unwrap_or_default(),
             held_orphans: repairer.as_ref().map_or(0, |repairer| repairer.losses().held_orphans()),
             seeks_lost: repairer.is_some_and(|repairer| repairer.losses().is_seeking()),
+            ..NodeReport::default()
         }
     }
 
@@ -622,18 +612,29 @@ mod tests {
     #[test]
     fn reports_of_other_programs_are_understood() {
         let newer = r#"{"version":"9.0.0","weather":"fine","drives":[{"drive":7,"colour":"red","free_bytes":5}]}"#;
-        let report: Report = serde_json::from_str(newer).unwrap();
+        let report: NodeReport = serde_json::from_str(newer).unwrap();
         assert_eq!((report.version.as_str(), report.drives[0].free_bytes, report.running_s), ("9.0.0", 5, 0));
         let slots = vec![(DriveId(1), VolumeId(2), SlotIndex(3))];
-        let report = Report { damaged_slots: slots, ..report };
+        let report = NodeReport { damaged_slots: slots, ..report };
         let text = serde_json::to_string(&report).unwrap();
         assert!(text.contains(r#""damaged_slots":[[1,2,3]]"#), "{text}");
-        assert_eq!(serde_json::from_str::<SentReport>(&text).unwrap().report, report);
-        let addendum =
-            Addendum { jobs: vec![JobStatus::default()], comparisons: vec![DriveComparison::default()], commit: Some("abc".into()) };
-        let text =
-            serde_json::to_string(&SentReport { report: report.clone(), addendum: addendum.clone(), ..SentReport::default() }).unwrap();
-        assert_eq!(serde_json::from_str::<SentReport>(&text).unwrap().addendum, addendum);
-        assert_eq!(serde_json::from_str::<Report>(&text).unwrap(), report);
+        assert_eq!(serde_json::from_str::<NodeReport>(&text).unwrap(), report);
+    }
+
+    #[test]
+    fn a_report_has_the_keys_that_0_5_0_sends_and_reads() {
+        let start = concat!(
+            r#"{"version":"0.5.0","running_s":0,"clock_ms":0,"drives":[],"damaged_slots":[],"stopped_replicas":[],"applied":[],"#,
+            r#""rebuilt_bytes":0,"rebuilt_bytes_per_s":0,"given_back_bytes":0,"scrubbed_bytes":0,"found_damaged":0,"not_in_force":[],"#,
+            r#""lost":[],"seeks_lost":false,"held_orphans":0,"wrong_store_secret":null,"stand_ins":null,"jobs":[],"#,
+            r#""comparisons":[{"drive":7,"slots_left":0,"is_doubted":false,"lacking_slots":0,"obstacle":null}],"commit":"abc","#,
+            r#""facts":{"is_secret_compared":true,"missing_secret_copies":{"7":null}"#,
+        );
+        let facts = NodeFacts { is_secret_compared: Some(true), missing_secret_copies: Some([(7, None)].into()), ..NodeFacts::default() };
+        let comparisons = vec![DriveComparison { drive: 7, ..DriveComparison::default() }];
+        let report = NodeReport { version: "0.5.0".into(), comparisons, commit: Some("abc".into()), facts, ..NodeReport::default() };
+        let sent = serde_json::to_string(&report).unwrap();
+        assert!(sent.starts_with(start), "{sent}");
+        assert_eq!(serde_json::from_str::<NodeReport>(&[start, "}}"].concat()).unwrap(), report);
     }
 }

@@ -315,7 +315,7 @@ impl Roles {
     }
 
     /// The node's current report.
-    pub fn report(&self) -> node_local::report::Report {
+    pub fn report(&self) -> node_local::report::NodeReport {
         self.reporter.report()
     }
 

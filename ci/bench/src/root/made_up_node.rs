@@ -12,7 +12,7 @@ use control::messages::movement::{DriveInventory, Inventory};
 use control::{Client, DriveHealth, DriveRoom, Heartbeat, Plan, RoomySlot};
 use futures::FutureExt;
 use futures::future::{join_all, ready};
-use node_local::report::{DriveReport, Report};
+use node_local::report::{DriveReport, NodeReport};
 use protocol::layout::SlotAddress;
 use protocol::limits::large_slot_bytes;
 use protocol::{DriveId, Generation, NodeId, ROOT, SlotIndex, VolumeId, wire};
@@ -187,7 +187,7 @@ impl State {
         Inventory { drives: drives.collect(), keeps_strays: false }
     }
 
-    fn report(&self) -> Report {
+    fn report(&self) -> NodeReport {
         let drives = self.health().map(|DriveHealth { drive, closed, free_bytes, total_bytes, .. }| DriveReport {
             drive: drive.0,
             label: format!("/mnt/drive-{}", drive.0 as u16),
@@ -200,6 +200,6 @@ impl State {
             ..DriveReport::default()
         });
         let (version, stand_ins) = (env!("CARGO_PKG_VERSION").to_owned(), Some(Default::default()));
-        Report { version, clock_ms: wall_ms(), drives: drives.collect(), stand_ins, ..Report::default() }
+        NodeReport { version, clock_ms: wall_ms(), drives: drives.collect(), stand_ins, ..NodeReport::default() }
     }
 }

@@ -253,8 +253,8 @@ type Folders = BTreeMap<Place, Option<DriveCopy>>;
 
 fn folders(survey: &NodeSurvey) -> Folders {
     let mut all = Folders::new();
-    for (node, facts) in &survey.facts {
-        all.extend(facts.metadata_copies.iter().flatten().map(|(drive, copy)| ((*node, DriveId(*drive)), copy.clone())));
+    for (node, report) in survey.reports() {
+        all.extend(report.facts.metadata_copies.iter().flatten().map(|(drive, copy)| ((node, DriveId(*drive)), copy.clone())));
     }
     all
 }

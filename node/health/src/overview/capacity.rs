@@ -4,7 +4,7 @@ use super::drive_checks::is_full;
 use super::space::{BRIEF_BYTES_MIN, SpaceAccount, SpaceEvidence};
 use super::{ClusterView, Overview};
 use metadata::BucketRef;
-use node_local::report::{DriveReport, Report};
+use node_local::report::{DriveReport, NodeReport};
 use protocol::limits::room_for_large_shards;
 use protocol::{DriveId, Scheme};
 use runtime::time::Instant;
@@ -59,7 +59,7 @@ impl Overview {
         let root = self.root.as_ref().ok()?;
         let takes_shards = |drive| !root.declared_lost.contains(&drive) && !root.growth.without_shards.contains_key(&drive);
         let is_usable = |drive: &&DriveReport| drive.closed.is_none() && !is_full(drive) && takes_shards(DriveId(drive.drive));
-        let of_node = |report: &Report| -> Vec<u64> {
+        let of_node = |report: &NodeReport| -> Vec<u64> {
             let usable = || report.drives.iter().filter(is_usable).filter(|drive| !root.layout.other_media.contains(&DriveId(drive.drive)));
             let sharing = |drive: &DriveReport| usable().filter(|other| drive.device.is_some() && other.device == drive.device).count();
             usable().map(|drive| room_for_large_shards(drive.free_bytes, drive.total_bytes) / sharing(drive).max(1) as u64).collect()
@@ -74,7 +74,6 @@ impl Overview {
         Some(SpaceAccount::new(&SpaceEvidence {
             garbage: self.garbage.as_ref()?,
             reports: self.reports().map(|(_, report, _)| report).collect(),
-            facts: self.facts.values().collect(),
             backups: &root.backups,
             scheme: root.layout.class,
             has_absence: !self.away().is_empty() || root.leaving.values().any(|(volumes, _)| *volumes != Some(0)),
@@ -85,7 +84,7 @@ impl Overview {
 
     /// Whether deleted objects or orphans may be what fills `drive`. The whole account would cost too much for each of many drives.
     pub(super) fn has_dead_data(&self, drive: DriveId) -> bool {
-        let facts = self.reported(drive).and_then(|(node, _)| self.facts.get(&node));
+        let facts = self.reported(drive).and_then(|(node, _)| self.report_of(node)).map(|report| &report.facts);
         let of_node = facts.into_iter().flat_map(|facts| [facts.returning_orphan_bytes, facts.kept_orphan_bytes, facts.vacuum_due_bytes]);
         let of_backups = self.root.as_ref().ok().and_then(|root| root.backups.held_bytes);
         of_node.chain([of_backups, self.garbage.as_ref().map(|garbage| garbage.bytes)]).flatten().any(|bytes| bytes >= BRIEF_BYTES_MIN)

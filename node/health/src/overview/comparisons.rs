@@ -4,9 +4,10 @@
 use super::judging::Finding;
 use super::{ClusterView, Overview};
 use node_local::plural::count;
-use node_local::report::{self, Addenda, DriveComparison, NodeSurvey, ReportAnswer};
+use node_local::report::{self, DriveComparison, NodeSurvey, ReportAnswer};
 use protocol::{DriveId, NodeId};
 use runtime::time::{Instant, now, sleep};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest wait for comparisons to end, and the pause between questions. Those of a small drive take a moment.
@@ -14,8 +15,9 @@ const COMPARISON_WAIT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The comparisons of the drives that may lack shards without knowing it.
-pub(super) fn doubted(addenda: &Addenda) -> impl Iterator<Item = (NodeId, &DriveComparison)> {
-    let all = addenda.iter().flat_map(|(node, addendum)| addendum.comparisons.iter().map(move |comparison| (*node, comparison)));
+pub(super) fn doubted(answers: &BTreeMap<NodeId, ReportAnswer>) -> impl Iterator<Item = (NodeId, &DriveComparison)> {
+    let reports = answers.iter().filter_map(|(node, answer)| Some((*node, answer.report()?)));
+    let all = reports.flat_map(|(node, report)| report.comparisons.iter().map(move |comparison| (node, comparison)));
     all.filter(|(_, comparison)| comparison.is_doubted)
 }
 
@@ -25,7 +27,7 @@ impl ClusterView {
         let end = now() + COMPARISON_WAIT.min(deadline.saturating_duration_since(now()) / 3);
         while now() < end && !survey.answers.values().any(|heard| matches!(heard, ReportAnswer::Silent(_))) {
             let mut awaited: Vec<NodeId> =
-                doubted(&survey.addenda).filter(|(_, one)| one.obstacle.is_none()).map(|(node, _)| node).collect();
+                doubted(&survey.answers).filter(|(_, one)| one.obstacle.is_none()).map(|(node, _)| node).collect();
             awaited.dedup();
             if awaited.is_empty() {
                 return;
@@ -38,7 +40,6 @@ impl ClusterView {
 
 impl Overview {
     pub(super) fn uncompared(&self) -> Vec<Finding> {
-        let is_heard = |node: &NodeId| matches!(self.nodes.get(node), Some(ReportAnswer::Said(..)));
         let finding = |(_, comparison): (NodeId, &DriveComparison)| {
             let (name, slots) = (self.name(DriveId(comparison.drive)), count(comparison.slots_left, "slot"));
             let obstacle = comparison.obstacle.as_ref().map(|why| format!(" (held up: {why})")).unwrap_or_default();
@@ -47,6 +48,6 @@ impl Overview {
             );
             Finding::unknown(DriveId(comparison.drive), text)
         };
-        doubted(&self.addenda).filter(|(node, _)| is_heard(node)).map(finding).collect()
+        doubted(&self.nodes).map(finding).collect()
     }
 }

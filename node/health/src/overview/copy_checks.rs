@@ -17,7 +17,7 @@ const LATE_S_MAX: u64 = 600;
 impl Overview {
     /// The usable metadata copies on the nodes that answered, the newest first. It needs no metadata group.
     pub fn metadata_copies(&self) -> Vec<&DriveCopy> {
-        let folders = self.facts.values().flat_map(|facts| facts.metadata_copies.iter().flatten());
+        let folders = self.facts().flat_map(|(_, facts)| facts.metadata_copies.iter().flatten());
         let mut copies = Vec::from_iter(folders.filter_map(|(_, copy)| copy.as_ref()));
         copies.sort_by_key(|copy| Reverse(copy.current_ms));
         copies
@@ -36,7 +36,7 @@ impl Overview {
 
     pub(super) fn uncompared_copies(&self, root: &Root) -> Vec<Finding> {
         let ahead = root.drives_ahead();
-        let uncleared = self.facts.values().flat_map(|facts| facts.uncleared_copies.iter().flatten());
+        let uncleared = self.facts().flat_map(|(_, facts)| facts.uncleared_copies.iter().flatten());
         let text = |drive| format!("the metadata copy on drive {drive} is not yet compared with the store, and may be newer: ask again");
         // No comparison ends while a partition is silent, which another check reports.
         let waiting = uncleared.filter(|drive| !ahead.contains_key(drive) && self.silent.is_empty());
@@ -56,8 +56,8 @@ impl Overview {
 
     /// Whether the store had a copy, and has none. A drive that is away may have one, and so may a node that has only just started.
     fn has_lost_copies(&self) -> bool {
-        let had_copy = self.facts.values().any(|facts| facts.had_copy == Some(true));
-        let is_listing = self.facts.values().any(|facts| facts.is_listing_copies == Some(true));
+        let had_copy = self.facts().any(|(_, facts)| facts.had_copy == Some(true));
+        let is_listing = self.facts().any(|(_, facts)| facts.is_listing_copies == Some(true));
         let has_closed_drive = self.reports().flat_map(|(_, report, _)| &report.drives).any(|drive| drive.closed.is_some());
         had_copy && !is_listing && !has_closed_drive && self.away().is_empty() && self.metadata_copies().is_empty()
     }
@@ -71,7 +71,7 @@ impl Overview {
         } else if root.is_some_and(Root::wants_copy) {
             parts.push(if self.has_lost_copies() { "none left" } else { "none yet" }.to_owned());
         }
-        let failure = self.facts.values().find_map(|facts| facts.copy_failures.as_ref()?.first());
+        let failure = self.facts().find_map(|(_, facts)| facts.copy_failures.as_ref()?.first());
         parts.extend(failure.map(|why| format!("the last attempt failed: {why}")));
         (!parts.is_empty()).then(|| parts.join("; "))
     }

@@ -60,8 +60,8 @@ impl Overview {
     /// A cause for each node that has reported, and whose release does not know `level`. For a caller that has learnt the cluster's level
     /// without the root group.
     pub fn releases_below(&self, level: u32) -> Vec<Cause> {
-        let older = self.reports().map(|(node, ..)| node).filter(|node| reach::known_level(self.facts.get(node)) < level);
-        older.map(|node| self.older_release_cause(node)).collect()
+        let older = self.reports().filter(|(_, report, _)| reach::known_level(report) < level);
+        older.map(|(node, ..)| self.older_release_cause(node)).collect()
     }
 
     fn older_release_cause(&self, node: NodeId) -> Cause {

@@ -85,7 +85,7 @@ impl Overview {
     /// Compares the drive's best recent sync with the usual one of its peers. A busy machine slows all its drives, so the peers are those
     /// of its own node, if it has any.
     pub(super) fn slow(&self, drive: &DriveReport) -> Option<Finding> {
-        let mut nodes = self.facts.values().filter_map(|facts| facts.least_sync_us.as_ref());
+        let mut nodes = self.facts().filter_map(|(_, facts)| facts.least_sync_us.as_ref());
         let of_node = nodes.find(|drives| drives.contains_key(&drive.drive))?;
         let least_us = of_node.get(&drive.drive).copied().filter(|us| *us >= SLOW_SYNC_US_MIN)?;
         let is_peer = |other: &&DriveReport| other.drive != drive.drive && (of_node.len() == 1 || of_node.contains_key(&other.drive));
@@ -101,7 +101,7 @@ impl Overview {
     }
 
     pub(super) fn uncached_metadata(&self, drive: &DriveReport) -> Option<Finding> {
-        let mut waits = self.facts.values().filter_map(|facts| facts.read_wait_percents.as_ref()).flatten();
+        let mut waits = self.facts().filter_map(|(_, facts)| facts.read_wait_percents.as_ref()).flatten();
         let (id, percent) = waits.find(|(id, percent)| id.0 == drive.drive && *percent >= READ_WAIT_PERCENT_MIN)?;
         let name = self.name(*id);
         let text = format!("{name} delays writes: they wait {percent} % of the time for it to read metadata. Keep the metadata on SSDs");
@@ -110,11 +110,11 @@ impl Overview {
 
     /// `None` unless a node of `keepstone server` answers.
     pub(super) fn file_copies(&self) -> Option<FileCopies> {
-        self.facts.values().filter_map(|facts| facts.file_copies).find(|copies| copies.folders > 0)
+        self.facts().filter_map(|(_, facts)| facts.file_copies).find(|copies| copies.folders > 0)
     }
 
     pub(super) fn missing_secret_copy(&self, drive: &DriveReport) -> Option<Finding> {
-        let why = self.facts.values().find_map(|facts| facts.missing_secret_copies.as_ref()?.get(&drive.drive))?;
+        let why = self.facts().find_map(|(_, facts)| facts.missing_secret_copies.as_ref()?.get(&drive.drive))?;
         let name = self.name(DriveId(drive.drive));
         let effect = "so keys or encrypted objects may be lost with the other disks";
         Some(match why {
@@ -163,7 +163,7 @@ impl Overview {
                 true => "first see what the status lists as returning or held",
                 false => "delete objects",
             };
-            let lacks_inodes = self.facts.values().find_map(|facts| facts.hidden_limits.as_ref()?.get(&drive.drive));
+            let lacks_inodes = self.facts().find_map(|(_, facts)| facts.hidden_limits.as_ref()?.get(&drive.drive));
             let text = match lacks_inodes {
                 None => format!("{name} is full ({free} free) and takes no new volumes: {first}, or free space on its disk"),
                 Some(true) => format!("{name} is full, because its file system has run out of inodes: delete other files there (`df -i`)"),

@@ -75,8 +75,6 @@ impl ClusterView {
             addresses: self.addresses(&map),
             map,
             nodes: survey.answers,
-            addenda: survey.addenda,
-            facts: survey.facts,
             unreported: survey.unreported,
             root,
             garbage,
@@ -140,17 +138,20 @@ impl ClusterView {
         let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !survey.answers.contains_key(node)).collect();
         survey.update(report::survey(&self.rpc, &joined, deadline).await);
         let unrecorded_addresses = reach::unrecorded_addresses(&live, survey);
-        let NodeSurvey { answers: nodes, addenda, facts, .. } = survey;
+        // Before any node is discounted: one that counts as away may still lead groups.
+        let mut facts = BTreeMap::from_iter(survey.reports().map(|(node, report)| (node, report.facts.clone())));
+        let nodes = &mut survey.answers;
         // The level tells whether a leader that refuses a question can be an older release.
         let standing = self.control.standing(deadline).await?;
         let mut reach = self.control.reachability(deadline).await?;
-        reach::discount_older_nodes(&mut reach, nodes, facts, standing.level);
+        reach::discount_older_nodes(&mut reach, nodes, standing.level);
         reach::discount_one_way_nodes(&mut reach, nodes);
         let lost = self.control.lost_drives(deadline).await?;
         let growth = growth::Growth::new(&live);
         let present = Availability::new(&map, nodes, &health, &lost);
         let mut layout = present.layout(&map, live.head.class.scheme, nodes, &lost).writing_to(&live);
-        layout.single_copy = !facts.is_empty() && facts.values().all(|facts| facts.allows_single_copy == Some(true));
+        let allows_single_copy = |node: &NodeId| facts.get(node).is_some_and(|facts| facts.allows_single_copy == Some(true));
+        layout.single_copy = !nodes.is_empty() && nodes.keys().all(allows_single_copy);
         let is_silent = |node: NodeId| !matches!(nodes.get(&node), Some(ReportAnswer::Said(..)));
         let is_given_up = |node: &protocol::Node| {
             is_silent(node.id) && !node.drives.is_empty() && node.drives.iter().all(|drive| lost.contains(&drive.id))
@@ -174,7 +175,7 @@ impl ClusterView {
         let mut root = Root {
             clock,
             diverged: control::DivergedReplica::all(&directory),
-            followers: self.survey_followers(&groups, &present, nodes, facts, deadline).await,
+            followers: self.survey_followers(&groups, &present, nodes, &mut facts, deadline).await,
             doubts: control::Doubt::unconfirmed(&directory),
             missed_restores: MissedRestore::unconfirmed(&directory),
             recovered: if can_confirm { self.control.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
@@ -214,13 +215,19 @@ impl ClusterView {
             is_copy_off: node_backup::CopySetting::of(&directory).is_off,
             splits: self.survey_partitions(&groups, &table, nodes, deadline).await?,
         };
+        // The survey of followers may have fetched newer facts.
+        for (node, newest) in facts {
+            if let Some(ReportAnswer::Said(report, _)) = nodes.get_mut(&node) {
+                report.facts = newest;
+            }
+        }
         groups.iter().for_each(|group| root.add_group(group.group, &group.voters, &present));
         unlisted_owners(&groups, &table).iter().for_each(|row| root.add_group(row.child, &row.learners, &present));
         let unreliable =
-            stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, addenda, &[stopping, &root.health.suspected_nodes].concat()));
+            stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, &[stopping, &root.health.suspected_nodes].concat()));
         root.uncounted = !self.count_volumes(&present, unreliable.clone(), &mut root, deadline).await?;
         if !root.uncounted && (1..=emptied::ASKED_MAX).contains(&root.volumes.dead()) {
-            let unsound = stopping::unreliable_drives(&map, nodes, addenda, &[]);
+            let unsound = stopping::unreliable_drives(&map, nodes, &[]);
             // Most of the time that is left is for the second count.
             let found = self.find_emptied(&present, &unsound, now() + deadline.saturating_duration_since(now()) / 4).await;
             if !found.is_empty() {
@@ -278,24 +285,20 @@ impl ClusterView {
         let deadline = now() + DELETED_WAIT;
         let backups = BackupList::fetch(&self.control, &self.groups, &self.partitions, deadline);
         let (garbage, survey, backups) = futures::join!(self.count_garbage(deadline), self.ask_nodes(deadline), backups);
-        let reports = Vec::from_iter(survey.answers.values().filter_map(|answer| match answer {
-            ReportAnswer::Said(report, _) => Some(&**report),
-            _ => None,
-        }));
+        let reports = Vec::from_iter(survey.answers.values().filter_map(ReportAnswer::report));
         let has_closed_drive = reports.iter().flat_map(|report| &report.drives).any(|drive| drive.closed.is_some());
         let live = self.control.known_map();
         let evidence = SpaceEvidence {
             garbage: &garbage,
             has_absence: has_closed_drive || reports.len() < survey.answers.len(),
             reports,
-            facts: survey.facts.values().collect(),
             backups: &backups.map(|list| list.summary).unwrap_or_default(),
             scheme: live.as_ref().map_or(Scheme::Replicas { n: 1 }, |live| live.head.class.scheme),
             bypassed_drive: None,
             unfinished_bytes: 0,
         };
         let mut outlook = SpaceAccount::new(&evidence).outlook();
-        outlook.silent_nodes = survey.answers.keys().copied().filter(|node| !survey.facts.contains_key(node)).collect();
+        outlook.silent_nodes = survey.answers.iter().filter(|(_, answer)| answer.report().is_none()).map(|(node, _)| *node).collect();
         if let Some(live) = live.filter(|_| outlook.silent_nodes.is_empty()) {
             outlook.forecast = evidence.forecast(&live, outlook.returning_bytes);
         }

@@ -7,7 +7,7 @@ use crate::check::Subject;
 use crate::missed_restores::MissedRestore;
 use control::Doubt;
 use node_local::plural::count;
-use node_local::report::{DriveReport, Report, StoppedReplica};
+use node_local::report::{DriveReport, NodeReport, StoppedReplica};
 use node_local::units::size;
 use protocol::{DriveId, GroupId, NodeId, ROOT};
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ impl Overview {
     pub(super) fn undecodable_rows(&self, _: &Root) -> Vec<Finding> {
         let effect = "so problems may be missing here: use the cluster's release, or report this bug";
         let line = |table| format!("a row of the root group's table {table} cannot be decoded, {effect}");
-        let reported = self.facts.values().flat_map(|facts| facts.undecodable_tables.iter().flatten());
+        let reported = self.facts().flat_map(|(_, facts)| facts.undecodable_tables.iter().flatten());
         let tables: BTreeSet<&String> = reported.chain(&self.undecodable).collect();
         tables.into_iter().map(|table| Finding::unknown(Subject::Cluster, line(table))).collect()
     }
@@ -95,14 +95,14 @@ impl Overview {
         Finding::of_cluster(groups.map(|groups| format!("the recovery of {groups} is not confirmed, {effect}: {CONFIRM}")))
     }
 
-    pub(super) fn held_orphans(&self, node: NodeId, report: &Report) -> Option<Finding> {
+    pub(super) fn held_orphans(&self, node: NodeId, report: &NodeReport) -> Option<Finding> {
         let blobs = (report.held_orphans > 0).then(|| count(report.held_orphans, "blob"))?;
         let effect = "so metadata may be lost, and it deletes none";
         Some(Finding::failed(node, format!("node {node} found {blobs} that no object references, {effect}: {CONFIRM}")))
     }
 
     pub(super) fn large_orphans(&self) -> Vec<Finding> {
-        let kept = self.facts.iter().filter_map(|(node, facts)| Some((*node, facts.kept_orphan_bytes.filter(|bytes| *bytes > 0)?)));
+        let kept = self.facts().filter_map(|(node, facts)| Some((*node, facts.kept_orphan_bytes.filter(|bytes| *bytes > 0)?)));
         let cause = "that no object references, from failed uploads or lost metadata";
         // This is only a warning, and `recover` has no step for a store that is well.
         let advice = "run `keepstone metadata-group confirm`";

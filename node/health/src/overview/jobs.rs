@@ -18,7 +18,7 @@ impl Overview {
     }
 
     pub(super) fn paused_writes(&self) -> Vec<Finding> {
-        let is_paused = self.facts.values().any(|facts| facts.are_writes_paused == Some(true));
+        let is_paused = self.facts().any(|(_, facts)| facts.are_writes_paused == Some(true));
         Finding::of_cluster((is_paused && self.mirror_troubles().is_empty()).then_some(mirror::READS_ONLY))
     }
 
@@ -65,7 +65,7 @@ impl Overview {
     }
 
     fn jobs(&self) -> impl Iterator<Item = (NodeId, &JobStatus)> {
-        self.addenda.iter().flat_map(|(node, addendum)| addendum.jobs.iter().map(move |job| (*node, job)))
+        self.reports().flat_map(|(node, report, _)| report.jobs.iter().map(move |job| (node, job)))
     }
 }
 

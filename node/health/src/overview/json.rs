@@ -195,7 +195,7 @@ impl Overview {
             writes_survive: tolerance.and_then(|tolerance| tolerance.writes).map(|domain| domain.to_string()),
             survival,
             survival_text: survival.map(|survival| survival.to_string()),
-            shared_disks: traced_shared_disks(&self.nodes, &self.facts),
+            shared_disks: traced_shared_disks(&self.nodes),
             write_scheme: root.and_then(|root| root.write_scheme().ok()).map(|scheme| scheme.to_string()),
             stand_in_bytes: root.map(|root| self.stand_in_bytes(root)),
             reencoding: root.and_then(|root| root.classes.reencoding.as_ref()),
@@ -224,23 +224,19 @@ impl Overview {
 
     fn node<'a>(&'a self, node: &'a Node, clock_ahead_ms: Option<i64>) -> NodeAnswer<'a> {
         let heard = self.nodes.get(&node.id);
-        let report = match heard {
-            Some(ReportAnswer::Said(report, _)) => Some(report),
-            _ => None,
-        };
-        let addendum = report.and(self.addenda.get(&node.id));
+        let report = self.report_of(node.id);
         NodeAnswer {
             node: node.id,
             zone: &node.zone,
             address: self.addresses.get(&node.id),
             answers: !matches!(heard, Some(ReportAnswer::Silent(_)) | None),
             version: report.map(|report| report.version.as_str()),
-            commit: addendum.and_then(|addendum| addendum.commit.as_deref()),
+            commit: report.and_then(|report| report.commit.as_deref()),
             running_s: report.map(|report| report.running_s),
             clock_ahead_ms,
             replicas_stopped: report.map(|report| &report.stopped_replicas),
-            jobs: addendum.map(|addendum| &addendum.jobs),
-            comparisons: addendum.map(|addendum| &addendum.comparisons),
+            jobs: report.map(|report| &report.jobs),
+            comparisons: report.map(|report| &report.comparisons),
             drives: report.map(|report| report.drives.iter().map(drive).collect()),
         }
     }

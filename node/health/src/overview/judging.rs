@@ -6,7 +6,7 @@
 use super::{Overview, Root};
 use crate::check::{CheckResult, CheckRow, Severity, Subject};
 use node_local::plural::count;
-use node_local::report::{DriveReport, Report, ReportAnswer};
+use node_local::report::{DriveReport, NodeReport, ReportAnswer};
 use protocol::NodeId;
 
 /// Lines of one kind in a text.
@@ -92,7 +92,7 @@ impl Finding {
 pub(super) enum Judge {
     Whole(fn(&Overview) -> Vec<Finding>),
     WithRoot(fn(&Overview, &Root) -> Vec<Finding>),
-    EachNode(fn(&Overview, NodeId, &Report) -> Option<Finding>),
+    EachNode(fn(&Overview, NodeId, &NodeReport) -> Option<Finding>),
     EachOpenDrive(fn(&Overview, &DriveReport) -> Option<Finding>),
 }
 

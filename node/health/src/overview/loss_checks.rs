@@ -101,7 +101,7 @@ impl Overview {
 
     /// Only a notice: a rolling upgrade would otherwise wait for hours at each node.
     pub(super) fn unchecked_records(&self) -> Vec<Finding> {
-        let checking = self.facts.iter().filter(|(_, facts)| facts.is_checking_records == Some(true));
+        let checking = self.facts().filter(|(_, facts)| facts.is_checking_records == Some(true));
         let nodes: BTreeSet<NodeId> = checking.map(|(node, _)| *node).collect();
         let text = format!(
             "the check after a start, whether all objects still have their shards, goes on at {}. If drives were restored from \

@@ -5,13 +5,13 @@ use super::judging::{Finding, some};
 use super::text::named;
 use crate::check::Subject;
 use control::policy::stand_in::StandIns;
-use node_local::report::{Report, ReportAnswer};
+use node_local::report::{NodeReport, ReportAnswer};
 use protocol::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Overview {
     pub(super) fn unapplied_declarations(&self) -> Vec<Finding> {
-        let lines = self.facts.iter().flat_map(|(node, facts)| facts.unapplied.iter().flatten().map(move |line| (*node, line)));
+        let lines = self.facts().flat_map(|(node, facts)| facts.unapplied.iter().flatten().map(move |line| (*node, line)));
         lines.map(|(node, line)| Finding::failed(node, format!("declared, but not applied: {line}"))).collect()
     }
 
@@ -62,16 +62,16 @@ impl Overview {
         Finding::of_cluster((!older.is_empty()).then_some(text))
     }
 
-    pub(super) fn wrong_store_secret(&self, node: NodeId, report: &Report) -> Option<Finding> {
+    pub(super) fn wrong_store_secret(&self, node: NodeId, report: &NodeReport) -> Option<Finding> {
         if let Some(complaint) = &report.wrong_store_secret {
             return Some(Finding::failed(node, format!("{}: {complaint}", self.node_name(node))));
         }
         let text = "has not compared its store secret with the root group yet, so it serves no S3: wait, then see its log";
-        (!self.facts.get(&node)?.is_secret_compared?).then(|| Finding::unknown(node, format!("{} {text}", self.node_name(node))))
+        (!report.facts.is_secret_compared?).then(|| Finding::unknown(node, format!("{} {text}", self.node_name(node))))
     }
 
     pub(super) fn differing_single_copy(&self) -> Vec<Finding> {
-        let with = |value| self.facts.iter().find(|(_, facts)| facts.allows_single_copy == Some(value)).map(|(node, _)| node);
+        let with = |value| self.facts().find(|(_, facts)| facts.allows_single_copy == Some(value)).map(|(node, _)| node);
         let effect = "so writes during an outage depend on which node leads: set it alike on all nodes, and restart them";
         Finding::of_cluster(
             with(true).zip(with(false)).map(|(on, off)| format!("node {on} has `single_copy_writes` and node {off} has not, {effect}")),

@@ -12,7 +12,7 @@ impl Overview {
         // A group may have its quorum elsewhere. The stopped replicas are then replaced like any others.
         let is_silent = |group: &GroupId| self.root.is_err() || (*group != ROOT && self.silent.contains(group));
         let mut findings = Vec::new();
-        for (node, facts) in &self.facts {
+        for (node, facts) in self.facts() {
             let waiting = facts.waiting_groups.iter().flatten().filter(|(group, _)| is_silent(group));
             for advice in BTreeSet::from_iter(waiting.map(|(_, advice)| advice)) {
                 let text = format!(
@@ -28,7 +28,7 @@ impl Overview {
     /// The losses that nodes have noted, if the cluster's level is too low to record them. For `keepstone recover` alone.
     pub fn outdated_notes(&self) -> BTreeMap<NodeId, NotedLosses> {
         let is_too_low = self.root.as_ref().is_ok_and(|root| root.standing.level < feature::DOUBTS);
-        let compared = self.facts.iter().filter(|(_, facts)| is_too_low && facts.are_notes_compared == Some(true));
+        let compared = self.facts().filter(|(_, facts)| is_too_low && facts.are_notes_compared == Some(true));
         let noted = compared.filter_map(|(node, facts)| Some((*node, facts.noted_losses.clone()?)));
         noted.filter(|(_, losses)| !losses.entries.is_empty()).collect()
     }
@@ -36,7 +36,7 @@ impl Overview {
     pub(super) fn uncompared_notes(&self, root: &Root) -> Vec<Finding> {
         let outdated = self.outdated_notes();
         let mut findings = Vec::new();
-        for (node, facts) in &self.facts {
+        for (node, facts) in self.facts() {
             let is_unrecorded = root.doubts.is_empty() && facts.groups_gone_back.as_ref().is_some_and(|groups| !groups.is_empty());
             // No comparison ends while a partition is silent, which another check reports.
             let is_uncompared = facts.are_notes_compared == Some(false) && self.silent.is_empty();

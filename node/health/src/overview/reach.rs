@@ -5,23 +5,17 @@ use super::{ClusterView, Overview, Root};
 use crate::cause::CauseKind;
 use control::level::LEVEL_9;
 use control::{LiveMap, MapNode, Reachability};
-use node_local::facts::NodeFacts;
-use node_local::report::{NodeSurvey, ReportAnswer};
+use node_local::report::{NodeReport, NodeSurvey, ReportAnswer};
 use protocol::{ClusterMap, Node, NodeId};
 use runtime::rpc::OLDER_PEER;
 use std::collections::BTreeMap;
 
 /// Counts the nodes whose release does not know `level` as silent. They answer a command that has not learnt the level yet, but the
 /// other nodes refuse them, which would look like a firewall.
-pub(super) fn discount_older_nodes(
-    reach: &mut Reachability,
-    answers: &mut BTreeMap<NodeId, ReportAnswer>,
-    facts: &BTreeMap<NodeId, NodeFacts>,
-    level: u32,
-) {
+pub(super) fn discount_older_nodes(reach: &mut Reachability, answers: &mut BTreeMap<NodeId, ReportAnswer>, level: u32) {
     for (node, answer) in answers {
         let is_older = match &*answer {
-            ReportAnswer::Said(..) => known_level(facts.get(node)) < level,
+            ReportAnswer::Said(report, _) => known_level(report) < level,
             ReportAnswer::Silent(why) => CauseKind::of_silence(why) == CauseKind::OlderRelease,
             ReportAnswer::Older => level > 1,
         };
@@ -33,9 +27,9 @@ pub(super) fn discount_older_nodes(
     }
 }
 
-/// The highest level that a node which has reported these `facts` may know.
-pub(super) fn known_level(facts: Option<&NodeFacts>) -> u32 {
-    facts.and_then(|facts| facts.known_level).unwrap_or(LEVEL_9)
+/// The highest level that a node which has sent this `report` may know.
+pub(super) fn known_level(report: &NodeReport) -> u32 {
+    report.facts.known_level.unwrap_or(LEVEL_9)
 }
 
 /// See [`Root::unrecorded_addresses`]. A founder has no address in the map until a node joins, and then announces the one that it uses.

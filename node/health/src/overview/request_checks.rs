@@ -28,7 +28,7 @@ impl Overview {
     }
 
     fn failure_streaks(&self) -> impl Iterator<Item = (NodeId, &FailingRequests)> {
-        self.facts.iter().flat_map(|(node, facts)| facts.failing_requests.iter().flatten().map(move |streak| (*node, streak)))
+        self.facts().flat_map(|(node, facts)| facts.failing_requests.iter().flatten().map(move |streak| (*node, streak)))
     }
 
     fn streak_finding(&self, node: NodeId, streak: &FailingRequests, advice: &str) -> Finding {

@@ -11,7 +11,7 @@ impl Overview {
     /// A node whose release does not know the setting takes keys literally, so it counts as one without it.
     pub(super) fn differing_slash_rules(&self) -> Vec<Finding> {
         let answering = self.nodes.iter().filter(|(_, answer)| !matches!(answer, ReportAnswer::Silent(_))).map(|(node, _)| *node);
-        let is_on = |node: &NodeId| self.facts.get(node).is_some_and(|facts| facts.drops_leading_slash == Some(true));
+        let is_on = |node: &NodeId| self.report_of(*node).is_some_and(|report| report.facts.drops_leading_slash == Some(true));
         let (on, off): (BTreeSet<NodeId>, BTreeSet<NodeId>) = answering.partition(is_on);
         if on.is_empty() || off.is_empty() {
             return Vec::new();
@@ -25,7 +25,7 @@ impl Overview {
     }
 
     pub(super) fn unserved_slashes(&self) -> Vec<Finding> {
-        let with_setting = self.facts.iter().filter(|(_, facts)| facts.drops_leading_slash == Some(true));
+        let with_setting = self.facts().filter(|(_, facts)| facts.drops_leading_slash == Some(true));
         let unserved = with_setting.map(|(node, facts)| (*node, facts.slash_scan.clone().unwrap_or_default()));
         let finding = |(node, scan): (NodeId, gateway::SlashScan)| {
             let name = self.node_name(node);

@@ -14,7 +14,7 @@ use gateway::{SpaceForecast, SpaceOutlook};
 use node_backup::{BackupSummary, gives_way};
 use node_local::facts::NodeFacts;
 use node_local::plural::count;
-use node_local::report::{DriveReport, Report};
+use node_local::report::{DriveReport, NodeReport};
 use node_local::units::{lasting, size};
 use placement::CopyHold;
 use protocol::limits::is_short;
@@ -36,8 +36,7 @@ pub(super) const BRIEF_BYTES_MIN: u64 = 1 << 20;
 /// What an account is made from.
 pub(super) struct SpaceEvidence<'a> {
     pub garbage: &'a GarbageCount,
-    pub reports: Vec<&'a Report>,
-    pub facts: Vec<&'a NodeFacts>,
+    pub reports: Vec<&'a NodeReport>,
     pub backups: &'a BackupSummary,
     pub scheme: Scheme,
     /// A node or a drive is away that may have shards, or running reads.
@@ -158,7 +157,7 @@ impl SpaceAccount {
             self.hold(SpaceKind::Absence, bytes, DELETED, "the absent nodes and drives are back, or replaced");
         } else if garbage.is_deferred {
             self.expect(SpaceKind::Deleted, bytes, DELETED, "once all nodes have compared their drives with the metadata", None);
-        } else if evidence.facts.iter().any(|facts| facts.is_checking_records == Some(true)) {
+        } else if evidence.facts().any(|facts| facts.is_checking_records == Some(true)) {
             self.expect(SpaceKind::Deleted, bytes, DELETED, "once the records are checked, or as soon as writes are refused", None);
         } else if evidence.reports.iter().any(|report| !report.lost.is_empty()) {
             self.expect(SpaceKind::Deleted, bytes, DELETED, "in part only once the lost objects are deleted, or writes are refused", None);
@@ -173,13 +172,13 @@ impl SpaceAccount {
 
     /// Returns how much of the collectable garbage they hold.
     fn add_long_reads(&mut self, evidence: &SpaceEvidence<'_>, what: &str) -> u64 {
-        let read_s = evidence.facts.iter().filter_map(|facts| facts.oldest_read_s).max().unwrap_or(0);
+        let read_s = evidence.facts().filter_map(|facts| facts.oldest_read_s).max().unwrap_or(0);
         // An absent node holds the same garbage, and all the rest too.
         if evidence.has_absence || read_s < LONG_READ.as_secs() {
             return 0;
         }
         // In the partitions that an older release leads, any read holds all garbage.
-        let do_all_name_keys = evidence.facts.iter().all(|facts| facts.names_read_keys == Some(true));
+        let do_all_name_keys = evidence.facts().all(|facts| facts.names_read_keys == Some(true));
         let bytes = evidence.garbage.long_read_bytes.filter(|_| do_all_name_keys).unwrap_or(evidence.garbage.collectable_bytes());
         self.hold(SpaceKind::LongRead, bytes, what, &format!("a read ends that has run for {}", seconds(read_s)));
         bytes
@@ -234,7 +233,7 @@ impl SpaceAccount {
                 kept += bytes;
                 continue;
             }
-            let is_at_hidden_limit = evidence.facts.iter().flat_map(|facts| &facts.hidden_limits).any(|all| all.contains_key(&drive.drive));
+            let is_at_hidden_limit = evidence.facts().flat_map(|facts| &facts.hidden_limits).any(|all| all.contains_key(&drive.drive));
             yielding += if is_at_hidden_limit { 0 } else { bytes };
             if gives_way(drive.free_bytes, drive.total_bytes, bytes, is_at_hidden_limit) {
                 self.outlook.returning_bytes += evidence.object_bytes(bytes);
@@ -285,7 +284,7 @@ impl SpaceAccount {
             };
             return Some(cause.to_owned());
         }
-        if evidence.facts.iter().any(|facts| facts.hidden_limits.as_ref().is_some_and(|drives| !drives.is_empty())) {
+        if evidence.facts().any(|facts| facts.hidden_limits.as_ref().is_some_and(|drives| !drives.is_empty())) {
             return Some("A disk has reached a quota or has no inodes left: the operator sees `keepstone status`".to_owned());
         }
         if !self.snapshotted_drives.is_empty() {
@@ -329,7 +328,7 @@ impl SpaceAccount {
 
 impl SpaceEvidence<'_> {
     fn may_lack_returning(&self) -> bool {
-        let is_counting = self.facts.iter().any(|facts| facts.is_counting_orphans == Some(true));
+        let is_counting = self.facts().any(|facts| facts.is_counting_orphans == Some(true));
         is_counting || self.garbage.has_more || !self.garbage.silent.is_empty()
     }
 
@@ -337,9 +336,13 @@ impl SpaceEvidence<'_> {
     pub fn forecast(&self, live: &LiveMap, returning_bytes: u64) -> Option<SpaceForecast> {
         // A node that has just started knows neither the waste in its slots nor its metadata copies, and older releases do not tell them.
         let has_looked = self.open_drives().all(|drive| drive.unread == 0)
-            && self.facts.iter().all(|facts| facts.is_listing_copies != Some(true) && facts.is_counting_orphans.is_some());
+            && self.facts().all(|facts| facts.is_listing_copies != Some(true) && facts.is_counting_orphans.is_some());
         let spaces = self.open_drives().map(|drive| (DriveId(drive.drive), (drive.free_bytes, drive.total_bytes))).collect();
         (has_looked && !self.may_lack_returning()).then(|| SpaceForecast::new(live, &spaces, returning_bytes))
+    }
+
+    fn facts(&self) -> impl Iterator<Item = &NodeFacts> {
+        self.reports.iter().map(|report| &report.facts)
     }
 
     fn open_drives(&self) -> impl Iterator<Item = &DriveReport> {
@@ -351,7 +354,7 @@ impl SpaceEvidence<'_> {
     }
 
     fn snapshotted_drives(&self) -> BTreeSet<u64> {
-        self.facts.iter().flat_map(|facts| facts.snapshotted_drives.iter().flatten()).map(|drive| drive.0).collect()
+        self.facts().flat_map(|facts| facts.snapshotted_drives.iter().flatten()).map(|drive| drive.0).collect()
     }
 
     fn snapshotted_percent(&self) -> u64 {
@@ -363,13 +366,13 @@ impl SpaceEvidence<'_> {
     }
 
     fn sum(&self, bytes: impl Fn(&NodeFacts) -> Option<u64>) -> u64 {
-        self.facts.iter().filter_map(|facts| bytes(facts)).sum()
+        self.facts().filter_map(bytes).sum()
     }
 
     /// Free pages matter only on a full drive: elsewhere new rows reuse them, and their estimate may be old.
     fn sum_of_full_drives(&self, by_drive: impl Fn(&NodeFacts) -> Option<&BTreeMap<u64, u64>>) -> u64 {
         let full = BTreeSet::from_iter(self.open_drives().filter(|drive| is_full(drive)).map(|drive| drive.drive));
-        let all = self.facts.iter().filter_map(|facts| by_drive(facts)).flatten();
+        let all = self.facts().filter_map(by_drive).flatten();
         all.filter(|(drive, _)| full.contains(*drive)).map(|(_, bytes)| bytes).sum()
     }
 
@@ -379,7 +382,7 @@ impl SpaceEvidence<'_> {
     }
 
     fn copies(&self) -> impl Iterator<Item = &node_local::facts::DriveCopy> {
-        self.facts.iter().flat_map(|facts| facts.metadata_copies.iter().flatten()).filter_map(|(_, copy)| copy.as_ref())
+        self.facts().flat_map(|facts| facts.metadata_copies.iter().flatten()).filter_map(|(_, copy)| copy.as_ref())
     }
 
     /// For how long the metadata copies may hold what is deleted now.

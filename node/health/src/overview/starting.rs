@@ -30,7 +30,7 @@ impl Overview {
         let open = Vec::from_iter(self.judged(Severity::is_required).filter(|judged| judged.result() != CheckResult::Passed));
         if open.is_empty() {
             // A mirror can fail over by itself only once its watch has seen both drives, up to a second after the last voter was added.
-            return self.facts.values().any(|facts| facts.awaits_mirror_sighting == Some(true));
+            return self.facts().any(|(_, facts)| facts.awaits_mirror_sighting == Some(true));
         }
         open.iter().all(|judged| judged.result() == CheckResult::Unknown || OF_NEW_VOTERS.contains(&judged.check.code))
     }

@@ -7,7 +7,7 @@ use super::table::CHECKS;
 use super::{Overview, Root, comparisons, strictest};
 use crate::check::Subject;
 use node_local::plural::count;
-use node_local::report::{Addenda, ReportAnswer};
+use node_local::report::ReportAnswer;
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -52,7 +52,7 @@ impl Overview {
                 None => return Err(vec![format!("node {node} is not in the cluster")]),
             }
         }
-        let unreliable = unreliable_drives(&self.map, &self.nodes, &self.addenda, &absent);
+        let unreliable = unreliable_drives(&self.map, &self.nodes, &absent);
         let drives = match &root.layout.counted {
             Some(counted) if counted.without == unreliable => counted.spare,
             Some(_) => return Err(vec!["the volumes were counted for the stop of other nodes: ask again about these".to_owned()]),
@@ -93,7 +93,7 @@ impl Overview {
     pub(crate) fn reads_survive_closing(&self, drives: &BTreeSet<DriveId>) -> bool {
         let Ok(root) = &self.root else { return false };
         let away = Vec::from_iter(self.away());
-        let unreliable = unreliable_drives(&self.map, &self.nodes, &self.addenda, &away);
+        let unreliable = unreliable_drives(&self.map, &self.nodes, &away);
         let spare_drives = match &root.layout.counted {
             Some(counted) if counted.without == unreliable => counted.spare,
             Some(_) => return false,
@@ -161,13 +161,8 @@ impl Overview {
 /// The drives that no volume may rely on without the nodes `absent`. A report lists only some of a drive's bad slots, so none of its slots
 /// is relied on. Nor is a drive without a report, one that is still to be compared with the others, or a failing one, which may
 /// be closed at any moment.
-pub(super) fn unreliable_drives(
-    map: &ClusterMap,
-    answers: &BTreeMap<NodeId, ReportAnswer>,
-    addenda: &Addenda,
-    absent: &[NodeId],
-) -> BTreeSet<DriveId> {
-    let mut unreliable: BTreeSet<DriveId> = comparisons::doubted(addenda).map(|(_, comparison)| DriveId(comparison.drive)).collect();
+pub(super) fn unreliable_drives(map: &ClusterMap, answers: &BTreeMap<NodeId, ReportAnswer>, absent: &[NodeId]) -> BTreeSet<DriveId> {
+    let mut unreliable: BTreeSet<DriveId> = comparisons::doubted(answers).map(|(_, comparison)| DriveId(comparison.drive)).collect();
     for node in &map.nodes {
         let reported = match answers.get(&node.id) {
             Some(ReportAnswer::Said(report, _)) => &report.drives[..],

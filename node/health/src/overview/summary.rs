@@ -66,7 +66,7 @@ impl Overview {
         }
         let bound = if may_lack_shards(checks) { "at best, " } else { "" };
         let mut remarks = String::new();
-        let per_disk = folders_per_disk(&self.nodes, &self.facts);
+        let per_disk = folders_per_disk(&self.nodes);
         if let Some(most) = per_disk.first().filter(|most| **most > 1) {
             // The disks with the most folders are the worst to lose. But no disk takes more than its node.
             let disks = (1..=per_disk.len()).take_while(|disks| per_disk[..*disks].iter().sum::<usize>() <= folders).count();

@@ -37,7 +37,7 @@ fn well(nodes: u64) -> Overview {
     };
     let heard = |node: &Node| {
         let drives = node.drives.iter().map(|known| drive(known.id)).collect();
-        let report = Report { version: "1.2.3".into(), drives, ..Report::default() };
+        let report = NodeReport { version: "1.2.3".into(), drives, ..NodeReport::default() };
         (node.id, ReportAnswer::Said(Box::new(report), node.id.0 as i64 * 10))
     };
     let nodes = map.nodes.iter().map(heard).collect();
@@ -96,8 +96,6 @@ fn well(nodes: u64) -> Overview {
         addresses: map.nodes.iter().map(|node| (node.id, format!("n{}:7100", node.id))).collect(),
         map,
         nodes,
-        addenda: BTreeMap::new(),
-        facts: BTreeMap::new(),
         unreported: BTreeMap::new(),
         root: Ok(root),
         garbage: Some(repair::GarbageCount::default()),
@@ -145,7 +143,7 @@ fn a_held_level_is_well_and_the_way_back_is_promised_only_if_it_is_known_and_saf
 #[test]
 fn nodes_that_run_different_binaries_are_named() {
     let mut overview = well(6);
-    overview.addenda.insert(NodeId(2), report::Addendum { commit: Some("abc".into()), ..Default::default() });
+    report(&mut overview, 2).commit = Some("abc".into());
     let lines = "\nversion 1.2.3 (commit abc) on node 2\nversion 1.2.3 (commit unknown) on nodes 1, 3, 4, 5, 6\nlevel 2\n";
     assert!(overview.is_well() && overview.to_string().ends_with(lines), "{overview}");
 }
@@ -153,14 +151,14 @@ fn nodes_that_run_different_binaries_are_named() {
 #[test]
 fn a_search_for_lost_objects_is_a_problem_and_none_is_to_be_deleted_before_a_recovery_is_confirmed() {
     let mut overview = well(6);
-    let change = |overview: &mut Overview, report: Report| {
+    let change = |overview: &mut Overview, report: NodeReport| {
         let Some(ReportAnswer::Said(said, _)) = overview.nodes.get_mut(&NodeId(1)) else { panic!() };
-        **said = Report { drives: said.drives.clone(), ..report };
+        **said = NodeReport { drives: said.drives.clone(), ..report };
     };
-    change(&mut overview, Report { seeks_lost: true, ..Report::default() });
+    change(&mut overview, NodeReport { seeks_lost: true, ..NodeReport::default() });
     assert!(!overview.is_well() && overview.to_string().contains("keepstone lost-objects list"), "{overview}");
     let lost = vec![node_local::report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
-    change(&mut overview, Report { lost, seeks_lost: true, ..Report::default() });
+    change(&mut overview, NodeReport { lost, seeks_lost: true, ..NodeReport::default() });
     assert!(overview.to_string().contains("is searching"), "the count is not final: {overview}");
     assert!(overview.to_string().contains("or delete them"), "{overview}");
     root(&mut overview).recovered.push(GroupId(1));
@@ -257,10 +255,10 @@ fn what_is_not_well_is_named_with_what_to_do_and_how_long_it_takes() {
     assert_eq!((json["drives_closed"][0]["drive"].as_u64(), json["volumes"]["by_spare"]["1"].as_u64()), (Some(20), Some(1)));
 
     // Only the queued slot is left.
-    broken.facts.entry(NodeId(1)).or_default().fills = Some(vec![(VolumeId(1), GIB / 2), (VolumeId(2), GIB / 2)]);
+    self::report(&mut broken, 1).facts.fills = Some(vec![(VolumeId(1), GIB / 2), (VolumeId(2), GIB / 2)]);
     assert!(broken.to_string().contains("1 queued; 10.0 MiB/s, about 51 seconds left\n"), "{broken}");
     broken.root.as_mut().unwrap().leaving.clear();
-    broken.facts.entry(NodeId(2)).or_default().filled_bytes_per_s = Some(20 << 20);
+    self::report(&mut broken, 2).facts.filled_bytes_per_s = Some(20 << 20);
     assert!(broken.to_string().contains("- 2 slots are being rebuilt; 20.0 MiB/s\n"), "{broken}");
 }
 
@@ -432,7 +430,7 @@ fn a_full_store_says_which_objects_still_fit() {
     }
 }
 
-fn report(overview: &mut Overview, node: u64) -> &mut Report {
+fn report(overview: &mut Overview, node: u64) -> &mut NodeReport {
     let Some(ReportAnswer::Said(report, _)) = overview.nodes.get_mut(&NodeId(node)) else { panic!() };
     report
 }
@@ -517,7 +515,7 @@ fn a_drive_that_was_not_compared_since_its_mount_is_named_and_not_relied_on() {
     let mut overview = well(6);
     let mut compare = |is_doubted| {
         let comparisons = vec![report::DriveComparison { drive: 40, slots_left: 3, is_doubted, ..Default::default() }];
-        overview.addenda.insert(NodeId(4), report::Addendum { comparisons, ..Default::default() });
+        report(&mut overview, 4).comparisons = comparisons;
         (overview.is_well(), without(&overview, &[1, 2]), without(&overview, &[3, 4]))
     };
     let (is_well, other_zone, own_zone) = compare(true);
@@ -576,7 +574,7 @@ fn time_syncs(seen: &mut Overview, least_us: u64, peer_us: u64) {
     let drives = &mut report(seen, 2).drives;
     drives[1].sync_us = Some(peer_us);
     let least = [(drives[0].drive, least_us), (drives[1].drive, 0)];
-    seen.facts.entry(NodeId(2)).or_default().least_sync_us = Some(least.into());
+    report(seen, 2).facts.least_sync_us = Some(least.into());
 }
 
 #[test]
@@ -594,7 +592,7 @@ fn a_drive_is_slow_only_beside_faster_ones_of_its_machine() {
 fn backing<'a>(seen: &'a mut Overview, place: usize, disk: &str) -> &'a mut DriveBacking {
     let drive = &mut report(seen, 2).drives[place];
     let id = *drive.device.insert(drive.drive);
-    let backings = seen.facts.entry(NodeId(2)).or_default().backings.get_or_insert_default();
+    let backings = report(seen, 2).facts.backings.get_or_insert_default();
     let mut backing = DriveBacking::default();
     backing.disks = vec![disk.to_owned()];
     backing.is_complete = true;
@@ -682,7 +680,7 @@ mod slow {
             }
             let (mut tallied, waits) = (walked.clone(), [(VolumeId(1), "why".to_owned())].into());
             volumes.iter().for_each(|volume| root(&mut walked).add_volume(volume, &present, &waits));
-            let unreliable = stopping::unreliable_drives(&tallied.map, &tallied.nodes, &tallied.addenda, &[NodeId(2)]);
+            let unreliable = stopping::unreliable_drives(&tallied.map, &tallied.nodes, &[NodeId(2)]);
             let tally = root(&mut tallied).tally_request(&present, &unreliable, &waits).count(&volumes);
             root(&mut tallied).add_tally(tally, unreliable, &waits);
             assert_eq!((tallied.json(), without(&tallied, &[2])), (walked.json(), without(&walked, &[2])));

@@ -29,7 +29,7 @@ impl fmt::Display for Overview {
             let survival = root.survival();
             survival.iter().try_for_each(|survival| writeln!(f, "{survival}"))?;
             writeln!(f, "{}", root.layout.tolerance().statement(survival.map_or(0, |survival| survival.losses.drives)))?;
-            traced_shared_disks(&self.nodes, &self.facts).iter().try_for_each(|line| writeln!(f, "{line}"))?;
+            traced_shared_disks(&self.nodes).iter().try_for_each(|line| writeln!(f, "{line}"))?;
             self.stand_ins(root, f)?;
             root.classes.notices(root.layout.class).try_for_each(|line| writeln!(f, "{line}"))?;
             root.splits.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
@@ -115,7 +115,7 @@ impl Overview {
     fn versions(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut binaries: BTreeMap<(&str, &str), BTreeSet<NodeId>> = BTreeMap::new();
         for (node, report, _) in self.reports() {
-            let commit = self.addenda.get(&node).and_then(|addendum| addendum.commit.as_deref());
+            let commit = report.commit.as_deref();
             binaries.entry((report.version.as_str(), commit.unwrap_or("unknown"))).or_default().insert(node);
         }
         for ((version, commit), nodes) in &binaries {

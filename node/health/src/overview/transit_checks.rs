@@ -46,7 +46,7 @@ impl Overview {
 
     pub(super) fn unusable_transit_keys(&self) -> Vec<Finding> {
         let mut findings = self.transit_findings(false, "fail");
-        let waiting = self.facts.iter().filter(|(_, facts)| facts.untried_transit_keys.as_ref().is_some_and(|keys| !keys.is_empty()));
+        let waiting = self.facts().filter(|(_, facts)| facts.untried_transit_keys.as_ref().is_some_and(|keys| !keys.is_empty()));
         let nodes: BTreeSet<NodeId> = waiting.map(|(node, _)| *node).collect();
         if !nodes.is_empty() {
             let text = format!("the Transit engine has not unwrapped all keys for {} yet: ask again in a few seconds", named(&nodes));
@@ -72,7 +72,7 @@ impl Overview {
 
     fn transit_findings(&self, is_held: bool, effect: &str) -> Vec<Finding> {
         let mut causes: BTreeMap<&str, (BTreeSet<NodeId>, BTreeSet<&str>)> = BTreeMap::new();
-        for (node, facts) in &self.facts {
+        for (node, facts) in self.facts() {
             for failure in facts.transit_failures.iter().flatten().filter(|failure| failure.is_held == is_held) {
                 let (nodes, keys) = causes.entry(&failure.cause).or_default();
                 nodes.insert(*node);

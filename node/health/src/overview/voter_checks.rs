@@ -93,7 +93,8 @@ impl ClusterView {
             sleep(PAUSE).await;
             let newer = report::survey(&self.rpc, &awaited, end).await;
             note_applied(&mut applied, &newer.answers);
-            facts.extend(newer.facts.into_iter().filter(|(_, facts)| facts.lagging_voters.is_some()));
+            let told = newer.reports().filter(|(_, report)| report.facts.lagging_voters.is_some());
+            facts.extend(told.map(|(node, report)| (node, report.facts.clone())));
         }
     }
 }
@@ -119,7 +120,7 @@ impl Overview {
     }
 
     pub(super) fn diverged_replicas(&self, root: &Root) -> Vec<Finding> {
-        let reported = self.facts.values().flat_map(|facts| facts.diverged_replicas.iter().flatten());
+        let reported = self.facts().flat_map(|(_, facts)| facts.diverged_replicas.iter().flatten());
         let all = reported.map(|(group, place)| DivergedReplica::new(*group, *place)).chain(root.diverged.iter().copied());
         // A row takes the place of its node's report.
         let by_name: BTreeMap<String, DivergedReplica> = all.filter(|one| !one.is_copy()).map(|one| (one.name(), one)).collect();
@@ -150,11 +151,7 @@ mod tests {
         let present = Availability { drives: voters.map(|voter| voter.drive).into(), ..Availability::default() };
         let applied: AppliedIndexes = voters.iter().map(|voter| (ROOT, voter.replica)).zip([(218, 230), (217, 218), (21, 21)]).collect();
         let survey = |facts: [NodeFacts; 3]| FollowerSurvey::new(&groups, &present, &(1..).map(NodeId).zip(facts).collect(), &applied);
-        let reports = |lagging| {
-            let mut facts = NodeFacts::default();
-            facts.lagging_voters = Some(lagging);
-            facts
-        };
+        let reports = |lagging| NodeFacts { lagging_voters: Some(lagging), ..NodeFacts::default() };
         let follows = || reports(Vec::new());
         let leads = |term, lags| reports(vec![(ROOT, term, vec![ReplicaId(lags)])]);
         assert_eq!(survey([leads(8, 3), leads(7, 1), follows()]).lagging[&ROOT], [voters[2]]);

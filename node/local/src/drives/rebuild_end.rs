@@ -5,7 +5,7 @@
 //! Below level 9, only the node that met a lost object knows of it, and may crash before it has made a [note](crate::notes::loss_note). So
 //! there all nodes must answer. If one has started since the drive failed, a check of all records must agree.
 
-use crate::report::{Report, ReportAnswer};
+use crate::report::{NodeReport, ReportAnswer};
 use control::{LiveMap, feature};
 use futures::FutureExt;
 use futures::future::Shared;
@@ -75,7 +75,7 @@ impl RebuildEnd {
     }
 }
 
-fn reports_in(heard: &BTreeMap<NodeId, ReportAnswer>) -> Vec<&Report> {
+fn reports_in(heard: &BTreeMap<NodeId, ReportAnswer>) -> Vec<&NodeReport> {
     let reports = heard.values().filter_map(|heard| match heard {
         ReportAnswer::Said(report, _) => Some(&**report),
         ReportAnswer::Older | ReportAnswer::Silent(_) => None,
@@ -103,7 +103,7 @@ async fn check_rows(inventory: repair::Inventory, survey: LossSurvey) {
 }
 
 /// Whether all nodes have run since before the drive failed, so long ago.
-fn all_remember(reports: &[&Report], failed_ago: Option<Duration>) -> bool {
+fn all_remember(reports: &[&NodeReport], failed_ago: Option<Duration>) -> bool {
     failed_ago.is_some_and(|ago| reports.iter().all(|report| report.running_s > ago.as_secs()))
 }
 
@@ -132,7 +132,7 @@ async fn check_records(repairer: Arc<SlotRepairer>) -> Option<String> {
 }
 
 /// `unheard`: a node without a report, and for how long some report has been missing.
-fn losses_after_rebuild(reports: &[&Report], ended_for: Duration, unheard: Option<(NodeId, Duration)>) -> Option<String> {
+fn losses_after_rebuild(reports: &[&NodeReport], ended_for: Duration, unheard: Option<(NodeId, Duration)>) -> Option<String> {
     let has_lost = reports.iter().any(|report| !report.lost.is_empty());
     if reports.iter().any(|report| report.seeks_lost) || (has_lost && ended_for < RECHECK_WAIT) {
         return Some(SEARCHING.to_owned());
@@ -158,22 +158,22 @@ mod tests {
     #[test]
     fn a_rebuild_ends_with_lost_objects_only_after_the_nodes_have_had_time_to_check_them_again() {
         let lost = vec![report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
-        let reporting = Report { lost, ..Report::default() };
+        let reporting = NodeReport { lost, ..NodeReport::default() };
         let is_final = |ended_for| losses_after_rebuild(&[&reporting], ended_for, None).unwrap().starts_with(LOST);
         assert_eq!([Duration::ZERO, RECHECK_WAIT].map(is_final), [false, true]);
-        assert_eq!(losses_after_rebuild(&[&Report::default()], Duration::ZERO, None), None);
+        assert_eq!(losses_after_rebuild(&[&NodeReport::default()], Duration::ZERO, None), None);
     }
 
     #[test]
     fn a_rebuild_is_not_called_complete_while_a_node_is_silent() {
-        let note = |unheard_for| losses_after_rebuild(&[&Report::default()], RECHECK_WAIT, Some((NodeId(3), unheard_for))).unwrap();
+        let note = |unheard_for| losses_after_rebuild(&[&NodeReport::default()], RECHECK_WAIT, Some((NodeId(3), unheard_for))).unwrap();
         let notes = [Duration::ZERO, RECHECK_WAIT].map(note);
         assert_eq!(notes.map(|note| (note.starts_with(LOST), note.contains("node 3"))), [(false, true), (true, true)]);
     }
 
     #[test]
     fn a_node_that_is_younger_than_the_failure_may_have_forgotten_a_loss() {
-        let [old, young] = [900, 30].map(|running_s| Report { running_s, ..Report::default() });
+        let [old, young] = [900, 30].map(|running_s| NodeReport { running_s, ..NodeReport::default() });
         let remember = |ago: Option<u64>| all_remember(&[&old, &young], ago.map(Duration::from_secs));
         assert_eq!([Some(29), Some(30), None].map(remember), [true, false, false]);
     }

@@ -2,8 +2,7 @@
 //!
 //! Always holds: a node counts as an older release only on proof. Any other node without a usable report is silent.
 
-use super::{Addenda, REPORT, ReportAnswer, SCRUB, SEEK_LOSSES, SentReport};
-use crate::facts::NodeFacts;
+use super::{NodeReport, REPORT, ReportAnswer, SCRUB, SEEK_LOSSES};
 use bytes::Bytes;
 use futures::StreamExt;
 use protocol::{DriveId, NodeId};
@@ -17,12 +16,10 @@ const ATTEMPT: Duration = Duration::from_secs(3);
 /// Nodes that are asked at a time. With fewer, a silent zone uses up the time of the others. With more, handshakes time out.
 const ASKED_AT_ONCE: usize = 256;
 
-/// All that some nodes said of themselves. A node without a report has an empty addendum and empty facts.
+/// All that some nodes said of themselves.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct NodeSurvey {
     pub answers: BTreeMap<NodeId, ReportAnswer>,
-    pub addenda: Addenda,
-    pub facts: BTreeMap<NodeId, NodeFacts>,
     /// The silent nodes that answered, but with no report.
     pub unreported: BTreeMap<NodeId, NoReport>,
 }
@@ -39,6 +36,11 @@ pub enum NoReport {
 }
 
 impl NodeSurvey {
+    /// Each node that has sent a report, with that report.
+    pub fn reports(&self) -> impl Iterator<Item = (NodeId, &NodeReport)> {
+        self.answers.iter().filter_map(|(node, answer)| Some((*node, answer.report()?)))
+    }
+
     /// Whether `node` answered, with or without a report.
     pub fn has_reached(&self, node: NodeId) -> bool {
         self.unreported.contains_key(&node) || !matches!(self.answers.get(&node), Some(ReportAnswer::Silent(_)) | None)
@@ -46,8 +48,8 @@ impl NodeSurvey {
 
     /// The address that `node` itself, and most of the nodes that were asked, use for it whatever the map says.
     pub fn agreed_address(&self, node: NodeId) -> Option<&str> {
-        let own = self.facts.get(&node)?.address_overrides.as_ref()?.iter().find(|(of, _)| *of == node)?;
-        let agreeing = self.facts.values().flat_map(|facts| &facts.address_overrides).filter(|listed| listed.contains(own));
+        let own = self.answers.get(&node)?.report()?.facts.address_overrides.as_ref()?.iter().find(|(of, _)| *of == node)?;
+        let agreeing = self.reports().flat_map(|(_, report)| &report.facts.address_overrides).filter(|listed| listed.contains(own));
         (agreeing.count() > self.answers.len() / 2).then_some(own.1.as_str())
     }
 
@@ -56,13 +58,10 @@ impl NodeSurvey {
         self.unreported.retain(|node, _| !newer.answers.contains_key(node));
         self.unreported.extend(newer.unreported);
         self.answers.extend(newer.answers);
-        self.addenda.extend(newer.addenda);
-        self.facts.extend(newer.facts);
     }
 
     fn of(node: NodeId, answer: ReportAnswer) -> NodeSurvey {
-        let (addenda, facts) = ([(node, Default::default())].into(), [(node, Default::default())].into());
-        NodeSurvey { answers: [(node, answer)].into(), addenda, facts, unreported: BTreeMap::new() }
+        NodeSurvey { answers: [(node, answer)].into(), unreported: BTreeMap::new() }
     }
 
     fn without_report(node: NodeId, why: NoReport) -> NodeSurvey {
@@ -71,13 +70,12 @@ impl NodeSurvey {
 
     /// `here_ms` is what this process's clock showed when the node read its own.
     pub fn decode(node: NodeId, sent: &[u8], here_ms: u64) -> NodeSurvey {
-        match serde_json::from_slice::<SentReport>(sent) {
+        match serde_json::from_slice::<NodeReport>(sent) {
             Err(_) => NodeSurvey::without_report(node, NoReport::Unreadable),
-            Ok(sent) if sent.report.version.is_empty() => NodeSurvey::without_report(node, NoReport::Stopping),
-            Ok(SentReport { report, addendum, facts }) => {
+            Ok(report) if report.version.is_empty() => NodeSurvey::without_report(node, NoReport::Stopping),
+            Ok(report) => {
                 let ahead = i64::try_from(i128::from(report.clock_ms) - i128::from(here_ms)).unwrap_or(i64::MAX);
-                let said = NodeSurvey::of(node, ReportAnswer::Said(Box::new(report), ahead));
-                NodeSurvey { addenda: [(node, addendum)].into(), facts: [(node, facts)].into(), ..said }
+                NodeSurvey::of(node, ReportAnswer::Said(Box::new(report), ahead))
             }
         }
     }
@@ -94,9 +92,8 @@ pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId
 }
 
 /// Has `nodes` start a full scrub of `drive`, or of all their drives. A release without such scrubs just reports.
-pub async fn start_scrubs(rpc: &Rpc, nodes: &[NodeId], drive: Option<DriveId>) -> (BTreeMap<NodeId, ReportAnswer>, Addenda) {
-    let survey = call(rpc, nodes, SCRUB, serde_json::to_vec(&drive).expect("a number").into(), time::now() + 2 * ATTEMPT).await;
-    (survey.answers, survey.addenda)
+pub async fn start_scrubs(rpc: &Rpc, nodes: &[NodeId], drive: Option<DriveId>) -> BTreeMap<NodeId, ReportAnswer> {
+    call(rpc, nodes, SCRUB, serde_json::to_vec(&drive).expect("a number").into(), time::now() + 2 * ATTEMPT).await.answers
 }
 
 /// Asks one node after the other to search for lost objects, until one does. A release without that method just reports.

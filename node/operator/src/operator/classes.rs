@@ -115,7 +115,7 @@ impl Operator {
     pub async fn shared_disks(&self, deadline: Instant) -> Option<String> {
         let nodes: Vec<NodeId> = self.control.live_map(deadline).await.ok()?.members().map(|node| node.id).collect();
         let survey = report::survey(&self.view.rpc, &nodes, deadline).await;
-        traced_shared_disks(&survey.answers, &survey.facts)
+        traced_shared_disks(&survey.answers)
     }
 
     /// What is left to re-encode, in all classes. It needs level 5.

@@ -2,7 +2,7 @@
 
 use super::{Error, Operator};
 use node_health::overview::DriveCondition;
-use node_local::report::{self, Addenda, DriveComparison, ReportAnswer};
+use node_local::report::{self, DriveComparison, ReportAnswer};
 use protocol::{DriveId, NodeId};
 use runtime::time::Instant;
 use serde::Serialize;
@@ -40,8 +40,7 @@ impl Operator {
     /// Brings those of `scrubs` up to date that were running.
     #[runtime::boxed]
     pub async fn follow_scrubs(&self, scrubs: &mut [DriveScrub], deadline: Instant) {
-        let survey = report::survey(&self.view.rpc, &nodes(scrubs), deadline).await;
-        let heard = (survey.answers, survey.addenda);
+        let heard = report::ask(&self.view.rpc, &nodes(scrubs), deadline).await;
         scrubs.iter_mut().filter(|scrub| scrub.status.running).for_each(|scrub| scrub.update(&heard));
     }
 }
@@ -66,9 +65,10 @@ fn with_comparison(mut status: ScrubStatus, comparison: Option<&DriveComparison>
 }
 
 impl DriveScrub {
-    fn update(&mut self, (heard, addenda): &(BTreeMap<NodeId, ReportAnswer>, Addenda)) {
-        let comparison = addenda[&self.node].comparisons.iter().find(|comparison| comparison.drive == self.drive.0);
-        match self.status_in(&heard[&self.node]).map(|status| with_comparison(status, comparison)) {
+    fn update(&mut self, heard: &BTreeMap<NodeId, ReportAnswer>) {
+        let answer = &heard[&self.node];
+        let comparison = answer.report().and_then(|report| report.comparisons.iter().find(|comparison| comparison.drive == self.drive.0));
+        match self.status_in(answer).map(|status| with_comparison(status, comparison)) {
             Ok(status) => (self.error, self.status) = (status.obstacle.clone(), status),
             Err(why) => self.error = Some(why),
         }

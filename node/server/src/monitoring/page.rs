@@ -6,7 +6,7 @@ use control::directory::tenants::Quota;
 use gateway::{BucketTraffic, TrafficByBucket};
 use node_health::overview::Labels;
 use node_health::usage::{AccountUsage, BucketUsage, DetailedUsage, UsageReport};
-use node_local::report::{DriveReport, Report};
+use node_local::report::{DriveReport, NodeReport};
 use node_local::split_figures::SplitCounts;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
@@ -161,7 +161,7 @@ impl Source {
         text
     }
 
-    fn process(&self, page: &mut Page, report: &Report) {
+    fn process(&self, page: &mut Page, report: &NodeReport) {
         let cluster = self.view.map.cluster.to_string();
         let info = vec![("cluster", cluster), ("node", self.view.rpc.node().to_string()), ("version", report.version.clone())];
         page.gauges("node_info", "Always 1", vec![(info, 1.0)]);

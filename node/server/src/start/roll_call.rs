@@ -47,7 +47,7 @@ pub(super) fn check_access(
 /// Unlike a roll call, it does not need all nodes: one that refuses writes is enough.
 async fn are_writes_refused(rpc: Rpc, control: control::Client) -> bool {
     let nodes: Vec<NodeId> = control.known_map().map(|map| map.members().map(|node| node.id).collect()).unwrap_or_default();
-    survey(&rpc, &nodes, now() + REPLY_TIMEOUT).await.facts.values().any(|facts| facts.has_refused_writes == Some(true))
+    survey(&rpc, &nodes, now() + REPLY_TIMEOUT).await.reports().any(|(_, report)| report.facts.has_refused_writes == Some(true))
 }
 
 async fn call_roll(rpc: Rpc, control: control::Client) -> Result<RollCall, String> {
@@ -73,7 +73,7 @@ fn judge(members: &BTreeMap<NodeId, Vec<DriveId>>, survey: &NodeSurvey, can_bypa
     let mut spaces = Vec::new();
     for (node, drives) in members {
         let Some(ReportAnswer::Said(report, _)) = survey.answers.get(node) else { return Err(format!("node {node} sends no report")) };
-        let facts = survey.facts.get(node).ok_or_else(|| format!("node {node} sends no report"))?;
+        let facts = &report.facts;
         roll.writers.extend(facts.writers.as_ref().ok_or_else(|| format!("node {node} runs a release that does not name its writers"))?);
         // A node's deferral of deletions lapses after an hour, so `trust` alone does not show this.
         if facts.are_notes_compared != Some(true) || facts.uncleared_copies.as_ref().is_none_or(|drives| !drives.is_empty()) {
@@ -87,7 +87,7 @@ fn judge(members: &BTreeMap<NodeId, Vec<DriveId>>, survey: &NodeSurvey, can_bypa
         }
     }
     // A root leader of 0.5.0 goes around no drive.
-    let has_refusals = survey.facts.values().any(|facts| facts.has_refused_writes == Some(true));
+    let has_refusals = survey.reports().any(|(_, report)| report.facts.has_refused_writes == Some(true));
     roll.bypassed_drive = lone_short_drive(spaces.into_iter()).filter(|drive| !has_refusals && can_bypass(*drive));
     roll.full_drives.retain(|drive| Some(*drive) != roll.bypassed_drive);
     Ok(roll)

@@ -1,7 +1,7 @@
 //! Cases of comparing a slot of the layout with the others. It counts as damaged exactly if it lacks what it must have.
 
 use super::bench::{Bench, EPOCH, HOME, NEVER, NODE, READING_MS, SPARE, place, secs};
-use super::script::{Call, NodeReport};
+use super::script::{Call, WorksRequest};
 use crate::{Verdict, demand, done, same};
 use control::root::volumes::FIRST;
 use control::{DriveRoom, RoomySlot};
@@ -25,7 +25,7 @@ impl Bench {
     }
 
     async fn is_reported(&self, seconds: u64) -> Verdict {
-        let expected = Some(NodeReport { node: NODE, damaged: vec![(HOME, self.volume, self.slot)], reading_ms: READING_MS });
+        let expected = Some(WorksRequest { node: NODE, damaged: vec![(HOME, self.volume, self.slot)], reading_ms: READING_MS });
         self.within(seconds + REPORTED, "the slot is reported as damaged", |bench| bench.state().report == expected).await
     }
 

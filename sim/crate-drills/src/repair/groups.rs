@@ -1,7 +1,7 @@
 //! The root group, its leader and the partitions, as they answer from the [`Script`]. The numbers of variants are part of the
 //! format on the wire, so they do not change.
 
-use super::script::{Call, NodeReport, Script, State};
+use super::script::{Call, Script, State, WorksRequest};
 use crate::methods::{COMMAND, QUERY};
 use control::commands as root;
 use control::commands::{Reply as RootReply, UnsealedVolumes};
@@ -86,7 +86,7 @@ pub async fn serve_leader(script: &Script, home: DriveId, request: Request) -> R
         LeaderRequest::Reading => told((READING, is_admitted.then_some(state.reading_ms))),
         _ if !is_admitted => failed(Error::Unavailable("no quorum".to_owned())),
         LeaderRequest::Works(node, damaged, reading_ms) => {
-            state.report = Some(NodeReport { node, damaged, reading_ms });
+            state.report = Some(WorksRequest { node, damaged, reading_ms });
             let is_own = |Work { plan: Plan::Move { to, .. }, .. }: &Work| to.drive == home;
             told((WORKS, Vec::from_iter(state.works.iter().copied().filter(is_own))))
         }

@@ -59,7 +59,7 @@ pub struct Lifecycle {
 
 /// What a node reports when it asks for work.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NodeReport {
+pub struct WorksRequest {
     pub node: NodeId,
     pub damaged: Vec<(DriveId, VolumeId, SlotIndex)>,
     pub reading_ms: u64,
@@ -118,7 +118,7 @@ pub struct State {
     /// The blobs of which a shard was asked for.
     pub read: BTreeSet<BlobId>,
     pub outcome: Option<Result<(), FillFailure>>,
-    pub report: Option<NodeReport>,
+    pub report: Option<WorksRequest>,
     pub room: Vec<DriveRoom>,
     pub last_copies: Vec<LastCopy>,
     pub tombstones: BTreeSet<(DriveId, VolumeId, BlobId)>,

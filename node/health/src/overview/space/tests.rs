@@ -24,11 +24,10 @@ fn account(change: impl FnOnce(&mut FullStore)) -> SpaceAccount {
     let backups = BackupSummary { held_bytes: Some(0), ..BackupSummary::default() };
     let mut store = FullStore { garbage: GarbageCount::default(), drive, facts: NodeFacts::default(), backups, has_absence: false };
     change(&mut store);
-    let report = Report { drives: vec![store.drive], ..Report::default() };
+    let report = NodeReport { drives: vec![store.drive], facts: store.facts, ..NodeReport::default() };
     SpaceAccount::new(&SpaceEvidence {
         garbage: &store.garbage,
         reports: vec![&report],
-        facts: vec![&store.facts],
         backups: &store.backups,
         scheme: Scheme::Replicas { n: 1 },
         has_absence: store.has_absence,

@@ -41,7 +41,7 @@ fn a_dead_drive_is_one_item_with_one_command() {
 fn a_failed_state_folder_stands_below_the_dead_drive_only_if_it_lies_beside_it() {
     for (path, items) in [("/data/state", 1), ("/var/lib/keepstone", 2)] {
         let mut seen = with_dead_drive();
-        let state = seen.facts.entry(NodeId(2)).or_default().state_folder.get_or_insert_default();
+        let state = report(&mut seen, 2).facts.state_folder.get_or_insert_default();
         state.path = Some(path.to_owned());
         state.failure = Some("it is gone".to_owned());
         let text = seen.brief_text();
@@ -90,7 +90,7 @@ fn objects_are_called_readable_only_on_complete_evidence() {
 #[test]
 fn a_large_store_that_still_checks_its_records_is_well_but_does_not_vouch_for_all_objects() {
     let mut seen = well(6);
-    seen.facts.entry(NodeId(2)).or_default().is_checking_records = Some(true);
+    report(&mut seen, 2).facts.is_checking_records = Some(true);
     let text = seen.brief_text();
     assert!(seen.is_well() && !text.contains(READABLE) && text.contains("\nnotice: the check after a start"), "{text}");
 }

@@ -13,11 +13,11 @@ fn shows(seen: &Overview, kinds: &[CauseKind], said: &str, unsaid: &str) {
 #[test]
 fn a_node_below_the_level_is_not_blamed_on_a_firewall() {
     let mut seen = well(6);
-    (2..=6).for_each(|node| seen.facts.entry(NodeId(node)).or_default().known_level = Some(10));
+    (2..=6).for_each(|node| report(&mut seen, node).facts.known_level = Some(10));
     let links = &mut seen.root.as_mut().unwrap().reach;
     links.leader = Some(NodeId(2));
     links.unheard.extend([NodeId(1)]);
-    reach::discount_older_nodes(links, &mut seen.nodes, &seen.facts, 10);
+    reach::discount_older_nodes(links, &mut seen.nodes, 10);
     reach::discount_one_way_nodes(links, &mut seen.nodes);
     shows(&seen, &[CauseKind::OlderRelease], "- node 1 (n1:7100, zone z1) runs an older release", "TCP");
 }
@@ -26,7 +26,7 @@ fn a_node_below_the_level_is_not_blamed_on_a_firewall() {
 fn a_node_below_the_level_of_a_copy_is_named_without_the_root_group() {
     let mut seen = well(6);
     seen.root = Err("no leader".into());
-    (2..=6).for_each(|node| seen.facts.entry(NodeId(node)).or_default().known_level = Some(10));
+    (2..=6).for_each(|node| report(&mut seen, node).facts.known_level = Some(10));
     let named = |level| Vec::from_iter(seen.releases_below(level).iter().map(|cause| (cause.kind, cause.node)));
     assert_eq!(named(10), [(CauseKind::OlderRelease, Some(NodeId(1)))]);
     assert!(named(9).is_empty(), "a restore in the middle of an upgrade goes on");

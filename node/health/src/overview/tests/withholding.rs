@@ -19,7 +19,7 @@ const VOTER: ReplicaPlace = ReplicaPlace { replica: ReplicaId(2), node: NODE, dr
 /// For each check, what makes it find something.
 const FAULTS: &[(&str, Change)] = &[
     ("mirror-runs", |seen| job(seen, crate::mirror::JOB).failing_s = Some(1)),
-    ("mirror-takes-writes", |seen| seen.facts.entry(NODE).or_default().are_writes_paused = Some(true)),
+    ("mirror-takes-writes", |seen| report(seen, 2).facts.are_writes_paused = Some(true)),
     ("root-answers", |seen| seen.root = Err(why())),
     ("objects-readable", |seen| report(seen, 2).lost.push(LostObjects { objects: 1, ..Default::default() })),
     ("objects-readable", |seen| seen.losses.as_mut().unwrap().owing.push(GroupId(1))),
@@ -28,25 +28,25 @@ const FAULTS: &[(&str, Change)] = &[
     }),
     ("recovery-confirmed", |seen| root(seen).recovered.push(GroupId(1))),
     ("metadata-trusted", |seen| root(seen).doubts.push(control::Doubt::missing_shards(GroupId(1)))),
-    ("orphans-small", |seen| seen.facts.entry(NODE).or_default().kept_orphan_bytes = Some(11 << 30)),
+    ("orphans-small", |seen| report(seen, 2).facts.kept_orphan_bytes = Some(11 << 30)),
     ("orphans-few", |seen| report(seen, 2).held_orphans = 1),
     ("restore-reached-all", |seen| root(seen).missed_restores.push(MissedRestore { node: NODE, fences: Default::default() })),
     ("replicas-agree", |seen| root(seen).diverged.push(control::DivergedReplica::new(GroupId(1), VOTER))),
-    ("replicas-agree", |seen| seen.facts.entry(NODE).or_default().diverged_replicas = Some(vec![(GroupId(1), VOTER)])),
+    ("replicas-agree", |seen| report(seen, 2).facts.diverged_replicas = Some(vec![(GroupId(1), VOTER)])),
     ("copy-not-ahead", |seen| root(seen).diverged.push(control::DivergedReplica::of_copy(GroupId(1), NODE, VOTER.drive))),
-    ("copy-compared", |seen| seen.facts.entry(NODE).or_default().uncleared_copies = Some(vec![VOTER.drive])),
-    ("notes-compared", |seen| seen.facts.entry(NODE).or_default().are_notes_compared = Some(false)),
-    ("notes-compared", |seen| seen.facts.entry(NODE).or_default().groups_gone_back = Some(vec![GroupId(1)])),
+    ("copy-compared", |seen| report(seen, 2).facts.uncleared_copies = Some(vec![VOTER.drive])),
+    ("notes-compared", |seen| report(seen, 2).facts.are_notes_compared = Some(false)),
+    ("notes-compared", |seen| report(seen, 2).facts.groups_gone_back = Some(vec![GroupId(1)])),
     ("metadata-current", |seen| {
         seen.silent.push(GroupId(1));
-        seen.facts.entry(NODE).or_default().waiting_groups = Some(vec![(GroupId(1), why())]);
+        report(seen, 2).facts.waiting_groups = Some(vec![(GroupId(1), why())]);
     }),
     ("raft-log-present", |seen| (drive(seen).without_replicas, root(seen).short) = (true, 1)),
     ("permissions-confirmed", |seen| root(seen).standing.unconfirmed = true),
     ("fingerprint-matches", |seen| report(seen, 2).wrong_store_secret = Some(why())),
-    ("fingerprint-matches", |seen| seen.facts.entry(NODE).or_default().is_secret_compared = Some(false)),
-    ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, Some(why()))].into())),
-    ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, None)].into())),
+    ("fingerprint-matches", |seen| report(seen, 2).facts.is_secret_compared = Some(false)),
+    ("secret-copied", |seen| report(seen, 2).facts.missing_secret_copies = Some([(VOTER.drive.0, Some(why()))].into())),
+    ("secret-copied", |seen| report(seen, 2).facts.missing_secret_copies = Some([(VOTER.drive.0, None)].into())),
     ("state-folder-writes", |seen| (state(seen).path, state(seen).failure) = (Some(why()), Some(why()))),
     ("state-folder-present", |seen| state(seen).path = None),
     ("keys-usable", |seen| root(seen).keys_of_lost_secrets.push(why())),
@@ -54,7 +54,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("keys-usable", |seen| root(seen).key_obstacles.push((why(), control::KeyObstacle::Outage(why())))),
     ("locked-objects-readable", |seen| seen.losses.as_mut().unwrap().acknowledged = [(GroupId(1), 1)].into()),
     ("locked-objects-readable", |seen| root(seen).acknowledged_undecryptable = 1),
-    ("transit-keys-usable", |seen| seen.facts.entry(NODE).or_default().untried_transit_keys = Some(vec![why()])),
+    ("transit-keys-usable", |seen| report(seen, 2).facts.untried_transit_keys = Some(vec![why()])),
     ("transit-keys-usable", |seen| fail_transit(seen, false)),
     ("transit-keys-renewed", |seen| fail_transit(seen, true)),
     ("key-moves-finished", |seen| root(seen).moving_keys.push(why())),
@@ -76,14 +76,14 @@ const FAULTS: &[(&str, Change)] = &[
     ("drive-scrubbed", |seen| drive(seen).scrub = Some(scrub_after_damage())),
     ("slots-opened", |seen| drive(seen).unread = 1),
     ("drive-compared", |seen| {
-        seen.addenda.entry(NODE).or_default().comparisons.push(DriveComparison { drive: 20, is_doubted: true, ..Default::default() });
+        report(seen, 2).comparisons.push(DriveComparison { drive: 20, is_doubted: true, ..Default::default() });
     }),
     ("volumes-whole", |seen| root(seen).volumes.add(5, 4, 6)),
     ("groups-whole", |seen| root(seen).groups.add(2, 2, 3)),
     ("voters-spread", |seen| root(seen).layout.groups.add([10, 20, 30].into_iter().map(DriveId), 2)),
     ("partition-answers", |seen| seen.silent.push(GroupId(1))),
     ("rows-decoded", |seen| seen.undecodable = [why()].into()),
-    ("rows-decoded", |seen| seen.facts.entry(NODE).or_default().undecodable_tables = Some(vec![why()])),
+    ("rows-decoded", |seen| report(seen, 2).facts.undecodable_tables = Some(vec![why()])),
     ("splits-read", |seen| root(seen).splits.failure = Some(why())),
     ("split-advances", |seen| {
         let mut child = ChildRow::new(GroupId(5), GroupId(1), GroupId(1), Border::new(protocol::BucketId(1), "m"), Vec::new(), 0);
@@ -112,7 +112,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("cluster-time-trusted", |seen| root(seen).clock = Some(Default::default())),
     ("cluster-time-current", |seen| root(seen).clock.iter_mut().for_each(|clock| (clock.reached_ms, clock.clocks_ms) = (1, Some(1 << 30)))),
     ("clocks-agree", |seen| root(seen).health.cluster_time_held = true),
-    ("single-copy-agrees", |seen| (1..=2).for_each(|id| seen.facts.entry(NodeId(id)).or_default().allows_single_copy = Some(id == 1))),
+    ("single-copy-agrees", |seen| (1..=2).for_each(|id| report(seen, id).facts.allows_single_copy = Some(id == 1))),
     ("stand-ins-agree", |seen| (report(seen, 1).stand_ins, report(seen, 2).stand_ins) = (Some(StandIns::Any), Some(StandIns::FullParity))),
     // The other nodes report no such fact, as those of an older release.
     ("leading-slash-agrees", |seen| drop_slashes(seen, NODE).is_clean = true),
@@ -126,17 +126,17 @@ const FAULTS: &[(&str, Change)] = &[
     ("replication-current", |seen| link(seen).lag_s = 7200),
     ("replication-complete", |seen| link(seen).failed_versions = 1),
     ("replication-verified", |seen| link(seen).differing_keys = Some(1)),
-    ("declaration-applied", |seen| seen.facts.entry(NODE).or_default().unapplied = Some(vec![why()])),
+    ("declaration-applied", |seen| report(seen, 2).facts.unapplied = Some(vec![why()])),
     ("requests-succeed", |seen| failing_requests(seen).is_recent = true),
     ("requests-resumed", |seen| failing_requests(seen).is_recent = false),
     ("job-stable", |seen| job(seen, "scrub").recent_panic = Some(why())),
     ("job-succeeds", |seen| job(seen, "scrub").failing_s = Some(600)),
     ("jobs-current", |seen| job(seen, "lifecycles").stalled_s = Some(900)),
     ("voters-settled", |seen| root(seen).voters_move = true),
-    ("records-checked", |seen| seen.facts.entry(NODE).or_default().is_checking_records = Some(true)),
+    ("records-checked", |seen| report(seen, 2).facts.is_checking_records = Some(true)),
     ("release-reports", |seen| drop(seen.nodes.insert(NODE, ReportAnswer::Older))),
     ("drive-keeps-pace", |seen| time_syncs(seen, 400_000, 5_000)),
-    ("metadata-reads-quick", |seen| seen.facts.entry(NODE).or_default().read_wait_percents = Some(vec![(DriveId(20), 60)])),
+    ("metadata-reads-quick", |seen| report(seen, 2).facts.read_wait_percents = Some(vec![(DriveId(20), 60)])),
     ("drive-size-known", |seen| drive(seen).total_bytes = 0),
     ("disks-known", |seen| drive(seen).device = Some(1)),
     ("disks-known", |seen| backing(seen, 0, "pool tank").is_complete = false),
@@ -191,21 +191,21 @@ const GAPS: &[(&str, Change)] = &[
 
 fn fail_transit(seen: &mut Overview, is_held: bool) {
     let failures = serde_json::json!([{ "key": "s3", "cause": "why", "is_held": is_held }]);
-    seen.facts.entry(NODE).or_default().transit_failures = serde_json::from_value(failures).unwrap();
+    report(seen, 2).facts.transit_failures = serde_json::from_value(failures).unwrap();
 }
 
 fn failing_requests(seen: &mut Overview) -> &mut gateway::FailingRequests {
-    &mut seen.facts.entry(NODE).or_default().failing_requests.insert(vec![Default::default()])[0]
+    &mut report(seen, 2).facts.failing_requests.insert(vec![Default::default()])[0]
 }
 
 fn drop_slashes(seen: &mut Overview, node: NodeId) -> &mut gateway::SlashScan {
-    let facts = seen.facts.entry(node).or_default();
+    let facts = &mut report(seen, node.0).facts;
     facts.drops_leading_slash = Some(true);
     facts.slash_scan.get_or_insert_default()
 }
 
 fn state(seen: &mut Overview) -> &mut node_local::facts::StateReport {
-    seen.facts.entry(NODE).or_default().state_folder.get_or_insert_default()
+    report(seen, 2).facts.state_folder.get_or_insert_default()
 }
 
 fn why() -> String {
@@ -217,7 +217,7 @@ fn drive(seen: &mut Overview) -> &mut DriveReport {
 }
 
 fn job<'a>(seen: &'a mut Overview, name: &str) -> &'a mut JobStatus {
-    let jobs = &mut seen.addenda.entry(NODE).or_default().jobs;
+    let jobs = &mut report(seen, 2).jobs;
     jobs.push(JobStatus::default());
     jobs[0].name = name.to_owned();
     &mut jobs[0]
@@ -237,8 +237,6 @@ fn leave_no_target(seen: &mut Overview) {
 
 fn forget(seen: &mut Overview) {
     seen.nodes.remove(&NODE);
-    seen.addenda.remove(&NODE);
-    seen.facts.remove(&NODE);
     seen.unreported.remove(&NODE);
     seen.not_in_force.clear();
     seen.root.iter_mut().for_each(|root| root.followers = Default::default());
@@ -354,13 +352,13 @@ fn failing_requests_withhold_the_promises_to_clients_and_forbid_no_stop() {
 
 #[test]
 fn the_status_waits_only_for_missing_results_and_only_just_after_a_start() {
-    let unchecked: Change = |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, None)].into());
+    let unchecked: Change = |seen| report(seen, 2).facts.missing_secret_copies = Some([(VOTER.drive.0, None)].into());
     let damaged: Change = |seen| drive(seen).damage = 1;
     let long_ago: Change = |seen| (1..=6).for_each(|node| report(seen, node).running_s = 15);
     let founded: Change = |seen| (root(seen).growth.rises_to, root(seen).short) = (Some(2), 1);
     let cases = [&[][..], &[unchecked], &[founded], &[unchecked, damaged], &[unchecked, founded, long_ago]];
     assert_eq!(cases.map(|changes| after(changes).awaits_first_checks()), [false, true, true, false, false]);
-    let unsighted: Change = |seen| seen.facts.entry(NODE).or_default().awaits_mirror_sighting = Some(true);
+    let unsighted: Change = |seen| report(seen, 2).facts.awaits_mirror_sighting = Some(true);
     assert_eq!([&[unsighted][..], &[unsighted, long_ago]].map(|changes| after(changes).awaits_first_checks()), [true, false]);
 }
 
