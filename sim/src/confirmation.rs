@@ -71,7 +71,7 @@ impl Confirmation {
     async fn confirm_recoveries(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let operator = self.cluster.operator();
         let inventory = operator.inventory(soon()).await?;
-        let review = inventory.review().await?;
+        let review = inventory.review_losses().await?;
         inventory.reattach(true).await?;
         // Another fault of the run may have taken a drive for good, which the operator's command would wait for.
         Ok(operator.control().confirm_recoveries(review.unconfirmed, review.orphans, soon()).await?)

@@ -238,7 +238,7 @@ impl SnapshotTrial<'_> {
             let inventory = told(operator.inventory(soon()).await)?;
             let review = told(inventory.review_losses().await)?;
             // After an attempt that has confirmed, the next one may find none left.
-            counted.fetch_max(review.counts.orphans, Ordering::Relaxed);
+            counted.fetch_max(review.orphans, Ordering::Relaxed);
             told(operator.confirm_losses(&review, soon()).await)?;
             let copies = Vec::from_iter(told(operator.diverged_replicas(soon()).await)?.into_iter().filter(DivergedReplica::is_copy));
             told(operator.confirm_diverged_replicas(&copies, soon()).await)?;

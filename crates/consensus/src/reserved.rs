@@ -216,10 +216,6 @@ impl Disk for ReservedDisk {
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
         self.disk().submit(lane, job);
     }
-
-    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
-        self.disk().submit_metadata(job);
-    }
 }
 
 struct ReservedFile {

@@ -41,7 +41,7 @@ pub use losses::{Losses, LostObject, PartitionLosses};
 pub use orphans::OrphanList;
 pub use reattachment::Reattachment;
 pub use record_check::RecordCheck;
-pub use review::{LossReview, RecoveryReview};
+pub use review::LossReview;
 pub use seal::{Error, SealedVolume, seal};
 pub use slot_repairer::{CheckAccess, ComparisonProgress, ComparisonSchedule, SlotRepairer};
 pub use slot_repairer::{LossFinding, UnreadableObject, Waste};

@@ -20,9 +20,9 @@ const ENTRIES: u32 = 256;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// What a confirmation gives up. Bytes are those of objects, without parity. Closed: [`LossReview`] takes additions.
+/// All that one confirmation covers and gives up. Bytes are those of objects, without parity.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct RecoveryReview {
+pub struct LossReview {
     /// The recoveries that wait for it.
     pub unconfirmed: RecoveryNumbers,
     /// Deleted or replaced versions and uploads whose space is held for it.
@@ -39,37 +39,24 @@ pub struct RecoveryReview {
     pub silent_drives: Vec<DriveId>,
     /// Volumes that the root group has forgotten, and of which too few slots were found. Their files stay.
     pub unadopted: Vec<VolumeId>,
-}
-
-/// All that one confirmation covers.
-#[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct LossReview {
-    /// What it gives up.
-    pub counts: RecoveryReview,
     /// The doubts that stood before anything was counted.
     pub doubts: Vec<Doubt>,
     /// Which orphans were counted.
-    pub orphans: CountedOrphans,
+    pub counted_orphans: CountedOrphans,
     /// The open volumes that have some of them. Audits search only sealed ones.
     pub open_volumes: Vec<Volume>,
     /// How many forgotten volumes the review itself has entered again.
     pub adopted: u64,
-    /// How many of the [deleted or replaced versions](RecoveryReview::deleted) have the key of a lost object. They may be its last copies.
+    /// How many of the [deleted or replaced versions](Self::deleted) have the key of a lost object. They may be its last copies.
     pub former_contents: u64,
 }
 
 impl Inventory {
-    /// The counts of [`review_losses`](Self::review_losses).
-    #[runtime::boxed]
-    pub async fn review(&self) -> Result<RecoveryReview, Failure> {
-        Ok(self.review_losses().await?.counts)
-    }
-
     /// Searches for forgotten volumes, and compares the lists of all slots with all partitions. Fails if a group does not answer.
     #[runtime::boxed]
     pub async fn review_losses(&self) -> Result<LossReview, Failure> {
         let directory = self.control.directory_now(now() + REPLY_TIMEOUT).await?;
-        let mut losses = LossReview { doubts: Doubt::unconfirmed(&directory), ..LossReview::default() };
+        let mut doubts = Doubt::unconfirmed(&directory);
         let mut visited = BTreeSet::new();
         let (mut cover, mut lifecycles) = (self.partitions().cover_in_turn(), Vec::new());
         while let Some(visit) = cover.next_visit()? {
@@ -94,36 +81,38 @@ impl Inventory {
         if unsettled.adopted > 0 {
             // The search may have raised a doubt. This review covers it, because all counts are still to come.
             let present = Doubt::unconfirmed(&*self.control.directory_now(now() + REPLY_TIMEOUT).await?);
-            losses.doubts.retain(|doubt| doubt.group != protocol::ROOT);
-            losses.doubts.extend(present.into_iter().filter(|doubt| doubt.group == protocol::ROOT));
+            doubts.retain(|doubt| doubt.group != protocol::ROOT);
+            doubts.extend(present.into_iter().filter(|doubt| doubt.group == protocol::ROOT));
         }
         // Such evidence may hold back more partitions than it names, so all are counted.
-        let has_evidence = !losses.doubts.is_empty()
+        let has_evidence = !doubts.is_empty()
             || !DivergedReplica::unconfirmed(&directory).is_empty()
             || directory.all::<MissedRestoreRow>().iter().any(|(_, row)| !row.is_confirmed);
         visited.retain(|partition| has_evidence || unconfirmed.contains_key(partition));
         lifecycles.retain(|(partition, _)| visited.contains(partition) || unconfirmed.contains_key(&protocol::ROOT));
-        let mut review = RecoveryReview {
+        let mut review = LossReview {
             unconfirmed,
             lifecycles: lifecycles.into_iter().map(|(_, bucket)| bucket).collect(),
             silent_drives: unsettled.silent,
             unadopted: unsettled.unadopted,
-            ..RecoveryReview::default()
+            doubts,
+            adopted: unsettled.adopted,
+            ..LossReview::default()
         };
         for partition in visited {
-            losses.former_contents += self.count_garbage(partition, &lost_keys, &mut review).await?;
+            self.count_garbage(partition, &lost_keys, &mut review).await?;
         }
         let (lost, mut silent) =
             (self.control.lost_drives(now() + REPLY_TIMEOUT).await?, BTreeSet::from_iter(review.silent_drives.clone()));
         for volume in self.fetch_volumes().await?.values() {
             let before = review.orphans;
-            self.count_orphans(volume, &mut silent, &mut review, &mut losses.orphans).await?;
+            self.count_orphans(volume, &mut silent, &mut review).await?;
             if review.orphans > before && volume.state == protocol::VolumeState::Open {
-                losses.open_volumes.push(volume.clone());
+                review.open_volumes.push(volume.clone());
             }
         }
         review.silent_drives = silent.into_iter().filter(|drive| !lost.contains(drive)).collect();
-        Ok(LossReview { counts: review, adopted: unsettled.adopted, ..losses })
+        Ok(review)
     }
 
     async fn add_lost_keys(&self, partition: GroupId, keys: &mut BTreeSet<Home>) -> Result<(), Failure> {
@@ -136,33 +125,25 @@ impl Inventory {
         Ok(())
     }
 
-    /// Returns how many of the entries are former contents of `lost_keys`.
-    async fn count_garbage(&self, partition: GroupId, lost_keys: &BTreeSet<Home>, review: &mut RecoveryReview) -> Result<u64, Failure> {
+    async fn count_garbage(&self, partition: GroupId, lost_keys: &BTreeSet<Home>, review: &mut LossReview) -> Result<(), Failure> {
         let mut after = None;
-        let mut former_contents = 0;
         loop {
             let page =
                 self.walks.garbage(partition, after, runtime::shrinkable("garbage-page", ENTRIES, 16), now() + REPLY_TIMEOUT).await?;
-            let Some(last) = page.last() else { return Ok(former_contents) };
+            let Some(last) = page.last() else { return Ok(()) };
             after = Some(last.id);
-            former_contents += page.iter().filter(|entry| lost_keys.contains(&entry.home)).count() as u64;
+            review.former_contents += page.iter().filter(|entry| lost_keys.contains(&entry.home)).count() as u64;
             review.deleted += page.len() as u64;
             review.deleted_bytes += page.iter().flat_map(|entry| &entry.blobs).map(|blob| u64::from(blob.bytes)).sum::<u64>();
         }
     }
 
-    async fn count_orphans(
-        &self,
-        volume: &Volume,
-        silent: &mut BTreeSet<DriveId>,
-        review: &mut RecoveryReview,
-        counted: &mut CountedOrphans,
-    ) -> Result<(), Failure> {
+    async fn count_orphans(&self, volume: &Volume, silent: &mut BTreeSet<DriveId>, review: &mut LossReview) -> Result<(), Failure> {
         let mut after = None;
         while let Some(holders) = self.fetch_orphans(volume, &mut after, silent).await? {
             for (blob, (at, place)) in holders {
                 review.orphans += 1;
-                counted.add(blob);
+                review.counted_orphans.add(blob);
                 if review.orphans <= MEASURED_MAX
                     && let Ok(read) = self.storage.read(place, ShardAddress { at, blob }, 0, 1, now() + REPLY_TIMEOUT).await
                 {

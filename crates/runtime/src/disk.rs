@@ -24,41 +24,26 @@ use crate::ticks::{STALL_MAX, await_stall};
 /// The threads of a drive that serve [`run_metadata`].
 pub const METADATA_THREADS: usize = 3;
 
-/// A pool of a drive's threads. Load on one lane cannot starve another. [`run_metadata`] has a third lane.
-///
-/// Closed: callers match on it. Add lanes to the private `ThreadPool`.
+/// A pool of a drive's threads. Load on one lane cannot starve another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lane {
     /// Everything but the log, queries and applies. These jobs may be many and slow.
     Work,
     /// The log's writes, one after another: every group of the drive waits for them.
     Log,
-}
-
-/// All lanes of a drive. Callers match on [`Lane`], so that cannot grow.
-#[derive(Clone, Copy)]
-pub(crate) enum ThreadPool {
-    Work,
-    Log,
+    /// Queries and applies, which must not wait behind shards. See [`run_metadata`].
     Metadata,
 }
 
-impl ThreadPool {
-    pub const ALL: [ThreadPool; 3] = [ThreadPool::Work, ThreadPool::Log, ThreadPool::Metadata];
-
-    pub fn of(lane: Lane) -> ThreadPool {
-        match lane {
-            Lane::Work => ThreadPool::Work,
-            Lane::Log => ThreadPool::Log,
-        }
-    }
+impl Lane {
+    pub(crate) const ALL: [Lane; 3] = [Lane::Work, Lane::Log, Lane::Metadata];
 
     /// Its number of threads. `Work` has enough that a sync does not hold up reads, and gains more on a real SSD.
-    pub fn threads(self) -> usize {
+    pub(crate) fn threads(self) -> usize {
         match self {
-            ThreadPool::Work => 4,
-            ThreadPool::Log => 1,
-            ThreadPool::Metadata => METADATA_THREADS,
+            Lane::Work => 4,
+            Lane::Log => 1,
+            Lane::Metadata => METADATA_THREADS,
         }
     }
 }
@@ -275,10 +260,6 @@ pub trait Disk: Send + Sync + 'static {
     }
     /// Run `job` on the next free thread of this lane, where it may block.
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>);
-    /// As [`submit`](Self::submit), in the lane of [`run_metadata`]. A drive that wraps another must pass it on.
-    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
-        self.submit(Lane::Work, job);
-    }
 }
 
 /// Why [`open_folder`] refuses a folder that is a drive of a running process.
@@ -402,7 +383,7 @@ where
     T: Send + 'static,
     F: FnOnce() -> T + Send + 'static,
 {
-    run_job(|job| disk.submit_metadata(job), IfAbandoned::Run, work).await
+    run_in(disk, Lane::Metadata, work).await
 }
 
 /// As [`run_if_awaited`], in the lane of [`run_metadata`].
@@ -411,7 +392,7 @@ where
     T: Send + 'static,
     F: FnOnce() -> T + Send + 'static,
 {
-    run_job(|job| disk.submit_metadata(job), IfAbandoned::Skip, work).await
+    run_job(|job| disk.submit(Lane::Metadata, job), IfAbandoned::Skip, work).await
 }
 
 /// What becomes of a job whose caller has given up before its turn.

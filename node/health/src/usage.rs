@@ -13,7 +13,6 @@ use protocol::{ClassName, GroupId};
 use runtime::time::{Instant, now};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,44 +32,42 @@ pub enum UsageScope {
     Buckets(Vec<String>),
 }
 
-/// What accounts and buckets hold. `keepstone usage --json` prints it with [`DetailedUsage`] for `U`.
+/// What accounts and buckets hold. `keepstone usage --json` prints it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct UsageReport<U = Usage> {
+pub struct UsageReport {
     /// By number. Empty if the scope names buckets.
-    pub accounts: Vec<AccountUsage<U>>,
+    pub accounts: Vec<AccountUsage>,
     /// By name.
-    pub buckets: Vec<BucketUsage<U>>,
+    pub buckets: Vec<BucketUsage>,
     /// For each bucket of unknown usage, a partition that did not answer.
     pub silent_partitions: BTreeSet<GroupId>,
 }
 
 /// All buckets of an account together.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct AccountUsage<U = Usage> {
+pub struct AccountUsage {
     /// Its number, in 12 digits.
     pub account: String,
     pub name: String,
     pub buckets: u64,
     /// `None`: a partition did not answer.
-    pub usage: Option<U>,
+    pub usage: Option<Usage>,
     pub quota: Quota,
     pub limit: RateLimit,
 }
 
 /// One bucket.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct BucketUsage<U = Usage> {
+pub struct BucketUsage {
     pub name: String,
     /// Its owner's number, in 12 digits.
     pub account: String,
     /// `None`: a partition did not answer.
-    pub usage: Option<U>,
+    pub usage: Option<Usage>,
     pub quota: Quota,
 }
 
 /// Bytes are those that clients see, without parity.
-///
-/// This type is released and closed. Additions go into [`DetailedUsage`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Usage {
     /// Of all versions, and of the parts of unfinished uploads.
@@ -89,13 +86,6 @@ pub struct Usage {
     pub classes: BTreeMap<&'static str, Amount>,
     /// Data from before an upgrade is still being counted: noncurrent versions, markers, parts, metadata and classes may be too low.
     pub counting: bool,
-}
-
-/// A [`Usage`], to which it dereferences, and further figures. In JSON they are one object.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct DetailedUsage {
-    #[serde(flatten)]
-    pub basic: Usage,
     /// The [weight](metadata::usage::weight) of keys, headers and tags. It is no part of `bytes`.
     pub metadata_bytes: u64,
     /// The versions of INTELLIGENT_TIERING by access tier: `FREQUENT`, `INFREQUENT` and `ARCHIVE_INSTANT`. Empty without such versions.
@@ -103,17 +93,9 @@ pub struct DetailedUsage {
     pub tiers: BTreeMap<&'static str, Amount>,
 }
 
-impl Deref for DetailedUsage {
-    type Target = Usage;
-
-    fn deref(&self) -> &Usage {
-        &self.basic
-    }
-}
-
 type BucketCounts = (WeighedUsage, ColdAmounts);
 
-impl UsageReport<DetailedUsage> {
+impl UsageReport {
     #[runtime::boxed]
     pub async fn fetch(control: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<Self, Error> {
         let (directory, buckets) = futures::try_join!(control.directory_now(deadline), scope.fetch_buckets(control, deadline))?;
@@ -126,7 +108,7 @@ impl UsageReport<DetailedUsage> {
             let (owner, counts, quota) =
                 (AccountId::of_bucket_owner(&bucket.owner), counts.as_ref().ok(), directory.bucket_quota(bucket.id));
             owned.entry(owner).or_default().push(counts);
-            report.buckets.push(BucketUsage { name: bucket.name, account: owner.to_string(), usage: DetailedUsage::sum(&[counts]), quota });
+            report.buckets.push(BucketUsage { name: bucket.name, account: owner.to_string(), usage: Usage::sum(&[counts]), quota });
         }
         let is_covered = |account: &Arc<Account>| [UsageScope::All, UsageScope::Account(account.id)].contains(scope);
         for account in directory.accounts().into_iter().filter(is_covered) {
@@ -135,32 +117,12 @@ impl UsageReport<DetailedUsage> {
                 account: account.id.to_string(),
                 name: account.name.clone(),
                 buckets: own.len() as u64,
-                usage: DetailedUsage::sum(&own),
+                usage: Usage::sum(&own),
                 quota: directory.account_quota(account.id),
                 limit: directory.rate_limit(account.id),
             });
         }
         Ok(report)
-    }
-
-    /// The same report without the further figures.
-    pub fn into_basic(self) -> UsageReport {
-        let basic = |usage: Option<DetailedUsage>| usage.map(|usage| usage.basic);
-        let accounts = self.accounts.into_iter().map(|AccountUsage { account, name, buckets, usage, quota, limit }| AccountUsage {
-            account,
-            name,
-            buckets,
-            usage: basic(usage),
-            quota,
-            limit,
-        });
-        let buckets = self.buckets.into_iter().map(|BucketUsage { name, account, usage, quota }| BucketUsage {
-            name,
-            account,
-            usage: basic(usage),
-            quota,
-        });
-        UsageReport { accounts: accounts.collect(), buckets: buckets.collect(), silent_partitions: self.silent_partitions }
     }
 }
 
@@ -204,9 +166,9 @@ impl UsageScope {
     }
 }
 
-impl DetailedUsage {
+impl Usage {
     /// `None` if one of `buckets` is unknown.
-    fn sum(buckets: &[Option<&BucketCounts>]) -> Option<DetailedUsage> {
+    fn sum(buckets: &[Option<&BucketCounts>]) -> Option<Usage> {
         let (mut sum, mut cold) = BucketCounts::default();
         for counts in buckets {
             let (usage, amounts) = (*counts)?;
@@ -218,7 +180,7 @@ impl DetailedUsage {
             let frequent = all.saturating_sub(cold.infrequent).saturating_sub(cold.archive_instant);
             [("FREQUENT", frequent), ("INFREQUENT", cold.infrequent), ("ARCHIVE_INSTANT", cold.archive_instant)]
         });
-        let basic = Usage {
+        Some(Usage {
             bytes: sum.bytes(),
             objects: sum.versions.objects,
             noncurrent_objects: sum.breakdown.noncurrent.objects,
@@ -228,7 +190,23 @@ impl DetailedUsage {
             part_bytes: sum.breakdown.part_bytes,
             classes: sum.classes().map(|(class, amount)| (class.as_str(), amount)).collect(),
             counting: sum.is_partial,
-        };
-        Some(DetailedUsage { basic, metadata_bytes, tiers: tiers.into_iter().flatten().collect() })
+            metadata_bytes,
+            tiers: tiers.into_iter().flatten().collect(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_in_json_stay() {
+        let expected = concat!(
+            r#"{"bytes":0,"objects":0,"noncurrent_objects":0,"noncurrent_bytes":0,"delete_markers":0,"uploads":0,"part_bytes":0,"#,
+            r#""classes":{},"counting":false,"metadata_bytes":0}"#,
+        );
+        let usage = Usage { classes: BTreeMap::new(), ..Usage::sum(&[]).unwrap() };
+        assert_eq!(serde_json::to_string(&usage).unwrap(), expected);
     }
 }

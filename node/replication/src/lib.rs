@@ -14,6 +14,6 @@ mod summary;
 pub mod verifier;
 
 pub use faults::LinkFault;
-pub use gap::{Difference, DifferenceKind, Gap, GapKind, LinkVerdict, VerifyOptions, VerifyTotals};
+pub use gap::{Gap, GapKind, LinkVerdict, VerifyOptions, VerifyTotals};
 pub use link::ReplicationLink;
 pub use summary::LinkSummary;

@@ -16,7 +16,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use node_health::overview::{ClusterView, Overview};
-use node_health::usage::{DetailedUsage, UsageReport, UsageScope};
+use node_health::usage::{Usage, UsageReport, UsageScope};
 use node_local::config::{METRICS, MetricsAddress};
 use node_local::report::Reporter;
 use node_local::split_figures::SplitFigures;
@@ -70,7 +70,7 @@ pub(crate) struct Source {
 struct FetchedUsage {
     asked: Instant,
     /// `None`: the root group did not answer.
-    report: Option<Arc<UsageReport<DetailedUsage>>>,
+    report: Option<Arc<UsageReport>>,
 }
 
 /// Whether the monitoring port is open.
@@ -215,7 +215,7 @@ impl Source {
     }
 
     /// Chooses the buckets to name, and returns the usage if this node exports it. Only a scrape asks the partitions.
-    async fn fetch_usage(&self) -> Option<Arc<UsageReport<DetailedUsage>>> {
+    async fn fetch_usage(&self) -> Option<Arc<UsageReport>> {
         let leads = self.leads();
         let figures = self.bucket_figures();
         if !leads && figures.is_none() {

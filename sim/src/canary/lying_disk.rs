@@ -63,10 +63,6 @@ impl Disk for LyingDisk {
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
         self.0.submit(lane, job);
     }
-
-    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
-        self.0.submit_metadata(job);
-    }
 }
 
 impl DiskFile for UnsyncedFile {

@@ -99,10 +99,6 @@ impl Disk for ReadOnlyDisk {
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
         self.below.submit(lane, job);
     }
-
-    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
-        self.below.submit_metadata(job);
-    }
 }
 
 struct PatchedFile {

@@ -112,10 +112,6 @@ impl Disk for TimedDisk {
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
         self.disk.submit(lane, job);
     }
-
-    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
-        self.disk.submit_metadata(job);
-    }
 }
 
 struct TimedFile {

@@ -22,7 +22,7 @@ pub(crate) use blocked::blocked_during;
 pub(crate) use descriptors::files_left;
 pub(crate) use late::{open_folder_within, unless_blocked};
 
-use crate::disk::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, ThreadPool, is_sound_name};
+use crate::disk::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, is_sound_name};
 use descriptors::{DRIVES, DescriptorTable};
 use file::FolderFile;
 use rustix::fs::{Advice, AtFlags, Dir, FileType, Mode, OFlags};
@@ -103,7 +103,7 @@ impl FolderDisk {
             closing: Mutex::new(None),
             direct_buffers: direct::BufferPool::within(super::process::memory_limit_bytes()),
         });
-        Ok(FolderDisk { state, threads: ThreadPool::ALL.map(|lane| Threads::new(lane, super::process::cores())) })
+        Ok(FolderDisk { state, threads: Lane::ALL.map(|lane| Threads::new(lane, super::process::cores())) })
     }
 }
 
@@ -127,7 +127,7 @@ const FOLDER_FLAGS: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlag
 struct FolderDisk {
     state: Arc<State>,
     /// By lane.
-    threads: [Arc<Threads>; ThreadPool::ALL.len()],
+    threads: [Arc<Threads>; Lane::ALL.len()],
 }
 
 struct State {
@@ -437,11 +437,7 @@ impl Disk for FolderDisk {
     }
 
     fn submit(&self, lane: Lane, job: Job) {
-        self.threads[ThreadPool::of(lane) as usize].submit(job);
-    }
-
-    fn submit_metadata(&self, job: Job) {
-        self.threads[ThreadPool::Metadata as usize].submit(job);
+        self.threads[lane as usize].submit(job);
     }
 }
 

@@ -14,7 +14,7 @@ use access::{AccountId, Action, Ask, Caller, CanonicalId, Facts, GivenValues, Re
 use control::directory::tenants::Quota;
 use control::{BucketView, Directory};
 use futures::future::join_all;
-use node_health::usage::{DetailedUsage, UsageScope};
+use node_health::usage::{Usage, UsageScope};
 use node_operator::operator::{BucketSummary, bucket_facts};
 use runtime::time::now;
 use serde::Serialize;
@@ -49,7 +49,7 @@ pub struct BucketRow {
     public_write: Option<bool>,
     open_statements: Option<Vec<usize>>,
     versioning: Option<&'static str>,
-    usage: Option<DetailedUsage>,
+    usage: Option<Usage>,
     quota: Option<Quota>,
 }
 
@@ -128,7 +128,7 @@ impl Viewer {
         let listings = [Action::ListBucket, Action::ListBucketVersions, Action::ListBucketMultipartUploads];
         let is_counted = |view: &BucketView| self.is_insider(view) && listings.iter().all(|action| self.may(*action, Some(view)));
         let counted = UsageScope::Buckets(views.iter().filter(|view| is_counted(view)).map(|view| view.bucket.name.clone()).collect());
-        let report = call.operator().detailed_usage(&counted, now() + 2 * BRIEF_WAIT).await;
+        let report = call.operator().usage(&counted, now() + 2 * BRIEF_WAIT).await;
         let used: BTreeMap<&str, _> = report.iter().flat_map(|report| &report.buckets).map(|one| (one.name.as_str(), one)).collect();
         let describe = |view: &BucketView| {
             let (bucket, may) = (BucketSummary::of(view, &self.directory, None), |action| self.may(action, Some(view)));

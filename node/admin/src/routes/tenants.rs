@@ -8,7 +8,7 @@ use crate::session::Rights;
 use crate::state::{ANSWER_WAIT, BRIEF_WAIT};
 use access::{AccountId, Caller, IamAction, IamAsk, Ownership};
 use control::directory::tenants::{Quota, RateLimit};
-use node_health::usage::{DetailedUsage, UsageScope};
+use node_health::usage::{Usage, UsageScope};
 use node_operator::answers::AccountRow;
 use node_operator::operator::{AccountChange, QuotaTarget};
 use runtime::time::now;
@@ -45,7 +45,7 @@ pub struct AccountWithUsage {
     row: AccountRow,
     /// This and the next are `None` if they could not be counted in time.
     buckets: Option<u64>,
-    usage: Option<DetailedUsage>,
+    usage: Option<Usage>,
     quota: Quota,
     limit: RateLimit,
 }
@@ -57,7 +57,7 @@ pub struct Allowance {
     name: String,
     /// This and the next are `None` if they could not be counted in time.
     buckets: Option<u64>,
-    usage: Option<DetailedUsage>,
+    usage: Option<Usage>,
     quota: Quota,
 }
 
@@ -69,7 +69,7 @@ pub struct CreatedAccount {
 pub async fn list_accounts(call: &Call) -> Outcome<Page<AccountWithUsage>> {
     let accounts = call.operator().accounts(now() + ANSWER_WAIT).await?;
     let directory = call.operator().control().directory(now() + ANSWER_WAIT).await?;
-    let report = call.operator().detailed_usage(&UsageScope::All, now() + 2 * BRIEF_WAIT).await;
+    let report = call.operator().usage(&UsageScope::All, now() + 2 * BRIEF_WAIT).await;
     let used: BTreeMap<&str, _> = report.iter().flat_map(|report| &report.accounts).map(|one| (one.account.as_str(), one)).collect();
     let rows = accounts.iter().map(|listed| {
         let row = AccountRow::from(listed);
@@ -92,7 +92,7 @@ pub async fn get_account(call: &Call) -> Outcome<Allowance> {
     };
     let directory = call.operator().control().directory_now(now() + ANSWER_WAIT).await?;
     let name = directory.account(id).ok_or_else(|| Fault::not_found("the account has been removed"))?.name.clone();
-    let report = call.operator().detailed_usage(&UsageScope::Account(id), now() + 2 * BRIEF_WAIT).await;
+    let report = call.operator().usage(&UsageScope::Account(id), now() + 2 * BRIEF_WAIT).await;
     let used = report.ok().and_then(|report| report.accounts.into_iter().next());
     let buckets = used.as_ref().map(|used| used.buckets);
     Ok(Allowance { account: id.to_string(), name, buckets, usage: used.and_then(|used| used.usage), quota: directory.account_quota(id) })

@@ -11,7 +11,7 @@ use control::{BucketView, Directory};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use node_health::usage::{DetailedUsage, UsageScope};
+use node_health::usage::{Usage, UsageScope};
 use node_local::discovery;
 use protocol::{NodeId, Versioning};
 use runtime::time::now;
@@ -41,13 +41,13 @@ pub struct BucketSummary {
     pub object_lock: bool,
     pub default_encryption: bool,
     /// `None`: a partition did not answer.
-    pub usage: Option<DetailedUsage>,
+    pub usage: Option<Usage>,
     pub quota: Quota,
 }
 
 impl BucketSummary {
     /// The bucket of `view`, with its `usage` if that is known.
-    pub fn of(view: &BucketView, directory: &Directory, usage: Option<DetailedUsage>) -> BucketSummary {
+    pub fn of(view: &BucketView, directory: &Directory, usage: Option<Usage>) -> BucketSummary {
         let facts = bucket_facts(view, directory);
         let grants = |by_policy: fn(&Policy) -> bool, by_acl: fn(&Acl) -> bool| {
             (facts.policy.is_some_and(by_policy) && !facts.block.restrict_public_buckets)
@@ -77,7 +77,7 @@ impl Operator {
     /// The buckets in `scope`, by name. Each step may take `wait`. [`Error::NotFound`] if `scope` is one bucket that does not exist.
     #[runtime::boxed]
     pub async fn bucket_summaries(&self, scope: &UsageScope, wait: Duration) -> Result<Vec<BucketSummary>, Error> {
-        let used = self.detailed_usage(scope, now() + wait).await?.buckets;
+        let used = self.usage(scope, now() + wait).await?.buckets;
         let (directory, mut summaries) = (self.control.directory_now(now() + wait).await?, Vec::new());
         for some in used.chunks(FETCHED_AT_ONCE) {
             let fetches: Vec<_> = some.iter().map(|bucket| self.control.bucket_view_now(&bucket.name, now() + wait)).collect();

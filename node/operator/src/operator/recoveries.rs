@@ -2,14 +2,14 @@
 
 use super::{Error, Operator};
 use control::{Directory, DivergedReplica, Doubt, Edit, feature};
-use repair::{Inventory, LossReview, RecoveryReview};
+use repair::{Inventory, LossReview};
 use runtime::time::{Instant, now};
 
 /// Rows in one edit.
 const CONFIRMED_AT_ONCE: usize = 64;
 
 impl Operator {
-    /// What [lists lost objects](Inventory::list_losses) and [reviews recoveries](Inventory::review). Fails without the root group.
+    /// What [lists lost objects](Inventory::list_losses) and [reviews recoveries](Inventory::review_losses). Fails without the root group.
     #[runtime::boxed]
     pub async fn inventory(&self, deadline: Instant) -> Result<Inventory, control::Error> {
         // This machine's copy of the map may lack nodes, whose drives would count as away.
@@ -33,7 +33,7 @@ impl Operator {
         Ok(DivergedReplica::unconfirmed(&*self.control.directory_now(deadline).await?))
     }
 
-    /// Gives up for good what only these replicas hold. Call [`confirm_recoveries`](Self::confirm_recoveries) first, which saves moved
+    /// Gives up for good what only these replicas hold. Call [`confirm_losses`](Self::confirm_losses) first, which saves moved
     /// data from the audit. Safe to repeat.
     #[runtime::boxed]
     pub async fn confirm_diverged_replicas(&self, diverged: &[DivergedReplica], deadline: Instant) -> Result<(), control::Error> {
@@ -53,9 +53,9 @@ impl Operator {
         Ok(Doubt::unconfirmed(&*self.control.directory_now(deadline).await?))
     }
 
-    /// As [`confirm_recoveries`](Self::confirm_recoveries), and also confirms the doubts of `review`. From level 10 on, audits may delete
-    /// only the orphans that it has counted. Each step has as long as is left until `deadline` at the call. It fails if a doubt was raised
-    /// after the review, and that doubt then keeps the data.
+    /// [Reattaches](Inventory::reattach) moved data, then gives up for good the rest of what `review` has counted, and confirms its doubts.
+    /// From level 10 on, audits may delete only the orphans that it has counted. Each step has as long as is left until `deadline` at the
+    /// call. It fails if a doubt was raised after the review, and that doubt then keeps the data.
     #[runtime::boxed]
     pub async fn confirm_losses(&self, review: &LossReview, deadline: Instant) -> Result<(), Error> {
         let wait = deadline.saturating_duration_since(now());
@@ -66,11 +66,12 @@ impl Operator {
         let directory = self.control.directory_now(deadline).await?;
         check_current(&directory)?;
         let can_name_orphans = directory.level() >= feature::DOUBTS;
-        let unnamed = if can_name_orphans { 0 } else { review.counts.orphans };
-        self.confirm_recoveries(&RecoveryReview { orphans: unnamed, ..review.counts.clone() }, now() + wait).await?;
+        let unnamed = if can_name_orphans { 0 } else { review.orphans };
+        self.confirm_recoveries(review, unnamed, now() + wait).await?;
         if can_name_orphans {
             // Only now: moved data was among the orphans until it was reattached.
-            let store = |directory: &Directory, edit: &mut Edit| check_current(directory).map(|()| review.orphans.store(directory, edit));
+            let store =
+                |directory: &Directory, edit: &mut Edit| check_current(directory).map(|()| review.counted_orphans.store(directory, edit));
             self.control.edit(now() + wait, store).await?;
         }
         for volume in &review.open_volumes {
@@ -86,10 +87,10 @@ impl Operator {
         Ok(())
     }
 
-    /// [Reattaches](Inventory::reattach) moved data, then gives up for good the rest of what `review` has counted. `deadline` is extended
-    /// by the time of the first step. [`Error::Incomplete`] if that fails, or some drive could not be checked.
+    /// Reattaches moved data, then confirms the recoveries and lets audits delete `unnamed` orphans. `deadline` is extended by the time of
+    /// the first step. [`Error::Incomplete`] if that fails, or some drive could not be checked.
     #[runtime::boxed]
-    pub async fn confirm_recoveries(&self, review: &RecoveryReview, deadline: Instant) -> Result<(), Error> {
+    async fn confirm_recoveries(&self, review: &LossReview, unnamed: u64, deadline: Instant) -> Result<(), Error> {
         let begun = runtime::time::now();
         let found = self.inventory(deadline).await?.reattach(true).await;
         let found = found.map_err(|error| Error::Incomplete(format!("nothing was confirmed; repeat the command: {error}")))?;
@@ -101,7 +102,7 @@ impl Operator {
         }
         let confirmed = self.confirm_restores(&review.unconfirmed).await;
         confirmed.map_err(|error| Error::Incomplete(format!("not all restores were confirmed; repeat the command: {error}")))?;
-        let (orphans, deadline) = (review.orphans.saturating_sub(found.blobs), deadline + runtime::time::since(begun));
+        let (orphans, deadline) = (unnamed.saturating_sub(found.blobs), deadline + runtime::time::since(begun));
         Ok(self.control.confirm_recoveries(review.unconfirmed.clone(), orphans, deadline).await?)
     }
 }

@@ -60,7 +60,7 @@ impl Operator {
     async fn reattach_restored(&self, report: &mut (dyn FnMut(&str) + Send)) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         report("searching the drives for data that has moved since the copy; S3 is served meanwhile");
         let inventory = self.inventory(now() + WAIT).await?;
-        if !inventory.review().await?.unconfirmed.is_empty() {
+        if !inventory.review_losses().await?.unconfirmed.is_empty() {
             let found = inventory.reattach(true).await?;
             report(&format!("found {}", node_local::plural::count(found.blobs, "moved blob")));
             for drive in found.silent_drives {

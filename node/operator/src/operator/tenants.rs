@@ -4,7 +4,7 @@ use super::{Error, Operator};
 use access::AccountId;
 use control::directory::tenants::{Quota, RateLimit};
 use control::{Directory, Edit, Row, feature};
-use node_health::usage::{DetailedUsage, UsageReport, UsageScope};
+use node_health::usage::{Usage, UsageReport, UsageScope};
 use protocol::BucketId;
 use runtime::time::Instant;
 use std::collections::BTreeSet;
@@ -26,12 +26,6 @@ impl Operator {
     /// silent partition is waited for until `deadline`, and makes figures unknown. [`Error::NotFound`] for a missing bucket.
     #[runtime::boxed]
     pub async fn usage(&self, scope: &UsageScope, deadline: Instant) -> Result<UsageReport, Error> {
-        Ok(self.detailed_usage(scope, deadline).await?.into_basic())
-    }
-
-    /// As [`usage`](Self::usage), with the weight of metadata and the access tiers.
-    #[runtime::boxed]
-    pub async fn detailed_usage(&self, scope: &UsageScope, deadline: Instant) -> Result<UsageReport<DetailedUsage>, Error> {
         self.learn_groups(deadline).await?;
         UsageReport::fetch(&self.control, &metadata::Walks::new(self.groups.clone()), scope, deadline).await.map_err(of_lookup)
     }

@@ -99,10 +99,9 @@ impl Recovery<'_> {
         let (missed, diverged) =
             (operator.missed_restores(now() + ANSWER_WAIT).await?, operator.diverged_replicas(now() + ANSWER_WAIT).await?);
         let earlier = operator.control().confirmed_recoveries(now() + ANSWER_WAIT).await?;
-        let reviewed = operator.inventory(now() + ANSWER_WAIT).await?.review_losses().await.map_err(|error| error.to_string())?;
-        let review = &reviewed.counts;
-        if reviewed.adopted > 0 {
-            let volumes = count(reviewed.adopted, "forgotten volume");
+        let review = operator.inventory(now() + ANSWER_WAIT).await?.review_losses().await.map_err(|error| error.to_string())?;
+        if review.adopted > 0 {
+            let volumes = count(review.adopted, "forgotten volume");
             plan.causes.push(format!("this review has entered {volumes} into the metadata again, which deletes nothing"));
         }
         if !review.silent_drives.is_empty() {
@@ -112,9 +111,9 @@ impl Recovery<'_> {
         plan.causes.push("metadata may have been lost, so the store keeps all data that it would otherwise delete".to_owned());
         let replicas = Vec::from_iter(diverged.iter().filter(|one| !one.is_copy()).copied());
         plan.causes.extend(missed.iter().map(ToString::to_string).chain(replicas.iter().map(ToString::to_string)));
-        plan.causes.extend(reviewed.doubts.iter().map(ToString::to_string));
+        plan.causes.extend(review.doubts.iter().map(ToString::to_string));
         use_copies_ahead(found, plan);
-        if reviewed.doubts.iter().any(|doubt| doubt.observer().is_some()) {
+        if review.doubts.iter().any(|doubt| doubt.observer().is_some()) {
             let text = "If drives were set back by mistake and their newer state still exists, confirm nothing: stop the nodes, and start \
                         them on that state. The writes since the drives were set back are then lost instead.";
             plan.advise(StepKind::Review, text, &[]);
@@ -130,20 +129,20 @@ impl Recovery<'_> {
 
         let marks = operator.restore_marks(&review.unconfirmed).await?;
         let has_deleted_buckets = marks.values().any(|mark| !mark.deleted.is_empty());
-        let former = reviewed.former_contents;
+        let former = review.former_contents;
         let deleted = review.deleted - former;
         let others = [
             (former > 0, format!("{}, which may be the LAST COPIES of lost objects: salvage them first", count(former, "former version"))),
             (deleted > 0, format!("the old data of {}", count(deleted, "deleted, overwritten or re-encoded object"))),
             (
-                reviewed.doubts.iter().any(|doubt| doubt.observer().is_some()),
+                review.doubts.iter().any(|doubt| doubt.observer().is_some()),
                 "newer versions at remotes and in backups, once replication and backups go on".to_owned(),
             ),
             (has_deleted_buckets, "the restored objects of buckets that clients had deleted".to_owned()),
             (!replicas.is_empty(), format!("the files of {}", count(replicas.len() as u64, "diverged replica"))),
             (replicas.len() < diverged.len(), "the metadata copies that are ahead, and all objects that only they name".to_owned()),
             (
-                !review.unconfirmed.is_empty() || !reviewed.doubts.is_empty(),
+                !review.unconfirmed.is_empty() || !review.doubts.is_empty(),
                 "stray slots that no object needs, and the files beside any damaged Raft log".to_owned(),
             ),
             (
@@ -167,7 +166,7 @@ impl Recovery<'_> {
         // The counts change with every upload and deletion. So the terms are the events that left the orphans, and their magnitude.
         let terms = (
             &review.unconfirmed,
-            &reviewed.doubts,
+            &review.doubts,
             &missed,
             &diverged,
             &review.lifecycles,
@@ -178,7 +177,7 @@ impl Recovery<'_> {
         );
         let (text, command) = ("Then let the store delete the rest. This is permanent.", "metadata-group confirm --apply");
         plan.offer(StepKind::ConfirmLosses, text, [command.to_owned()], losses.collect(), (found.cluster, &terms));
-        plan.action = Some(Action::ConfirmLosses { review: Box::new(reviewed), missed, diverged, follows_restore: !marks.is_empty() });
+        plan.action = Some(Action::ConfirmLosses { review: Box::new(review), missed, diverged, follows_restore: !marks.is_empty() });
         Ok(())
     }
 }

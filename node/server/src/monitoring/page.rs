@@ -5,7 +5,7 @@ use crate::start::serving::HeldBytes;
 use control::directory::tenants::Quota;
 use gateway::{BucketTraffic, TrafficByBucket};
 use node_health::overview::Labels;
-use node_health::usage::{AccountUsage, BucketUsage, DetailedUsage, UsageReport};
+use node_health::usage::{AccountUsage, BucketUsage, Usage, UsageReport};
 use node_local::report::{DriveReport, NodeReport};
 use node_local::split_figures::SplitCounts;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
@@ -62,8 +62,8 @@ impl Page {
 }
 
 /// A figure that is unknown has no line.
-fn accounts(page: &mut Page, accounts: &[AccountUsage<DetailedUsage>]) {
-    let mut gauges = |name: &str, help: &str, figure: fn(&AccountUsage<DetailedUsage>) -> Option<f64>| {
+fn accounts(page: &mut Page, accounts: &[AccountUsage]) {
+    let mut gauges = |name: &str, help: &str, figure: fn(&AccountUsage) -> Option<f64>| {
         let lines = accounts.iter().filter_map(|it| Some((vec![("account", it.account.clone())], figure(it)?)));
         page.gauges(name, help, lines.collect());
     };
@@ -76,7 +76,7 @@ fn accounts(page: &mut Page, accounts: &[AccountUsage<DetailedUsage>]) {
 }
 
 /// How full the fullest limit of `quota` is; 0 without one.
-fn quota_used_ratio(usage: &DetailedUsage, buckets: u64, quota: Quota) -> f64 {
+fn quota_used_ratio(usage: &Usage, buckets: u64, quota: Quota) -> f64 {
     let all = [
         (usage.bytes, quota.bytes),
         (usage.metadata_bytes, quota.metadata_bytes()),
@@ -87,10 +87,10 @@ fn quota_used_ratio(usage: &DetailedUsage, buckets: u64, quota: Quota) -> f64 {
     all.into_iter().filter_map(|(used, quota)| Some(used as f64 / quota?.max(1) as f64)).fold(0.0, f64::max)
 }
 
-fn bucket_usage(page: &mut Page, all: &[BucketUsage<DetailedUsage>], traffic: &TrafficByBucket) {
+fn bucket_usage(page: &mut Page, all: &[BucketUsage], traffic: &TrafficByBucket) {
     let is_named = |name: &str| traffic.named.contains_key(name);
     let add = |sum: f64, next: f64| sum + next;
-    let held = |of: fn(&DetailedUsage) -> u64| buckets::lines(all.iter(), is_named, |it| Some(of(it.usage.as_ref()?) as f64), add);
+    let held = |of: fn(&Usage) -> u64| buckets::lines(all.iter(), is_named, |it| Some(of(it.usage.as_ref()?) as f64), add);
     page.gauges("bucket_bytes", "Of all versions and unfinished parts", held(|usage| usage.bytes));
     page.gauges("bucket_objects", "All versions, without delete markers", held(|usage| usage.objects));
     let allowed = |of: fn(Quota) -> Option<u64>| {
@@ -122,7 +122,7 @@ fn bucket_traffic(page: &mut Page, traffic: &TrafficByBucket) {
 }
 
 impl Source {
-    pub(super) fn page(&self, usage: Option<&UsageReport<DetailedUsage>>) -> String {
+    pub(super) fn page(&self, usage: Option<&UsageReport>) -> String {
         let mut page = Page(Registry::with_prefix("keepstone"));
         let report = self.reporter.report();
         self.process(&mut page, &report);

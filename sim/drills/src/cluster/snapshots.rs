@@ -86,14 +86,14 @@ async fn audits_wait(store: &Store) -> Verdict {
     done("recording a diverged replica", operator.control().edit(soon(), record).await)?;
     sleep(AUDITS / 4).await;
     let inventory = done("the inventory", operator.inventory(soon()).await)?;
-    let before = done("the review", inventory.review().await)?.orphans;
+    let before = done("the review", inventory.review_losses().await)?.orphans;
     tracing::info!(before, "orphans are left for the audits");
     store.seal_all().await?;
     sleep(AUDITS).await;
-    same("the orphans beside a diverged replica", done("the review", inventory.review().await)?.orphans.min(before), before)?;
+    same("the orphans beside a diverged replica", done("the review", inventory.review_losses().await)?.orphans.min(before), before)?;
     done("the confirmation", operator.confirm_diverged_replicas(&[row], soon()).await)?;
     let deadline = soon();
-    while before > 0 && done("the review", inventory.review().await)?.orphans >= before {
+    while before > 0 && done("the review", inventory.review_losses().await)?.orphans >= before {
         demand(now() < deadline, || "no orphan is deleted after the confirmation".to_owned())?;
         sleep(AUDITS / 4).await;
         store.seal_all().await?;

@@ -134,10 +134,6 @@ impl Disk for LimitedDisk {
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
         self.disk.submit(lane, job);
     }
-
-    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
-        self.disk.submit_metadata(job);
-    }
 }
 
 struct LimitedFile {

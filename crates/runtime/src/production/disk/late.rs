@@ -130,11 +130,4 @@ impl Disk for LateDisk {
             None => drop(std::thread::spawn(job)),
         }
     }
-
-    fn submit_metadata(&self, job: Job) {
-        match self.opened() {
-            Some(disk) => disk.submit_metadata(job),
-            None => self.submit(Lane::Work, job),
-        }
-    }
 }

@@ -8,7 +8,7 @@
 //! - Only the end of a job adds a thread, so a drive that hangs gains none.
 
 use super::{Job, lock};
-use crate::disk::ThreadPool;
+use crate::disk::Lane;
 use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -28,7 +28,7 @@ const MEAN_JOBS: u32 = 16;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Threads {
-    lane: ThreadPool,
+    lane: Lane,
     threads_max: usize,
     queue: Mutex<Queue>,
     wake: Condvar,
@@ -48,10 +48,10 @@ struct Queue {
 
 impl Threads {
     /// The first job starts the threads.
-    pub fn new(lane: ThreadPool, cores: usize) -> Arc<Threads> {
+    pub fn new(lane: Lane, cores: usize) -> Arc<Threads> {
         let threads_max = match lane {
-            ThreadPool::Work => (cores * THREADS_A_CORE).clamp(lane.threads(), WORK_THREADS_MAX),
-            ThreadPool::Log | ThreadPool::Metadata => lane.threads(),
+            Lane::Work => (cores * THREADS_A_CORE).clamp(lane.threads(), WORK_THREADS_MAX),
+            Lane::Log | Lane::Metadata => lane.threads(),
         };
         let queue = Mutex::new(Queue { mean_job: SLOW_JOB, ..Queue::default() });
         Arc::new(Threads { lane, threads_max, queue, wake: Condvar::new() })
@@ -78,9 +78,9 @@ impl Threads {
     fn add_thread(self: &Arc<Self>, queue: &mut Queue) -> io::Result<()> {
         let number = queue.threads;
         let name = match self.lane {
-            ThreadPool::Work => format!("drive-{number}"),
-            ThreadPool::Metadata => format!("drive-meta-{number}"),
-            ThreadPool::Log => format!("drive-log-{number}"),
+            Lane::Work => format!("drive-{number}"),
+            Lane::Metadata => format!("drive-meta-{number}"),
+            Lane::Log => format!("drive-log-{number}"),
         };
         let threads = self.clone();
         queue.handles.retain(|handle| !handle.is_finished());
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_backlog_of_quick_jobs_adds_threads_and_slow_jobs_end_them() {
-        let threads = Threads::new(ThreadPool::Work, 4);
+        let threads = Threads::new(Lane::Work, 4);
         assert_eq!(threads_after(&threads, 2 * SLOW_JOB), 4);
         assert!((0..100).any(|_| threads_after(&threads, Duration::ZERO) == 8));
         assert!((0..100).any(|_| threads_after(&threads, 2 * SLOW_JOB) == 4));

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::{SimDrive, State};
-use crate::disk::{Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, ThreadPool, is_sound_name};
+use crate::disk::{Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, is_sound_name};
 use crate::side::content::View;
 use crate::side::extents::CopyOnWrite;
 use crate::side::fault::Fault;
@@ -41,7 +41,7 @@ pub(super) struct Mount {
     life: MountOwner,
     closed: Mutex<Option<String>>,
     /// By lane.
-    threads: Mutex<[Threads; ThreadPool::ALL.len()]>,
+    threads: Mutex<[Threads; Lane::ALL.len()]>,
 }
 
 /// The jobs of a mount's lane: as many as it has threads are under way, the others wait.
@@ -243,11 +243,11 @@ impl Mount {
         }
     }
 
-    fn threads(&self) -> std::sync::MutexGuard<'_, [Threads; ThreadPool::ALL.len()]> {
+    fn threads(&self) -> std::sync::MutexGuard<'_, [Threads; Lane::ALL.len()]> {
         self.threads.lock().expect("nothing panics under this lock")
     }
 
-    fn submit(self: &Arc<Mount>, lane: ThreadPool, job: Work) {
+    fn submit(self: &Arc<Mount>, lane: Lane, job: Work) {
         if !crate::side::present::is_simulated() {
             // No time passes, so nothing waits.
             return job();
@@ -264,7 +264,7 @@ impl Mount {
     }
 
     /// Work off `work` and what waits for its thread.
-    fn run(self: &Arc<Mount>, lane: ThreadPool, work: Work) {
+    fn run(self: &Arc<Mount>, lane: Lane, work: Work) {
         let mut next = Some(work);
         while let Some(work) = next {
             let mut job = Job::new(work);
@@ -291,7 +291,7 @@ impl Mount {
     }
 
     /// What a thread that has become free does next.
-    fn next_job(&self, lane: ThreadPool) -> Option<Work> {
+    fn next_job(&self, lane: Lane) -> Option<Work> {
         let threads = &mut self.threads()[lane as usize];
         let next = threads.waiting.pop_front();
         threads.busy -= usize::from(next.is_none());
@@ -419,11 +419,7 @@ impl Disk for SimDisk {
     }
 
     fn submit(&self, lane: Lane, job: Work) {
-        self.mount.submit(ThreadPool::of(lane), job);
-    }
-
-    fn submit_metadata(&self, job: Work) {
-        self.mount.submit(ThreadPool::Metadata, job);
+        self.mount.submit(lane, job);
     }
 }
 

@@ -6,7 +6,7 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{ArgGroup, Args, Subcommand};
 use control::directory::tenants::Quota;
-use node_health::usage::{DetailedUsage, UsageScope};
+use node_health::usage::{Usage, UsageScope};
 use node_local::units::size;
 use node_operator::operator::QuotaTarget;
 use runtime::time::now;
@@ -82,9 +82,9 @@ async fn change(QuotaFlags { store, account, bucket }: QuotaFlags, change: impl 
     let quota = operator.change_quota(&target, change, now() + ANSWER_WAIT).await?;
     outln!("quota of {name}: {}", describe(quota));
     if quota != Quota::default()
-        && let Ok(report) = operator.detailed_usage(&scope, now() + ANSWER_WAIT).await
+        && let Ok(report) = operator.usage(&scope, now() + ANSWER_WAIT).await
     {
-        let sum = |figure: fn(&DetailedUsage) -> u64| report.buckets.iter().flat_map(|bucket| &bucket.usage).map(figure).sum::<u64>();
+        let sum = |figure: fn(&Usage) -> u64| report.buckets.iter().flat_map(|bucket| &bucket.usage).map(figure).sum::<u64>();
         let beyond = |maximum: Option<u64>, used: u64| maximum.filter(|maximum| used > *maximum).map(|_| used);
         let exceeded = Quota {
             bytes: beyond(quota.bytes, sum(|usage| usage.bytes)),

@@ -6,7 +6,7 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::Args;
 use metadata::usage::Amount;
-use node_health::usage::{DetailedUsage, UsageReport, UsageScope};
+use node_health::usage::{Usage, UsageReport, UsageScope};
 use node_local::units::size;
 use runtime::time::now;
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ pub struct Flags {
 pub async fn run(Flags { store, account, bucket, json }: Flags) -> Result<(), Failure> {
     let (operator, id) = store.connect_to_account(account.as_deref()).await?;
     let scope = bucket.map(UsageScope::Bucket).or(account.map(|_| UsageScope::Account(id))).unwrap_or(UsageScope::All);
-    let report = operator.detailed_usage(&scope, now() + ANSWER_WAIT).await?;
+    let report = operator.usage(&scope, now() + ANSWER_WAIT).await?;
     if json {
         outln!("{}", serde_json::to_string(&report)?);
     } else {
@@ -44,7 +44,7 @@ pub async fn run(Flags { store, account, bucket, json }: Flags) -> Result<(), Fa
     }
 }
 
-fn text(report: &UsageReport<DetailedUsage>) -> String {
+fn text(report: &UsageReport) -> String {
     const FIGURES: &str = "SIZE\tOBJECTS\tOLD VERSIONS\tMARKERS\tUNFINISHED\tMETADATA\tQUOTA";
     let names: BTreeMap<&String, &String> = report.accounts.iter().map(|account| (&account.account, &account.name)).collect();
     let accounts = report
@@ -65,10 +65,7 @@ fn text(report: &UsageReport<DetailedUsage>) -> String {
 }
 
 /// One line for each name, summed over all buckets. None if a bucket is unknown.
-fn totals(
-    report: &UsageReport<DetailedUsage>,
-    part: fn(&DetailedUsage) -> &BTreeMap<&'static str, Amount>,
-) -> impl Iterator<Item = String> {
+fn totals(report: &UsageReport, part: fn(&Usage) -> &BTreeMap<&'static str, Amount>) -> impl Iterator<Item = String> {
     let mut sums: BTreeMap<&'static str, Amount> = BTreeMap::new();
     if report.silent_partitions.is_empty() {
         for (name, amount) in report.buckets.iter().flat_map(|bucket| &bucket.usage).flat_map(part) {
@@ -78,7 +75,7 @@ fn totals(
     sums.into_iter().map(|(name, amount)| format!("{name}\t{}\t{}", size(amount.bytes), amount.objects))
 }
 
-fn figures(usage: Option<&DetailedUsage>) -> String {
+fn figures(usage: Option<&Usage>) -> String {
     let Some(usage) = usage else { return ["unknown"; 6].join("\t") };
     let part = |count: u64, bytes: u64| if count == 0 { "0".to_owned() } else { format!("{count} ({})", size(bytes)) };
     let (old, unfinished) = (part(usage.noncurrent_objects, usage.noncurrent_bytes), part(usage.uploads, usage.part_bytes));

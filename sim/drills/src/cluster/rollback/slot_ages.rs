@@ -97,7 +97,7 @@ async fn forgotten_volume_raises_the_doubt(store: &mut Store) -> Verdict {
     let groups = BTreeSet::from_iter(doubts(store).await?.iter().map(|doubt| doubt.group));
     same("the groups in doubt", groups, [ROOT].into())?;
     let review = done("the review", inventory.review_losses().await)?;
-    same("the orphans that the review counts", review.counts.orphans, lost.len() as u64)?;
+    same("the orphans that the review counts", review.orphans, lost.len() as u64)?;
     done("the confirmation", operator.confirm_losses(&review, soon()).await)?;
     sleep(PAUSE * 2).await;
     stays_well_after_a_start(store).await.map(drop)

@@ -31,16 +31,15 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     let missed = operator.missed_restores(now() + ANSWER_WAIT).await?;
     let diverged = operator.diverged_replicas(now() + ANSWER_WAIT).await?;
     let review = operator.inventory(now() + ANSWER_WAIT).await?.review_losses().await;
-    let losses =
+    let review =
         review.map_err(|error| format!("nothing was confirmed, as the store could not be checked; see `keepstone status`: {error}"))?;
-    let review = &losses.counts;
-    if losses.adopted > 0 {
-        outln!("this review has entered {} into the metadata again, which deletes nothing", count(losses.adopted, "forgotten volume"));
+    if review.adopted > 0 {
+        outln!("this review has entered {} into the metadata again, which deletes nothing", count(review.adopted, "forgotten volume"));
     }
     for volume in &review.unadopted {
         outln!("volume {volume} was forgotten, and too few of its slots were found: its files stay, as slots/{:016x}-*", volume.0);
     }
-    losses.doubts.iter().for_each(|doubt| outln!("{doubt}"));
+    review.doubts.iter().for_each(|doubt| outln!("{doubt}"));
     let buckets = BucketNames::fetch(&operator).await?;
     if operator.control().level() < feature::SHORT_ROWS {
         print_missing_shards(&operator.inventory(now() + ANSWER_WAIT).await?, &buckets).await?;
@@ -50,14 +49,14 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     if diverged.iter().any(|diverged| diverged.group == protocol::ROOT) {
         outln!("the root group may have lost changes of buckets, keys and policies: repeat any withdrawal of a right");
     }
-    let has_evidence = !(missed.is_empty() && diverged.is_empty() && losses.doubts.is_empty());
+    let has_evidence = !(missed.is_empty() && diverged.is_empty() && review.doubts.is_empty());
     if review.unconfirmed.is_empty() && review.orphans == 0 && review.silent_drives.is_empty() && !has_evidence {
         outln!("nothing waits for a confirmation");
         return Ok(());
     }
     let set_aside = operator.set_aside_objects(&review.unconfirmed).await?;
     set_aside.findings.iter().for_each(|finding| outln!("{finding}"));
-    print_review(&losses, has_evidence, &buckets);
+    print_review(&review, has_evidence, &buckets);
     if !set_aside.replicas.is_empty() {
         outln!("- the data of the OBJECTS that only the set-aside metadata names");
         outln!("  (before you confirm, `keepstone recover --finish` says how to get them back)");
@@ -70,7 +69,7 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     if replicas > 0 {
         outln!("- the files of {}, with the names and small objects that only they hold", count(replicas as u64, "diverged replica"));
     }
-    if losses.doubts.iter().any(|doubt| doubt.observer().is_some()) {
+    if review.doubts.iter().any(|doubt| doubt.observer().is_some()) {
         outln!("- newer versions at remotes and in backups, once replication and backups go on");
     }
     let marks = operator.restore_marks(&review.unconfirmed).await?;
@@ -88,7 +87,7 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
         outln!("  if the recovery has forgotten a `keepstone class set`, repeat that first, with --no-wait");
     }
     if apply {
-        operator.confirm_losses(&losses, now() + ANSWER_WAIT).await?;
+        operator.confirm_losses(&review, now() + ANSWER_WAIT).await?;
         operator.confirm_missed_restores(&missed, now() + ANSWER_WAIT).await?;
         operator.confirm_diverged_replicas(&diverged, now() + ANSWER_WAIT).await?;
         outln!(
@@ -126,8 +125,7 @@ async fn print_missing_shards(inventory: &Inventory, buckets: &BucketNames) -> R
     Ok(())
 }
 
-fn print_review(losses: &LossReview, has_evidence: bool, buckets: &BucketNames) {
-    let review = &losses.counts;
+fn print_review(review: &LossReview, has_evidence: bool, buckets: &BucketNames) {
     review.unconfirmed.keys().for_each(|group| outln!("group {group} was recovered, and may have lost acknowledged commands"));
     outln!("a confirmation permanently deletes:");
     outln!("- {}: the data of failed uploads, and of writes whose metadata is lost", count(review.orphans, "orphan blob"));
@@ -142,8 +140,8 @@ fn print_review(losses: &LossReview, has_evidence: bool, buckets: &BucketNames) 
     if has_evidence || !review.unconfirmed.is_empty() {
         let objects = count(review.deleted, "deleted, overwritten or re-encoded object");
         outln!("- the old data of {objects}: at least {}", count(review.deleted_bytes, "byte"));
-        if losses.former_contents > 0 {
-            let former = count(losses.former_contents, "former version");
+        if review.former_contents > 0 {
+            let former = count(review.former_contents, "former version");
             outln!("  among them {former}, which may be the LAST COPIES of lost objects: first run `keepstone lost-objects salvage DIR`");
         }
         outln!("- stray slots that no object needs");
