@@ -26,7 +26,7 @@ use runtime::disk::{self, Disk};
 use runtime::rpc::Rpc;
 use runtime::sync::{Receiver, Sender, oneshot};
 use runtime::task::{self, Task};
-use set_back::{AwaitedSource, NewerSources, Progress, ReachedEntry, WaitingGroup};
+use set_back::{AwaitedSource, NewerSources, Progress, WaitingGroup};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::{Arc, Mutex};
@@ -64,7 +64,7 @@ pub struct HostMemory {
     pub version_limit: Option<VersionLimit>,
     /// For each group, a recovery number and an index that was committed under it. If the node has a quorum of the group, and none of
     /// its logs reaches that far, the group [is set back](Host::is_set_back).
-    pub progress: BTreeMap<GroupId, (u64, u64)>,
+    pub progress: Progress,
     /// If they are given, such a group runs anyway unless one of them could help. The caller must then report the loss.
     pub sources: Option<NewerSources>,
 }
@@ -97,7 +97,6 @@ impl Host {
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
     ) -> (Host, Vec<(DriveId, Error)>) {
         let HostMemory { children, fences, version_limit, progress, mut sources } = memory;
-        let progress: Progress = progress.into_iter().map(|(group, noted)| (group, ReachedEntry::from(noted))).collect();
         let (node, peers) = (rpc.node(), rpc.known_peers());
         let founding: BTreeMap<GroupId, GroupSpec> = groups.into_iter().map(|spec| (spec.group, spec)).collect();
         let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();

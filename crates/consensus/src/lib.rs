@@ -52,7 +52,7 @@ pub use client::{Client, LearnerCondition, LearnerReport};
 pub use digest::RowsDigest;
 pub use election::Election;
 pub use error::Error;
-pub use host::set_back::{AwaitedSource, NewerSources};
+pub use host::set_back::{AwaitedSource, NewerSources, Progress, ReachedEntry};
 pub use host::{Host, HostMemory};
 pub use log::LogMeter;
 pub use members::{Change, Members};

@@ -4,7 +4,7 @@
 //! Always holds: a failover is confirmed only while its group runs here under that very recovery number. Its former replicas are deleted
 //! only once that group has two voters again, or is to have only one, and never if they have committed more than it went on with.
 
-use consensus::{Members, ReplicaPlace, ReplicaStatus};
+use consensus::{Members, Progress, ReachedEntry, ReplicaPlace, ReplicaStatus};
 use control::feature;
 use node_local::map_follower::MapFollower;
 use node_local::notes::failover_notes::{
@@ -19,7 +19,7 @@ use runtime::jobs::{Job, JobPace};
 use runtime::note::Reading;
 use runtime::sync::watch;
 use runtime::time::{Instant, now, since, timeout};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -208,12 +208,12 @@ impl MirrorWatch {
         if follower.control.level() >= feature::REACHED_NOTES {
             return Ok(());
         }
-        let mut progress = BTreeMap::new();
+        let mut progress = Progress::new();
         for (replica, members) in replicas.iter().filter_map(|replica| Some((replica, replica.members.as_ref()?))) {
             // The note never falls: a crash takes the commit index back, and a start without a quorum has not compared the logs with it.
             let noted = mirror.record().progress.get(&replica.group).copied().unwrap_or_default();
             let known = progress.entry(replica.group).or_insert(noted);
-            *known = (members.recovery_number(), replica.committed).max(*known);
+            *known = ReachedEntry::new(members.recovery_number(), replica.committed).max(*known);
         }
         let has_writes = progress.iter().any(|(group, at)| *group != ROOT && mirror.record().progress.get(group) != Some(at));
         if self.progress_noted.is_some_and(|at| since(at) < if has_writes { PROGRESS_EVERY } else { ROOT_PROGRESS_EVERY }) {

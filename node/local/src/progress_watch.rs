@@ -18,7 +18,7 @@ use crate::notes::fence_note::Fences;
 use crate::notes::reached_note::{NotedLoss, REACHED, ReachedNote};
 use crate::notes::versioned_writes::VersionedWrites;
 use crate::state_folder::NoteFolder;
-use consensus::{AwaitedSource, MilestoneCheck};
+use consensus::{AwaitedSource, MilestoneCheck, Progress, ReachedEntry};
 use control::partitions::ChildState;
 use control::{DeletionDeferral, Doubt, PartitionTable, feature};
 use futures::future::{BoxFuture, join_all};
@@ -173,7 +173,7 @@ impl NotedProgress {
     }
 
     /// See [`ReachedNote::progress`]. `None` if the node has no note, as below level 10.
-    pub fn progress(follower: &MapFollower) -> Option<BTreeMap<GroupId, (u64, u64)>> {
+    pub fn progress(follower: &MapFollower) -> Option<Progress> {
         let noted = follower.groups.annex::<NotedProgress>();
         let evidence = noted.0.borrow();
         (!evidence.note.is_empty()).then(|| evidence.note.progress())
@@ -409,13 +409,13 @@ fn write_blocking(disk: &Arc<dyn Disk>, content: &(u128, ReachedNote)) -> disk::
 }
 
 /// The partitions with a running replica on this node, each with the recovery number and the index that it has applied.
-fn own_partitions(follower: &MapFollower) -> BTreeMap<GroupId, (u64, u64)> {
+fn own_partitions(follower: &MapFollower) -> Progress {
     let table = follower.table();
-    let mut own = BTreeMap::new();
+    let mut own = Progress::new();
     for replica in follower.host.upgrade().map(|host| host.status()).unwrap_or_default() {
         if let Some(members) = replica.members.as_ref().filter(|_| is_serving(follower, &table, replica.group)) {
             let known = own.entry(replica.group).or_default();
-            *known = (members.recovery_number(), replica.applied).max(*known);
+            *known = ReachedEntry::new(members.recovery_number(), replica.applied).max(*known);
         }
     }
     own

@@ -4,7 +4,7 @@
 use crate::surviving_log::SurvivingLog;
 use consensus::replay::ReplayBase;
 use consensus::restore::Survivor;
-use consensus::{Members, ReplicaPlace};
+use consensus::{Members, Progress, ReplicaPlace};
 use control::PartitionTable;
 use control::root::restoring::RootAmendment;
 use metadata::staging::PartitionAmendment;
@@ -162,7 +162,7 @@ impl MirrorStep {
 #[derive(Default, Debug, Serialize, Deserialize)]
 pub struct MirrorMemory {
     /// A recovery number and a commit index that each group has reached.
-    pub progress: BTreeMap<GroupId, (u64, u64)>,
+    pub progress: Progress,
     /// While writes are paused: for each group, the lowest recovery number whose complete replicas have all writes of clients.
     pub claims: BTreeMap<GroupId, u64>,
     /// Writes are paused, and the node would not know if the store had gone on from the absent drive since.
@@ -198,4 +198,18 @@ pub struct NodeSurvey {
     /// The replicas that cannot be read: which, and why.
     pub unreadable: Vec<(GroupId, String)>,
     pub fences: node_local::notes::fence_note::Fences,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consensus::ReachedEntry;
+
+    #[test]
+    fn the_memory_of_a_mirror_keeps_its_bytes() {
+        let group = GroupId(3);
+        let progress = [(group, ReachedEntry::new(4, 300))].into();
+        let memory = MirrorMemory { progress, claims: [(group, 2)].into(), is_paused_in_doubt: true };
+        assert_eq!(protocol::wire::encode(&memory), [1, 1, 3, 4, 0xac, 2, 1, 3, 2, 1]);
+    }
 }

@@ -12,6 +12,7 @@ use crate::opening::FoundLog;
 use protocol::{GroupId, NodeId};
 use runtime::rpc::Rpc;
 use runtime::time;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -20,20 +21,22 @@ const PEERS_WAIT: Duration = Duration::from_secs(10);
 const PEERS_PAUSE: Duration = Duration::from_millis(250);
 
 /// How far a group has come. A recovery begins a new branch of the log, so its number counts before the index.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct ReachedEntry {
+///
+/// The order of the fields is a disk format and a wire format.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct ReachedEntry {
     pub recovery_number: u64,
     pub index: u64,
 }
 
-/// From the pair that the released [`HostMemory`](super::HostMemory) and [`NewerSources`] hold.
-impl From<(u64, u64)> for ReachedEntry {
-    fn from((recovery_number, index): (u64, u64)) -> ReachedEntry {
+impl ReachedEntry {
+    pub fn new(recovery_number: u64, index: u64) -> ReachedEntry {
         ReachedEntry { recovery_number, index }
     }
 }
 
-pub(super) type Progress = BTreeMap<GroupId, ReachedEntry>;
+/// How far each group has come.
+pub type Progress = BTreeMap<GroupId, ReachedEntry>;
 
 /// A group that is set back.
 pub(super) struct WaitingGroup {
@@ -46,7 +49,7 @@ pub(super) struct WaitingGroup {
 #[derive(Default)]
 pub struct NewerSources {
     /// For each group, the highest recovery number and index in a metadata copy.
-    pub copies: BTreeMap<GroupId, (u64, u64)>,
+    pub copies: Progress,
     /// A drive of this node that may have replicas is not mounted.
     pub has_absent_drive: bool,
     /// The other nodes that may have replicas.
@@ -122,7 +125,7 @@ impl NewerSources {
             return None;
         }
         let silent = self.peers.iter().zip(answers).find(|(_, answer)| answer.is_none()).map(|(peer, _)| AwaitedSource::Node(*peer));
-        let copy = self.copies.get(&group).copied().map(ReachedEntry::from).filter(|copied| *copied > best).map(|_| AwaitedSource::Copy);
+        let copy = self.copies.get(&group).copied().filter(|copied| *copied > best).map(|_| AwaitedSource::Copy);
         self.has_absent_drive.then_some(AwaitedSource::Drive).or(silent).or(copy)
     }
 }
@@ -144,22 +147,22 @@ mod tests {
             committed: members.clone(),
             last: members.clone(),
         };
-        let is_set_back = |ends: &[u64], noted: (u64, u64)| {
+        let is_set_back = |ends: &[u64], noted: ReachedEntry| {
             let logs: Vec<FoundLog> = ends.iter().copied().zip((1..).map(ReplicaId)).map(log).collect();
-            find_short(&logs, &[(ROOT, ReachedEntry::from(noted))].into()).contains_key(&ROOT)
+            find_short(&logs, &[(ROOT, noted)].into()).contains_key(&ROOT)
         };
-        assert!(is_set_back(&[7, 8], (0, 9)));
-        assert!(is_set_back(&[9, 9], (5, 1)), "the group was recovered since");
-        assert!(!is_set_back(&[7, 9], (0, 9)));
-        assert!(!is_set_back(&[7], (0, 9)), "the other voter may have the entries");
+        assert!(is_set_back(&[7, 8], ReachedEntry::new(0, 9)));
+        assert!(is_set_back(&[9, 9], ReachedEntry::new(5, 1)), "the group was recovered since");
+        assert!(!is_set_back(&[7, 9], ReachedEntry::new(0, 9)));
+        assert!(!is_set_back(&[7], ReachedEntry::new(0, 9)), "the other voter may have the entries");
     }
 
     #[test]
     fn a_group_waits_only_if_something_could_bring_its_writes_back() {
         let awaited = |has_absent_drive: bool, peer_end: Option<u64>, copied: u64| {
-            let sources = NewerSources { copies: [(ROOT, (0, copied))].into(), has_absent_drive, peers: vec![NodeId(2)] };
+            let sources = NewerSources { copies: [(ROOT, ReachedEntry::new(0, copied))].into(), has_absent_drive, peers: vec![NodeId(2)] };
             let answer = peer_end.map(|index| vec![(ROOT, LogEnd { term: 1, index, replica: ReplicaId(3) })]);
-            sources.awaited(ROOT, ReachedEntry::from((0, 5)), ReachedEntry::from((0, 9)), &[answer])
+            sources.awaited(ROOT, ReachedEntry::new(0, 5), ReachedEntry::new(0, 9), &[answer])
         };
         assert_eq!(awaited(false, Some(5), 5), None);
         assert_eq!(awaited(true, Some(5), 5), Some(AwaitedSource::Drive));

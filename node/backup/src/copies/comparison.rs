@@ -11,6 +11,7 @@ use super::COPY_AHEAD;
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, Error, GroupFile, REPLY_TIMEOUT, Store, envelope};
 use consensus::export::{Export, ExportBranch, ExportPage};
+use consensus::{Progress, ReachedEntry};
 use keys::object_keys::StoreKey;
 use keys::secret_keys::SecretKeys;
 use node_local::drives::{DriveTable, times};
@@ -75,13 +76,8 @@ fn is_ahead(saved: &ExportBranch, live: &ExportBranch) -> bool {
 /// The highest recovery number and log index of each group in the metadata copies on `disks`. It reads only their manifests, and skips
 /// those that are damaged, or of another founding `mark`.
 #[runtime::boxed]
-pub async fn read_copied_progress(
-    disks: Vec<Arc<dyn Disk>>,
-    keys: &SecretKeys,
-    cluster: ClusterId,
-    mark: Option<u128>,
-) -> BTreeMap<GroupId, (u64, u64)> {
-    let mut progress = BTreeMap::new();
+pub async fn read_copied_progress(disks: Vec<Arc<dyn Disk>>, keys: &SecretKeys, cluster: ClusterId, mark: Option<u128>) -> Progress {
+    let mut progress = Progress::new();
     for disk in disks {
         let store = Store::of_drive(disk);
         for (id, _) in store.numbers(cluster).await.unwrap_or_default() {
@@ -89,7 +85,7 @@ pub async fn read_copied_progress(
             let Some(copy) = copy.ok().filter(|copy| copy.manifest.map.head.mark == mark) else { continue };
             for file in &copy.manifest.groups {
                 let known = progress.entry(file.group).or_default();
-                *known = (file.head.members.recovery_number(), file.head.applied).max(*known);
+                *known = ReachedEntry::new(file.head.members.recovery_number(), file.head.applied).max(*known);
             }
         }
     }

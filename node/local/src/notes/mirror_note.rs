@@ -9,7 +9,7 @@
 use super::fence_note::Fences;
 use super::map_note::MapNote;
 use crate::drives::{MountedDrive, times};
-use consensus::{CommandScreen, Members, ReplicaPlace, ReplicaStatus};
+use consensus::{CommandScreen, Members, Progress, ReplicaPlace, ReplicaStatus};
 use control::root::pause::{self, WRITES_PAUSED};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -33,7 +33,7 @@ const WAIT: Duration = Duration::from_secs(10);
 pub struct MirrorRecord {
     /// A recent recovery number and commit index of each group. A drive whose log ends before that is an old copy. From level 10
     /// on, the note [`reached`](super::reached_note) takes its place.
-    pub progress: BTreeMap<GroupId, (u64, u64)>,
+    pub progress: Progress,
     /// The replicas that failovers have left behind, each with the last index that their group is sure to have of them.
     pub former: BTreeMap<(GroupId, ReplicaId), u64>,
     /// Fences for a drive that has an only voter, and so would serve alone.
@@ -256,7 +256,7 @@ mod tests {
     fn the_bytes_stay_as_documented() {
         let group = GroupId(3);
         let record = MirrorRecord {
-            progress: [(group, (4, 300))].into(),
+            progress: [(group, consensus::ReachedEntry::new(4, 300))].into(),
             former: [((group, ReplicaId(2)), 5)].into(),
             overruled: [(group, 6)].into(),
             pause: Some(WritePause { claims: [(group, 4)].into(), map_version: 2, started: [(group, PLACE)].into() }),

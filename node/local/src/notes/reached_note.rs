@@ -6,7 +6,7 @@
 
 use super::fence_note::Fences;
 use consensus::restore::merge_fences;
-use consensus::{Milestone, MilestoneCheck};
+use consensus::{Milestone, MilestoneCheck, Progress, ReachedEntry};
 use protocol::{GroupId, ROOT};
 use runtime::disk::Disk;
 use runtime::note::{self, Note};
@@ -67,13 +67,13 @@ impl ReachedNote {
     }
 
     /// The highest recovery number and committed index of each group, apart from known losses.
-    pub fn progress(&self) -> BTreeMap<GroupId, (u64, u64)> {
+    pub fn progress(&self) -> Progress {
         self.milestones.keys().filter_map(|group| Some((*group, self.progress_of(*group)?))).collect()
     }
 
     /// Whether a log of `group` that ends at this recovery `number` and `index` lacks committed entries.
     pub fn is_ahead_of(&self, group: GroupId, number: u64, index: u64) -> bool {
-        self.progress_of(group) > Some((number, index))
+        self.progress_of(group) > Some(ReachedEntry::new(number, index))
             || self.losses.iter().any(|loss| loss.group == group && loss.milestone.recovery_number >= number)
     }
 
@@ -118,8 +118,8 @@ impl ReachedNote {
         }
     }
 
-    pub(crate) fn progress_of(&self, group: GroupId) -> Option<(u64, u64)> {
-        self.milestones.get(&group)?.iter().map(|milestone| (milestone.recovery_number, milestone.index)).max()
+    pub(crate) fn progress_of(&self, group: GroupId) -> Option<ReachedEntry> {
+        self.milestones.get(&group)?.iter().map(|milestone| ReachedEntry::new(milestone.recovery_number, milestone.index)).max()
     }
 }
 

@@ -5,10 +5,9 @@ use super::fence_note::Fences;
 use super::map_note::MAP;
 use super::mirror_note::{MIRROR, MirrorNote};
 use super::reached_note::REACHED;
-use consensus::Members;
+use consensus::{Members, Progress, ReachedEntry};
 use protocol::{DriveId, GroupId, NodeId};
 use runtime::disk::{self, Disk};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Only the node of a mirror or of a single drive keeps it current. The default knows nothing.
@@ -17,7 +16,7 @@ pub struct StateMemory {
     /// The node of the folder, if all notes are intact.
     node: Option<NodeId>,
     seen: SeenRecoveries,
-    progress: BTreeMap<GroupId, (u64, u64)>,
+    progress: Progress,
     claims: Fences,
 }
 
@@ -46,7 +45,7 @@ impl StateMemory {
     /// Whether `group` has committed more than up to this recovery number and index. The last ten seconds may be unknown.
     /// It knows no progress from level 10 on, where the note `reached` has it.
     pub fn is_ahead_of(&self, group: GroupId, number: u64, index: u64) -> bool {
-        self.progress.get(&group).is_some_and(|reached| (number, index) < *reached)
+        self.progress.get(&group).is_some_and(|reached| ReachedEntry::new(number, index) < *reached)
     }
 
     /// Whether it would know if `members` had gone on without `drive`.

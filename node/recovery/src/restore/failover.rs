@@ -17,7 +17,7 @@ use super::{ANSWER_WAIT, PROBE_WAIT, RestoreRequest, RestoreRun};
 use crate::messages::{MirrorMemory, MirrorStep, MirrorSurvey, Step};
 use crate::recovery_number::{CHECKED_FAILOVER_WAIT_S, OPERATOR_WAIT_S};
 use consensus::restore::Survivor;
-use consensus::{Members, ReplicaPlace};
+use consensus::{Members, ReachedEntry, ReplicaPlace};
 use keys::secret_keys::SecretKeys;
 use node_health::overview::ClusterView;
 use node_local::notes::failover_notes::{Failover, Failovers, due_confirmations};
@@ -248,7 +248,7 @@ impl FailoverSurvey<'_> {
             ));
         }
         let mut reached = self.memories.iter().filter_map(|memory| memory.progress.get(&group));
-        let is_old_copy = reached.any(|reached| (source_number, source.whole_to.1) < *reached);
+        let is_old_copy = reached.any(|reached| ReachedEntry::new(source_number, source.whole_to.1) < *reached);
         if is_old_copy && !self.is_unchecked {
             return Err(format!(
                 "drive {} is older than the state folder remembers, as a snapshot would be: it lacks writes of group {group}. Bring the \
@@ -410,7 +410,7 @@ mod tests {
     fn a_claim_outweighs_a_fence_but_an_old_copy_needs_the_flag() {
         let plan = |claim, index, is_unchecked| {
             let mut memory = MirrorMemory::default();
-            (memory.claims, memory.progress) = ([(ROOT, claim)].into(), [(ROOT, (0, index))].into());
+            (memory.claims, memory.progress) = ([(ROOT, claim)].into(), [(ROOT, ReachedEntry::new(0, index))].into());
             plan_with(memory, 1, is_unchecked, |_, mirror| mirror.recoveries = seen(FENCE, &[]))
         };
         assert!(plan(0, 9, false).unwrap().failover.is_checked);

@@ -215,10 +215,10 @@ async fn needs_no_fence(record: &MirrorRecord, mounted: &[MountedDrive], group: 
 
 /// Whether the former voters went on after `failover` was interrupted ahead of its fence, as release 0.3.0 let them.
 fn was_abandoned(record: &MirrorRecord, group: GroupId, failover: &Failover) -> bool {
-    record.progress.get(&group).is_some_and(|(number, committed)| {
+    record.progress.get(&group).is_some_and(|reached| {
         // A failover notes these ends before its number. They are forgotten once the mirror is whole again.
         let mut ends = failover.former.iter().filter_map(|replica| record.former.get(&(group, *replica)));
-        *number < failover.number && ends.all(|end| committed > end)
+        reached.recovery_number < failover.number && ends.all(|end| reached.index > *end)
     })
 }
 
@@ -342,7 +342,7 @@ mod tests {
         let failover = Failover { number: 300, source_number: 0, former_fence: 0, former: vec![ReplicaId(7)], is_checked: true };
         let is_abandoned = |progress: Option<(u64, u64)>, end: Option<u64>| {
             let mut record = MirrorRecord::default();
-            record.progress.extend(progress.map(|progress| (ROOT, progress)));
+            record.progress.extend(progress.map(|(number, index)| (ROOT, consensus::ReachedEntry::new(number, index))));
             record.former.extend(end.map(|end| ((ROOT, ReplicaId(7)), end)));
             was_abandoned(&record, ROOT, &failover)
         };
