@@ -183,7 +183,7 @@ impl Client {
         let mut request = Request::builder().method(method).uri(self.url.path_and_query.as_str());
         request = request.header(HOST, self.url.authority.as_str()).header(USER_AGENT, "Keepstone");
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let request = request.body(body.to_owned()).map_err(io::Error::other)?;
         if let Some(mut kept) = self.kept.take()

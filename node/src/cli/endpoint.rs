@@ -175,7 +175,7 @@ impl RemoteCall {
     async fn send(&self, body: &[u8]) -> Result<Response<ResponseBody>, Failure> {
         let url = self.pool.origin();
         let head = Request::post(self.prefix.clone() + CommandRequest::PATH).header(header::CONTENT_TYPE, "application/json");
-        let head = head.header(header::AUTHORIZATION, format!("Bearer {}", self.token)).body(())?;
+        let head = head.header(header::AUTHORIZATION, format!("Bearer {}", self.token).into_bytes()).body(())?;
         let remark = async {
             sleep(REMARK_AFTER).await;
             errln!("keepstone: waiting for {url}");

@@ -2,8 +2,8 @@
 //! s3s then decodes the same bytes and verifies the signatures. This file ensures that its input is bounded, complete and as long as
 //! announced.
 //!
-//! s3s buffers each chunk whole. Signed chunks must be buffered, so their size is limited. Unsigned chunks may have any size: this file
-//! extracts their data, and `body/mod.rs` frames it again as it arrives.
+//! Signed chunks must be buffered whole, so their size is limited. Unsigned chunks may have any size. But s3s reads only eight digits of
+//! a size, and buffers a chunk that comes with a needless signature. So this file extracts their data, and `body/mod.rs` frames it again.
 //!
 //! SDKs end lines differently after the last chunk. Empty lines mean nothing there, and s3s gets that ending in one form.
 //!

@@ -30,6 +30,8 @@ use bytes::{Bytes, BytesMut};
 use futures::Stream;
 use http_body::{Body, Frame, SizeHint};
 use s3s::dto::StreamingBlob;
+use s3s::stream::aws_chunked_stream::AwsChunkedStreamError;
+use s3s::stream::upload_stream::UploadStreamError;
 use s3s::stream::{ByteStream, RemainingLength};
 use s3s::{S3Error, S3ErrorCode, StdError};
 
@@ -221,7 +223,7 @@ where
             return Ok(());
         };
         let is_signed = chunks.is_signed();
-        // s3s buffers each chunk whole. Unsigned data is therefore framed anew as it arrives, whatever size the client gave its chunks.
+        // Unsigned data is framed anew as it arrives, because s3s cannot read all size lines that clients send: see `chunks.rs`.
         let mut gathered = BytesMut::new();
         let mut data_bytes = 0;
         let framing_check = chunks.feed(&bytes, |data| {
@@ -393,7 +395,7 @@ impl Stream for DecodedBody {
                     this.last = Some(bytes);
                 }
                 Some(Err(error)) => {
-                    let (code, message) = classify(&error.to_string());
+                    let (code, message) = classify(&error);
                     return Poll::Ready(Some(Err(this.fail(code, message))));
                 }
                 None if this.remaining_bytes > 0 => {
@@ -415,19 +417,21 @@ impl ByteStream for DecodedBody {
     }
 }
 
-/// What an error of s3s's decoders means. Their types are private; their texts are pinned with the version, and by tests.
-pub(crate) fn classify(text: &str) -> (S3ErrorCode, &'static str) {
-    if text.contains("Sha256Mismatch") {
+/// What an error of s3s's decoders means.
+pub(crate) fn classify(error: &StdError) -> (S3ErrorCode, &'static str) {
+    if matches!(error.downcast_ref::<UploadStreamError>(), Some(UploadStreamError::Sha256Mismatch)) {
         let code = S3ErrorCode::Custom("XAmzContentSHA256Mismatch".into());
         return (code, "The provided 'x-amz-content-sha256' header does not match what was computed.");
     }
-    if text.contains("SignatureMismatch") {
-        return (S3ErrorCode::SignatureDoesNotMatch, "The signature of a chunk or of the trailers does not match.");
+    match error.downcast_ref::<AwsChunkedStreamError>() {
+        Some(AwsChunkedStreamError::SignatureMismatch) => {
+            (S3ErrorCode::SignatureDoesNotMatch, "The signature of a chunk or of the trailers does not match.")
+        }
+        None | Some(AwsChunkedStreamError::Underlying(_) | AwsChunkedStreamError::Incomplete | AwsChunkedStreamError::LengthMismatch) => {
+            (S3ErrorCode::IncompleteBody, "You did not provide the number of bytes specified by the Content-Length HTTP header.")
+        }
+        Some(_) => (S3ErrorCode::InvalidRequest, "The aws-chunked body is malformed."),
     }
-    if text.contains("FormatError") || text.contains("TooLarge") || text.contains("TooMany") {
-        return (S3ErrorCode::InvalidRequest, "The aws-chunked body is malformed.");
-    }
-    (S3ErrorCode::IncompleteBody, "You did not provide the number of bytes specified by the Content-Length HTTP header.")
 }
 
 // On the real executor: one process runs one simulation, and these are many.
@@ -608,9 +612,10 @@ mod tests {
         assert_eq!(pieces.len(), chunk.len() - data.len() + 3);
     }
 
-    fn decoded(length: u64, pieces: Vec<Result<Bytes, BodyError>>) -> (Vec<Result<Bytes, String>>, Arc<BodyWatch>) {
+    fn decoded(length: u64, pieces: Vec<Result<Bytes, StdError>>) -> (Vec<Result<Bytes, String>>, Arc<BodyWatch>) {
         let watch = Arc::new(BodyWatch::default());
-        let body = DecodedBody::new(StreamingBlob::wrap(stream::iter(pieces)), length, watch.clone());
+        let frames = stream::iter(pieces).map(|piece| piece.map(Frame::data));
+        let body = DecodedBody::new(StreamingBlob::from(s3s::Body::http_body_unsync(StreamBody::new(frames))), length, watch.clone());
         (block_on(body.map(|piece| piece.map_err(|error| error.to_string())).collect()), watch)
     }
 
@@ -620,17 +625,17 @@ mod tests {
         let (pieces, watch) = decoded(10, vec![data("hello"), data("world")]);
         assert_eq!(pieces, [Ok("hello".into()), Ok("world".into())]);
         assert!(watch.failure().is_none());
-        for (text, code) in [
-            ("UploadStreamError: Sha256Mismatch", S3ErrorCode::Custom("XAmzContentSHA256Mismatch".into())),
-            ("AwsChunkedStreamError: SignatureMismatch", S3ErrorCode::SignatureDoesNotMatch),
-            ("AwsChunkedStreamError: FormatError", S3ErrorCode::InvalidRequest),
-            ("AwsChunkedStreamError: Incomplete", S3ErrorCode::IncompleteBody),
-        ] {
-            let (pieces, watch) =
-                decoded(10, vec![data("hello"), data("world"), Err(BodyError(Refusal::new(S3ErrorCode::InternalError, text)))]);
+        let failures: [(StdError, S3ErrorCode); 4] = [
+            (UploadStreamError::Sha256Mismatch.into(), S3ErrorCode::Custom("XAmzContentSHA256Mismatch".into())),
+            (AwsChunkedStreamError::SignatureMismatch.into(), S3ErrorCode::SignatureDoesNotMatch),
+            (AwsChunkedStreamError::FormatError.into(), S3ErrorCode::InvalidRequest),
+            (AwsChunkedStreamError::Incomplete.into(), S3ErrorCode::IncompleteBody),
+        ];
+        for (error, code) in failures {
+            let (pieces, watch) = decoded(10, vec![data("hello"), data("world"), Err(error)]);
             assert_eq!(pieces.len(), 2, "{pieces:?}");
-            assert!(pieces[1].is_err(), "{text}: the last bytes were given away");
-            assert_eq!(watch.failure().unwrap().code, code, "{text}");
+            assert!(pieces[1].is_err(), "{code:?}: the last bytes were given away");
+            assert_eq!(watch.failure().unwrap().code, code);
         }
     }
 

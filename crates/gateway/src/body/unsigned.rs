@@ -90,7 +90,7 @@ impl Promise {
             }
             Promise::Trailer { chunks, digests } => {
                 let (name, value) = chunks.trailer_line().split_once(':').unwrap_or_default();
-                let trailer = HeaderName::try_from(name.trim()).ok().zip(HeaderValue::try_from(value.trim()).ok());
+                let trailer = HeaderName::try_from(name.trim()).ok().zip(HeaderValue::from_bytes(value.trim().as_bytes()).ok());
                 digests.finish(Some(&HeaderMap::from_iter(trailer))).map(|_| ())
             }
         }

@@ -144,7 +144,7 @@ impl<'a> CrossOrigin<'a> {
         ];
         all.into_iter()
             .filter(|(_, value)| !value.is_empty())
-            .map(|(name, value)| Some((name, HeaderValue::try_from(value).ok()?)))
+            .map(|(name, value)| Some((name, HeaderValue::try_from(value.into_bytes()).ok()?)))
             .collect()
     }
 

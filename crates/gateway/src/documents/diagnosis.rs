@@ -5,16 +5,17 @@
 use std::collections::BTreeMap;
 
 use quick_xml::Reader;
+use quick_xml::escape::unescape;
 use quick_xml::events::Event;
 use s3s::dto::{Timestamp, TimestampFormat};
-use s3s::{Body, HttpResponse};
+use s3s::{Body, HttpResponse, S3ErrorCode};
 
 use crate::error::details::MALFORMED;
 use crate::gate::refusal::push_element;
 
 /// Elements that may be repeated.
 const LISTS: &str = "Rule CORSRule AllowedOrigin AllowedMethod AllowedHeader ExposeHeader Object Part Tag Grant Event FilterRule \
-    QueueConfiguration TopicConfiguration Transition NoncurrentVersionTransition";
+    QueueConfiguration TopicConfiguration Transition NoncurrentVersionTransition EncryptionType";
 
 /// An element whose end has not been read yet.
 #[derive(Default)]
@@ -26,12 +27,23 @@ struct OpenElement {
     text: String,
 }
 
-/// Give a bare `MalformedXML` a message that names the fault of `document`, which `document::restate` has accepted.
+/// Replace the general message that s3s gives the refusal of `document`, which `normal_form::restate` has accepted. That message is a
+/// passage from AWS's manual, and not what S3 answers.
 pub fn explain(response: &mut HttpResponse, document: &[u8]) {
-    let Some(error) = response.body().bytes().filter(|error| error.ends_with(b"<Code>MalformedXML</Code></Error>")) else { return };
-    let Some(fault) = find_fault(document) else { return };
-    let mut xml = String::from_utf8_lossy(&error).replace("</Error>", "");
-    push_element(&mut xml, "Message", &format!("{MALFORMED}: {fault}."));
+    let error = response.body().bytes().unwrap_or_default();
+    let error = String::from_utf8_lossy(&error);
+    let Some((start, given)) = error.strip_suffix("</Message></Error>").and_then(|error| error.split_once("<Message>")) else { return };
+    let given = unescape(given).unwrap_or_default();
+    let is_general = |code: S3ErrorCode| code.default_message() == Some(&*given);
+    let message = if is_general(S3ErrorCode::MalformedXML) {
+        find_fault(document).map_or_else(|| MALFORMED.to_owned(), |fault| format!("{MALFORMED}: {fault}."))
+    } else if is_general(S3ErrorCode::MissingRequestBodyError) {
+        "Request Body is empty".to_owned()
+    } else {
+        return;
+    };
+    let mut xml = start.to_owned();
+    push_element(&mut xml, "Message", &message);
     *response.body_mut() = Body::from(xml + "</Error>");
 }
 

@@ -8,6 +8,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use bytes::{Bytes, BytesMut};
+use futures::{Stream, TryStreamExt, future};
+
 /// The children of `parent` in their order. Others follow them, as they came. A name may have several meanings, which share a list.
 fn order(parent: &str) -> &'static str {
     match parent {
@@ -52,7 +55,8 @@ fn order(parent: &str) -> &'static str {
         "QueueConfiguration" | "TopicConfiguration" => "Id Queue Topic Event Filter",
         "Rule" => {
             "Expiration ID Priority Prefix Filter Status Transition NoncurrentVersionTransition NoncurrentVersionExpiration \
-             AbortIncompleteMultipartUpload SourceSelectionCriteria ExistingObjectReplication Destination DeleteMarkerReplication"
+             AbortIncompleteMultipartUpload SourceSelectionCriteria ExistingObjectReplication Destination DeleteMarkerReplication \
+             ApplyServerSideEncryptionByDefault BucketKeyEnabled BlockedEncryptionTypes"
         }
         "SourceSelectionCriteria" => "SseKmsEncryptedObjects ReplicaModifications",
         "Upload" => "UploadId Key Initiated StorageClass Owner Initiator",
@@ -110,10 +114,21 @@ pub fn sorted(document: &str) -> Vec<u8> {
     sorted
 }
 
-/// The same for one message of Select's event stream, if it is `Stats` or `Progress`.
+/// The same for Select's event stream. s3s gives a message in several pieces, which are joined here. No piece spans two messages.
+pub(crate) fn sorted_events<E>(pieces: impl Stream<Item = Result<Bytes, E>>) -> impl Stream<Item = Result<Bytes, E>> {
+    let mut pending = BytesMut::new();
+    pieces.try_filter_map(move |piece: Bytes| {
+        pending.extend_from_slice(&piece);
+        let is_whole = pending.first_chunk::<4>().is_some_and(|length| u32::from_be_bytes(*length) as usize == pending.len());
+        let message = is_whole.then(|| pending.split().freeze());
+        future::ready(Ok(message.map(|message| sorted_event(&message).map_or(message, Bytes::from))))
+    })
+}
+
+/// The same for one message, if it is `Stats` or `Progress`.
 ///
 /// A message has its length, that of its headers and a CRC32 of both, each in 4 bytes; then headers, payload and a CRC32 of all.
-pub fn sorted_event(message: &[u8]) -> Option<Vec<u8>> {
+fn sorted_event(message: &[u8]) -> Option<Vec<u8>> {
     let header_bytes = u32::from_be_bytes(message.get(4..8)?.try_into().ok()?) as usize;
     let (head, payload) = message.get(..message.len().checked_sub(4)?)?.split_at_checked(12 + header_bytes)?;
     memchr::memmem::find(head, b"text/xml")?;
@@ -139,11 +154,11 @@ mod tests {
 
     #[test]
     fn the_figures_of_an_event_are_sorted_under_a_new_checksum() {
-        use futures::{FutureExt, StreamExt};
+        use futures::FutureExt;
         use s3s::dto::{RecordsEvent, SelectObjectContentEvent as Event, SelectObjectContentEventStream, Stats, StatsEvent};
         let message = |event| {
-            let mut bytes = SelectObjectContentEventStream::new(futures::stream::iter([Ok(event)])).into_byte_stream();
-            bytes.next().now_or_never().unwrap().unwrap().unwrap()
+            let pieces = SelectObjectContentEventStream::new(futures::stream::iter([Ok(event)])).into_byte_stream();
+            pieces.try_collect::<Vec<Bytes>>().now_or_never().unwrap().unwrap().concat()
         };
         let details = Some(Stats { bytes_scanned: Some(1), bytes_processed: Some(2), bytes_returned: Some(3) });
         let stats = sorted_event(&message(Event::Stats(StatsEvent { details }))).unwrap();

@@ -6,24 +6,17 @@ use std::borrow::Cow;
 
 use quick_xml::escape::{partial_escape, unescape};
 
-use crate::error::details::MALFORMED;
 use crate::gate::refusal::push_element;
-use crate::gate::signing::MISMATCH;
 
 /// The longest key fits.
 const ECHO_BYTES_MAX: usize = 1024;
 /// Stands for what is left out.
 const GAP: &str = "[...]";
 
-/// Add what s3s leaves out of an error document, and `about` as far as it is not there. `None`: it is not an error of S3.
+/// Add `about` to an error document, as far as it is not there. `None`: it is not an error of S3.
 pub fn complete(document: &str, about: &[(&str, &str)]) -> Option<String> {
     let mut xml = document.strip_suffix("</Error>")?.to_owned();
-    let message = match document.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>")).map_or("", |(code, _)| code) {
-        "SignatureDoesNotMatch" => MISMATCH,
-        "MalformedXML" => MALFORMED,
-        other => other,
-    };
-    for (name, value) in [("Message", message)].iter().chain(about) {
+    for (name, value) in about {
         if !xml.contains(&format!("<{name}>")) {
             push_element(&mut xml, name, value);
         }

@@ -1,14 +1,14 @@
 //! Rewrites the XML documents of requests into a form that s3s reads correctly.
 //!
-//! s3s 0.14 drops CDATA, rejects character references above U+FFFF, skips unexpected elements, text and attributes, and reads a number
+//! s3s drops CDATA, rejects character references above U+FFFF, skips unexpected elements, text and attributes, and reads a number
 //! only up to the first non-digit. That could address another key, lose tags, widen an expiry rule to the whole bucket, or turn "1,000"
 //! days into one day. So text is rewritten, everything must be where S3 has it, and numbers must be numbers. Anything else is refused.
 //!
 //! Always holds: the work is linear in the document's length, however malformed it is. It shares its executor with all other requests.
 
 use bytes::Bytes;
-use quick_xml::escape::resolve_xml_entity;
-use quick_xml::events::{BytesEnd, BytesStart, BytesText, Event};
+use quick_xml::escape::{EscapeError, ParseCharRefError, resolve_xml_entity};
+use quick_xml::events::{BytesEnd, BytesRef, BytesStart, BytesText, Event};
 use quick_xml::{Reader, Writer};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
@@ -154,10 +154,13 @@ fn places_of_settings(operation: Operation) -> Option<&'static [(&'static str, &
     })
 }
 
-const SELECT_ROOT: &str = "SelectObjectContentRequest";
+const SELECT_CHILDREN: &[&str] =
+    &["Expression", "ExpressionType", "InputSerialization", "OutputSerialization", "RequestProgress", "ScanRange"];
 const SELECT_PLACES: &[(&str, &[&str])] = &[
-    ("", &[SELECT_ROOT]),
-    (SELECT_ROOT, &["Expression", "ExpressionType", "InputSerialization", "OutputSerialization", "RequestProgress", "ScanRange"]),
+    // The examples of AWS's reference and minio-js use the second name.
+    ("", &["SelectObjectContentRequest", "SelectRequest"]),
+    ("SelectObjectContentRequest", SELECT_CHILDREN),
+    ("SelectRequest", SELECT_CHILDREN),
     ("InputSerialization", &["CompressionType", "CSV", "JSON", "Parquet"]),
     ("OutputSerialization", &["CSV", "JSON"]),
     (
@@ -231,11 +234,10 @@ fn malformed() -> S3Error {
 /// some operations go without one. Fails with `MalformedXML` if it is not XML, declares entities, or has an element, text or attribute
 /// where S3 has none. Fails with `NotImplemented` for an element of S3 that this store lacks.
 pub(crate) fn restate(document: &[u8], operation: Operation) -> S3Result<Bytes> {
-    let document = runtime::text::to_utf8(document.to_vec());
-    // The reader takes only UTF-8. But a comment in another encoding is harmless, because comments are dropped.
-    let text = String::from_utf8_lossy(&document);
-    let restated = restate_text(&text, operation)?;
-    if text.as_bytes() != document && String::from_utf8_lossy(&restated).contains(char::REPLACEMENT_CHARACTER) {
+    // A comment in another encoding is harmless, because comments are dropped. So only what is kept must be free of invalid bytes.
+    let decoded = runtime::text::decode(document);
+    let restated = restate_text(&decoded.text, operation)?;
+    if decoded.is_damaged(&String::from_utf8_lossy(&restated)) {
         return Err(malformed());
     }
     Ok(restated)
@@ -253,8 +255,6 @@ fn restate_text(document: &str, operation: Operation) -> S3Result<Bytes> {
         match reader.read_event().map_err(|_| malformed())? {
             Event::Start(start) if path.len() < DEPTH_MAX => {
                 let name = start.local_name().as_ref().to_owned();
-                // The examples of AWS's reference and minio-js use this name.
-                let name = if name == "SelectRequest" { SELECT_ROOT.to_owned() } else { name };
                 let parent = path.last().map_or("", String::as_str);
                 check_place(operation, parent, &name)?;
                 check_blank(parent, &said)?;
@@ -272,7 +272,7 @@ fn restate_text(document: &str, operation: Operation) -> S3Result<Bytes> {
             }
             Event::Text(text) => said.push_str(&text),
             Event::CData(text) => said.push_str(&text),
-            Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(|_| malformed())? {
+            Event::GeneralRef(reference) => match character_of(&reference)? {
                 Some(character) => said.push(character),
                 None => said.push_str(resolve_xml_entity(&reference).ok_or_else(malformed)?),
             },
@@ -281,6 +281,17 @@ fn restate_text(document: &str, operation: Operation) -> S3Result<Bytes> {
             Event::Start(_) | Event::DocType(_) | Event::Eof => return Err(malformed()),
             Event::Empty(_) => unreachable!("the reader expands them"),
         }
+    }
+}
+
+/// `None` for the reference to an entity.
+fn character_of(reference: &BytesRef<'_>) -> S3Result<Option<char>> {
+    match reference.resolve_char_ref() {
+        // XML forbids these two, but a key may have them, and clients write them as references.
+        Err(quick_xml::Error::Escape(EscapeError::InvalidCharRef(ParseCharRefError::IllegalCharacter(code @ (0xfffe | 0xffff))))) => {
+            Ok(char::from_u32(code))
+        }
+        resolved => resolved.map_err(|_| malformed()),
     }
 }
 
@@ -364,6 +375,7 @@ mod tests {
             ("<![CDATA[a<b>&amp;]]>c", "a&lt;b&gt;&amp;amp;c"),
             ("a&amp;b&lt;&#x1F600;&#65;", "a&amp;b&lt;\u{1f600}A"),
             (" a <!-- no -->b", " a b"),
+            ("&#xFFFF;&#65534;&#1;", "\u{ffff}\u{fffe}\u{1}"),
         ] {
             assert_eq!(key(given).as_deref(), Ok(said), "{given}");
         }

@@ -1,7 +1,9 @@
 //! Extra elements of error documents. s3s writes only code and message, but passes on an error's headers. So the operation puts the
 //! elements in a header, and `reply` moves them into the document.
 //!
-//! Always holds: clients never see that header.
+//! A second header carries a *summary*, the error's code and message, for the case that s3s writes no document at all.
+//!
+//! Always holds: clients never see these headers.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -11,10 +13,10 @@ use s3s::{S3Error, S3ErrorCode};
 /// S3's message for `MalformedXML`.
 pub const MALFORMED: &str = "The XML you provided was not well-formed or did not validate against our published schema";
 const HEADER: HeaderName = HeaderName::from_static("x-keepstone-error-details");
+const SUMMARY: HeaderName = HeaderName::from_static("x-keepstone-error-summary");
 
 /// The error with these elements, after those that it has.
 pub fn with(error: S3Error, details: &[(&str, &str)]) -> S3Error {
-    let escaped = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let known = error.headers().and_then(|headers| headers.get(HEADER)?.to_str().ok()).unwrap_or_default().to_owned();
     let mut all: Vec<String> = known.split('&').filter(|pair| !pair.is_empty()).map(str::to_owned).collect();
     all.extend(details.iter().map(|(name, value)| format!("{}={}", escaped(name), escaped(value))));
@@ -61,6 +63,21 @@ pub fn of(error: &S3Error, name: &str) -> Option<String> {
 /// Take the elements out of the headers of a reply.
 pub fn take(headers: &mut HeaderMap) -> Vec<(String, String)> {
     headers.remove(HEADER).map(|value| parse(&value)).unwrap_or_default()
+}
+
+/// The error with its summary.
+pub(crate) fn with_summary(error: S3Error) -> S3Error {
+    let summary = format!("{}={}", escaped(error.code().as_str()), escaped(error.message().unwrap_or_default()));
+    revision::with_headers(error, HeaderMap::from_iter([(SUMMARY, HeaderValue::try_from(summary).expect("it is escaped"))]))
+}
+
+/// Take the code and the message out of the headers of a reply.
+pub(crate) fn take_summary(headers: &mut HeaderMap) -> Option<(String, String)> {
+    parse(&headers.remove(SUMMARY)?).pop()
+}
+
+fn escaped(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
 fn parse(value: &HeaderValue) -> Vec<(String, String)> {

@@ -82,7 +82,7 @@ impl Fields {
         for (name, value) in self.0.iter().filter(|(name, value)| !value.is_empty() && !name.starts_with(METADATA)) {
             let Some(header) = header_of(name) else { continue };
             let value = if name == "tagging" { tagging_header(value)? } else { value.clone() };
-            let (Ok(header), Ok(value)) = (HeaderName::try_from(header), HeaderValue::try_from(value)) else {
+            let (Ok(header), Ok(value)) = (HeaderName::try_from(header), HeaderValue::try_from(value.into_bytes())) else {
                 return Err(invalid(name, "The field has characters that a header cannot carry."));
             };
             headers.append(header, value);

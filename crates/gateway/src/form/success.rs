@@ -45,7 +45,7 @@ impl Success {
         let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok()).unwrap_or_default().to_owned();
         let location = self.redirect.as_ref().map_or_else(|| self.location.clone(), |address| self.with_object(address, &etag));
         *response.status_mut() = self.status;
-        response.headers_mut().extend(HeaderValue::try_from(&location).ok().map(|value| (header::LOCATION, value)));
+        response.headers_mut().extend(HeaderValue::from_bytes(location.as_bytes()).ok().map(|value| (header::LOCATION, value)));
         if self.status == StatusCode::CREATED {
             let mut xml = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<PostResponse>");
             for (name, value) in [("Location", &location), ("Bucket", &self.bucket), ("Key", &self.key), ("ETag", &etag)] {

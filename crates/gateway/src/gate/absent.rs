@@ -1,4 +1,5 @@
-//! Reads of configurations that no bucket or object can have here, and that s3s does not know. Tools read them all, and stop at a 501.
+//! Reads of configurations that no bucket or object can have here. Tools read them all, and stop at a 501. They have no action of their
+//! own in policies, and s3s does not know `default-storage-class`, so none of them is an operation.
 //!
 //! Always holds: such a read runs as another that finds the same bucket or version, under that one's permission. Only its success is
 //! replaced, by S3's answer for a configuration that was never set.

@@ -69,11 +69,9 @@ pub(super) struct CarriedHeaders {
 impl CarriedHeaders {
     /// Refuses a header that version 2 does not sign, or that contradicts one that was `sent`.
     pub fn read(row: &Row, mechanism: Mechanism, query: &Query, sent: &HeaderMap) -> Result<CarriedHeaders, Refusal> {
-        let signed = query.get("X-Amz-SignedHeaders").unwrap_or_default();
-        let is_signed = |name: &str| signed.split(';').any(|other| other.eq_ignore_ascii_case(name));
         let mut carried = CarriedHeaders::default();
         for (name, value) in query.iter().filter(|(name, value)| is_header(row, mechanism, name, value)) {
-            let (Ok(header), Ok(text)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value)) else {
+            let (Ok(header), Ok(text)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_bytes(value.as_bytes())) else {
                 return Err(Refusal::parameter_not_implemented(name));
             };
             let (is_sent, is_early) = (sent.contains_key(&header), is_of_no_body(name, value));
@@ -86,7 +84,7 @@ impl CarriedHeaders {
                     carried.idle.append(header, text);
                     continue;
                 }
-            } else if is_early && !is_signed(name) {
+            } else if is_early && !is_listed_as_signed(name, query) {
                 continue;
             }
             // The length is HTTP's: only the header frames the body.
@@ -98,6 +96,17 @@ impl CarriedHeaders {
         }
         Ok(carried)
     }
+}
+
+/// Whether s3s would refuse the header `name` that a query of version 4 carries. It does not know that the signature covers it there.
+/// It makes an exception for the hash of the payload, which it needs in order to verify the body.
+pub(super) fn looks_unsigned(name: &HeaderName, query: &Query) -> bool {
+    let name = name.as_str();
+    is_amazon(name) && name != "x-amz-content-sha256" && !is_listed_as_signed(name, query)
+}
+
+fn is_listed_as_signed(name: &str, query: &Query) -> bool {
+    query.get("X-Amz-SignedHeaders").unwrap_or_default().split(';').any(|signed| signed.eq_ignore_ascii_case(name))
 }
 
 fn check_version_2(name: &str, is_sent: bool) -> Result<(), Refusal> {

@@ -124,7 +124,7 @@ impl Gate {
         let is_signature_or_header = |name: &str| mechanism.is_parameter(name) || carried::is_presigned_header(mechanism, name);
         let mut restated = Restatement::default();
         let mut effective_query = Cow::Borrowed(&query);
-        // s3s does not know these reads. Each runs as another read of the same bucket or version, whose answer is replaced.
+        // These reads have no row. Each runs as another read of the same bucket or version, whose answer is replaced.
         if let Some(absent) = AbsentConfiguration::of(&head.method, Level::of(&target.path), &query).filter(|_| !control::is_call(head)) {
             let (own, other) = absent.selectors();
             effective_query.to_mut().rename(own, other);
@@ -161,6 +161,9 @@ impl Gate {
         if !carried.is_empty() {
             for name in carried.keys() {
                 original_values.remove(name);
+                if mechanism == Mechanism::QueryV4 && carried::looks_unsigned(name, &query) {
+                    restated.query_header(name);
+                }
             }
             head.headers.extend(carried);
             // Check again, or the query would be a way around the limits on headers.

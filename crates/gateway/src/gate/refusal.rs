@@ -49,7 +49,7 @@ impl Refusal {
         *response.status_mut() = self.status();
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
         for (name, value) in &self.headers {
-            if let Ok(value) = HeaderValue::from_str(value) {
+            if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
                 response.headers_mut().insert(name, value);
             }
         }
@@ -94,7 +94,7 @@ pub fn push_element(xml: &mut String, name: &str, value: &str) {
 }
 
 /// Append a character, escaped as needed. One that XML 1.0 cannot carry becomes U+FFFD.
-pub fn push_character(xml: &mut String, character: char) {
+fn push_character(xml: &mut String, character: char) {
     match character {
         // Readers take it for a line feed.
         '\r' => xml.push_str("&#13;"),

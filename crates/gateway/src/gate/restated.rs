@@ -30,6 +30,8 @@ pub struct Restatement {
     parameters: Vec<(String, Option<&'static str>)>,
     /// Headers that the answer to a read is to have, in texts that s3s would refuse.
     answer: HeaderMap,
+    /// Headers from a presigned query that s3s is to see only after it has verified the signature.
+    query_headers: Vec<HeaderName>,
     /// What the client reads, where s3s is to see another read.
     absent: Option<AbsentConfiguration>,
     /// The operation takes no body: what came is read and dropped.
@@ -39,7 +41,11 @@ pub struct Restatement {
 impl Restatement {
     /// Whether there is anything to change.
     pub fn is_any(&self) -> bool {
-        !self.headers.is_empty() || !self.kept.is_empty() || !self.parameters.is_empty() || self.drops_body
+        !self.headers.is_empty()
+            || !self.kept.is_empty()
+            || !self.parameters.is_empty()
+            || !self.query_headers.is_empty()
+            || self.drops_body
     }
 
     pub fn header(&mut self, name: &HeaderName, value: Option<HeaderValue>) {
@@ -48,6 +54,17 @@ impl Restatement {
 
     pub fn parameter(&mut self, name: &str, value: Option<&'static str>) {
         self.parameters.push((name.to_owned(), value));
+    }
+
+    /// Note that the header `name` came from a presigned query, and is not among the signed headers.
+    pub(super) fn query_header(&mut self, name: &HeaderName) {
+        self.query_headers.push(name.clone());
+    }
+
+    /// Take those headers out of `headers`. `None` if there are none.
+    pub(crate) fn take_query_headers(&self, headers: &mut HeaderMap) -> Option<HeaderMap> {
+        let taken: HeaderMap = self.query_headers.iter().filter_map(|name| Some((name.clone(), headers.remove(name)?))).collect();
+        (!taken.is_empty()).then_some(taken)
     }
 
     /// Have s3s see the read that runs in place of this one.
@@ -95,16 +112,14 @@ impl Restatement {
     pub fn keep_texts(&mut self, headers: &HeaderMap, came: &HeaderMap) {
         for name in TEXTS {
             let values = if came.contains_key(&name) { came } else { headers }.get_all(&name);
-            let is_plain = |value: &HeaderValue| {
-                value.to_str().is_ok_and(|text| name != header::EXPIRES || Timestamp::parse(TimestampFormat::HttpDate, text).is_ok())
-            };
+            let is_plain = |value: &HeaderValue| value.to_str().is_ok();
             if values.iter().count() > 1 || !values.iter().all(is_plain) {
                 self.kept.insert(name, joined(values.iter()));
             }
         }
         for name in headers.keys().filter(|name| name.as_str().starts_with("x-amz-meta-")) {
             let values = headers.get_all(name);
-            // s3s trims all white space of Unicode from a value. It then decodes what looks like an encoded word, and panics on `=?=`.
+            // s3s trims all white space of Unicode from a value. It then decodes what looks like an encoded word, or refuses it.
             let is_left_alone = |value: &HeaderValue| {
                 std::str::from_utf8(value.as_bytes()).is_ok_and(|text| text.trim() == text && !text.starts_with("=?"))
             };
@@ -226,7 +241,7 @@ mod tests {
         restated.keep_conditions(&odd);
         let mut seen = odd.clone();
         restated.restate(&mut seen);
-        assert_eq!(seen, headers(&[("content-type", "text/plain")]));
+        assert_eq!(seen, headers(&[("content-type", "text/plain"), ("expires", "0")]));
         restated.restore(&mut seen);
         assert_eq!((seen["expires"].as_bytes(), seen["cache-control"].as_bytes()), (&b"0"[..], &b"no-cache,private"[..]));
         assert_eq!((seen["if-none-match"].as_bytes(), seen.len()), (&b"a, b"[..], 6));

@@ -1,4 +1,4 @@
-//! Authentication rules of S3 that s3s does not check:
+//! Authentication rules of S3 that the gate checks before s3s sees a request:
 //! - The request uses one mechanism only, signs every `x-amz-*` header, and names no signed header twice.
 //! - Service and region are ours.
 //! - By our clock, the date is within 15 minutes, and a link lasts at most seven days.
@@ -219,7 +219,7 @@ pub fn restate(headers: &mut HeaderMap) {
         let Fields { credential, signed_headers, signature } = fields;
         format!("{ALGORITHM} Credential={credential}, SignedHeaders={signed_headers}, Signature={signature}")
     });
-    if let Some(stated) = stated.and_then(|stated| HeaderValue::try_from(stated).ok()) {
+    if let Some(stated) = stated.and_then(|stated| HeaderValue::try_from(stated.into_bytes()).ok()) {
         headers.insert(header::AUTHORIZATION, stated);
     }
     if !headers.contains_key(AMZ_DATE)
@@ -291,6 +291,10 @@ fn check_query_v4(request: &SignedRequest<'_>, region: &str, now_ms: u64) -> Res
     let signed_headers = parameter("X-Amz-SignedHeaders")?;
     if has_repeated_name(signed_headers) {
         return Err(malformed("X-Amz-SignedHeaders must name each header only once."));
+    }
+    // s3s would quote such a name in its error, and then fail to write that as XML.
+    if signed_headers.contains(char::is_control) {
+        return Err(malformed("X-Amz-SignedHeaders must consist of the names of headers."));
     }
     parameter("X-Amz-Signature")?;
 

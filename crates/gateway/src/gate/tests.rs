@@ -27,7 +27,7 @@ fn head(method: &str, uri: &str, headers: &[(&str, &str)]) -> request::Parts {
     builder = builder.header("x-amz-date", "20130524T000000Z").header("x-amz-content-sha256", payload);
     for (name, value) in headers.iter().filter(|(name, _)| *name != "x-amz-content-sha256") {
         names.push((*name).to_owned());
-        builder = builder.header(*name, *value);
+        builder = builder.header(*name, value.as_bytes());
     }
     // A header with several lines is named once.
     names.sort();
@@ -508,7 +508,7 @@ quickcheck! {
         for authorization in [format!("AWS4-HMAC-SHA256 {fields}"), format!("AWS4-HMAC-SHA256 Credential={fields},SignedHeaders=host")] {
             let mut head = head("PUT", "/bucket/key", &[]);
             for (name, value) in [("authorization", &authorization), ("x-amz-date", &date), ("x-amz-content-sha256", &payload)] {
-                if let Ok(value) = HeaderValue::from_str(value) {
+                if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
                     head.headers.insert(name, value);
                 }
             }
@@ -523,7 +523,7 @@ fn links_of_version_2_may_repeat_the_headers_that_they_sign() {
     let judge = |parameters: &str, headers: &[(&str, &str)]| {
         let mut builder = Request::builder().method("PUT").header("host", "h").header("content-length", "5");
         for (name, value) in headers {
-            builder = builder.header(*name, *value);
+            builder = builder.header(*name, value.as_bytes());
         }
         let uri = format!("/bucket/key?AWSAccessKeyId=AKIAIOSFODNN7EXAMPLE&Expires=1369353660&Signature=x{parameters}");
         let mut parts = builder.uri(uri).body(()).unwrap().into_parts().0;

@@ -15,11 +15,12 @@
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use protocol::limits::XML_BYTES_MAX;
 use runtime::rpc::flow::ADMISSION_MAX;
 use runtime::time::now;
 use s3s::access::{S3Access, S3AccessContext};
+use s3s::auth::{S3Auth, SecretKey};
 use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::dto::{
     CompleteMultipartUploadInput, CopyObjectInput, CreateMultipartUploadInput, DeleteObjectInput, GetObjectInput, HeadObjectInput,
@@ -29,15 +30,19 @@ use s3s::route::S3Route;
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{Body, HttpRequest, HttpResponse, S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, TrailingHeaders};
 
+use crate::auth::identity::Identities;
 use crate::body::{DecodedBody, unsigned};
 use crate::documents::diagnosis;
 use crate::documents::normal_form;
-use crate::documents::supplement::{BlockedType, Supplement};
+use crate::documents::supplement::Supplement;
+use crate::documents::xml_text;
 use crate::error;
+use crate::error::details;
 use crate::gate::Gate;
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::refusal::Refusal;
+use crate::gate::signing::MISMATCH;
 use crate::http::control;
 use crate::http::document::{read_document, verify_document};
 use crate::http::reply::RequestEcho;
@@ -73,22 +78,17 @@ struct SecondPass(Arc<Mutex<Option<HttpRequest>>>);
 #[derive(Clone)]
 struct UnsizedBody(Arc<Mutex<Body>>);
 
+/// The `x-amz-*` headers that the gate took from a presigned query. s3s would refuse them as unsigned, so they wait here until it has
+/// verified the signature, which covers the query.
+#[derive(Clone)]
+struct QueryHeaders(HeaderMap);
+
 impl Dispatch {
     /// A service that calls `operations`. It takes keys and host names from `gate`, so that both read a request alike.
     pub fn new(operations: impl S3, gate: &Gate, tenants: Tenants, budgets: &RequestBudgets) -> Dispatch {
-        let mut config = S3Config::default();
-        config.xml_max_body_size = XML_BYTES_MAX;
-        // s3s would buffer a form before it authenticates the sender. The gateway reads forms itself, so s3s gets no room for one.
-        config.post_object_max_file_size = 0;
-        config.form_max_field_size = 0;
-        config.form_max_fields_size = 0;
-        config.form_max_parts = 0;
-        // The gate has judged the date, by our own clock.
-        config.presigned_url_max_skew_time_secs = u32::MAX;
-
         let mut builder = S3ServiceBuilder::new(operations);
-        builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
-        builder.set_auth(gate.identities.clone());
+        builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config(gate)))));
+        builder.set_auth(SecretKeyHook(gate.identities.clone()));
         builder.set_host(gate.hosts.clone());
         let screen = Arc::new(Screen::new(gate, tenants));
         builder.set_access(AccessHook { screen: screen.clone(), listings: budgets.listings.clone() });
@@ -103,8 +103,11 @@ impl Dispatch {
             request.extensions_mut().insert(UnsizedBody(Arc::new(Mutex::new(body))));
         }
         let echo = request.extensions().get::<RequestFacts>().map(|facts| RequestEcho::of(&request, facts));
-        let RequestFacts { operation, body: watch, .. } = facts(request.extensions());
-        let (operation, watch) = (*operation, watch.clone());
+        let RequestFacts { operation, body: watch, restated, .. } = facts(request.extensions());
+        let (operation, watch, restated) = (*operation, watch.clone(), restated.clone());
+        if let Some(headers) = restated.take_query_headers(request.headers_mut()) {
+            request.extensions_mut().insert(QueryHeaders(headers));
+        }
         let mut response = self.run_s3s(request).await;
         if let Some(second) = response.extensions_mut().remove::<SecondPass>() {
             let request = second.0.lock().expect("no holder panics").take().expect("the first pass left it here, once");
@@ -115,13 +118,8 @@ impl Dispatch {
             }
         }
         // What the output types of s3s cannot express, an operation leaves in the extensions. It is added to the response here.
-        if let Some(blocked) = response.extensions_mut().remove::<BlockedType>()
-            && let Some(document) = response.body().bytes()
-        {
-            *response.body_mut() = Body::from(blocked.added_to(&document));
-        }
         // s3s drops the status that an operation sets.
-        if let Some(status) = response.extensions_mut().remove::<http::StatusCode>() {
+        if let Some(status) = response.extensions_mut().remove::<StatusCode>() {
             *response.status_mut() = status;
         }
         if let Some(order) = response.extensions_mut().remove::<Order>()
@@ -144,14 +142,64 @@ impl Dispatch {
     }
 
     async fn run_s3s(&self, request: HttpRequest) -> HttpResponse {
+        let is_head = request.method() == Method::HEAD;
         match self.service.call(request).await {
-            Ok(response) => response,
+            Ok(response) if is_head => with_error_document(response),
+            Ok(mut response) => {
+                details::take_summary(response.headers_mut());
+                response
+            }
             Err(error) => {
                 tracing::error!(?error, "s3s cannot write a response");
                 Refusal::new(S3ErrorCode::InternalError, "The response cannot be written.").into_response()
             }
         }
     }
+}
+
+/// What s3s is to check. The gate and the operations have their own limits, and answer with S3's errors.
+fn config(gate: &Gate) -> S3Config {
+    let mut config = S3Config::default();
+    config.xml_max_body_size = XML_BYTES_MAX;
+    config.put_object_max_size = None;
+    // Whole objects pass through `RewriteRoute`.
+    config.custom_route_max_body_size = None;
+    config.normalize_content_length = false;
+    // s3s would buffer a form before it authenticates the sender. The gateway reads forms itself, so s3s gets no room for one.
+    config.post_object_max_file_size = 0;
+    config.form_max_field_size = 0;
+    config.form_max_fields_size = 0;
+    config.form_max_parts = 0;
+    // The gate has judged the date, by our own clock.
+    config.presigned_url_max_skew_time_secs = u32::MAX;
+    // The gate lets version 2 pass only in a query.
+    config.enable_sig_v2 = gate.presigned_v2;
+    // S3 ignores `x-id`, and after a first pass it may name an operation that the request no longer is.
+    config.operation_id_routing = false;
+    // The user agent has no effect. The gate refuses the other two if a client sends them unsigned, but may add them itself afterwards.
+    config.unsigned_amz_header_allowlist = ["x-amz-user-agent", "x-amz-date", "x-amz-trailer"].map(str::to_owned).into();
+    config
+}
+
+/// An error of one of our hooks, as s3s is to get it.
+fn hook_error(error: S3Error) -> S3Error {
+    details::with_summary(xml_text::fit_error(error))
+}
+
+/// s3s writes no document for a HEAD that fails before its operation. The client gets none either, but logs and websites read its code.
+fn with_error_document(mut response: HttpResponse) -> HttpResponse {
+    let summary = details::take_summary(response.headers_mut());
+    if response.status() < StatusCode::BAD_REQUEST || response.body().bytes().is_none_or(|document| !document.is_empty()) {
+        return response;
+    }
+    let refusal = match summary {
+        Some((code, message)) => Refusal::new(S3ErrorCode::Custom(code.into()), message),
+        // The other errors are those of s3s itself, and the gate has made all of its other checks that end in a 403.
+        None if response.status() == StatusCode::FORBIDDEN => Refusal::new(S3ErrorCode::SignatureDoesNotMatch, MISMATCH),
+        None => Refusal::new(S3ErrorCode::InvalidRequest, "A header or parameter cannot be read."),
+    };
+    *response.body_mut() = refusal.into_response().into_body();
+    response
 }
 
 /// Let the response's document keep its request's claim. A client that does not read holds it in memory, and it can have megabytes.
@@ -186,6 +234,16 @@ macro_rules! restore_stored_headers {
     }};
 }
 
+/// Finds the secret with which s3s verifies a signature.
+struct SecretKeyHook(Identities);
+
+#[async_trait]
+impl S3Auth for SecretKeyHook {
+    async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
+        self.0.get_secret_key(access_key).await.map_err(hook_error)
+    }
+}
+
 /// The last look at a request before its operation is called.
 struct AccessHook {
     screen: Arc<Screen>,
@@ -201,14 +259,14 @@ impl S3Access for AccessHook {
         // Permissions are checked for the gate's operation and path. If s3s ran another, it would run unchecked.
         if !admitted.as_ref().is_some_and(|(name, path)| *name == found && **path == *cx.s3_path()) {
             tracing::error!(?admitted, found, "gate and s3s disagree about a request");
-            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, "The request is ambiguous."));
+            return Err(hook_error(S3Error::with_message(S3ErrorCode::NotImplemented, "The request is ambiguous.")));
         }
         // A first pass has screened its request and removed the signature.
         if cx.extensions_mut().get::<VerifiedMark>().is_none() {
             let signer = cx.credentials().map(|credentials| credentials.access_key.clone());
             let uri = cx.uri().clone();
             let headers = cx.headers().clone();
-            self.screen.pass(signer.as_deref(), &uri, headers, cx.extensions_mut()).await?;
+            self.screen.pass(signer.as_deref(), &uri, headers, cx.extensions_mut()).await.map_err(hook_error)?;
         }
         let facts = facts(cx.extensions_mut());
         if facts.operation.is_listing() {
@@ -331,12 +389,15 @@ impl S3Route for RewriteRoute {
     }
 
     async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
+        if let Some(QueryHeaders(headers)) = request.extensions.remove() {
+            request.headers.extend(headers);
+        }
         let signer = request.credentials.as_ref().map(|credentials| credentials.access_key.as_str());
-        self.screen.pass(signer, &request.uri, request.headers.clone(), &mut request.extensions).await
+        self.screen.pass(signer, &request.uri, request.headers.clone(), &mut request.extensions).await.map_err(hook_error)
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
-        let second = rewrite_request(&self.screen, &self.documents, request).await?;
+        let second = rewrite_request(&self.screen, &self.documents, request).await.map_err(hook_error)?;
         let mut response = S3Response::new(Body::empty());
         response.extensions.insert(SecondPass(Arc::new(Mutex::new(Some(second)))));
         Ok(response)
@@ -412,4 +473,25 @@ fn without_signature(uri: Uri, facts: &RequestFacts) -> S3Result<Uri> {
     let path_and_query = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
     let invalid = |_| S3Error::new(S3ErrorCode::InvalidURI);
     path_and_query.parse::<Uri>().map_err(invalid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use s3s::s3_error;
+
+    #[test]
+    fn a_head_that_fails_before_its_operation_keeps_its_code_for_the_logs() {
+        for (error, expected) in [
+            (hook_error(s3_error!(AccessDenied, "a\u{1}=<")), "<Code>AccessDenied</Code><Message>a\u{fffd}=&lt;</Message>"),
+            (s3_error!(SignatureDoesNotMatch), "<Code>SignatureDoesNotMatch</Code>"),
+        ] {
+            let mut response = error.to_http_response().unwrap();
+            *response.body_mut() = Body::empty();
+            let response = with_error_document(response);
+            let document = response.body().bytes().unwrap();
+            assert!(String::from_utf8_lossy(&document).contains(expected), "{document:?}");
+            assert_eq!((response.status(), response.headers().len()), (StatusCode::FORBIDDEN, 1), "only the type is left");
+        }
+    }
 }

@@ -37,7 +37,7 @@ pub(super) async fn read_document(body: &mut Body, facts: &RequestFacts, budget:
     while let Some(piece) = body.next().await {
         let piece = piece.map_err(|error| {
             // A failure that the body already recorded takes precedence.
-            let (code, message) = classify(&error.to_string());
+            let (code, message) = classify(&error);
             facts.body.fail(code.clone(), message);
             S3Error::with_message(code, message)
         })?;

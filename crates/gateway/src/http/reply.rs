@@ -1,11 +1,10 @@
 //! Corrects the replies of s3s where they differ from S3's: elements of errors, the order of elements, the namespace of two documents,
-//! fields that are newer than s3s, characters that XML cannot carry, and non-UTF-8 header values.
+//! and non-UTF-8 header values.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::TryStreamExt;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use http::{HeaderMap, HeaderName, Method, header};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use s3s::dto::CopySource;
@@ -16,7 +15,7 @@ use crate::documents::element_order;
 use crate::error::details;
 use crate::gate::operation::{Level, Operation};
 use crate::gate::query::Query;
-use crate::gate::refusal::{push_character, push_element};
+use crate::gate::refusal::push_element;
 use crate::gate::restated::Restatement;
 use crate::request::facts::RequestFacts;
 use crate::values::revision;
@@ -24,9 +23,6 @@ use crate::values::text;
 
 /// Of all documents of S3 but errors.
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
-
-/// Stands before the name of a bucket.
-const BUCKET_ARN: &str = "arn:aws:s3:::";
 
 /// Conditions as S3 names them in errors, in the order in which they are judged.
 const CONDITIONS: [(&str, &str); 4] = [
@@ -89,14 +85,9 @@ impl RequestEcho {
         }
         let Some(document) = response.body().bytes() else { return };
         let Ok(document) = std::str::from_utf8(&document) else { return };
-        let mended = match self.operation {
-            // S3 leaves out the quotes here, and s3s always writes them. No text of a client is in this document.
-            Operation::GetObjectAttributes if !is_error => Some(document.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>")),
-            Operation::PutBucketAcl | Operation::PutObjectAcl if document.contains("<Code>MalformedXML<") => {
-                Some(mended(document).as_deref().unwrap_or(document).replace("<Code>MalformedXML<", "<Code>MalformedACLError<"))
-            }
-            _ => mended(document),
-        };
+        let is_of_acl = matches!(self.operation, Operation::PutBucketAcl | Operation::PutObjectAcl);
+        let mended = (is_of_acl && document.contains("<Code>MalformedXML<"))
+            .then(|| document.replace("<Code>MalformedXML<", "<Code>MalformedACLError<"));
         let document = mended.as_deref().unwrap_or(document);
         let completed = if is_error { self.with_details(document, response, &told) } else { with_namespace(document) };
         if let Some(document) = completed.or(mended) {
@@ -114,21 +105,15 @@ impl RequestEcho {
         }
         match self.operation {
             Operation::GetObject | Operation::HeadObject | Operation::GetBucketPolicy => {}
-            Operation::CreateBucket | Operation::HeadBucket => {
-                let arn = HeaderValue::try_from(format!("{BUCKET_ARN}{bucket}")).expect("a bucket's name is ASCII");
-                response.headers_mut().insert("x-amz-bucket-arn", arn);
-            }
             Operation::SelectObjectContent => {
-                let sorted = |message: Bytes| Frame::data(element_order::sorted_event(&message).map_or(message, Bytes::from));
                 let events = std::mem::replace(response.body_mut(), Body::empty());
-                *response.body_mut() = Body::http_body_unsync(StreamBody::new(events.map_ok(sorted)));
+                *response.body_mut() = Body::http_body_unsync(StreamBody::new(element_order::sorted_events(events).map_ok(Frame::data)));
             }
             _ => {
                 let Some(document) = response.body().bytes().filter(|document| !document.is_empty()) else { return };
                 let Ok(document) = std::str::from_utf8(&document) else { return };
-                let with_arns = (self.operation == Operation::ListBuckets).then(|| with_arns(document));
                 response.headers_mut().remove(header::CONTENT_LENGTH);
-                *response.body_mut() = Body::from(element_order::sorted(with_arns.as_deref().unwrap_or(document)));
+                *response.body_mut() = Body::from(element_order::sorted(document));
             }
         }
     }
@@ -224,25 +209,6 @@ impl RequestEcho {
     }
 }
 
-/// The document without characters that an XML parser would reject or alter. `None`: it has none.
-fn mended(document: &str) -> Option<String> {
-    let is_bad = |character: char| (character < ' ' && !matches!(character, '\t' | '\n')) || matches!(character, '\u{fffe}' | '\u{ffff}');
-    let first = document.find(is_bad)?;
-    let mut mended = String::with_capacity(document.len() + 64);
-    mended.push_str(&document[..first]);
-    document[first..].chars().for_each(|character| push_character(&mut mended, character));
-    Some(mended)
-}
-
-/// A list of buckets with the ARN of each.
-fn with_arns(document: &str) -> String {
-    let with_arn = |piece: &str| match piece.strip_suffix("</Name>").and_then(|start| start.rsplit_once("<Name>")) {
-        Some((_, name)) => format!("{piece}<BucketArn>{BUCKET_ARN}{name}</BucketArn>"),
-        None => piece.to_owned(),
-    };
-    document.split_inclusive("</Name>").map(with_arn).collect()
-}
-
 /// The document with S3's namespace, if it has none.
 fn with_namespace(document: &str) -> Option<String> {
     let start = document.match_indices('<').map(|(at, _)| at).find(|at| !document[at + 1..].starts_with('?'))?;
@@ -258,7 +224,7 @@ fn with_namespace(document: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use http::StatusCode;
+    use http::{HeaderValue, StatusCode};
 
     fn asked(operation: Operation, uri: &'static str, headers: &[(&'static str, &'static str)]) -> RequestEcho {
         let (_, bucket, key) = {
@@ -336,16 +302,13 @@ mod tests {
     }
 
     #[test]
-    fn documents_have_one_namespace_and_texts_that_can_be_read() {
+    fn documents_have_one_namespace() {
         let copy = asked(Operation::CopyObject, "/b/k", &[]);
         let declaration = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>";
         let named = format!("{declaration}<CopyObjectResult xmlns=\"{NAMESPACE}\"><ETag>e</ETag></CopyObjectResult>");
         let bare: &'static str = format!("{declaration}<CopyObjectResult><ETag>e</ETag></CopyObjectResult>").leak();
         assert_eq!(completed(&copy, 200, &[], bare), named);
         assert_eq!(completed(&copy, 200, &[], named.clone().leak()), named);
-        let list = asked(Operation::ListObjects, "/b", &[]);
-        let keys = "<L xmlns=\"x\"><Key>a\r</Key><Key>\u{1}\u{ffff}\t\n</Key></L>";
-        assert_eq!(completed(&list, 200, &[], keys), "<L xmlns=\"x\"><Key>a&#13;</Key><Key>\u{fffd}\u{fffd}\t\n</Key></L>");
         // Not an object's bytes.
         assert_eq!(completed(&asked(Operation::GetObject, "/b/k", &[]), 200, &[], "<a>\r\u{1}"), "<a>\r\u{1}");
     }

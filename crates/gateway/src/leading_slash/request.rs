@@ -64,7 +64,7 @@ fn rewrite_source(head: &request::Parts, admitted: &mut AdmittedRequest) -> Resu
     admitted.restated.restate(&mut headers);
     let sent = headers.get(COPY_SOURCE).and_then(|source| std::str::from_utf8(source.as_bytes()).ok());
     let Some(source) = rewritten_source(sent.unwrap_or_default())? else { return Ok(false) };
-    let source = HeaderValue::try_from(source).expect("an escaped path, and the end of a header");
+    let source = HeaderValue::from_bytes(source.as_bytes()).expect("an escaped path, and the end of a header");
     Arc::make_mut(&mut admitted.restated).header(&COPY_SOURCE, Some(source));
     Ok(true)
 }

@@ -2,8 +2,8 @@
 
 use super::{Operations, REPLY_TIMEOUT, not_implemented, timestamp};
 use crate::documents::grants::StatedAcl;
-use crate::documents::supplement::Supplement;
 use crate::documents::tags;
+use crate::documents::xml_text;
 use crate::error;
 use crate::error::details::invalid_argument;
 use crate::gate::coverage::FIRST_REGION;
@@ -27,7 +27,8 @@ impl Operations {
         self.permit.learn(LateValues { location: constraint.map(|constraint| constraint.as_str().to_owned()), ..LateValues::default() });
         let owner = self.permit.check_account()?;
         check_name(&input.bucket)?;
-        let tags = tags::of_bucket(req.extensions.get::<Supplement>().map(|supplement| supplement.tags.clone()).unwrap_or_default())?;
+        let tags = input.create_bucket_configuration.as_ref().and_then(|configuration| configuration.tags.clone());
+        let tags = tags::of_bucket(tags.unwrap_or_default())?;
         let is_tagged = !tags.is_empty();
         if is_tagged && !self.permit.allows_on_new_bucket(Action::TagResource) {
             return Err(error::not_authorized("TagResource"));
@@ -83,7 +84,7 @@ impl Operations {
             }
             created => created?,
         }
-        Ok(S3Response::new(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) }))
+        Ok(S3Response::new(CreateBucketOutput { bucket_arn: Some(arn(&input.bucket)), location: Some(format!("/{}", input.bucket)) }))
     }
 
     /// The ownership and ACL of a bucket that is created with these headers.
@@ -119,6 +120,7 @@ impl Operations {
     pub(super) async fn head_bucket(&self, req: S3Request<HeadBucketInput>) -> S3Result<S3Response<HeadBucketOutput>> {
         self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         Ok(S3Response::new(HeadBucketOutput {
+            bucket_arn: Some(arn(&req.input.bucket)),
             bucket_region: Some(self.region.clone()),
             access_point_alias: Some(false),
             ..HeadBucketOutput::default()
@@ -178,6 +180,7 @@ impl Operations {
         let buckets = found
             .into_iter()
             .map(|bucket| Bucket {
+                bucket_arn: Some(arn(&bucket.name)),
                 name: Some(bucket.name),
                 creation_date: Some(timestamp(bucket.created_ms)),
                 bucket_region: region.then(|| self.region.clone()),
@@ -187,7 +190,7 @@ impl Operations {
             buckets: Some(buckets),
             owner: Some(owner),
             continuation_token: token,
-            prefix: input.prefix,
+            prefix: input.prefix.as_deref().map(xml_text::fit),
         }))
     }
 
@@ -203,6 +206,10 @@ impl Operations {
         let judged: Vec<_> = stream::iter(buckets).map(judge).buffered(CONCURRENT_LOOKUPS_MAX).try_collect().await?;
         Ok(judged.into_iter().flatten().collect())
     }
+}
+
+fn arn(bucket: &str) -> String {
+    format!("arn:aws:s3:::{bucket}")
 }
 
 /// Whether a bucket has object lock if `locks`, and `acl` if one is stated. While ACLs do not count, it is private.

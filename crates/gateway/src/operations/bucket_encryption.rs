@@ -4,7 +4,7 @@
 
 use super::unset::not_set;
 use super::{Operations, REPLY_TIMEOUT};
-use crate::documents::supplement::{BlockedType, Supplement};
+use crate::documents::xml_text;
 use crate::encryption::blocked;
 use crate::encryption::headers::{self, AES256, KMS};
 use crate::error::details::malformed;
@@ -20,8 +20,12 @@ impl Operations {
         req: S3Request<PutBucketEncryptionInput>,
     ) -> S3Result<S3Response<PutBucketEncryptionOutput>> {
         let bucket = self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
-        let types = req.extensions.get::<Supplement>().map_or(&[][..], |supplement| &supplement.blocked_types);
-        let default = blocked::join(read_rules(&req.input.server_side_encryption_configuration.rules, !types.is_empty())?, types)?;
+        let [rule] = &req.input.server_side_encryption_configuration.rules[..] else {
+            return Err(malformed("there must be exactly one Rule"));
+        };
+        let types = rule.blocked_encryption_types.iter().filter_map(|blocked| blocked.encryption_type.as_ref()).flatten();
+        let types: Vec<String> = types.map(|blocked| blocked.as_str().to_owned()).collect();
+        let default = blocked::join(read_rule(rule, !types.is_empty())?, &types)?;
         if !types.is_empty() {
             self.require(feature::BLOCKED_ENCRYPTION_TYPES).await?;
         }
@@ -40,17 +44,15 @@ impl Operations {
             return Err(not_set(&req.input.bucket, "ServerSideEncryptionConfigurationNotFoundError", message));
         };
         let sse_algorithm = ServerSideEncryption::from_static(if default.kms { KMS } else { AES256 });
-        let applied = ServerSideEncryptionByDefault { sse_algorithm, kms_master_key_id: default.key_id };
+        let applied = ServerSideEncryptionByDefault { sse_algorithm, kms_master_key_id: default.key_id.as_deref().map(xml_text::fit) };
         let rule = ServerSideEncryptionRule {
             apply_server_side_encryption_by_default: Some(applied),
+            blocked_encryption_types: blocked
+                .map(|name| BlockedEncryptionTypes { encryption_type: Some(vec![EncryptionType::from_static(name)]) }),
             bucket_key_enabled: Some(default.bucket_key),
         };
         let configuration = ServerSideEncryptionConfiguration { rules: vec![rule] };
-        let mut response = S3Response::new(GetBucketEncryptionOutput { server_side_encryption_configuration: Some(configuration) });
-        if let Some(blocked) = blocked {
-            response.extensions.insert(BlockedType(blocked));
-        }
-        Ok(response)
+        Ok(S3Response::new(GetBucketEncryptionOutput { server_side_encryption_configuration: Some(configuration) }))
     }
 
     pub(super) async fn delete_bucket_encryption(
@@ -66,8 +68,7 @@ impl Operations {
 }
 
 /// As in S3, the key need not exist yet, and a rule that has only blocked types means SSE-S3.
-fn read_rules(rules: &[ServerSideEncryptionRule], has_blocked_types: bool) -> S3Result<BucketEncryption> {
-    let [rule] = rules else { return Err(malformed("there must be exactly one Rule")) };
+fn read_rule(rule: &ServerSideEncryptionRule, has_blocked_types: bool) -> S3Result<BucketEncryption> {
     let bucket_key = rule.bucket_key_enabled.unwrap_or(false);
     let applied = match &rule.apply_server_side_encryption_by_default {
         Some(applied) => applied,

@@ -449,8 +449,10 @@ mod tests {
     #[test]
     fn a_source_is_read_as_s3_reads_it() {
         let read = |text: &str| {
-            let headers =
-                HeaderMap::from_iter([(http::HeaderName::from_static("x-amz-copy-source"), HeaderValue::try_from(text).unwrap())]);
+            let headers = HeaderMap::from_iter([(
+                http::HeaderName::from_static("x-amz-copy-source"),
+                HeaderValue::from_bytes(text.as_bytes()).unwrap(),
+            )]);
             let parsed = CopySource::parse(text).unwrap();
             named_source(&headers, &parsed).map(|(bucket, key, version)| (format!("{bucket}|{key}"), version))
         };

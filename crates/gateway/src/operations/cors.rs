@@ -2,6 +2,7 @@
 
 use super::{Operations, REPLY_TIMEOUT};
 use crate::cors::rules::{self, Rule};
+use crate::documents::xml_text;
 use crate::error::details;
 use control::AccessPart;
 use runtime::time::now;
@@ -25,7 +26,8 @@ impl Operations {
             let error = s3_error!(NoSuchCORSConfiguration, "The CORS configuration does not exist");
             return Err(details::with(error, &[("BucketName", &req.input.bucket)]));
         };
-        Ok(S3Response::new(GetBucketCorsOutput { cors_rules: Some(rules::decode(stored)?.iter().map(Rule::to_document).collect()) }))
+        let cors_rules = Some(rules::decode(stored)?.iter().map(Rule::to_document).collect());
+        Ok(S3Response::new(xml_text::fit_element(GetBucketCorsOutput { cors_rules })))
     }
 
     async fn set_cors(&self, name: &str, stored: Option<Vec<u8>>) -> S3Result<()> {

@@ -4,6 +4,7 @@
 
 use super::{Operations, REPLY_TIMEOUT};
 use crate::documents::lifecycle;
+use crate::documents::xml_text;
 use crate::error;
 use protocol::Lifecycle;
 use runtime::time::now;
@@ -57,7 +58,7 @@ impl Operations {
             return Err(s3_error!(NoSuchLifecycleConfiguration, "The lifecycle configuration does not exist"));
         }
         let transition_default_minimum_object_size = Some(lifecycle::take_minimum(&mut lifecycle));
-        let rules = Some(lifecycle::to_document(lifecycle));
+        let rules = Some(lifecycle::to_document(lifecycle).into_iter().map(xml_text::fit_element).collect());
         Ok(S3Response::new(GetBucketLifecycleConfigurationOutput { rules, transition_default_minimum_object_size }))
     }
 }

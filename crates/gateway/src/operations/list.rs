@@ -10,6 +10,7 @@
 use super::listed_metadata::{ListedKey, ListedMetadata};
 use super::{Operations, etag, partition_deadline, signed, timestamp};
 use crate::body::digest;
+use crate::documents::xml_text;
 use crate::error::details::invalid_argument;
 use access::Acl;
 use base64::Engine;
@@ -200,7 +201,7 @@ pub(super) fn escaping(encoding: Option<&EncodingType>) -> S3Result<bool> {
 
 /// A name as the answer shows it.
 pub(super) fn shown(name: &str, escape: bool) -> String {
-    if escape { utf8_percent_encode(name, ESCAPED).to_string() } else { name.to_string() }
+    if escape { utf8_percent_encode(name, ESCAPED).to_string() } else { xml_text::fit(name) }
 }
 
 /// A prefix that no key can have lists nothing.

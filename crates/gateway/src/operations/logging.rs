@@ -4,6 +4,7 @@
 
 use super::{Operations, REPLY_TIMEOUT, check_key, signed};
 use crate::buckets::logging::{KeyFormat, Log, LogObject, Logging, wall_time};
+use crate::documents::xml_text;
 use crate::error;
 use access::Action;
 use control::{AccessPart, BucketState, BucketView};
@@ -33,7 +34,7 @@ impl Operations {
             target_bucket: logging.target,
             target_grants: None,
             target_object_key_format: shown_format(logging.format),
-            target_prefix: logging.prefix,
+            target_prefix: xml_text::fit(&logging.prefix),
         });
         Ok(S3Response::new(GetBucketLoggingOutput { logging_enabled }))
     }

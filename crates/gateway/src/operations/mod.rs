@@ -46,6 +46,7 @@ use crate::blobs::volumes::Volumes;
 use crate::blobs::write::WritePath;
 use crate::buckets::lifecycle_cache::LifecycleCache;
 use crate::buckets::{Buckets, REPLY_TIMEOUT, reference};
+use crate::documents::xml_text;
 use crate::error::{self, details};
 use crate::gate::operation::Operation;
 use crate::memory::admission::Admission;
@@ -414,7 +415,7 @@ fn check_key(key: &str) -> S3Result<()> {
     if key.len() > KEY_BYTES_MAX {
         return Err(s3_error!(KeyTooLongError, "Your key is too long: {} bytes of UTF-8, at most {KEY_BYTES_MAX}.", key.len()));
     }
-    if key.is_empty() { Err(s3_error!(UserKeyMustBeSpecified)) } else { Ok(()) }
+    if key.is_empty() { Err(s3_error!(UserKeyMustBeSpecified, "A key cannot be empty.")) } else { Ok(()) }
 }
 
 /// Conditions that only directory buckets know.
@@ -530,11 +531,11 @@ macro_rules! operations {
                 async fn $name(&self, req: S3Request<$input>) -> S3Result<S3Response<$output>> {
                     let operations = self.for_call(&req.extensions);
                     let _turn = operations.turn(stringify!($name)).await;
-                    operations.show_upload_to_permit().await?;
-                    operations.check_replica_time().await?;
+                    operations.show_upload_to_permit().await.map_err(xml_text::fit_error)?;
+                    operations.check_replica_time().await.map_err(xml_text::fit_error)?;
                     let answer = Operations::$name(&operations, req).await;
                     operations.note_outcome(answer.as_ref().err());
-                    operations.permit.release(answer).map(|done| operations.with_echo(done))
+                    operations.permit.release(answer).map(|done| operations.with_echo(done)).map_err(xml_text::fit_error)
                 }
             )*
         }

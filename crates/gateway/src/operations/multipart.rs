@@ -15,6 +15,7 @@ use crate::body::digest::{self, ExpectedDigests};
 use crate::body::incoming::IncomingBody;
 use crate::documents::supplement::Supplement;
 use crate::documents::tags;
+use crate::documents::xml_text;
 use crate::error;
 use crate::error::details::{self, invalid_argument};
 use crate::request::facts::RequestFacts;
@@ -111,7 +112,7 @@ impl Operations {
             checksum_algorithm: checksum.map(|(kind, _)| ChecksumAlgorithm::from_static(digest::name(kind))),
             checksum_type: checksum.map(|(_, full)| digest::checksum_type(!full)),
             bucket: Some(input.bucket),
-            key: Some(input.key),
+            key: Some(xml_text::fit(&input.key)),
             ..CreateMultipartUploadOutput::default()
         };
         Ok(S3Response::with_headers(output, encryption.response_headers))
@@ -258,7 +259,7 @@ impl Operations {
             expiration: self.expiration(&input.bucket, &input.key, &record).await,
             version_id: version::made(bucket.id, completed.versioned.then_some(id)),
             bucket: Some(input.bucket),
-            key: Some(input.key),
+            key: Some(xml_text::fit(&input.key)),
             ..CompleteMultipartUploadOutput::default()
         };
         output.checksum_type = set_checksums!(output, digest::show(record.checksum.as_ref(), parts_of(&record)));
@@ -360,7 +361,7 @@ impl Operations {
             .collect();
         Ok(S3Response::new(ListPartsOutput {
             bucket: Some(input.bucket),
-            key: Some(input.key),
+            key: Some(xml_text::fit(&input.key)),
             upload_id: Some(show_upload(id)),
             part_number_marker: Some(i32::try_from(marker).unwrap_or(i32::MAX)),
             // Also of the last page, and 0 of one without parts.
@@ -425,7 +426,7 @@ impl Operations {
             prefix: Some(shown(&prefix, escape)),
             delimiter: delimiter.map(|delimiter| shown(&delimiter, escape)),
             key_marker: Some(shown(&key_marker.unwrap_or_default(), escape)),
-            upload_id_marker: Some(input.upload_id_marker.unwrap_or_default()),
+            upload_id_marker: Some(xml_text::fit(&input.upload_id_marker.unwrap_or_default())),
             // Also of the last page.
             next_key_marker: Some(shown(&next_key.unwrap_or_default(), escape)),
             next_upload_id_marker: Some(next_upload.map(show_upload).unwrap_or_default()),

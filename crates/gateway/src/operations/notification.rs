@@ -1,6 +1,7 @@
 //! PutBucketNotificationConfiguration and its Get, and what a change tells its event about the request.
 
 use super::{Operations, REPLY_TIMEOUT};
+use crate::documents::xml_text;
 use crate::error;
 use crate::events::{configuration, message, minio};
 use crate::gate::operation::Operation;
@@ -39,7 +40,7 @@ impl Operations {
         let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let rules = configuration::stored(&view.access)?.rules;
         self.buckets.finish_spreading(view).await?;
-        Ok(S3Response::new(configuration::to_document(rules, &self.region, self.any_region)))
+        Ok(S3Response::new(xml_text::fit_element(configuration::to_document(rules, &self.region, self.any_region))))
     }
 
     /// 400 unless each target exists and, with `sends_test`, accepts a test event. Only the node's log says why it did not.

@@ -28,6 +28,7 @@ use crate::blobs::write::Memory;
 use crate::body::digest::{self, ExpectedDigests};
 use crate::body::incoming::IncomingBody;
 use crate::documents::tags;
+use crate::documents::xml_text;
 use crate::error::details;
 use crate::gate::framing::Framing;
 use crate::operations::retries::{self, Call};
@@ -43,7 +44,7 @@ use crate::{error, operations};
 use access::Action;
 use control::feature;
 use futures::StreamExt;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use keys::object_keys::ObjectName;
 use metadata::usage::weight;
 use metadata::{BucketRef, Client, Deletion, Etags, Preconditions, Terms};
@@ -57,27 +58,52 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 /// Deletions of one DeleteObjects under way at a time.
 const CONCURRENT_DELETES_MAX: usize = 16;
 
-/// Set the fields that GetObject and HeadObject share. It is a macro because s3s gives their outputs no common type.
+/// Set the fields that GetObject and HeadObject share, and return the content headers that must travel beside them. It is a macro because
+/// s3s gives their inputs and outputs no common type.
 macro_rules! describe {
-    ($output:ident, $record:ident, $version:ident, $requested:ident, $checksum:ident) => {
+    ($input:ident, $output:ident, $record:ident, $version:ident, $requested:ident, $checksum:ident) => {{
         $output.accept_ranges = Some("bytes".into());
         $output.content_length = Some(signed($requested.range.end - $requested.range.start));
         $output.content_range = $requested.partial.then(|| range::content_range(&$requested.range, $record.bytes));
         $output.parts_count = $requested.parts_count;
         $output.e_tag = Some(etag(&$record.etag));
         $output.last_modified = Some(timestamp($record.modified_ms));
-        $output.content_type = Some($record.headers.content_type.clone().unwrap_or_else(|| DEFAULT_CONTENT_TYPE.into()));
-        $output.content_encoding = $record.headers.content_encoding.clone();
-        $output.content_language = $record.headers.content_language.clone();
-        $output.content_disposition = $record.headers.content_disposition.clone();
-        $output.cache_control = $record.headers.cache_control.clone();
+        let stored = &$record.headers;
+        let mut beside = HeaderMap::new();
+        let mut content = |name: HeaderName, overridden: Option<String>, stored: Option<&str>| {
+            overridden.or_else(|| stored.and_then(|text| ascii_or_beside(name, text, &mut beside)))
+        };
+        let content_type = stored.content_type.as_deref().unwrap_or(DEFAULT_CONTENT_TYPE);
+        $output.content_type = content(header::CONTENT_TYPE, $input.response_content_type, Some(content_type));
+        $output.content_encoding = content(header::CONTENT_ENCODING, $input.response_content_encoding, stored.content_encoding.as_deref());
+        $output.content_language = content(header::CONTENT_LANGUAGE, $input.response_content_language, stored.content_language.as_deref());
+        $output.content_disposition =
+            content(header::CONTENT_DISPOSITION, $input.response_content_disposition, stored.content_disposition.as_deref());
+        $output.cache_control = content(header::CACHE_CONTROL, $input.response_cache_control, stored.cache_control.as_deref());
+        $output.expires = content(header::EXPIRES, $input.response_expires.as_ref().and_then(date_text), stored.expires.as_deref());
         $output.version_id = $version;
         $output.website_redirect_location = object_redirect::get(&$record.headers).cloned();
         let metadata: Metadata = user_metadata(&$record.headers).filter(|(name, _)| fits_a_header(name)).cloned().collect();
         $output.missing_meta = i32::try_from(user_metadata(&$record.headers).count() - metadata.len()).ok().filter(|count| *count > 0);
         $output.metadata = Some(metadata);
         $output.checksum_type = set_checksums!($output, $checksum);
-    };
+        beside
+    }};
+}
+
+/// `text` for a field of an output, if it is ASCII. s3s cannot write any other, so that goes into the headers `beside` the output.
+fn ascii_or_beside(name: HeaderName, text: &str, beside: &mut HeaderMap) -> Option<String> {
+    if text.is_ascii() {
+        return Some(text.to_owned());
+    }
+    beside.extend(HeaderValue::from_bytes(text.as_bytes()).ok().map(|value| (name, value)));
+    None
+}
+
+fn date_text(time: &Timestamp) -> Option<String> {
+    let mut date = Vec::new();
+    time.format(TimestampFormat::HttpDate, &mut date).ok()?;
+    String::from_utf8(date).ok()
 }
 
 /// Whether a metadata name is a valid header name. Only a POST form can store another. As in S3, reads count those in
@@ -263,8 +289,7 @@ impl Operations {
             if named.is_none() {
                 output.expiration = self.expiration_of_stored(&input.bucket, &input.key, &record, &extra).await;
             }
-            describe!(output, record, version, requested, checksum);
-            let mut headers = raw_expires(&record, input.response_expires.is_some());
+            let mut headers = describe!(input, output, record, version, requested, checksum);
             headers.extend(revision::headers(seen));
             headers.extend(encryption_headers);
             headers.extend(restricted);
@@ -289,20 +314,12 @@ impl Operations {
         if named.is_none() {
             output.expiration = self.expiration_of_stored(&input.bucket, &input.key, &record, &extra).await;
         }
-        describe!(output, record, version, requested, checksum);
-        // s3s applies the `response-*` overrides only to GET.
-        output.content_type = input.response_content_type.or(output.content_type);
-        output.content_language = input.response_content_language.or(output.content_language);
-        output.cache_control = input.response_cache_control.or(output.cache_control);
-        output.content_disposition = input.response_content_disposition.or(output.content_disposition);
-        output.content_encoding = input.response_content_encoding.or(output.content_encoding);
-        let mut headers = raw_expires(&record, input.response_expires.is_some());
+        let mut headers = describe!(input, output, record, version, requested, checksum);
         headers.extend(revision::headers(seen));
         headers.extend(encryption_headers);
         headers.extend(restricted);
         headers.extend(super::class::headers(&extra));
         headers.extend(status_header(extra.replication_status));
-        output.expires = input.response_expires;
         Ok(S3Response::with_headers(output, headers))
     }
 
@@ -481,16 +498,16 @@ impl Operations {
             }
             match result {
                 Ok(done) => deleted.push(DeletedObject {
-                    key: Some(object.key),
+                    key: Some(xml_text::fit(&object.key)),
                     version_id: object.version_id,
                     delete_marker: done.marker.then_some(true),
                     delete_marker_version_id: done.version.filter(|_| done.marker),
                 }),
                 Err(error) => errors.push(Error {
                     code: Some(error.code().as_str().to_string()),
-                    message: error.message().map(str::to_string),
-                    key: Some(object.key),
-                    version_id: object.version_id,
+                    message: error.message().map(xml_text::fit),
+                    key: Some(xml_text::fit(&object.key)),
+                    version_id: object.version_id.as_deref().map(xml_text::fit),
                 }),
             }
         }
@@ -617,32 +634,20 @@ impl RequestedRange {
     }
 }
 
-/// `Expires` as the client once sent it, which need not be a date.
-fn raw_expires(record: &Record, overridden: bool) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    if let Some(expires) = &record.headers.expires
-        && !overridden
-        && let Ok(value) = HeaderValue::try_from(expires)
-    {
-        headers.insert(http::header::EXPIRES, value);
-    }
-    headers
-}
-
 /// 304 with the headers that caches need.
 fn not_modified(record: &Record) -> S3Error {
     let mut error = S3Error::new(S3ErrorCode::NotModified);
     error.set_status_code(StatusCode::NOT_MODIFIED);
     let mut headers = HeaderMap::new();
-    headers.extend(http_date(record.modified_ms).map(|date| (http::header::LAST_MODIFIED, date)));
+    headers.extend(http_date(record.modified_ms).map(|date| (header::LAST_MODIFIED, date)));
     let mut set = |name: HeaderName, value: Option<String>| {
-        if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
+        if let Some(value) = value.and_then(|value| HeaderValue::try_from(value.into_bytes()).ok()) {
             headers.insert(name, value);
         }
     };
-    set(http::header::ETAG, Some(format!("\"{}\"", record.etag)));
-    set(http::header::CACHE_CONTROL, record.headers.cache_control.clone());
-    set(http::header::EXPIRES, record.headers.expires.clone());
+    set(header::ETAG, Some(format!("\"{}\"", record.etag)));
+    set(header::CACHE_CONTROL, record.headers.cache_control.clone());
+    set(header::EXPIRES, record.headers.expires.clone());
     error.set_headers(headers);
     error
 }

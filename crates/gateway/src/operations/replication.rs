@@ -5,6 +5,7 @@
 use super::unset::not_set;
 use super::{Operations, REPLY_TIMEOUT, reference};
 use crate::buckets::replication::part_of;
+use crate::documents::xml_text;
 use crate::error;
 use crate::replication::configuration;
 use control::rows::replication::ReplicationChange;
@@ -66,7 +67,7 @@ impl Operations {
     ) -> S3Result<S3Response<GetBucketReplicationOutput>> {
         let name = &req.input.bucket;
         let view = self.present_access(name, now() + REPLY_TIMEOUT).await?;
-        let replication_configuration = configuration::document_of(&view.access)?;
+        let replication_configuration = configuration::document_of(&view.access)?.map(xml_text::fit_element);
         if view.access.replication.is_some() {
             self.buckets.finish_spreading(view).await?;
         }

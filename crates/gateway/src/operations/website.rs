@@ -1,6 +1,7 @@
 //! PutBucketWebsite, GetBucketWebsite, DeleteBucketWebsite, and the redirect of a new object.
 
 use super::{Operations, REPLY_TIMEOUT};
+use crate::documents::xml_text;
 use crate::error;
 use crate::error::details;
 use crate::website::configuration::Website;
@@ -27,7 +28,7 @@ impl Operations {
 
     pub(super) async fn get_bucket_website(&self, req: S3Request<GetBucketWebsiteInput>) -> S3Result<S3Response<GetBucketWebsiteOutput>> {
         match &self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?.access.website {
-            Some(stored) => Ok(S3Response::new(Website::decode(stored)?.into_document())),
+            Some(stored) => Ok(S3Response::new(xml_text::fit_element(Website::decode(stored)?.into_document()))),
             None => Err(details::with(error::no_such_website(), &[("BucketName", &req.input.bucket)])),
         }
     }

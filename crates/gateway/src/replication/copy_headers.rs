@@ -38,7 +38,7 @@ pub fn differing_headers(stored: &Headers, answer: &HeaderMap, is_as_sent: bool)
 
 /// A header that is absent counts as empty.
 fn is_same(name: &str, kept: &str, theirs: &str) -> bool {
-    let shown = HeaderValue::try_from(kept).ok().filter(|_| !name.starts_with(USER)).and_then(|kept| text::shown(&kept));
+    let shown = HeaderValue::from_bytes(kept.as_bytes()).ok().filter(|_| !name.starts_with(USER)).and_then(|kept| text::shown(&kept));
     let ours = shown.as_ref().map_or_else(|| kept.to_owned(), text_of);
     let [ours, theirs] = [ours.as_str(), theirs].map(|it| encoded_words::decode(it).unwrap_or_else(|| it.to_owned()));
     let (ours, theirs) = (ours.trim_ascii(), theirs.trim_ascii());
@@ -91,7 +91,7 @@ mod tests {
             (expires("0"), "server", "MinIO", ""),
             (expires("0"), "server", "other", "expires"),
         ] {
-            let answer = HeaderMap::from_iter([(name.parse().unwrap(), HeaderValue::try_from(value).unwrap())]);
+            let answer = HeaderMap::from_iter([(name.parse().unwrap(), HeaderValue::from_bytes(value.as_bytes()).unwrap())]);
             assert_eq!(differing_headers(&stored, &answer, false).join(" "), expected, "{stored:?} {answer:?}");
             assert_eq!(differing_headers(&stored, &answer, true).join(" "), if stored == none() { "" } else { expected });
         }

@@ -93,7 +93,7 @@ pub(crate) fn with_kept(own: Preconditions, upload: &Upload) -> S3Result<Precond
     let mut headers = HeaderMap::new();
     for (name, value) in upload.extra.initiator.iter().flat_map(|initiator| &initiator.headers) {
         if let Some(name) = OF_UPLOADS.into_iter().find(|known| known == name) {
-            headers.append(name, HeaderValue::from_str(value).map_err(s3s::S3Error::internal_error)?);
+            headers.append(name, HeaderValue::from_bytes(value.as_bytes()).map_err(s3s::S3Error::internal_error)?);
         }
     }
     let kept = of_write(&headers)?;

@@ -45,7 +45,7 @@ pub fn signed(value: &HeaderValue) -> Option<HeaderValue> {
         return None;
     }
     let text: String = value.as_bytes().iter().copied().map(char::from).collect();
-    HeaderValue::try_from(text).ok()
+    HeaderValue::try_from(text.into_bytes()).ok()
 }
 
 /// The encodings of an object: as they came, but for `aws-chunked`, which says how its request is framed.
@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(kept(&value("filename=\"é.pdf\"".as_bytes())), "filename=\"é.pdf\"");
         let latin = value(b"filename=\"\xe9.pdf\"");
         assert_eq!(kept(&latin), "filename=\"\u{f7e9}.pdf\"");
-        assert_eq!(shown(&HeaderValue::try_from(kept(&latin)).unwrap()), Some(latin.clone()));
+        assert_eq!(shown(&value(kept(&latin).as_bytes())), Some(latin.clone()));
         assert_eq!(signed(&latin).unwrap(), value("filename=\"é.pdf\"".as_bytes()));
         assert_eq!(signed(&value("é".as_bytes())), None);
     }
@@ -106,7 +106,7 @@ mod tests {
             let private: String = private.iter().filter_map(|unit| char::from_u32(0xf680 + u32::from(*unit % 512))).collect();
             let bytes: Vec<u8> = bytes.into_iter().filter(|byte| *byte >= 32 && *byte != 127).chain(private.bytes()).collect();
             let came = value(&bytes);
-            let record = HeaderValue::try_from(kept(&came)).unwrap();
+            let record = value(kept(&came).as_bytes());
             shown(&record).unwrap_or(record) == came
         }
     }

@@ -306,7 +306,7 @@ pub fn request<T>(input: T) -> S3Request<T> {
 pub fn with_headers<T>(input: T, headers: &[(&str, &str)]) -> S3Request<T> {
     let headers: HeaderMap = headers
         .iter()
-        .map(|(name, value)| (HeaderName::from_bytes(name.as_bytes()).unwrap(), HeaderValue::try_from(*value).unwrap()))
+        .map(|(name, value)| (HeaderName::from_bytes(name.as_bytes()).unwrap(), HeaderValue::from_bytes(value.as_bytes()).unwrap()))
         .collect();
     S3Request {
         input,

@@ -9,6 +9,7 @@ mod classes;
 mod cluster;
 mod copier;
 mod deadlines;
+mod dispatch;
 mod edge;
 mod encryption;
 mod errors;

@@ -108,7 +108,7 @@ fn headers_metadata_and_checksums_are_kept() {
             ..HeadObjectInput::default()
         };
         let head = cluster.operations.head_object(request(head)).await.unwrap();
-        assert_eq!(head.headers["expires"], "never");
+        assert_eq!(head.output.expires.as_deref(), Some("never"));
         let head = head.output;
         assert_eq!(head.content_type.as_deref(), Some("text/plain"));
         assert_eq!(head.content_encoding.as_deref(), Some("gzip"));

@@ -75,9 +75,9 @@ async fn call(engine: &TransitEngine, verb: &str, transit_key: &str, body: Value
     let mut head = http::Request::post(format!("/v1/{}/{verb}/{transit_key}", engine.mount.trim_matches('/')))
         .header("content-type", "application/json")
         .header("x-vault-request", "true")
-        .header("x-vault-token", token.as_str());
+        .header("x-vault-token", token.as_bytes());
     if let Some(namespace) = &engine.namespace {
-        head = head.header("x-vault-namespace", namespace.as_str());
+        head = head.header("x-vault-namespace", namespace.as_bytes());
     }
     let head = head.body(()).map_err(|error| Error::Invalid(format!("no request to the Transit engine can be built: {error}")))?;
     // Calls are a minute apart, so a kept connection would be closed by then.

@@ -257,7 +257,7 @@ fn condition(current: &Entry) -> HeaderMap {
 
 /// A value that no header can carry becomes one that the gateway refuses.
 fn headers<const N: usize>(pairs: [(&'static str, String); N]) -> HeaderMap {
-    let value = |text: String| HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("invalid"));
+    let value = |text: String| HeaderValue::try_from(text.into_bytes()).unwrap_or(HeaderValue::from_static("invalid"));
     pairs.into_iter().map(|(name, text)| (HeaderName::from_static(name), value(text))).collect()
 }
 

@@ -110,7 +110,7 @@ impl ExportFile {
         if name.starts_with("x-amz-checksum-") && text.contains('-') && self.parts.is_empty() {
             return;
         }
-        let (Ok(header), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(text)) else {
+        let (Ok(header), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(text.as_bytes())) else {
             return self.unfit_headers.push(name.to_owned());
         };
         // A record escapes the bytes of content headers that are no UTF-8.

@@ -179,7 +179,8 @@ impl SourceBucket {
         // A proxy must not compress the body.
         headers.insert("accept-encoding", HeaderValue::from_static("identity"));
         if foreign_id(entry).is_none() {
-            headers.insert("if-match", format!("\"{}\"", entry.etag).parse().map_err(ImportObstacle::failed)?);
+            let etag = format!("\"{}\"", entry.etag);
+            headers.insert("if-match", HeaderValue::from_bytes(etag.as_bytes()).map_err(ImportObstacle::failed)?);
         }
         let span = range.as_ref().map(|range| format!("{}-{}", range.start, range.end - 1));
         match &span {

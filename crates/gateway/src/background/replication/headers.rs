@@ -95,7 +95,7 @@ pub(super) fn set(headers: &mut HeaderMap, name: &str, text: &str) -> Result<(),
 }
 
 fn value(name: &str, text: &str) -> Result<HeaderValue, SendFault> {
-    HeaderValue::try_from(text).map_err(|_| unfit(name))
+    HeaderValue::from_bytes(text.as_bytes()).map_err(|_| unfit(name))
 }
 
 /// Only a browser form can store such metadata.

@@ -174,12 +174,20 @@ impl Stub {
             let _alive = LiveStream(self.0.clone());
             time::sleep(Duration::from_secs(60)).await;
         }
+        // As in the real operation, content headers travel beside the output, where they need not be ASCII.
+        let mut headers = http::HeaderMap::new();
         if input.key == "texts" {
             output = std::mem::take(&mut *self.0.texts.lock().unwrap());
+            for (name, text) in [("cache-control", output.cache_control.take()), ("content-disposition", output.content_disposition.take())]
+            {
+                if let Some(text) = text {
+                    headers.insert(name, http::HeaderValue::from_bytes(text.as_bytes()).unwrap());
+                }
+            }
         }
         output.content_length = Some(5);
         output.body = Some(StreamingBlob::from(s3s::Body::from(Bytes::from_static(b"hello"))));
-        Ok(S3Response::new(output))
+        Ok(S3Response::with_headers(output, headers))
     }
 
     async fn head_object(&self, request: S3Request<HeadObjectInput>) -> S3Result<S3Response<HeadObjectOutput>> {
