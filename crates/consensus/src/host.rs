@@ -62,6 +62,9 @@ pub struct HostMemory {
     /// Gives the highest [command version](StateMachine::version) to which this node may raise a group, as its leader or in a restore.
     /// It is called at each tick, and must not block. Without it, a group takes the newest version that its members know.
     pub version_limit: Option<VersionLimit>,
+    /// Gives the lowest command version at which a group may take commands. A leader raises its group to it without asking the members,
+    /// so the caller must keep out the programs that lack it. It must exceed neither the limit nor the state machine's own version.
+    pub version_floor: Option<fn(GroupId) -> u32>,
     /// For each group, a recovery number and an index that was committed under it. If the node has a quorum of the group, and none of
     /// its logs reaches that far, the group [is set back](Host::is_set_back).
     pub progress: Progress,
@@ -96,7 +99,7 @@ impl Host {
         memory: HostMemory,
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
     ) -> (Host, Vec<(DriveId, Error)>) {
-        let HostMemory { children, fences, version_limit, progress, mut sources } = memory;
+        let HostMemory { children, fences, version_limit, version_floor, progress, mut sources } = memory;
         let (node, peers) = (rpc.node(), rpc.known_peers());
         let founding: BTreeMap<GroupId, GroupSpec> = groups.into_iter().map(|spec| (spec.group, spec)).collect();
         let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
@@ -106,6 +109,7 @@ impl Host {
         let (settings, drive_count) = (settings.shared_by(replicas, drives.len()), drives.len());
         let mut shared = Switchboard::new(rpc, founding, settings, cache_bytes, Box::new(machine));
         shared.version_limit = version_limit;
+        shared.version_floor = version_floor;
         let shared = Arc::new(shared);
         let mut host = Host {
             shared,

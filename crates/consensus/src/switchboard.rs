@@ -61,6 +61,7 @@ pub(crate) struct Switchboard {
     pub budget: Arc<Budget>,
     pub machine: Box<MachineOf>,
     pub version_limit: Option<VersionLimit>,
+    pub version_floor: Option<fn(GroupId) -> u32>,
     /// Where replicas are, as this node knows it.
     pub directory: Arc<Directory>,
     drivers: RwLock<BTreeMap<DriveId, (Sender<Input>, Inbox)>>,
@@ -114,6 +115,7 @@ impl Switchboard {
             exports: Views::default(),
             machine,
             version_limit: None,
+            version_floor: None,
             drivers: RwLock::default(),
             routes: Mutex::default(),
             homes: Mutex::default(),
@@ -126,6 +128,11 @@ impl Switchboard {
             read_waits: ReadWaits::default(),
             listing_places: Arc::new(Semaphore::new(LISTINGS_MAX)),
         }
+    }
+
+    /// The lowest command version at which this node lets `group` take commands.
+    pub(crate) fn version_min(&self, group: GroupId) -> u32 {
+        self.version_floor.map_or(0, |floor| floor(group))
     }
 
     /// The highest command version to which this node may raise `group` now.

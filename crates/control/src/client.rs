@@ -117,6 +117,8 @@ struct Inner {
     loading: runtime::sync::Mutex<mirror::Loading>,
     /// The cluster's level as last seen. It may lag.
     level: AtomicU32,
+    /// See [`Client::base_level`].
+    base_level: AtomicU32,
     key_uses: Arc<key_uses::UnwrittenUses>,
     arriving_parts: Arc<arriving_parts::ArrivingParts>,
     /// When each of this node's requests to defer deletions began.
@@ -153,6 +155,7 @@ impl Client {
             loads,
             loading,
             level,
+            base_level: AtomicU32::new(1),
             key_uses,
             arriving_parts,
             deferrals,
@@ -611,6 +614,10 @@ impl Client {
 
     /// Propose an encoded command. Returns the revision of its answer, and the reply.
     async fn propose<R: serde::de::DeserializeOwned>(&self, bytes: Bytes, deadline: Instant) -> Result<(u64, R), Error> {
+        // What a paused mirror takes is needed for a recovery, and so may be needed for the rise itself.
+        if self.is_below_base() && !crate::root::pause::passes_pause(&bytes) {
+            self.require_level_of(self.base_level(), deadline).await?;
+        }
         loop {
             let turn = self.inner.sessions.begin(async || self.open_writer(deadline).await).await?;
             let answer = self.inner.groups.propose(ROOT, Some(turn.session()), bytes.clone(), deadline).await.map_err(error_of);

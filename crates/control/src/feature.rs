@@ -141,8 +141,6 @@ pub const SHORT_ROWS: u32 = LEVEL_10;
 pub const MOVING_REMAINS: u32 = LEVEL_10;
 /// Notes on every drive and in every state folder of how far the metadata groups have come.
 pub const REACHED_NOTES: u32 = LEVEL_10;
-/// `up` and `server` found a store on many disks with rs(6,3). An older release derives rs(4,2), and reports the difference.
-pub const WIDE_DEFAULT_SCHEME: u32 = LEVEL_10;
 /// A fill fetches many shards of a source in one call.
 pub const BATCHED_FILLS: u32 = LEVEL_10;
 /// Descriptions of access keys. An older release would leave one behind when it removes the key.

@@ -3,13 +3,17 @@
 //! Before code stores or sends what an older release would misread, it passes a [feature gate](crate::feature). The gateway maps the error
 //! of [`require_level_of`](crate::Client::require_level_of) with `error::of_level`, and an `Operator` with `?`.
 //!
-//! Always holds: the level rises only when every node that was heard within [`AWAY`] knows it and [holds](LevelGate) no lower one,
-//! and every group applies its commands.
+//! Every store rises to the [base level](BASE_LEVEL) before it serves. `level/base.rs` says what code may assume because of that.
+//!
+//! Always holds: above the base, the level rises only when every node that was heard within [`AWAY`] knows it and [holds](LevelGate)
+//! no lower one, and every group applies its commands.
 //! From then on nodes refuse older releases, whose gateways would grant what the level denies.
 
+mod base;
 mod gate;
 mod upgrade;
 
+pub use base::{BASE_LEVEL, BaseObjection, base_version, fetch_base_objection, why_base_is_awaited};
 pub use gate::{HOLD_LEVELS, HOLD_VARIABLE, LevelGate};
 pub use upgrade::UpgradeStatus;
 
@@ -108,15 +112,18 @@ pub async fn predates_levels(rpc: &Rpc, node: NodeId, until: Instant) -> bool {
 }
 
 async fn of_node(rpc: &Rpc, node: NodeId, level: u32, until: Instant) -> Option<Obstacle> {
-    let Ok(received) = rpc.call(node, Class::Control, KNOWN_LEVEL, 0, Bytes::new(), Vec::new(), until).await else {
-        return Some(Obstacle::Silent(node));
-    };
-    match wire::decode::<Result<LeaderReply, Refusal>>(&received.meta) {
+    ask_node(rpc, node, level, until).await.unwrap_or(Some(Obstacle::Silent(node)))
+}
+
+/// Fails if `node` gives no reply.
+async fn ask_node(rpc: &Rpc, node: NodeId, level: u32, until: Instant) -> Result<Option<Obstacle>, runtime::rpc::Error> {
+    let received = rpc.call(node, Class::Control, KNOWN_LEVEL, 0, Bytes::new(), Vec::new(), until).await?;
+    Ok(match wire::decode::<Result<LeaderReply, Refusal>>(&received.meta) {
         Ok(Ok(LeaderReply::KnownLevel(known))) if known >= level => None,
         // The node is stopping.
         Ok(Err(Refusal::NotLeader { .. })) => Some(Obstacle::Silent(node)),
         _ => Some(Obstacle::Older(node)),
-    }
+    })
 }
 
 /// The command version that `level` needs of `group`. A release of that level knows no later one.

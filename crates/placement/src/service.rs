@@ -128,6 +128,8 @@ pub(crate) struct RootLeader {
     wake: Notify,
     /// A fill has ended, and a due volume can take its place.
     place_freed: Notify,
+    /// The base level was entered, so the map can be seeded.
+    base_entered: Notify,
     /// How long a drive may be away before its slots are rebuilt elsewhere.
     pub rebuild_after: RebuildDelays,
     stand_ins: StandInRules,
@@ -232,6 +234,7 @@ impl Service {
             desk: SplitDesk::default(),
             wake: Notify::new(),
             place_freed: Notify::new(),
+            base_entered: Notify::new(),
             rebuild_after,
             stand_ins,
             level_gate,

@@ -177,6 +177,8 @@ impl SlotRepairer {
             let (works, ()) = join(asking, self.tell_reads(report)).await;
             let mut works = works?;
             works.retain(|_| !self.control.stands_aside());
+            // Only a root leader of an earlier release orders work below the base.
+            works.retain(|_| !self.control.is_below_base());
             under_way.retain(|attempt, task| !task.is_finished() && works.iter().any(|work| work.attempt == *attempt));
             self.progress().note_works(&Vec::from_iter(works.iter().map(|work| work.volume)), self.filled_bytes(), now());
             // The leader lists the most urgent works first. Those that the memory does not admit wait here and not in a queue of

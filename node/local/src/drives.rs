@@ -219,6 +219,13 @@ pub async fn mount_each(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolde
     Ok(Mounts::of(join_all(mounting).await))
 }
 
+/// The disks of those `folders` that hold a drive of `node`. Writes nothing.
+pub async fn own_disks(cluster: ClusterId, node: NodeId, folders: &[DriveFolder]) -> Vec<Arc<dyn Disk>> {
+    let identities = join_all(folders.iter().map(|folder| run_on(folder.clone(), read_identity))).await;
+    let is_own = |identity: Identity| identity.cluster == cluster && identity.drive.is_of(node);
+    folders.iter().zip(identities).filter_map(|(folder, identity)| folder.clone().ok().filter(|_| identity.is_some_and(is_own))).collect()
+}
+
 /// Runs `work` on the folder's drive, or in place if it has none.
 async fn run_on<T: Send + 'static>(folder: DriveFolder, work: impl FnOnce(&DriveFolder) -> T + Send + 'static) -> T {
     match folder.clone() {

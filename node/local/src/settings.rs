@@ -115,7 +115,10 @@ pub struct NodeOptions {
     /// Keeps the store secret beside the drives. By default no drive gets it.
     pub secret_keeper: Option<SecretKeeper>,
     /// Keeps the cluster from rising above this level, one of [`control::level::HOLD_LEVELS`]. By default the level rises by itself.
+    /// A hold below the base level stops the start of a store that has not reached it.
     pub hold_level: Option<u32>,
+    /// The store rises to the [base level](control::level::BASE_LEVEL) before it serves. True, except in tests that play an earlier release.
+    pub has_base_level: bool,
     /// Opens [the state folder](LocalSettings::state) again after its disk was replaced. By default that takes a restart.
     pub state_opener: Option<StateOpener>,
 }
@@ -128,7 +131,15 @@ impl Default for NodeOptions {
 
 impl From<gateway::Options> for NodeOptions {
     fn from(gateway: gateway::Options) -> NodeOptions {
-        NodeOptions { gateway, auto_failover: true, single_copy_writes: false, secret_keeper: None, hold_level: None, state_opener: None }
+        NodeOptions {
+            gateway,
+            auto_failover: true,
+            single_copy_writes: false,
+            secret_keeper: None,
+            hold_level: None,
+            has_base_level: true,
+            state_opener: None,
+        }
     }
 }
 

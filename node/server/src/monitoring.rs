@@ -209,7 +209,14 @@ impl Source {
                 response.headers_mut().insert(header::CONTENT_TYPE, form);
                 response
             }
-            (_, Some(question)) => status(self.health(question).await),
+            (_, Some(question)) => {
+                let mut response = status(self.health(question).await);
+                let control = &self.view.control;
+                if !response.status().is_success() && control.is_below_base() {
+                    *response.body_mut() = Full::from(control::level::why_base_is_awaited(control.level()) + "\n");
+                }
+                response
+            }
             _ => status(StatusCode::NOT_FOUND),
         }
     }

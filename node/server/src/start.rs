@@ -1,6 +1,7 @@
 //! Starts every role of a node on its drives, and stops them.
 //!
 //! A start has three phases: `membership` finds the node's cluster, `stores` opens replicas and slots, and `launch` spawns the tasks.
+//! Before them, `rise` refuses to start a store of an earlier release if that would close a way back.
 //! If a drive hangs, `skipping` repeats them without it, and `rejoining` takes it in later. So it does with a drive that lacks space.
 
 pub mod adoption;
@@ -16,6 +17,7 @@ mod recollection;
 mod rejoining;
 mod renewal;
 mod returning;
+mod rise;
 mod roll_call;
 pub mod serving;
 mod skipping;
@@ -31,6 +33,7 @@ use membership::Membership;
 use node_health::cause::CauseKind;
 use node_health::mirror::FailoverAlarm;
 use node_health::overview::ClusterView;
+use node_local::discovery::Contacts;
 use node_local::drives::{self, DriveFolder, RefusedDrive};
 use node_local::map_follower::MapFollower;
 use node_local::notes::map_note::MapNote;
@@ -86,7 +89,7 @@ pub struct Roles {
 }
 
 /// Returns the present addresses and secrets; `None` if the node has stopped, or listens to no operator.
-pub type ContactSource = Box<dyn Fn() -> Option<node_local::discovery::Contacts> + Send + Sync>;
+pub type ContactSource = Box<dyn Fn() -> Option<Contacts> + Send + Sync>;
 
 /// A node cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -97,6 +100,9 @@ pub enum Error {
     Drives { node: NodeId, listed: usize, given: usize },
     #[error("{0}")]
     Founding(String),
+    /// The store is below the base level, and something objects to its rise.
+    #[error("{0}")]
+    Rise(String),
     #[error("{0}")]
     DuplicateDrive(drives::DuplicateDrive),
     #[error("none of the drives can be used:\n{}", lines(.0))]
@@ -145,7 +151,12 @@ impl Roles {
         mut local: LocalSettings,
         options: NodeOptions,
     ) -> Result<Roles, Error> {
-        let mut member = Membership::establish(&settings, &mut local, drives).await?;
+        if options.has_base_level {
+            let addresses = local.addresses.clone().or_from(&settings.configured.map);
+            let contacts = Contacts { addresses, ..Contacts::of(&settings.configured, settings.secrets.clone()) };
+            rise::check(&settings, options.hold_level, contacts, local.state.as_ref(), &drives).await?;
+        }
+        let mut member = Membership::establish(&settings, &mut local, drives, options.has_base_level).await?;
         let mark = member.note.as_ref().and_then(|note| note.map.head.mark);
         let reached = FoundNotes::read(&member.mounted, local.state.as_ref(), mark).await;
         let state_folder = StateFolder::new(local.state.clone(), options.state_opener);
@@ -290,7 +301,7 @@ impl Roles {
             let mut addresses = follower.local.addresses.clone().or_from(&follower.founding.map);
             addresses.overrides.insert(follower.rpc.node(), own.to_string());
             let (note, secrets) = (follower.note().as_deref().cloned(), secrets.borrow().clone());
-            Some(node_local::discovery::Contacts { configured: follower.founding.clone(), secrets, addresses, note })
+            Some(Contacts { configured: follower.founding.clone(), secrets, addresses, note })
         })
     }
 

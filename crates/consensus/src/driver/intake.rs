@@ -153,6 +153,7 @@ impl Driver {
     /// Log a command that has arrived or was held, unless it has to wait or is refused.
     pub(super) fn propose(&mut self, key: Key, command: Command) {
         let (now, room) = (time::now(), self.room_of(key));
+        let floor = self.shared.version_min(key.group);
         let Some(replica) = self.replicas.get_mut(&key) else {
             let _ = command.waiter.send((Answer::NoReplica, Bytes::new()));
             return;
@@ -163,6 +164,8 @@ impl Driver {
         } else if replica.leads() && data.len() > room {
             // An accepted command could wait indefinitely. Another drive may have room.
             let _ = waiter.send((if replica.leave_full_drive(now) { Answer::Dropped } else { Answer::Busy }, Bytes::new()));
+        } else if !replica.reach_version_floor(floor) {
+            let _ = waiter.send((Answer::Behind, Bytes::new()));
         } else {
             replica.propose(data, waiter);
         }
@@ -302,6 +305,7 @@ impl Driver {
             replica.raw.mut_store().tail = replica.stays(tail, kept, now);
             replica.tick_reads();
             replica.finish_exchange();
+            replica.reach_version_floor(self.shared.version_min(replica.key.group));
             if let Some(leader) = replica.agree_on_version(self.shared.version_max(replica.key.group)) {
                 let (group, from, version) = (replica.key.group, replica.key.replica, replica.machine.version());
                 tell.push((leader.node, Note::Knows { group, to: leader.replica, from, version }));

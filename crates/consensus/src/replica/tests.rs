@@ -281,6 +281,25 @@ fn a_newer_version_is_reported_to_each_new_leader_at_once_and_raised_once_the_li
 }
 
 #[test]
+fn a_leader_below_the_floor_logs_one_raise_in_each_term_and_takes_no_command_before_it() {
+    let mut replica = voter(&[]);
+    replica.members.machine = 0;
+    for term in [1, 3] {
+        replica.raw.raft.become_follower(term, 2);
+        replica.raw.raft.become_candidate();
+        // Raft elects only a replica whose log is durable.
+        replica.raw.raft.raft_log.persisted = replica.raw.raft.raft_log.last_index();
+        replica.raw.raft.become_leader();
+        let last = replica.raw.raft.raft_log.last_index();
+        replica.raw.raft.pending_conf_index = last;
+        assert!(!replica.reach_version_floor(1), "the inherited log may hold a change");
+        replica.raw.raft.pending_conf_index = 0;
+        assert!(replica.reach_version_floor(1) && replica.reach_version_floor(1), "no member has reported its version");
+        assert_eq!(replica.raw.raft.raft_log.last_index(), last + 1);
+    }
+}
+
+#[test]
 fn a_leader_yields_to_a_later_term_unless_a_recovery_lies_between_or_its_node_has_all_voters() {
     for (recovery_number, term, is_alone, yields) in [(0, 3, false, true), (0, 1, false, false), (1, 3, false, false), (0, 3, true, false)]
     {

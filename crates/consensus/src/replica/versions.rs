@@ -1,7 +1,9 @@
 //! Raising the version at which a group applies its commands, after the programs of its members were upgraded.
 //!
-//! Always holds: a leader proposes a version only if every member has recently reported it, except members that have long been away.
-//! It never exceeds the [limit](crate::HostMemory::version_limit) of its host.
+//! Always holds:
+//! - A leader logs no command before the log has raised the version to the [floor](crate::HostMemory::version_floor) of its host.
+//! - It proposes a version above the floor only if every member has recently reported it, except members that have long been away.
+//!   That version never exceeds the [limit](crate::HostMemory::version_limit) of its host.
 
 use super::Replica;
 use crate::members::Change;
@@ -24,11 +26,13 @@ pub(super) struct VersionPoll {
     ticks: u64,
     /// The term of this replica's last report.
     told_in: u64,
+    /// The term in which this replica has logged the raise to the floor.
+    raised_in: Option<u64>,
 }
 
 impl VersionPoll {
     pub(super) fn new(away_ticks: u64) -> VersionPoll {
-        VersionPoll { knows: BTreeMap::new(), active: BTreeMap::new(), away_ticks, ticks: 0, told_in: 0 }
+        VersionPoll { knows: BTreeMap::new(), active: BTreeMap::new(), away_ticks, ticks: 0, told_in: 0, raised_in: None }
     }
 }
 
@@ -38,6 +42,26 @@ impl Replica {
         // Keep only present members, so that peers cannot fill memory.
         self.versions.knows.insert(from, (version, self.versions.ticks));
         self.versions.knows.retain(|replica, _| self.members.place(*replica).is_some());
+    }
+
+    /// A leader below `floor` logs a raise to it, without asking the members. False while it cannot, as behind another change or an
+    /// inherited log. It must then take no command.
+    ///
+    /// Commands need not wait until the raise is applied: they follow it in the log, so they are applied after it or never.
+    pub(crate) fn reach_version_floor(&mut self, floor: u32) -> bool {
+        let term = self.raw.raft.term;
+        if self.members.machine >= floor || !self.leads() || self.versions.raised_in == Some(term) {
+            return true;
+        }
+        let last = self.raw.raft.raft_log.last_index();
+        let (waiter, _) = oneshot::channel();
+        self.propose_change(Change::Raise(floor), waiter);
+        let is_logged = self.raw.raft.raft_log.last_index() > last;
+        if is_logged {
+            runtime::probe!("consensus-version-floor-logged");
+            self.versions.raised_in = Some(term);
+        }
+        is_logged
     }
 
     /// Count a tick. A leader raises the version once the members know a newer one. A follower that knows a newer one reports it

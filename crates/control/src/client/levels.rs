@@ -3,7 +3,7 @@
 use super::{Client, pause};
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::directory::ClusterStanding;
-use crate::level::{HOLD_VARIABLE, LEVEL, Obstacle, UpgradeStatus, all_groups, fetch_hold, obstacle, refuse_older};
+use crate::level::{BASE_LEVEL, HOLD_VARIABLE, LEVEL, Obstacle, UpgradeStatus, all_groups, fetch_hold, obstacle, refuse_older};
 use crate::{Error, feature};
 use runtime::time::{Instant, now, sleep_until};
 use std::sync::atomic::Ordering;
@@ -24,6 +24,22 @@ impl Client {
             refuse_older(self.inner.leader.rpc(), level);
             self.inner.level.fetch_max(level, Ordering::SeqCst);
         }
+    }
+
+    /// From now on this client changes no setting and allows no deletion below the [base level](BASE_LEVEL). Every node and every
+    /// command calls this, except in tests that play an earlier release.
+    pub fn insist_on_base(&self) {
+        self.inner.base_level.store(BASE_LEVEL, Ordering::SeqCst);
+    }
+
+    /// The level that this client [insists on](Self::insist_on_base), or else 1.
+    pub fn base_level(&self) -> u32 {
+        self.inner.base_level.load(Ordering::SeqCst)
+    }
+
+    /// Whether it has yet to hear of that level. Never asks the root.
+    pub fn is_below_base(&self) -> bool {
+        self.level() < self.base_level()
     }
 
     /// Wait until the cluster has reached `level`. [`Error::Refused`] at once if a node runs an older release or holds a lower level;

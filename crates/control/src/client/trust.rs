@@ -48,6 +48,10 @@ impl Client {
             }
             _ => self.directory_now(deadline).await?,
         };
+        // Below the base no doubt can be stored, so their absence proves nothing.
+        if directory.level() < self.base_level() {
+            return Err(Distrust::Deferred);
+        }
         let mut unconfirmed = basis;
         if !unconfirmed.recoveries.is_empty() {
             unconfirmed.recoveries = self.confirmed_recoveries(deadline).await?.unconfirmed(unconfirmed.recoveries);

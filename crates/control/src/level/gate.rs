@@ -4,9 +4,9 @@
 //! upgraded, the way back would close unseen. So the root leader first finds that all nodes agree to a level, and then sends each a
 //! *permit* for it. A node with a *hold* agrees to no level above that.
 //!
-//! Always holds: a node raises no group beyond the level that the cluster has reached, unless it has a recent permit.
+//! Always holds: a node raises no group beyond the base, or the level that the cluster has reached, unless it has a recent permit.
 
-use super::{LEVEL, LEVEL_2, LEVEL_9, command_version};
+use super::{BASE_LEVEL, LEVEL, LEVEL_2, LEVEL_9, command_version};
 use protocol::GroupId;
 use runtime::time::{Instant, now, since};
 use std::ops::RangeInclusive;
@@ -20,10 +20,11 @@ pub const HOLD_LEVELS: RangeInclusive<u32> = LEVEL_9..=LEVEL;
 /// The leader repeats a permit until the level has risen. It expires, so that a later hold stops the groups that have not risen yet.
 const PERMIT_LIFETIME: Duration = Duration::from_secs(10);
 
-/// Shared by a node's Raft host and its placement service. The default has no hold.
+/// Shared by a node's Raft host and its placement service. The default has no hold and no base.
 #[derive(Clone, Debug, Default)]
 pub struct LevelGate {
     hold: Option<u32>,
+    has_base: bool,
     state: Arc<Mutex<State>>,
 }
 
@@ -41,7 +42,18 @@ impl LevelGate {
         let lowest = *HOLD_LEVELS.start();
         // Permits need a founded cluster, and founding a large one needs later commands. No node can object to these.
         let settled = if noted < LEVEL_2 { lowest } else { noted };
-        LevelGate { hold: hold.map(|hold| hold.max(lowest)), state: Arc::new(Mutex::new(State { settled, permit: None })) }
+        LevelGate { hold: hold.map(|hold| hold.max(lowest)), has_base: false, state: Arc::new(Mutex::new(State { settled, permit: None })) }
+    }
+
+    /// The same gate for a node that rises to the [base level](BASE_LEVEL), which then needs no permit and yields to no hold.
+    pub fn with_base(self) -> LevelGate {
+        self.learn_level(BASE_LEVEL);
+        LevelGate { has_base: true, ..self }
+    }
+
+    /// False only in tests that play an earlier release.
+    pub fn has_base(&self) -> bool {
+        self.has_base
     }
 
     /// The cluster has reached `level`. Groups that lag, such as restored ones and the children of splits, may follow.
@@ -90,6 +102,7 @@ mod tests {
         runtime::process::block_on(async {
             let limits = |gate: &LevelGate| [ROOT, GroupId(1)].map(|group| gate.version_limit(group));
             assert_eq!(limits(&LevelGate::new(8, None)), [10, 6]);
+            assert_eq!(limits(&LevelGate::new(8, None).with_base()), [u32::MAX; 2]);
             for (noted, hold, permitted) in [(9, None, [u32::MAX; 2]), (9, Some(9), [11, 7]), (1, Some(9), [11, 7])] {
                 let gate = LevelGate::new(noted, hold);
                 assert_eq!(limits(&gate), [11, 7]);

@@ -24,7 +24,13 @@ pub fn passes_pause(command: &[u8]) -> bool {
     let Ok(command) = wire::decode(command) else {
         return matches!(
             RootCommand::decode(command),
-            Some(RootCommand::NoteClockJump { .. } | RootCommand::NoteKeyUses { .. } | RootCommand::ClaimInvitation { .. })
+            Some(
+                // Reads wait for the base level. If the store goes on from the absent drive, that one rises in its turn.
+                RootCommand::EnterTenthLevel
+                    | RootCommand::NoteClockJump { .. }
+                    | RootCommand::NoteKeyUses { .. }
+                    | RootCommand::ClaimInvitation { .. }
+            )
         );
     };
     match command {
@@ -71,6 +77,11 @@ mod tests {
             })))
         };
         assert!(passes(&["backup/1"]) && !passes(&["backup/1", "user/backup/"]));
+    }
+
+    #[test]
+    fn a_paused_mirror_may_enter_the_base_level() {
+        assert!(passes_pause(&RootCommand::EnterTenthLevel.encode()));
     }
 
     #[test]

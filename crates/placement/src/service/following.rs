@@ -101,6 +101,11 @@ impl RootLeader {
         // One at a time, or a late answer could replace a newer map.
         let _turn = timeout_at(deadline, self.following.lock()).await.map_err(|_| Error::Busy)?;
         let (known, term) = (self.cluster()?, self.term());
+        // Every job that moves data begins here, so none runs below the base.
+        let is_new_term = self.state().followed_in != term;
+        if is_new_term {
+            self.enter_base(deadline).await?;
+        }
         let (_, Reply::Drives(lost)) = self.read(Query::LostDrives, deadline).await? else { return Err(unexpected(&Reply::Done)) };
         let mut changed = self.read_map(&known, &lost, deadline).await?.map(|live| StoredCluster::new(known.founding.clone(), live));
         if let Some(cluster) = &mut changed {

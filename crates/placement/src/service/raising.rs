@@ -1,15 +1,16 @@
-//! The root leader raises the cluster's [level](control::level) as soon as nothing stands in the way.
+//! The root leader raises the cluster's [level](control::level) as soon as nothing stands in the way. Nothing stands in the way of the
+//! [base level](BASE_LEVEL).
 
 use super::{RootLeader, WORK};
 use control::commands::{Command, Query, Reply, unexpected};
 use control::level::{
-    AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, obstacle, of_nodes, send_permits,
+    AWAY, BASE_LEVEL, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, obstacle, of_nodes, send_permits,
 };
 use control::root_messages::RootCommand;
 use control::{Bootstrap, Error, PartitionTable, feature};
 use protocol::NodeId;
 use runtime::rpc::Rpc;
-use runtime::time::{now, sleep};
+use runtime::time::{Instant, now, sleep};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +25,10 @@ const GROUPS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
     let (mut pause, mut reached_in) = (PAUSE_MIN, None);
     loop {
-        sleep(pause).await;
+        runtime::select! {
+            () = root_leader.base_entered.notified() => {}
+            () = sleep(pause) => {}
+        }
         pause = (pause + pause / 16).min(PAUSE_MAX);
         let Some(term) = root_leader.term().filter(|term| Some(*term) != reached_in) else { continue };
         let raised = root_leader.try_to_raise(&rpc).await;
@@ -37,6 +41,23 @@ pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
 }
 
 impl RootLeader {
+    /// Enter the base level if the root group is below it. Call it in each term before any decision, once the cluster is founded.
+    pub(super) async fn enter_base(&self, deadline: Instant) -> Result<(), Error> {
+        if !self.level_gate.has_base() {
+            return Ok(());
+        }
+        let former = match self.read(Query::Standing, deadline).await? {
+            (_, Reply::Standing(standing)) if standing.level >= BASE_LEVEL => return Ok(()),
+            (_, Reply::Standing(standing)) => standing.level,
+            (_, other) => return Err(unexpected(&other)),
+        };
+        // The version floor puts this command behind the raise that it needs.
+        self.propose_root(RootCommand::EnterTenthLevel, deadline).await?;
+        tracing::info!(level = BASE_LEVEL, former, "raised the cluster's level: older releases are refused from now on");
+        self.base_entered.notify_one();
+        Ok(())
+    }
+
     /// Store the map, and index the volumes that are older.
     async fn seed_map(&self, rpc: &Rpc) -> Result<(), Error> {
         if !matches!(self.read(Query::Standing, now() + WORK).await?, (_, Reply::Standing(standing)) if standing.level >= feature::LIVE_MAP)
@@ -95,6 +116,9 @@ impl RootLeader {
             (_, Reply::Standing(standing)) => standing.level,
             (_, other) => return Err(unexpected(&other)),
         };
+        if self.level_gate.has_base() && present < BASE_LEVEL {
+            return Err(Error::Unavailable("the base level is not entered yet".into()));
+        }
         // Silence that was counted in an earlier term must be forgotten first.
         self.lead();
         let founded = self.state().founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;

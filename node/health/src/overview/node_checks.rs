@@ -4,6 +4,7 @@ use super::Overview;
 use super::judging::{Finding, some};
 use super::text::named;
 use crate::check::Subject;
+use control::level::{BASE_LEVEL, why_base_is_awaited};
 use control::policy::stand_in::StandIns;
 use node_local::report::{NodeReport, ReportAnswer};
 use protocol::NodeId;
@@ -66,7 +67,11 @@ impl Overview {
         if let Some(complaint) = &report.wrong_store_secret {
             return Some(Finding::failed(node, format!("{}: {complaint}", self.node_name(node))));
         }
-        let text = "has not compared its store secret with the root group yet, so it serves no S3: wait, then see its log";
+        // The node compares its secret only after the rise.
+        let text = match self.root.as_ref().ok().map(|root| root.standing.level).filter(|level| *level < BASE_LEVEL) {
+            Some(level) => format!("serves no S3 yet: {}", why_base_is_awaited(level)),
+            None => "has not compared its store secret with the root group yet, so it serves no S3: wait, then see its log".to_owned(),
+        };
         (!report.facts.is_secret_compared?).then(|| Finding::unknown(node, format!("{} {text}", self.node_name(node))))
     }
 

@@ -50,7 +50,7 @@ impl Root {
             Some(false) => "is no longer possible: metadata groups have begun to rise. Finish the upgrade",
             _ if self.has_copy_row() => "is not safe while a metadata copy is ahead: run `keepstone recover` first",
             None => "may not be possible: a metadata group does not answer. Ask again",
-            Some(true) if upgrade.holders.is_empty() => "is possible until all nodes run this release",
+            Some(true) if upgrade.holders.is_empty() => "is possible until the nodes start this release",
             Some(true) => "is possible while the level is held",
         };
         writeln!(f, "going back to a release of level {level} {verdict}")?;

@@ -5,7 +5,7 @@
 
 use crate::drives::{DriveTable, MountedDrive, times};
 use control::feature;
-use control::level::{LEVEL, LEVEL_2, LevelGate};
+use control::level::{BASE_LEVEL, HOLD_VARIABLE, LEVEL, LEVEL_2, LevelGate};
 use runtime::disk::{self, Disk};
 use runtime::note::{Note, Reading};
 use runtime::time::sleep;
@@ -21,15 +21,33 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The highest level that any of these drives has a note of; 1 without a note.
 pub async fn read(drives: &[MountedDrive]) -> u32 {
+    let disks = Vec::from_iter(drives.iter().map(|drive| drive.disk.clone()));
+    read_on(&disks).await
+}
+
+/// The same for drives that are not mounted.
+pub async fn read_on(disks: &[Arc<dyn Disk>]) -> u32 {
     for level in (LEVEL_2..=LEVEL).rev() {
-        for drive in drives {
-            let disk = drive.disk.clone();
-            if disk::run(&drive.disk, move || exists(&disk, level)).await {
+        for disk in disks {
+            let own = disk.clone();
+            if disk::run(disk, move || exists(&own, level)).await {
                 return level;
             }
         }
     }
     1
+}
+
+/// The file that a drive has once its store has reached the base level.
+pub const BASE_FILE: &str = NAMES[(BASE_LEVEL - LEVEL_2) as usize];
+
+/// For a node whose drives lack that file. Fails if it has a `hold` that it cannot keep, because its operator expects a way back.
+pub fn check_hold(hold: Option<u32>) -> Result<(), String> {
+    let Some(hold) = hold.filter(|hold| *hold < BASE_LEVEL) else { return Ok(()) };
+    Err(format!(
+        "{HOLD_VARIABLE} is {hold}, but this release would raise the store to level {BASE_LEVEL} for good, so the node does not start. \
+         Remove the variable to upgrade. To keep the way back to 0.3.0 open, run 0.5.0 instead"
+    ))
 }
 
 /// Writes the note of each level that is reached, also on drives that come later. A drive that fails to take it gets it at the next start.

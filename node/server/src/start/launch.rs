@@ -8,6 +8,7 @@ use super::joining::Admissions;
 use super::leadership::leads_root;
 use super::membership::Membership;
 use super::rejoining::Rejoiner;
+use super::rise;
 use super::roll_call;
 use super::serving::{Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use super::skipping::SkippedDrive;
@@ -72,6 +73,9 @@ impl<'a> Launch<'a> {
         let Stores { host, storage, without_replicas, noted, .. } = stores;
         let control = control::Client::new(member.rpc.clone(), host.client());
         control.learn_level(member.level);
+        if stores.level_gate.has_base() {
+            control.insist_on_base();
+        }
         let job = |name| member.rpc.jobs().job(name);
         let drive_table = DriveTable::new(take(&mut member.places), &member.mounted, &member.refused, without_replicas);
         let mut tasks = vec![
@@ -330,7 +334,8 @@ impl<'a> Launch<'a> {
         self.tasks.push(self.job("start").spawn_vital(confirm(self.control(), self.follower.founding.clone(), mounted)));
     }
 
-    /// Admits new nodes. Serves S3 once the map has this node and its drives, and the store secret is the cluster's.
+    /// Admits new nodes. Serves S3 once the store is at the base level, the map has this node and its drives, and the store secret
+    /// is the cluster's.
     pub fn serve(
         &mut self,
         member: &Membership,
@@ -358,7 +363,11 @@ impl<'a> Launch<'a> {
         let check =
             FingerprintCheck { control: self.control(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
         let serving = serve_s3(settings.gateway.clone(), self.control(), host.client(), shards, keys, local, ready);
+        let rising = self.stores.level_gate.has_base().then(|| self.control());
         self.tasks.push(self.job("serve-s3").spawn_vital(async move {
+            if let Some(control) = rising {
+                rise::until_risen(&control).await;
+            }
             if let Some((follower, pending)) = joined {
                 follower.until_listed().await;
                 follower.until_added(&pending).await;

@@ -5,7 +5,7 @@ use super::founding::{self, FoundingState};
 use super::identity_check::IdentityCheck;
 use super::recollection::{self, Recollection, introduce, open_rpc, recollect};
 use control::Bootstrap;
-use control::level::{HOLD_VARIABLE, LEVEL, LevelGate};
+use control::level::{BASE_LEVEL, HOLD_VARIABLE, LevelGate};
 use node_local::drives::{DriveFolder, HANGS, MountedDrive, RefusedDrive};
 use node_local::notes::fence_note::Fences;
 use node_local::notes::level_note;
@@ -33,6 +33,7 @@ pub(super) struct Membership {
     pub map: ClusterMap,
     /// The level that the drives have noted.
     pub level: u32,
+    has_base_level: bool,
     pub fences: Fences,
     pub loss_notes: Arc<LossNotes>,
     /// The disk in each configured folder, if that opened.
@@ -47,7 +48,12 @@ pub(super) struct Membership {
 
 impl Membership {
     /// Fails if the node must not run. In a new cluster, this waits until all nodes have taken part in the bootstrap.
-    pub async fn establish(settings: &Settings, local: &mut LocalSettings, drives: Vec<DriveFolder>) -> Result<Membership, Error> {
+    pub async fn establish(
+        settings: &Settings,
+        local: &mut LocalSettings,
+        drives: Vec<DriveFolder>,
+        has_base_level: bool,
+    ) -> Result<Membership, Error> {
         local.addresses = take(&mut local.addresses).or_from(&settings.configured.map);
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
         let Recollection { mut mounted, mut refused, pending, standing, note, fences, loss_notes } =
@@ -55,7 +61,8 @@ impl Membership {
         local.addresses = take(&mut local.addresses).or_from(&standing.founding().map);
         let rpc = open_rpc(settings, local, standing.founding(), note.as_ref())?;
         let level = level_note::read(&mounted).await.max(if note.is_some() { control::level::LEVEL_5 } else { 1 });
-        control::level::refuse_older(&rpc, level);
+        // Before any replica runs: a leader raises its group to the base without asking whether the other members can follow.
+        control::level::refuse_older(&rpc, if has_base_level { level.max(BASE_LEVEL) } else { level });
         let (mut listener, identity) = (None, IdentityCheck::new(&rpc));
         let is_new_cluster = matches!(standing, FoundingState::New(_));
         let listens_early = !matches!(standing, FoundingState::Founded(_));
@@ -89,6 +96,7 @@ impl Membership {
             note,
             map,
             level,
+            has_base_level,
             fences,
             loss_notes: Arc::new(loss_notes),
             places,
@@ -101,15 +109,13 @@ impl Membership {
 
     /// The gate of a node that has this `hold`.
     pub fn level_gate(&self, hold: Option<u32>) -> LevelGate {
-        if hold.is_some_and(|hold| hold < self.level) {
-            tracing::warn!(level = self.level, "the cluster is already above {HOLD_VARIABLE}, and cannot go back: remove the variable");
+        // A start with a hold below the base comes this far only if the store has risen.
+        let level = if self.has_base_level { self.level.max(BASE_LEVEL) } else { self.level };
+        if hold.is_some_and(|hold| hold < level) {
+            tracing::warn!(level, "the cluster is already above {HOLD_VARIABLE}, and cannot go back: remove the variable");
         }
         let gate = LevelGate::new(self.level, hold);
-        // The only node of a new cluster speaks for all, which spares its groups a second raise.
-        if self.is_new_cluster && self.map.nodes.len() == 1 {
-            gate.permit(LEVEL);
-        }
-        gate
+        if self.has_base_level { gate.with_base() } else { gate }
     }
 
     /// Opens the RPC port, unless the bootstrap has needed it earlier. Call it once the replicas can be served.

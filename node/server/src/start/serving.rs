@@ -1,6 +1,6 @@
 //! Starts a node's S3 gateway, and counts the memory that requests hold.
 //!
-//! Always holds: S3 is served only after the root group has given this start a writer id.
+//! Always holds: S3 is served only after the root group has entered the base level, and given this start a writer id.
 
 use crate::start::identity_check::IdentityCheck;
 use node_health::overview::ClusterView;

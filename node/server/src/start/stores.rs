@@ -54,6 +54,9 @@ impl Stores {
         memory.children = child_groups(&noted);
         let gate = level_gate.clone();
         memory.version_limit = Some(Box::new(move |group| gate.version_limit(group)));
+        if level_gate.has_base() {
+            memory.version_floor = Some(control::level::base_version);
+        }
         memory.fences = std::mem::take(fences);
         // Below level 10 no doubt can report a loss, so a mirror that was set back always waits.
         memory.progress = if reached.is_empty() { mirror.progress.clone() } else { reached.progress() };

@@ -28,7 +28,7 @@ impl StoreFlags {
     /// Reads the store's addresses and secret. It waits for no answer.
     pub fn connect(&self) -> Result<Operator, Failure> {
         let Some(config) = &self.config else {
-            return Ok(Operator::at(self.contacts_to_watch().map(|(_, contacts)| contacts).inspect(explain_silence)?));
+            return Ok(insisting_on_base(Operator::at(self.contacts_to_watch().map(|(_, contacts)| contacts).inspect(explain_silence)?)));
         };
         let (contacts, _) = files::read_node_config(config)?.contacts()?;
         if contacts.note.is_none() && contacts.configured.map.nodes.is_empty() {
@@ -37,14 +37,14 @@ impl StoreFlags {
             );
         }
         explain_silence(&contacts);
-        Ok(Operator::at(contacts))
+        Ok(insisting_on_base(Operator::at(contacts)))
     }
 
     /// Like [`Self::connect`], but first asks the nodes for the cluster's map and bootstrap record.
     pub async fn find(&self) -> Result<Operator, Failure> {
         let Some(config) = &self.config else { return self.connect() };
         let (contacts, _) = files::read_node_config(config)?.contacts()?;
-        Ok(Operator::find_at(contacts, now() + FIND_WAIT).await)
+        Ok(insisting_on_base(Operator::find_at(contacts, now() + FIND_WAIT).await))
     }
 
     /// The folders of the node that the flags name.
@@ -100,4 +100,10 @@ impl StoreFlags {
         let config = files::read_node_config(config)?;
         Ok(Some((config.credentials.access_key, config.file.s3.credentials_file.display().to_string())))
     }
+}
+
+/// Its changes of settings then wait for the base level. What it reads, and what a recovery needs, does not.
+fn insisting_on_base(operator: Operator) -> Operator {
+    operator.control().insist_on_base();
+    operator
 }

@@ -1,12 +1,25 @@
 //! The variable by which an operator holds the cluster's level, to try an upgrade. It is no flag or key, because the earlier release
 //! would refuse those when the operator goes back.
 
+use crate::cli::files;
 use crate::cli::flags::variables;
+use crate::cli::startup::node_folders::NodeFolders;
 use control::level::{HOLD_LEVELS, HOLD_VARIABLE};
+use node_local::notes::level_note::{BASE_FILE, check_hold};
+use std::path::PathBuf;
 
 /// The level that this node holds, if any. A bad value is an error: to ignore it would end the trial for good.
 pub fn read() -> Result<Option<u32>, String> {
     variables::get(HOLD_VARIABLE).as_deref().map(parse).transpose()
+}
+
+/// Refuses a `hold` that the node would refuse, before `up` or `server` has written to its `folders`. A folder that hangs leaves the
+/// decision to the node.
+pub fn check_folders(hold: Option<u32>, folders: &NodeFolders) -> Result<(), String> {
+    let Err(refusal) = check_hold(hold) else { return Ok(()) };
+    let lacks_note =
+        |path: PathBuf| runtime::disk::unless_blocked(files::LOOK_WAIT, move || files::exists(&path.join(BASE_FILE))) == Some(false);
+    if folders.drives().into_iter().all(lacks_note) { Err(refusal) } else { Ok(()) }
 }
 
 fn parse(text: &str) -> Result<u32, String> {

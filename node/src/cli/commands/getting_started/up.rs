@@ -290,6 +290,9 @@ impl Store {
         let hold_level = crate::cli::startup::level_hold::read()?;
         let found = StoreFolders::find(&self.data, &self.layout, read_identity)?;
         self.data.clone_from(&found.home);
+        let mut folders = NodeFolders::new(THIS, self.data.join(STATE), found.drives.clone());
+        folders.gathered = found.is_spread().then(|| found.added_drives());
+        crate::cli::startup::level_hold::check_folders(hold_level, &folders)?;
         let identity = self.identity(&found)?;
         let keys_folder = found.folder_with(CREDENTIALS, |file| files::read_credentials(file).is_ok());
         let tls_folder =
@@ -303,8 +306,6 @@ impl Store {
             read => read,
         };
         let (cluster, secrets) = identity.proved()?;
-        let mut folders = NodeFolders::new(THIS, self.data.join(STATE), found.drives.clone());
-        folders.gathered = found.is_spread().then(|| found.added_drives());
         let watch = self.watch_folders(&found, &identity, &folders, keys_folder, tls_folder)?;
         let paths = folders.listed.clone();
         let mut bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
@@ -326,9 +327,7 @@ impl Store {
         }
         // The node reports any scheme but the stored one as an edit that is not in force.
         let stored_scheme = if first_start { None } else { folders.founding_scheme(cluster, note.as_ref()) };
-        let may_be_wide = hold_level.is_none_or(|level| level >= control::feature::WIDE_DEFAULT_SCHEME);
-        let wide = || wide_scheme::for_folders(&paths).filter(|_| may_be_wide);
-        bootstrap.scheme = stored_scheme.or(self.scheme).or_else(wide).unwrap_or(bootstrap.scheme);
+        bootstrap.scheme = stored_scheme.or(self.scheme).or_else(|| wide_scheme::for_folders(&paths)).unwrap_or(bootstrap.scheme);
         if !first_start && self.scheme.is_none() {
             wide_scheme::suggest(note.as_ref(), &paths);
         }
