@@ -1,6 +1,5 @@
 #![doc = include_str!("../README.md")]
 
-mod compat;
 mod node;
 pub mod status;
 

@@ -170,7 +170,9 @@ impl Guard {
     async fn begin(&mut self, is_unharmed: bool) {
         let operator = self.cluster.operator();
         // A replica whose drive went early may keep its group at an older version.
-        if !is_unharmed && operator.control().require_level(time::now() + Duration::from_secs(10)).await.is_err() {
+        if !is_unharmed
+            && operator.control().require_level_of(control::feature::ACCOUNTS, time::now() + Duration::from_secs(10)).await.is_err()
+        {
             return;
         }
         let receiver = Receiver::start(self.seed);
@@ -181,7 +183,7 @@ impl Guard {
     }
 
     async fn stage(&self, operator: &Operator, receiver: &Receiver) -> Result<Stage, Failure> {
-        operator.control().require_level(soon()).await?;
+        operator.control().require_level_of(control::feature::ACCOUNTS, soon()).await?;
         let callers = protection::callers(operator, "guarded", soon()).await?;
         await_keys(&self.cluster, &callers).await;
         operator.create_key(RING_KEY, soon()).await?;

@@ -91,7 +91,7 @@ impl Host {
     /// or missing is left out, too, and says so in its status.
     ///
     /// `memory` is obeyed before any replica runs.
-    pub async fn open_with_memory(
+    pub async fn open(
         settings: Settings,
         rpc: Rpc,
         drives: Vec<HostDrive>,
@@ -213,7 +213,7 @@ impl Host {
         self.shared.has(drive)
     }
 
-    /// Give a new log to a drive that [`Host::open_with_memory`] reported as [`Error::Damaged`]. Its former replicas are then
+    /// Give a new log to a drive that [`Host::open`] reported as [`Error::Damaged`]. Its former replicas are then
     /// [to be replaced](Host::to_be_replaced), and it takes new ones. Their state files are deleted, but only if `may_delete_states` agrees.
     ///
     /// The error says what to wait for: above all, every group needs a quorum without this drive. The call is safe to repeat. The host

@@ -13,7 +13,6 @@ pub mod stopped_rows;
 mod backend;
 mod budget;
 mod children;
-mod compat;
 mod digest;
 mod driver;
 mod election;

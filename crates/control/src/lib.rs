@@ -5,7 +5,6 @@ pub mod changes;
 pub mod client;
 pub mod clock;
 pub mod commands;
-mod compat;
 pub mod directory;
 mod error;
 pub mod feature;

@@ -280,7 +280,7 @@ impl Filling {
     ///
     /// `turn` paces the work. It is awaited before each step, and yields a guard that is held during the step, and about how many bytes
     /// the step may read.
-    pub async fn finish_in_steps<T, F>(mut self, given_up: BTreeSet<BlobId>, turn: impl Fn() -> F) -> Result<(), Refusal>
+    pub async fn finish<T, F>(mut self, given_up: BTreeSet<BlobId>, turn: impl Fn() -> F) -> Result<(), Refusal>
     where
         F: Future<Output = (T, usize)>,
     {

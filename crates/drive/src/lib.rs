@@ -2,7 +2,6 @@
 
 mod catalog;
 mod claims;
-mod compat;
 mod creation_test;
 mod drive;
 mod entry;
@@ -25,7 +24,6 @@ mod superblock;
 mod unread;
 mod waste;
 
-pub use crate::compat::ShardBatch;
 pub use crate::drive::{Drive, DriveUsage, SLOTS_OF_DRIVE_MAX};
 pub use filling::{Filling, Shards};
 pub use horizon::horizon_in;

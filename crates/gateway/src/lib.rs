@@ -7,7 +7,6 @@ mod background;
 mod blobs;
 mod body;
 mod buckets;
-mod compat;
 mod connection;
 mod cors;
 mod documents;

@@ -2,7 +2,6 @@
 
 pub mod admin_token;
 pub mod cipher;
-mod compat;
 pub mod event_target;
 pub mod imported_keys;
 pub mod masters;

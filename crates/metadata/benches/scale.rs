@@ -13,7 +13,7 @@ fn main() {
 
 #[cfg(not(madsim))]
 mod real {
-    use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Settings};
+    use consensus::{Bootstrap, GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace, Settings};
     use futures::future::join_all;
     use metadata::{BucketRef, Client, ListEntry, ListQuery, Partition, Preconditions};
     use protocol::record::Headers;
@@ -161,7 +161,8 @@ mod real {
             };
             let drives = vec![HostDrive { drive: DriveId(node), disk, bootstrap }];
             let (host, failed) =
-                Host::open_with(self.settings.clone(), rpc.clone(), drives, self.groups.clone(), |_| Arc::new(Partition)).await;
+                Host::open(self.settings.clone(), rpc.clone(), drives, self.groups.clone(), HostMemory::default(), |_| Arc::new(Partition))
+                    .await;
             assert!(failed.is_empty(), "{failed:?}");
             self.nodes.insert(node, Node { host, rpc, _listening: listening });
         }

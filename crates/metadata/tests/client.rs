@@ -2,7 +2,7 @@
 #![cfg(not(madsim))]
 #![allow(clippy::unwrap_used, reason = "a test")]
 
-use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Rows, RowsMut, Settings, StateMachine};
+use consensus::{Bootstrap, GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace, Rows, RowsMut, Settings, StateMachine};
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -54,7 +54,7 @@ async fn start_with(machine: Arc<dyn StateMachine>) -> Node {
     let disk = runtime::disk::open_folder(folder.path()).unwrap();
     let drives = vec![HostDrive { drive: DriveId(1), disk, bootstrap: Bootstrap::First }];
     let settings = Settings { tick: Duration::from_millis(20), ..Settings::default() };
-    let (host, failed) = Host::open_with(settings, rpc, drives, groups, move |_| machine.clone()).await;
+    let (host, failed) = Host::open(settings, rpc, drives, groups, HostMemory::default(), move |_| machine.clone()).await;
     assert!(failed.is_empty(), "{failed:?}");
     Node { host, bucket: BucketRef { id: BucketId(7), partitions }, _listening: listening, _folder: folder }
 }

@@ -1,6 +1,5 @@
 #![doc = include_str!("../README.md")]
 
-mod compat;
 mod policy;
 pub mod service;
 mod soft_state;

@@ -217,7 +217,7 @@ impl State {
 impl Service {
     /// Register RPC service 3 and start the leader's tasks. Proposes `bootstrap` if the root group is empty, and logs an error if the
     /// stored cluster differs. The root replicas on this node must feed `changes`.
-    pub fn start_configured(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, options: ServiceOptions) -> Service {
+    pub fn start(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, options: ServiceOptions) -> Service {
         let ServiceOptions { rebuild_after, stand_ins, level_gate } = options;
         let root_leader = Arc::new(RootLeader {
             rpc: rpc.clone(),

@@ -7,11 +7,11 @@ mod batches;
 #[path = "root_group/splits.rs"]
 mod splits;
 
-use consensus::{Host, HostDrive, StateMachine};
+use consensus::{Host, HostDrive, HostMemory, StateMachine};
 use control::{
     Bootstrap, BucketState, Changes, Client, DriveHealth, Error, Heartbeat, REFOUNDED_MAX, Root, TO_BE_REPLACED_MAX, place_replicas,
 };
-use placement::Service;
+use placement::{Service, ServiceOptions};
 use protocol::{
     ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, ROOT, SlotIndex, Versioning, VolumeState, WriterId,
 };
@@ -85,10 +85,18 @@ async fn start_with(node: NodeId, bootstrap: &Bootstrap, folder: &Path, groups: 
     let listening = rpc.listen().await.unwrap();
     let changes = Changes::default();
     let fed = changes.clone();
-    let (host, failed) = Host::open(rpc.clone(), disks, groups, move |_| fed.fed_by(machine.clone())).await;
+    let (host, failed) =
+        Host::open(consensus::Settings::default(), rpc.clone(), disks, groups, HostMemory::default(), move |_| fed.fed_by(machine.clone()))
+            .await;
     assert!(failed.is_empty(), "{failed:?}");
     let host = Arc::new(host);
-    let service = Service::start(rpc.clone(), host.clone(), bootstrap.clone(), changes, Duration::from_secs(600));
+    let service = Service::start(
+        rpc.clone(),
+        host.clone(),
+        bootstrap.clone(),
+        changes,
+        ServiceOptions::new(Duration::from_secs(600).into(), Default::default()),
+    );
     let client = Client::new(rpc, host.client());
     let closed = Arc::new(Mutex::new(None::<String>));
     let (said, speaking) = (closed.clone(), host.clone());

@@ -99,7 +99,7 @@ pub(crate) enum VolumeAccess {
 
 impl Auditor {
     /// Audit until the task is dropped, and keep [`Losses::held_orphans`] current.
-    pub fn run_and_report(self, losses: Arc<Losses>) -> Task<()> {
+    pub fn run(self, losses: Arc<Losses>) -> Task<()> {
         spawn(async move {
             let job = self.control.job("audit-orphans");
             job.clone().keep(|| self.audit(&job, &losses)).await;

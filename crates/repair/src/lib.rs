@@ -4,7 +4,6 @@ mod auditing;
 mod bucket_naming;
 mod bulk_limit;
 mod collecting;
-mod compat;
 mod cut_uploads;
 mod drive_loads;
 mod drive_notes;
@@ -28,7 +27,6 @@ mod sources;
 mod usage_seeding;
 mod write_off;
 
-pub use crate::compat::{carry_out_and_report_lifecycles, carry_out_lifecycles, carry_out_lifecycles_and_tiers};
 pub use auditing::Auditor;
 pub use collecting::Collector;
 pub use cut_uploads::{NodeAccess, RollCall};

@@ -1,7 +1,6 @@
 #![doc = include_str!("../README.md")]
 
 pub mod client;
-mod compat;
 mod drive_pace;
 mod full_scrub;
 mod latency_histogram;

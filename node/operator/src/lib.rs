@@ -4,7 +4,6 @@ pub mod admin_rpc;
 pub mod answers;
 pub mod auto_failover;
 pub mod bucket_restore;
-mod compat;
 pub mod import;
 pub mod operator;
 pub mod recovery;

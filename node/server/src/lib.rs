@@ -1,6 +1,5 @@
 #![doc = include_str!("../README.md")]
 
-mod compat;
 pub mod inspect;
 mod monitoring;
 pub mod splitting;

@@ -175,7 +175,7 @@ impl Roles {
         let mut service_options = placement::ServiceOptions::new(settings.rebuild_after, stand_ins);
         service_options.level_gate = stores.level_gate.clone();
         // On every node: a replica of the root group may come to any.
-        let service = placement::Service::start_configured(
+        let service = placement::Service::start(
             member.rpc.clone(),
             stores.host.clone(),
             member.founded.clone(),

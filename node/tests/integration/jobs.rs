@@ -4,6 +4,7 @@ use crate::slow_slots::settings;
 use node_health::overview::Overview;
 use node_local::config::MetricsAddress;
 use node_operator::operator::Operator;
+use protocol::lifecycle::DAY_MS;
 use runtime::jobs::JobPace;
 use runtime::process::block_on;
 use runtime::task::spawn;
@@ -68,7 +69,7 @@ fn status_and_metrics_show_a_job_that_keeps_failing_and_one_that_panics() {
         };
         let groups = node.host().client();
         let control = node.control().clone();
-        let _walker = repair::carry_out_lifecycles(control, metadata::Walks::new(groups), Duration::from_millis(10), led);
+        let _walker = repair::walk_for_expiry(control, metadata::Walks::new(groups), Duration::from_millis(10), DAY_MS, led, Vec::new).0;
         let overview = until_overview(&operator, |overview| !overview.is_well() && rounds.load(SeqCst) > 1).await;
         // The console shows these lines.
         let status: serde_json::Value = serde_json::from_str(&overview.json()).unwrap();

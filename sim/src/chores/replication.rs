@@ -13,7 +13,7 @@ use access::AccountId;
 use bytes::Bytes;
 use jepsen_like::protection::Findings;
 use jepsen_like::s3::{Checksum, Client, Content, Element, Request};
-use node_operator::operator::{Error, RemoteOwner, RemoteSettings};
+use node_operator::operator::{Error, RemoteOptionsChange, RemoteOwner, RemoteSettings};
 use protocol::Scheme;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -82,7 +82,8 @@ impl Replication {
             ..RemoteSettings::default()
         };
         let operator = self.source.operator();
-        repeated(deadline, || operator.add_remote(RemoteOwner::Account(AccountId::FIRST), REMOTE, &settings, deadline)).await?;
+        let options = RemoteOptionsChange::default();
+        repeated(deadline, || operator.add_remote(RemoteOwner::Account(AccountId::FIRST), REMOTE, &settings, &options, deadline)).await?;
         let rule = format!(
             "<ReplicationConfiguration><Role>none</Role><Rule><Status>Enabled</Status><Priority>1</Priority><Filter><Prefix></Prefix>\
              </Filter><DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication><Destination>\

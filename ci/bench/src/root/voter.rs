@@ -6,10 +6,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{Host, HostDrive, Rows, RowsMut, StateMachine};
+use consensus::{Host, HostDrive, HostMemory, Rows, RowsMut, StateMachine};
 use control::{Changes, Root};
 use node_local::raft_groups;
-use placement::{RebuildDelays, Service};
+use placement::{RebuildDelays, Service, ServiceOptions};
 use protocol::{ROOT, wire};
 
 use super::made_up_node::MadeUpNode;
@@ -73,12 +73,14 @@ pub async fn serve(arguments: &[String]) -> Outcome<()> {
     let root: Arc<dyn StateMachine> = Arc::new(LoadableRoot(changes.fed_by(Arc::new(Root))));
     let machine = move |group| if group == ROOT { root.clone() } else { raft_groups::machine(group) };
     let rpc = shape.rpc(&own);
-    let (host, failed) = Host::open(rpc.clone(), drives, raft_groups::groups(&founding), machine).await;
+    let (host, failed) =
+        Host::open(consensus::Settings::default(), rpc.clone(), drives, raft_groups::groups(&founding), HostMemory::default(), machine)
+            .await;
     require(failed.is_empty(), format!("{failed:?}"))?;
     let slots = own.drives.iter().map(|drive| (drive.id, Vec::new())).collect();
     let mut node = MadeUpNode::listen(rpc.clone(), host.client(), slots).await?;
     next_line()?;
-    let _service = Service::start(rpc, Arc::new(host), founding, changes, DELAYS);
+    let _service = Service::start(rpc, Arc::new(host), founding, changes, ServiceOptions::new(DELAYS, Default::default()));
     node.start();
     let _ = next_line();
     Ok(())

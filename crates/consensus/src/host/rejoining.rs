@@ -22,7 +22,7 @@ struct FormerReplica {
 
 impl Host {
     /// Runs the replicas on a drive that this host was opened without, or whose former disk is closed. The caller must first pass on its
-    /// [fences](Host::raise_fences) and [children](Host::learn_children). The errors are those of [`Host::open_with_memory`].
+    /// [fences](Host::raise_fences) and [children](Host::learn_children). The errors are those of [`Host::open`].
     #[runtime::boxed]
     pub async fn rejoin_drive(&self, given: HostDrive) -> Result<(), Error> {
         let drive = given.drive;

@@ -17,7 +17,7 @@ impl Host {
     }
 
     /// As [`learn_children`](Self::learn_children), and let `drive` take replicas of them until the host ends. The caller must have noted
-    /// them there durably, and pass them to [every later start](Self::open_with_memory): a start disowns replicas of unknown groups.
+    /// them there durably, and pass them to [every later start](Self::open): a start disowns replicas of unknown groups.
     pub fn admit_children(&self, drive: DriveId, children: impl IntoIterator<Item = ChildGroup>) {
         children.into_iter().for_each(|child| self.learn_child(child, Some(drive)));
     }

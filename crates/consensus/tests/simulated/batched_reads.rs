@@ -4,7 +4,7 @@
 use crate::machine::{Lists, append, numbers};
 use crate::world::{self, address};
 use bytes::Bytes;
-use consensus::{Bootstrap, Client, GroupSpec, Host, HostDrive, Settings};
+use consensus::{Bootstrap, Client, GroupSpec, Host, HostDrive, HostMemory, Settings};
 use protocol::{DriveId, GroupId};
 use runtime::rpc::Rpc;
 use runtime::side::{self, Machine, SimDrive};
@@ -51,7 +51,7 @@ fn groups() -> Vec<GroupSpec> {
 async fn node(number: u64, drive: SimDrive) {
     let rpc = rpc(number);
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap: Bootstrap::First }];
-    let (_host, failed) = Host::open_with(Settings::default(), rpc.clone(), drives, groups(), |_| Arc::new(Lists)).await;
+    let (_host, failed) = Host::open(Settings::default(), rpc.clone(), drives, groups(), HostMemory::default(), |_| Arc::new(Lists)).await;
     assert!(failed.is_empty(), "{failed:?}");
     let _listening = rpc.listen().await.expect("its own port");
     std::future::pending().await

@@ -5,8 +5,8 @@
 
 use crate::machine::{Lists, append};
 use crate::world::{Arguments, address, groups, in_a_process, rpc};
-use consensus::ReplicaStatus;
 use consensus::{Bootstrap, Client, Host, HostDrive, Settings};
+use consensus::{HostMemory, ReplicaStatus};
 use protocol::{DriveId, GroupId};
 use runtime::side::{self, Machine, SimDrive};
 use runtime::time::{self, sleep};
@@ -52,7 +52,7 @@ pub fn main() {
 async fn node(number: u64, drive: SimDrive, seen: Statuses) {
     let rpc = rpc(number, MACHINES);
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap: Bootstrap::First }];
-    let (host, failed) = Host::open_with(settings(), rpc.clone(), drives, groups(1, NODES), |_| Arc::new(Lists)).await;
+    let (host, failed) = Host::open(settings(), rpc.clone(), drives, groups(1, NODES), HostMemory::default(), |_| Arc::new(Lists)).await;
     assert!(failed.is_empty(), "{failed:?}");
     assert_eq!(host.status().len(), 1, "a replica is listed before its driver has run");
     let _listening = rpc.listen().await.expect("its own port");

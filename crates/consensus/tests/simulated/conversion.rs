@@ -9,7 +9,7 @@ use crate::machine::{append, numbers};
 use crate::world::{Arguments, address, groups, place, rpc};
 use bytes::Bytes;
 use consensus::client::Session;
-use consensus::{Bootstrap, ChildGroup, ChildPhase, Client, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings};
+use consensus::{Bootstrap, ChildGroup, ChildPhase, Client, GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace, ReplicaStatus, Settings};
 use protocol::{CommandId, DriveId, GroupId, ReplicaId, WriterId};
 use runtime::side::{self, Machine, SimDrive, stream_for};
 use runtime::time::{self, Instant, sleep};
@@ -68,7 +68,8 @@ async fn node(number: u64, drive: SimDrive, world: Arc<World>) {
     let bootstrap = if world.status.lock().unwrap().contains_key(&number) { Bootstrap::Again } else { Bootstrap::First };
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap }];
     let (settings, children) = (Settings { segment_bytes: 64 << 10, ..Settings::default() }, vec![child(ChildPhase::Forking)]);
-    let opening = Host::open_with_children(settings, rpc.clone(), drives, groups(1, NODES), children, BTreeMap::new(), |_| Arc::new(Forks));
+    let opening =
+        Host::open(settings, rpc.clone(), drives, groups(1, NODES), HostMemory { children, ..HostMemory::default() }, |_| Arc::new(Forks));
     let (host, failed) = opening.await;
     assert!(failed.is_empty(), "{failed:?}");
     let _listening = rpc.listen().await.expect("its own port");

@@ -7,7 +7,7 @@ use crate::machine::{Lists, append, numbers};
 use crate::world::{self, Arguments, address, in_a_process};
 use bytes::Bytes;
 use consensus::client::{Error, Session};
-use consensus::{Bootstrap, Client, EntryMemory, Host, HostDrive, Settings};
+use consensus::{Bootstrap, Client, EntryMemory, Host, HostDrive, HostMemory, Settings};
 use protocol::{CommandId, DriveId, GroupId, WriterId};
 use runtime::rpc::Rpc;
 use runtime::side::{self, Machine, SimDrive};
@@ -67,7 +67,7 @@ async fn node(number: u64, drive: SimDrive, bytes: usize, most: PeakMemory) {
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap: Bootstrap::First }];
     let settings = Settings { entries_bytes: bytes, ..Settings::default() };
     let groups = world::groups(GROUPS, NODES);
-    let (host, failed) = Host::open_with(settings, rpc.clone(), drives, groups, |_| Arc::new(Lists)).await;
+    let (host, failed) = Host::open(settings, rpc.clone(), drives, groups, HostMemory::default(), |_| Arc::new(Lists)).await;
     assert!(failed.is_empty(), "{failed:?}");
     let _listening = rpc.listen().await.expect("its own port");
     loop {

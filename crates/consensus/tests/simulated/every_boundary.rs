@@ -10,9 +10,9 @@
 use crate::machine::{Lists, append, numbers};
 use crate::world::{Arguments, address, groups, rpc};
 use bytes::Bytes;
-use consensus::ReplicaStatus;
 use consensus::client::Session;
 use consensus::{Bootstrap, Client, Host, HostDrive, Settings};
+use consensus::{HostMemory, ReplicaStatus};
 use protocol::{CommandId, DriveId, GroupId, WriterId};
 use runtime::side::{self, Machine, SimDrive, stream_for};
 use runtime::time::{self, sleep};
@@ -116,7 +116,7 @@ async fn node(number: u64, drive: SimDrive, world: Arc<World>) {
     let rpc = rpc(number, NODES + 1);
     let bootstrap = if world.created.lock().unwrap().contains(&number) { Bootstrap::Again } else { Bootstrap::First };
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap }];
-    let (host, failed) = Host::open_with(settings(), rpc.clone(), drives, groups(1, NODES), |_| Arc::new(Lists)).await;
+    let (host, failed) = Host::open(settings(), rpc.clone(), drives, groups(1, NODES), HostMemory::default(), |_| Arc::new(Lists)).await;
     if let Some((_, error)) = failed.first() {
         // The power went while it was opened; anything else is a bug, as nothing rots here.
         assert!(matches!(error, consensus::Error::Disk(_) | consensus::Error::Create { .. }), "{error}");

@@ -8,9 +8,9 @@
 use crate::machine::{Lists, append, numbers};
 use crate::world::{self, Arguments, address, in_a_process};
 use bytes::Bytes;
-use consensus::ReplicaStatus;
 use consensus::client::{Error, Session};
 use consensus::{Bootstrap, Client, GroupSpec, Host, HostDrive, ReplicaPlace, Settings};
+use consensus::{HostMemory, ReplicaStatus};
 use protocol::{CommandId, DriveId, GroupId, NodeId, ReplicaId, WriterId};
 use runtime::rpc::Rpc;
 use runtime::side::{self, Machine, SimDrive, stream_for};
@@ -146,7 +146,7 @@ async fn node(number: u64, drive: SimDrive, world: Arc<World>) {
     let rpc = rpc(number);
     let bootstrap = if world.created.lock().unwrap().contains(&number) { Bootstrap::Again } else { Bootstrap::First };
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap }];
-    let (host, failed) = Host::open_with(settings(), rpc.clone(), drives, groups(), |_| Arc::new(Lists)).await;
+    let (host, failed) = Host::open(settings(), rpc.clone(), drives, groups(), HostMemory::default(), |_| Arc::new(Lists)).await;
     if let Some((_, error)) = failed.first() {
         // A drive that lost power while it was opened; anything else is a bug, as nothing rots here.
         assert!(matches!(error, consensus::Error::Disk(_)), "{error}");

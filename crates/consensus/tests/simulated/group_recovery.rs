@@ -12,12 +12,12 @@
 use crate::machine::{Lists, append, numbers};
 use crate::world::{Arguments, address, groups, place, rpc};
 use bytes::Bytes;
-use consensus::ReplicaStatus;
 use consensus::client::Session;
 use consensus::group_recovery::{Error, RecoveryDecision, recover_group};
 use consensus::inspect::{LogView, read_checkpoint};
 use consensus::members::ID_STEP_MAX;
 use consensus::{Bootstrap, Client, Host, HostDrive, Members, ReplicaPlace, Settings};
+use consensus::{HostMemory, ReplicaStatus};
 use protocol::{CommandId, DriveId, GroupId, ReplicaId, WriterId};
 use runtime::side::{self, Machine, SimDrive, stream_for};
 use runtime::time::{self, sleep};
@@ -101,7 +101,7 @@ async fn node(number: u64, drive: SimDrive, world: Arc<World>) {
     let rpc = rpc(number, CLIENT);
     let bootstrap = if world.created.lock().unwrap().contains(&number) { Bootstrap::Again } else { Bootstrap::First };
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap }];
-    let (host, failed) = Host::open_with(settings(), rpc.clone(), drives, groups(1, FOUNDERS), |_| Arc::new(Lists)).await;
+    let (host, failed) = Host::open(settings(), rpc.clone(), drives, groups(1, FOUNDERS), HostMemory::default(), |_| Arc::new(Lists)).await;
     assert!(failed.is_empty(), "{failed:?}");
     world.created.lock().unwrap().insert(number);
     let _listening = rpc.listen().await.expect("its own port");

@@ -41,7 +41,7 @@ impl ConsoleEntry {
     /// Verifies the ID token that the sign-on `name` of `directory` has fetched for `request`.
     /// With an access token, the claims at the provider's UserInfo endpoint count too.
     #[runtime::boxed]
-    pub async fn sign_on_with(
+    pub async fn sign_on(
         &self,
         directory: &Directory,
         name: &str,

@@ -119,15 +119,22 @@ impl Cluster {
         let settings = consensus::Settings { tick: Duration::from_millis(20), election_ticks: 50, ..consensus::Settings::default() };
         let changes = control::Changes::default();
         let fed = changes.clone();
-        let (host, failed) = consensus::Host::open_with(settings, rpc.clone(), host_drives, specs.clone(), move |group| {
-            if group == ROOT { fed.fed_by(Arc::new(control::Root)) } else { partition.clone() }
-        })
-        .await;
+        let (host, failed) =
+            consensus::Host::open(settings, rpc.clone(), host_drives, specs.clone(), consensus::HostMemory::default(), move |group| {
+                if group == ROOT { fed.fed_by(Arc::new(control::Root)) } else { partition.clone() }
+            })
+            .await;
         assert!(failed.is_empty(), "{failed:?}");
         let groups = consensus::Client::new(rpc.clone(), specs);
         let bootstrap =
             Bootstrap { map, partitions, scheme: Scheme::ReedSolomon { k: 4, m: 2 }, best_effort: true, region: "us-east-1".into() };
-        let service = placement::Service::start(rpc.clone(), Arc::new(host), bootstrap, changes, Duration::from_secs(600));
+        let service = placement::Service::start(
+            rpc.clone(),
+            Arc::new(host),
+            bootstrap,
+            changes,
+            placement::ServiceOptions::new(Duration::from_secs(600).into(), Default::default()),
+        );
         let control = control::Client::new(rpc.clone(), groups.clone());
         let clock_lag_ms = Arc::new(AtomicU64::new(0));
         let (pulse, lag_ms) = (server.clone(), clock_lag_ms.clone());

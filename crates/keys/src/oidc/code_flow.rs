@@ -44,12 +44,6 @@ pub struct ProviderTokens {
     pub(crate) access_token: Option<String>,
 }
 
-impl ProviderTokens {
-    pub fn of_id_token(id_token: &str) -> ProviderTokens {
-        ProviderTokens { id_token: id_token.to_owned(), access_token: None }
-    }
-}
-
 /// Why an attempt gives no session. The texts are for the user, and hold no secret.
 #[derive(Debug, thiserror::Error)]
 pub enum SignOnError {

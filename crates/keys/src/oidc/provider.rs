@@ -56,7 +56,7 @@ impl Provider {
     /// its keys for RS256 and ES256 are kept, and it is refused if it has none.
     ///
     /// `token_file` holds a token for fetching its keys, and needs cluster level 3.
-    pub async fn put_with(
+    pub async fn put(
         &self,
         token_file: Option<&TokenFile>,
         control: &control::Client,

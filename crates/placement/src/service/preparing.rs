@@ -76,7 +76,7 @@ impl RootLeader {
         let allows_many = self.version() >= Some(VERSION_9);
         let mut state = self.state();
         state.volumes.allows_many = allows_many;
-        state.volumes.refresh_with_classes(revision, unsealed, classes);
+        state.volumes.refresh(revision, unsealed, classes);
         state.refreshed.note_reading(asked);
         Ok(())
     }

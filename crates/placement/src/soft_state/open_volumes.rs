@@ -93,12 +93,8 @@ impl OpenVolumes {
     }
 
     /// Take over what a query returned, unless something newer is known.
-    pub fn refresh(&mut self, revision: u64, unsealed: UnsealedVolumes) {
-        self.refresh_with_classes(revision, unsealed, Vec::new());
-    }
-
-    /// As [`refresh`](Self::refresh), with the classes of the volumes that are not of STANDARD.
-    pub fn refresh_with_classes(&mut self, revision: u64, unsealed: UnsealedVolumes, classes: Vec<(VolumeId, ClassName)>) {
+    /// `classes` names those of the volumes that are not of STANDARD.
+    pub fn refresh(&mut self, revision: u64, unsealed: UnsealedVolumes, classes: Vec<(VolumeId, ClassName)>) {
         if revision < self.revision {
             return;
         }
@@ -621,9 +617,9 @@ mod tests {
         let mut bench = Bench::new(1, 1, 6);
         let volume = bench.write(&BTreeMap::new(), &[]).unwrap();
         bench.volumes.learn(10, volume.clone());
-        bench.volumes.refresh(9, UnsealedVolumes::default());
+        bench.volumes.refresh(9, UnsealedVolumes::default(), Vec::new());
         assert_eq!(bench.volumes.open(), 1);
-        bench.volumes.refresh(11, UnsealedVolumes { created: 1, sealed: 1, ..UnsealedVolumes::default() });
+        bench.volumes.refresh(11, UnsealedVolumes { created: 1, sealed: 1, ..UnsealedVolumes::default() }, Vec::new());
         assert_eq!((bench.volumes.open(), bench.volumes.sealed), (0, 1));
     }
 
@@ -669,7 +665,7 @@ mod tests {
         view.update(1, built.clone());
         assert_eq!(offers(&mut view, ClassName::Standard), 0);
         let unsealed = UnsealedVolumes { volumes: vec![built], created: 1, sealed: 0, at_risk: 0 };
-        view.refresh_with_classes(2, unsealed, vec![(VolumeId(1), ClassName::Glacier)]);
+        view.refresh(2, unsealed, vec![(VolumeId(1), ClassName::Glacier)]);
         assert_eq!([ClassName::Standard, ClassName::Glacier].map(|class| offers(&mut view, class)), [0, 1]);
     }
 }

@@ -130,7 +130,7 @@ impl SlotRepairer {
         let awaited = if may_lack { left_out.clone() } else { BTreeSet::new() };
         // An old file on the target may have such a blob, and only have failed to read it. Then that file must not be replaced.
         let given_up = missing.gaps.union(&missing.dead).filter(|blob| !awaited.contains(blob)).copied().collect();
-        filling.finish_in_steps(given_up, || self.server.fill_turn(to.drive)).await.map_err(refused)?;
+        filling.finish(given_up, || self.server.fill_turn(to.drive)).await.map_err(refused)?;
         let is_poorer = !awaited.is_empty() || !sources.are_complete();
         if is_poorer && !self.are_gone(&volume, slot, to, &sources, &missing).await? {
             // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.

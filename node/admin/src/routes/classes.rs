@@ -74,6 +74,6 @@ pub async fn change_class(call: &Call) -> Outcome<ChangedClass> {
         weaken: call.flag("weaken"),
         best_effort: call.flag("best_effort"),
     };
-    let (class, change) = call.operator().set_class_in_map(&request, call.flag("dry_run"), now() + 5 * ANSWER_WAIT).await?;
+    let (class, change) = call.operator().set_class(&request, call.flag("dry_run"), now() + 5 * ANSWER_WAIT).await?;
     Ok(ChangedClass { class, side_effects: change.side_effects() })
 }

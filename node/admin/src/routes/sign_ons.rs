@@ -143,7 +143,7 @@ async fn identify(call: &Call) -> Result<SignedOnUser, Fault> {
     sign_on.check_redirect(&request, call.text("state"), call.optional("issuer"))?;
     let provider = sign_on.provider(&directory).expect("it has a voucher");
     let tokens = sign_on.fetch_tokens(&provider, call.operator().secret_keys(), &request, call.text("code")).await?;
-    Ok(gateway.sign_on_with(&directory, call.text("sign_on"), &request, &tokens, &call.client, &call.headers).await?)
+    Ok(gateway.sign_on(&directory, call.text("sign_on"), &request, &tokens, &call.client, &call.headers).await?)
 }
 
 /// The sign-on that the path names, and its voucher.

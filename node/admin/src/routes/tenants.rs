@@ -117,9 +117,7 @@ pub async fn create_account(call: &Call) -> Outcome<CreatedAccount> {
 }
 
 pub async fn change_account(call: &Call) -> Outcome<Done> {
-    done(
-        call.operator().rename_and_change_account(call.account().await?, call.optional("name"), &settings(call), now() + ANSWER_WAIT).await,
-    )
+    done(call.operator().change_account(call.account().await?, call.optional("name"), &settings(call), now() + ANSWER_WAIT).await)
 }
 
 pub async fn remove_account(call: &Call) -> Outcome<Done> {

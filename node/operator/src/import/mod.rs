@@ -111,7 +111,7 @@ impl Import {
     /// Runs one pass over each bucket. What goes wrong within a bucket is a finding, and no error. [`Error::Invalid`] if the source does
     /// not answer or is this cluster. [`Error::Incomplete`] once `stop` completes.
     /// The `accepted` gaps are no findings.
-    pub async fn run_accepting(&self, operator: &Operator, accepted: &AcceptedGaps, stop: impl Future<Output = ()>) -> Result<(), Error> {
+    pub async fn run(&self, operator: &Operator, accepted: &AcceptedGaps, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let buckets = self.find_buckets(operator).await?;
         let mut destination = ImportDestination::open(operator, self.node, self.account.as_deref()).await?;
         let (mut stop, mut outcome, mut source_count) = (pin!(stop), Ok(()), SourceCount::default());

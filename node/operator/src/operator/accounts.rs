@@ -68,14 +68,9 @@ impl Operator {
         self.control.change_account(id, |account| name.clone_into(&mut account.name), deadline).await
     }
 
-    /// Changes the settings of an account and returns it.
+    /// Changes the settings of an account, and its name if one is given, and returns it. A refusal changes nothing.
     #[runtime::boxed]
-    pub async fn change_account(&self, id: AccountId, change: &AccountChange, deadline: Instant) -> Result<Account, control::Error> {
-        self.rename_and_change_account(id, None, change, deadline).await
-    }
-
-    /// Both in one step, so that a refusal changes nothing.
-    pub async fn rename_and_change_account(
+    pub async fn change_account(
         &self,
         id: AccountId,
         name: Option<&str>,

@@ -55,7 +55,7 @@ pub struct ClassRequest {
     pub best_effort: bool,
 }
 
-/// The result of [`Operator::set_class_in_map`].
+/// The result of [`Operator::set_class`].
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct ClassChange {
     #[serde(flatten)]
@@ -83,12 +83,7 @@ impl Operator {
     /// [`Operator::reencoding`] shows. Repeating it changes nothing. [`Error::Invalid`] says why it is refused.
     /// It also returns the map before and after.
     #[runtime::boxed]
-    pub async fn set_class_in_map(
-        &self,
-        request: &ClassRequest,
-        dry_run: bool,
-        deadline: Instant,
-    ) -> Result<(ClassChange, MapChange), Error> {
+    pub async fn set_class(&self, request: &ClassRequest, dry_run: bool, deadline: Instant) -> Result<(ClassChange, MapChange), Error> {
         self.control.seeded_map(deadline).await?;
         let (name, stored) = (request.class, self.control.stored_bytes(deadline).await?);
         let was_done = self.reencoding(deadline).await?.is_done();

@@ -36,7 +36,7 @@ impl Operator {
         deadline: Instant,
     ) -> Result<String, control::Error> {
         let provider = Provider { issuer: issuer.to_owned(), audiences, keys, source, mark: SessionMark::default() };
-        provider.put_with(token_file.as_ref(), &self.control, account, deadline).await?;
+        provider.put(token_file.as_ref(), &self.control, account, deadline).await?;
         Ok(Provider::arn(&Provider::row_name(account, issuer)))
     }
 

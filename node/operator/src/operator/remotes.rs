@@ -102,7 +102,7 @@ impl Operator {
     /// if the name is taken, unless by the very same remote.
     /// Any options but the default need level 8.
     #[runtime::boxed]
-    pub async fn add_remote_with(
+    pub async fn add_remote(
         &self,
         owner: RemoteOwner,
         name: &str,
@@ -138,7 +138,7 @@ impl Operator {
     /// Changes a remote, also one in use. Unless only the rate changes, it is probed first. [`Error::Invalid`] if it is another bucket now.
     /// Any options but the default need level 8.
     #[runtime::boxed]
-    pub async fn change_remote_with(
+    pub async fn change_remote(
         &self,
         owner: RemoteOwner,
         name: &str,

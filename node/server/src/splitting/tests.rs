@@ -1,7 +1,7 @@
 //! The job and backups against real groups: one host with the root group and one partition, over a real folder.
 
 use super::*;
-use consensus::{Host, HostDrive, LearnerReport, ReplicaPlace, Rows, RowsMut, StateMachine};
+use consensus::{Host, HostDrive, HostMemory, LearnerReport, ReplicaPlace, Rows, RowsMut, StateMachine};
 use control::partitions::{ChildRow, ChildState};
 use control::{Changes, DriveHealth, Heartbeat, PartitionTable, Root};
 use keys::secret_keys::SecretKeys;
@@ -11,7 +11,7 @@ use metadata::{BucketRef, Partition, Position, Range, Walks};
 use node_backup::{BackupClient, BackupRequest, GroupFile, Store};
 use node_local::drives::DriveTable;
 use node_local::table_follower::{border, child, child_group};
-use placement::Service;
+use placement::{Service, ServiceOptions};
 use protocol::{BucketId, ClusterId, DriveId, NodeId, ROOT, ReplicaId, WriterId};
 use runtime::process::block_on;
 use runtime::rpc::{Rpc, Secret};
@@ -102,10 +102,17 @@ impl OnlyNode {
         let machine = move |group: GroupId| -> Arc<dyn StateMachine> {
             if group == ROOT { fed.fed_by(Arc::new(Root)) } else { Arc::new(RecoverablePartition) }
         };
-        let (host, failed) = Host::open_with(settings, rpc.clone(), drives, node_local::raft_groups::groups(&bootstrap), machine).await;
+        let (host, failed) =
+            Host::open(settings, rpc.clone(), drives, node_local::raft_groups::groups(&bootstrap), HostMemory::default(), machine).await;
         assert!(failed.is_empty(), "{failed:?}");
         let host = Arc::new(host);
-        let service = Service::start(rpc.clone(), host.clone(), bootstrap, changes, Duration::from_secs(600));
+        let service = Service::start(
+            rpc.clone(),
+            host.clone(),
+            bootstrap,
+            changes,
+            ServiceOptions::new(Duration::from_secs(600).into(), Default::default()),
+        );
         let (control, walks) = (control::Client::new(rpc.clone(), host.client()), Walks::new(host.client()));
         let heartbeats = control.heartbeat(move || {
             let drives = vec![DriveHealth { drive, closed: None, without_replicas: false, free_bytes: 1 << 40, total_bytes: 1 << 41 }];

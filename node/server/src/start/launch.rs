@@ -167,7 +167,7 @@ impl<'a> Launch<'a> {
         };
         let access = roll_call::node_access(member.rpc.clone(), self.control(), self.follower.drive_table.clone());
         self.tasks.push(auditor.clone().delete_cut_uploads(repairer.losses().clone(), access));
-        self.tasks.push(auditor.run_and_report(repairer.losses().clone()));
+        self.tasks.push(auditor.run(repairer.losses().clone()));
         self.tasks.push(repairer.inventory().adopt_volumes(leads_root(host)));
         self.tasks.push(repairer.inventory().remove_volumes(repairer.losses().clone(), leads_root(host)));
         self.tasks.push(repairer.inventory().write_off_volumes(repairer.losses().clone(), leads_root(host)));

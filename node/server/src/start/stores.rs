@@ -61,8 +61,7 @@ impl Stores {
         // Below level 10 no doubt can report a loss, so a mirror that was set back always waits.
         memory.progress = if reached.is_empty() { mirror.progress.clone() } else { reached.progress() };
         memory.sources = sources;
-        let (host, failed) =
-            consensus::Host::open_with_memory(settings.consensus.clone(), rpc.clone(), host_drives, groups, memory, machine).await;
+        let (host, failed) = consensus::Host::open(settings.consensus.clone(), rpc.clone(), host_drives, groups, memory, machine).await;
         let host = Arc::new(host);
         let mut without_replicas = Vec::new();
         for (drive, error) in failed {

@@ -4,7 +4,7 @@ use super::shards::{AT, ShardModel, kind, send};
 use super::tricks::Tricks;
 use crate::{Verdict, done, played_rpc, same};
 use bytes::Bytes;
-use drive::{Drive, Operation, Refusal, Shards, Slot};
+use drive::{Drive, Operation, Refusal, STEP_BYTES_MAX, Shards, Slot};
 use futures::future::join_all;
 use protocol::layout::{ShardHeader, SlotAddress};
 use protocol::{BlobId, BucketId, ClusterId, Epoch, Home, NodeId, Scheme, VolumeId, WriterId};
@@ -16,6 +16,7 @@ use runtime::side::{Cut, SimDrive};
 use runtime::time::timeout;
 use sim_base::outsider::Outsider;
 use std::collections::BTreeSet;
+use std::future::{Ready, ready};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,10 +59,15 @@ pub async fn pass(drive: &Arc<Drive>) {
     let _ = timeout(PASS, drive.clone().keep_indexes()).await;
 }
 
+/// The turn of a filling that waits for nothing.
+pub fn unpaced() -> Ready<((), usize)> {
+    ready(((), STEP_BYTES_MAX))
+}
+
 pub async fn fill(drive: &Arc<Drive>, at: SlotAddress, epoch: Epoch, scheme: Scheme, shards: Shards) -> Result<(), Refusal> {
     let mut filling = drive.begin_filling(at, epoch, scheme).await?;
     filling.add(shards).await?;
-    filling.finish(BTreeSet::new()).await
+    filling.finish(BTreeSet::new(), unpaced).await
 }
 
 pub fn shards_of(model: &ShardModel) -> Shards {

@@ -1,6 +1,6 @@
 //! What a drive bounds so that it survives overload: batches, reads, open files, and the wait for a hanging job.
 
-use super::bench::{BLOCK, Bench, EPOCH, address, is};
+use super::bench::{BLOCK, Bench, EPOCH, address, is, unpaced};
 use super::shards::{AT, send};
 use super::tricks::{ALL, StepKind, Trick};
 use crate::{Verdict, demand, done, same};
@@ -74,7 +74,7 @@ pub async fn unsynced_fill(bench: &mut Bench) -> Verdict {
     done("a piece", filling.add_unsynced(vec![bench.shard(700)]).await)?;
     let syncs = bench.platter.syncs();
     bench.tricks.plan(Trick::Waits, ALL, |step| step.kind == StepKind::Read);
-    let (finished, early_syncs) = futures::join!(filling.finish_in_steps([].into(), || async { ((), MIB) }), async {
+    let (finished, early_syncs) = futures::join!(filling.finish([].into(), || async { ((), MIB) }), async {
         sleep(SECOND).await;
         bench.tricks.end();
         bench.platter.syncs() - syncs
@@ -130,7 +130,7 @@ async fn hanging_job(bench: &mut Bench) -> Verdict {
     let added = timeout(70 * SECOND, filling.add(vec![bench.shard(700)])).await;
     bench.platter.set_stuck(false);
     demand(matches!(added, Ok(Err(_))) && since(begun) > 50 * SECOND, || format!("it ends in {added:?} after {:?}", since(begun)))?;
-    demand(filling.finish(Default::default()).await.is_err(), || "it is finished all the same".to_owned())?;
+    demand(filling.finish(Default::default(), unpaced).await.is_err(), || "it is finished all the same".to_owned())?;
     sleep(SECOND).await;
     same("the files of slots", bench.platter.files().iter().filter(|file| file.name.contains(".slot")).count(), 1)
 }

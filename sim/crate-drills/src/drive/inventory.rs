@@ -1,6 +1,6 @@
 //! A drive with slots in every state: what it reports of them, which files it keeps, and how they are replaced and removed.
 
-use super::bench::{Bench, DRIVE_BYTES, EPOCH, HEADERS, RECORDS, address, fill, is};
+use super::bench::{Bench, DRIVE_BYTES, EPOCH, HEADERS, RECORDS, address, fill, is, unpaced};
 use super::shards::AT;
 use super::superblock::raise_version;
 use super::tricks::StepKind;
@@ -153,7 +153,7 @@ async fn replace(bench: &mut Bench, drive: &Arc<Drive>, at: SlotAddress, state: 
     let name = bench.platter.files().into_iter().map(|file| file.name).find(|name| name.ends_with(".target")).unwrap_or_default();
     let record = bench.random.random_range(0..shards.len() as u64);
     bench.rot(&name, RECORDS + record * 1536 + 600)?;
-    is("the end of a filling that has rotted", filling.finish(BTreeSet::new()).await, "corrupt")?;
+    is("the end of a filling that has rotted", filling.finish(BTreeSet::new(), unpaced).await, "corrupt")?;
 
     bench.tricks.take_steps();
     done("a filling", fill(drive, at, EPOCH, bench.scheme, shards.clone()).await)?;
@@ -175,7 +175,7 @@ async fn replace(bench: &mut Bench, drive: &Arc<Drive>, at: SlotAddress, state: 
         done("a filling", filling.add(shards[1..].to_vec()).await)?;
         let turns = AtomicUsize::new(0);
         let turn = || std::future::ready((turns.fetch_add(1, Ordering::Relaxed), 1));
-        is("a filling that lacks a shard", filling.finish_in_steps(BTreeSet::from([shards[given_up].0]), turn).await, expected)?;
+        is("a filling that lacks a shard", filling.finish(BTreeSet::from([shards[given_up].0]), turn).await, expected)?;
         same("the turns of a verification in steps of one shard", turns.into_inner(), shards.len() - 1)?;
     }
     is("the removal of a slot that was rebuilt since", drive.remove_slot(at, Some(slot), at.volume).await, "invalid")

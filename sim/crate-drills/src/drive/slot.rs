@@ -1,6 +1,7 @@
 //! Leads one slot on a spare drive through several lives of its process: writes, indexes, reclaimed space, crashes, rot, rebuilds, and at
 //! last its removal.
 
+use super::bench::unpaced;
 use super::shards::{AT, SCHEME, ShardModel, UNKNOWN, blocks, kind, send};
 use crate::{Verdict, demand, done, same};
 use drive::inspect::{RecordView, SlotView};
@@ -220,13 +221,13 @@ impl SlotDrill {
         if let Some(left_out) = known.choose(&mut self.random).filter(|_| self.record_rotted.is_none()) {
             let mut filling = done("a filling", drive.begin_filling(AT, epoch, SCHEME).await)?;
             done("a filling", filling.add(shards.iter().filter(|(blob, ..)| *blob != left_out).cloned().collect()).await)?;
-            same("a filling that lacks a shard", kind(&filling.finish(BTreeSet::new()).await).as_str(), "invalid")?;
+            same("a filling that lacks a shard", kind(&filling.finish(BTreeSet::new(), unpaced).await).as_str(), "invalid")?;
         }
         let mut filling = done("a filling", drive.begin_filling(AT, epoch, SCHEME).await)?;
         for chunk in shards.chunks(9) {
             done("a filling", filling.add(chunk.to_vec()).await)?;
         }
-        done("the end of a filling", filling.finish(BTreeSet::new()).await)?;
+        done("the end of a filling", filling.finish(BTreeSet::new(), unpaced).await)?;
         (self.model.deleted, self.record_rotted) = (0, None);
         demand(self.files().iter().filter(|name| name.ends_with(".target")).count() == 0, || "a filling left its file".to_owned())?;
         let slot = done("the slot", drive.slot(AT))?;

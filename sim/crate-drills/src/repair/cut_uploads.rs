@@ -65,7 +65,7 @@ impl Bench {
         if hurdle == Hurdle::ManyKeys {
             // The audit sees only the sealed half, which it must not delete either.
             let auditor = Auditor { round: secs(DAY), after: secs(2 * DAY), ..self.auditor() };
-            self.tasks.push(auditor.run_and_report(losses.clone()));
+            self.tasks.push(auditor.run(losses.clone()));
         }
         let mut counter = 1;
         self.beside_an_upload(DAY + SOON, &mut counter).await?;

@@ -65,7 +65,7 @@ impl Bench {
     pub fn audit(&mut self, round: u64, after: u64) {
         let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
         let (partitions, round, after) = (PARTITIONS.to_vec(), secs(round), secs(after));
-        self.tasks.push(Auditor { node: NODE, control, storage, walks, partitions, round, after }.run());
+        self.tasks.push(Auditor { node: NODE, control, storage, walks, partitions, round, after }.run(Default::default()));
     }
 
     /// Entries that must stay hold up no others, even if they fill all pages of a round. Their volume is tried again after 5 s, and the

@@ -6,6 +6,7 @@ use super::script::{Call, Lifecycle};
 use crate::{Verdict, demand, same};
 use metadata::Cursor;
 use protocol::BucketId;
+use protocol::lifecycle::DAY_MS;
 use rand::RngExt;
 use runtime::time::sleep;
 
@@ -46,7 +47,8 @@ impl Bench {
     pub async fn walks_with_rests(&mut self) -> Verdict {
         self.state().time_ms = START_MS;
         self.state().lifecycles.insert((PARTITIONS[0], BucketId(1)), Lifecycle { due: [0].into(), ..Lifecycle::default() });
-        self.tasks.push(repair::carry_out_lifecycles(self.control.clone(), self.walks.clone(), secs(1), || vec![PARTITIONS[0]]));
+        self.tasks
+            .push(repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(1), DAY_MS, || vec![PARTITIONS[0]], Vec::new).0);
         for calls in 1..=3 {
             self.hold(Call::Walk).await?;
             // After a second the client would send the call again.
@@ -72,7 +74,9 @@ impl Bench {
             let lifecycle = Lifecycle { cursor: Cursor { attempt: 1, walk: 3, at }, due, is_closed: random.random_ratio(1, 5) };
             self.state().lifecycles.insert((partition, bucket), lifecycle);
         }
-        self.tasks.push(repair::carry_out_lifecycles(self.control.clone(), self.walks.clone(), secs(EVERY), move || vec![first, second]));
+        self.tasks.push(
+            repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(EVERY), DAY_MS, move || vec![first, second], Vec::new).0,
+        );
         // Each second makes one revision.
         for elapsed in 0..LASTS {
             self.state().revision = elapsed;

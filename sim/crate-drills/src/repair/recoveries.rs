@@ -4,6 +4,7 @@ use super::bench::{Bench, HOME, PARTITIONS, secs};
 use super::fills::Ending::Filled;
 use super::script::Lifecycle;
 use crate::{Verdict, done, same};
+use protocol::lifecycle::DAY_MS;
 use protocol::{BlobId, BucketId, WriterId};
 use runtime::time::now;
 use std::collections::BTreeSet;
@@ -40,7 +41,7 @@ impl Bench {
         self.state().time_ms = 1;
         self.state().lifecycles.insert(of, Lifecycle { due: [0].into(), ..Lifecycle::default() });
         self.recover(of.0);
-        self.tasks.push(repair::carry_out_lifecycles(self.control.clone(), self.walks.clone(), secs(1), move || vec![of.0]));
+        self.tasks.push(repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(1), DAY_MS, move || vec![of.0], Vec::new).0);
         // While cluster time stands, a round takes 50 s.
         self.throughout(60, "nothing expires", |bench| !bench.state().lifecycles[&of].due.is_empty()).await?;
         self.lift_obstacles();

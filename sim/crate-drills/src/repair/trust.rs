@@ -6,6 +6,7 @@ use crate::{Verdict, done, same};
 use control::directory::StoredRow;
 use control::trust::{Basis, Distrust, Purpose};
 use control::{DivergedReplica, Doubt, MissedRestoreRow, Row};
+use protocol::lifecycle::DAY_MS;
 use protocol::{BucketId, ROOT, wire};
 use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
@@ -55,7 +56,8 @@ impl Bench {
         self.state().removed.push(removed);
 
         self.tasks.push(self.collector().run(move || vec![partition], BTreeSet::new));
-        self.tasks.push(repair::carry_out_lifecycles(self.control.clone(), self.walks.clone(), secs(1), move || vec![partition]));
+        self.tasks
+            .push(repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(1), DAY_MS, move || vec![partition], Vec::new).0);
         self.tasks.push(self.keeper.inventory().remove_volumes(self.keeper.losses().clone(), || true));
         self.audit(10, 4);
         self.keep(NEVER, NEVER).await;

@@ -126,7 +126,7 @@ async fn assume(bench: &Bench, token: &str, outcome: &str) -> Verdict {
 }
 
 async fn put(bench: &Bench, account: AccountId, provider: Provider) -> Verdict {
-    provider.put(bench.operator.control(), account, soon()).await.map_err(text)
+    provider.put(None, bench.operator.control(), account, soon()).await.map_err(text)
 }
 
 async fn stored(bench: &Bench, account: AccountId) -> Result<Option<(KeySet, Option<KeySource>)>, String> {

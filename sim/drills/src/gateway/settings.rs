@@ -138,7 +138,7 @@ async fn providers(bench: &Bench) -> Verdict {
         (long(9), vec![long(1)], AccountId::MAX, false),
     ] {
         let provider = Provider { issuer, audiences, ..provider("rsa", None) };
-        let put = provider.put(bench.operator.control(), account, soon()).await;
+        let put = provider.put(None, bench.operator.control(), account, soon()).await;
         let is_right = if is_taken { put.is_ok() } else { matches!(put, Err(control::Error::Refused(_))) };
         demand(is_right, || format!("{} for {:?} in {account} gives {put:?}", provider.issuer, provider.audiences))?;
     }

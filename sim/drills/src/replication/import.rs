@@ -5,7 +5,7 @@ use super::journal::{VALUE, content_of};
 use super::oracle::versions;
 use super::site::{BUCKET, Finding, JudgedSite, header, require};
 use jepsen_like::s3::Request;
-use node_operator::import::{FindingKind, Import, ImportEvent, ImportOptions};
+use node_operator::import::{AcceptedGaps, FindingKind, Import, ImportEvent, ImportOptions};
 use node_operator::operator::Operator;
 use protocol::NodeId;
 use rand::RngExt;
@@ -103,7 +103,8 @@ impl ImportSite {
                 });
                 let (source, buckets) = (remote::Client::new(&endpoint).map_err(|error| error.to_string())?, [BUCKET.to_owned()].into());
                 let import = Import { source, origin, buckets, node: NodeId(1), account: None, options, observer };
-                Box::pin(import.run(&operator, std::future::pending())).await.map_err(|error| error.to_string())?;
+                let accepted = AcceptedGaps::new(Vec::new(), |_| ());
+                Box::pin(import.run(&operator, &accepted, std::future::pending())).await.map_err(|error| error.to_string())?;
                 Ok::<Vec<String>, String>(std::mem::take(&mut *findings.lock().expect("nothing panics under this lock")))
             };
             // The command runs on one thread, so its future need not be `Send`.

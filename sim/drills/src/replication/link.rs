@@ -8,8 +8,8 @@ use super::stage::Stage;
 use crate::cluster::PATIENCE;
 use access::AccountId;
 use control::Holder;
-use node_operator::operator::{Error, Operator, RemoteOwner, RemoteSettings};
-use node_replication::{ReplicationLink, VerifyOptions};
+use node_operator::operator::{Error, Operator, RemoteOptionsChange, RemoteOwner, RemoteSettings};
+use node_replication::{GapKind, ReplicationLink, VerifyOptions};
 use remote::Credentials;
 use runtime::time::{Instant, now, sleep};
 use std::collections::BTreeSet;
@@ -54,7 +54,9 @@ async fn add_remote(stage: &Stage, side: usize, unversioned: bool) -> Finding {
     };
     let add = move |operator: Operator| {
         let settings = settings.clone();
-        async move { operator.add_remote(RemoteOwner::Account(AccountId::FIRST), REMOTE, &settings, soon()).await }
+        async move {
+            operator.add_remote(RemoteOwner::Account(AccountId::FIRST), REMOTE, &settings, &RemoteOptionsChange::default(), soon()).await
+        }
     };
     stage.sites[side].operate("`remote add`", add).await.map(drop)
 }
@@ -105,13 +107,14 @@ pub async fn wait_for_queue(site: &JudgedSite) -> Finding {
     site.operate("`replication wait`", wait).await
 }
 
-/// The keys that differ.
+/// The keys that differ, apart from pending versions and keys that only the remote has.
 pub async fn verify(site: &JudgedSite, options: VerifyOptions) -> Finding<BTreeSet<String>> {
     let verify = move |operator: Operator| async move {
-        let (link, mut differences) = (link_of(&operator).await?, Vec::new());
-        let totals = operator.verify_link(&link, options, |difference| differences.push(difference)).await?;
-        tracing::info!(?totals, ?differences, "verified");
-        Ok::<_, Error>(differences.into_iter().map(|difference| difference.key).collect())
+        let (link, mut gaps) = (link_of(&operator).await?, Vec::new());
+        let totals = operator.compare_link(&link, options, &[], |gap| gaps.push(gap)).await?.totals;
+        gaps.retain(|gap| !matches!(gap.kind, GapKind::Pending | GapKind::OnlyAtRemote));
+        tracing::info!(?totals, ?gaps, "verified");
+        Ok::<_, Error>(gaps.into_iter().map(|gap| gap.key).collect())
     };
     site.operate("`replication verify`", verify).await
 }

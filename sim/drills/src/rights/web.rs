@@ -102,7 +102,7 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
 async fn put(asker: &mut Asker, home: &Tenant, audiences: &[&str]) -> Option<()> {
     let keys = KeySet::parse(KEYS.as_bytes()).expect("the key set is valid");
     let provider = Provider { issuer: ISSUER.to_owned(), audiences: names(audiences), keys, source: None, mark: SessionMark::default() };
-    let put = provider.put(asker.operator.control(), home.id, soon()).await;
+    let put = provider.put(None, asker.operator.control(), home.id, soon()).await;
     asker.done("oidc put", put)
 }
 

@@ -3,7 +3,7 @@
 use crate::machine::{Lists, numbers};
 use bytes::Bytes;
 use consensus::client::Session;
-use consensus::{Bootstrap, ChildGroup, Client, GroupSpec, Host, HostDrive, ReplicaPlace, Settings, StateMachine};
+use consensus::{Bootstrap, ChildGroup, Client, GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace, Settings, StateMachine};
 use protocol::{ClusterId, CommandId, DriveId, GroupId, NodeId, ReplicaId, WriterId};
 use runtime::disk::Disk;
 use runtime::rpc::{Rpc, Secret};
@@ -86,7 +86,8 @@ impl Cluster {
         let machine = self.machine;
         let machine = move |_| machine(node);
         let (settings, groups, children) = (self.settings.clone(), self.groups.clone(), self.children.clone());
-        let (host, failed) = Host::open_with_children(settings, rpc.clone(), drives, groups, children, BTreeMap::new(), machine).await;
+        let (host, failed) =
+            Host::open(settings, rpc.clone(), drives, groups, HostMemory { children, ..HostMemory::default() }, machine).await;
         assert!(failed.is_empty(), "{failed:?}");
         self.nodes.insert(node, Node { rpc, _listening: listening, host });
     }

@@ -4,7 +4,7 @@ use super::cluster::{Cluster, GROUP, list, quick, session, within};
 use crate::machine::{Lists, append};
 use consensus::client::Error;
 use consensus::members::Change;
-use consensus::{Bootstrap, GroupSpec, Host, HostDrive, Members, ReplicaPlace, Settings};
+use consensus::{Bootstrap, GroupSpec, Host, HostDrive, HostMemory, Members, ReplicaPlace, Settings};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::{Rpc, Secret};
 use runtime::time;
@@ -212,7 +212,7 @@ async fn two_drives(folders: &[tempfile::TempDir], voter: ReplicaPlace, bootstra
         drives.push(HostDrive { drive: DriveId(nth as u64 + 1), disk: disk.unwrap(), bootstrap });
     }
     let groups = vec![GroupSpec { group: GROUP, voters: vec![voter] }];
-    let (host, failed) = Host::open_with(quick(), rpc, drives, groups, |_| Arc::new(Lists)).await;
+    let (host, failed) = Host::open(quick(), rpc, drives, groups, HostMemory::default(), |_| Arc::new(Lists)).await;
     assert!(failed.is_empty(), "{failed:?}");
     host
 }

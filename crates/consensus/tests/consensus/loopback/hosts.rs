@@ -4,7 +4,7 @@ use super::cluster::{Cluster, GROUP, healed, list, quick, session, within};
 use crate::machine::{BROKEN_LIST, Lists, append};
 use bytes::Bytes;
 use consensus::client::Error;
-use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Rows, RowsMut, Settings, StateMachine};
+use consensus::{Bootstrap, GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace, Rows, RowsMut, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::{Rpc, Secret};
 use runtime::time;
@@ -213,7 +213,7 @@ fn a_replica_that_could_not_be_made_at_the_first_start_is_made_by_the_next() {
                 disk = runtime::disk::open_folder(folder.path());
             }
             let drives = vec![HostDrive { drive: DriveId(1), disk: disk.unwrap(), bootstrap: Bootstrap::First }];
-            let (host, failed) = Host::open_with(quick(), rpc, drives, groups.clone(), |_| Arc::new(Lists)).await;
+            let (host, failed) = Host::open(quick(), rpc, drives, groups.clone(), HostMemory::default(), |_| Arc::new(Lists)).await;
             // Left out as a whole, so that the drive does not count as one that had its replicas.
             assert_eq!(failed.len(), usize::from(obstructed), "{failed:?}");
             if obstructed {
@@ -431,7 +431,7 @@ fn replicas_whose_driver_panicked_lead_nothing_and_say_so() {
         let bug = shown.clone();
         let machine =
             move |group| -> Arc<dyn StateMachine> { if group == GROUP { Arc::new(Brittle(bug.clone())) } else { Arc::new(Lists) } };
-        let (host, _) = Host::open_with(quick(), rpc, vec![drive(1), drive(2)], vec![spec(1), spec(2)], machine).await;
+        let (host, _) = Host::open(quick(), rpc, vec![drive(1), drive(2)], vec![spec(1), spec(2)], HostMemory::default(), machine).await;
         for group in [GROUP, GroupId(2)] {
             host.client().propose(group, None, append(1, 5, 0), within(60)).await.unwrap();
             assert!(host.leads(group).is_some());
@@ -483,7 +483,8 @@ fn one_host_with_five_drives_goes_on_without_any_two_of_them() {
                 drives.push(HostDrive { drive: DriveId(drive), disk: disk.unwrap(), bootstrap });
             }
             let lost = drives[0].disk.clone();
-            let (host, failed) = Host::open_with(quick(), rpc, drives, (1..=3).map(spec).collect(), |_| Arc::new(Lists)).await;
+            let (host, failed) =
+                Host::open(quick(), rpc, drives, (1..=3).map(spec).collect(), HostMemory::default(), |_| Arc::new(Lists)).await;
             assert!(failed.is_empty(), "{failed:?}");
             let client = host.client();
             for _ in 0..30 {

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, GROUP, list, quick, session, within};
 use crate::machine::{Lists, append, numbers};
 use bytes::Bytes;
-use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Settings};
+use consensus::{Bootstrap, GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace, Settings};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::{Rpc, Secret};
 use runtime::time;
@@ -88,7 +88,7 @@ async fn machine(folders: &[TempDir], groups: &[GroupSpec], settings: Settings, 
     for (folder, number) in folders.iter().zip(1..) {
         drives.push(HostDrive { drive: DriveId(number), disk: runtime::disk::open_folder(folder.path()).unwrap(), bootstrap });
     }
-    let (host, failed) = Host::open_with(settings, rpc, drives, groups.to_vec(), |_| Arc::new(Lists)).await;
+    let (host, failed) = Host::open(settings, rpc, drives, groups.to_vec(), HostMemory::default(), |_| Arc::new(Lists)).await;
     assert!(failed.is_empty(), "{failed:?}");
     host
 }

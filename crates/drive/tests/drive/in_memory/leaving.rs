@@ -1,7 +1,7 @@
 //! Stray slots that a drive removes, and slots that it should have but lacks.
 
-use super::blob;
 use super::memory_disk::{Draw, MemoryDisk};
+use super::{blob, unpaced};
 use bytes::Bytes;
 use drive::{Drive, Refusal, Slot, file_name};
 use protocol::layout::SlotAddress;
@@ -56,7 +56,7 @@ fn a_slot_that_was_removed_is_never_made_again_for_a_late_request() {
         }
         // Filled from others it may come back.
         let filling = drive.begin_filling(at(3), Epoch(7), SCHEME).await.unwrap();
-        filling.finish(BTreeSet::new()).await.unwrap();
+        filling.finish(BTreeSet::new(), unpaced).await.unwrap();
         assert_eq!(drive.slot(at(3)).unwrap().fence_state(), (Epoch(7), true));
     });
 }
@@ -67,7 +67,7 @@ fn a_slot_that_was_made_anew_since_it_was_judged_stays() {
         let (_, drive) = with_slots(&[3]).await;
         let judged = judged(&drive, 3);
         let filling = drive.begin_filling(at(3), Epoch(2), SCHEME).await.unwrap();
-        filling.finish(BTreeSet::new()).await.unwrap();
+        filling.finish(BTreeSet::new(), unpaced).await.unwrap();
         for judged in [judged, None] {
             assert!(matches!(drive.remove_slot(at(3), judged, VolumeId(9)).await, Err(Refusal::Invalid { .. })));
         }
@@ -107,7 +107,7 @@ fn a_slot_that_lacks_what_it_must_have_is_damaged_until_that_is_deleted() {
         assert!(!slot.digest().intact && slot.digest().hash == whole.hash);
         assert!(matches!(slot.read(blob(3), 0, 1).await, Err(Refusal::Corrupt { .. })), "an absence counts only in a whole slot");
         assert_eq!(drive.damaged_slots(9).await, [at(1)]);
-        slot.bury(vec![blob(3)]).await.unwrap();
+        slot.delete(vec![blob(3)]).await.unwrap();
         assert_eq!(drive.damaged_slots(9).await, []);
         assert_eq!(slot.digest(), whole);
     });

@@ -15,13 +15,20 @@ mod starting;
 mod superblocks;
 mod tombstones;
 
+use drive::STEP_BYTES_MAX;
 use protocol::layout::ShardHeader;
 use protocol::{BlobId, BucketId, Home, Scheme, WriterId};
+use std::future::{Ready, ready};
 
 const RECORDS_START: u64 = 8192;
 
 fn blob(counter: u64) -> BlobId {
     BlobId { writer: WriterId(1), counter }
+}
+
+/// The turn of a filling that waits for nothing.
+fn unpaced() -> Ready<((), usize)> {
+    ready(((), STEP_BYTES_MAX))
 }
 
 /// The header of `shard` as the only copy of its blob.

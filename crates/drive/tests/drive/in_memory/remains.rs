@@ -1,7 +1,7 @@
 //! The damaged shard of a blob that is beyond repair, when its slot is rebuilt in place.
 
 use super::memory_disk::{Draw, MemoryDisk};
-use super::{RECORDS_START, blob, copy_header};
+use super::{RECORDS_START, blob, copy_header, unpaced};
 use drive::{Drive, Refusal, SlotFile, file_name};
 use protocol::layout::SlotAddress;
 use protocol::limits::SHARD_BLOCK_BYTES;
@@ -27,7 +27,7 @@ fn remains_serve_the_same_blocks_and_count_as_damage_that_needs_no_rebuild() {
 
         let (mut filling, lost) = (drive.begin_filling(AT, Epoch(2), SCHEME).await.unwrap(), BTreeSet::from([blob(1), blob(2)]));
         filling.keep_remains(&lost, || async {}).await.unwrap();
-        filling.finish(lost).await.unwrap();
+        filling.finish(lost, unpaced).await.unwrap();
         disk.readable();
 
         let slot = drive.slot(AT).unwrap();

@@ -1,7 +1,7 @@
 //! Fills that continue in the file of an interrupted one.
 
 use super::memory_disk::{Draw, MemoryDisk};
-use super::{RECORDS_START, blob, copy_header};
+use super::{RECORDS_START, blob, copy_header, unpaced};
 use bytes::Bytes;
 use drive::{Drive, Filling, Refusal, SlotFile};
 use protocol::layout::{ShardHeader, SlotAddress};
@@ -43,7 +43,7 @@ async fn fill(drive: &Arc<Drive>, epoch: u64, seeds: &[u64]) -> Result<(Filling,
 /// Fill to the end, and check that a start finds exactly these shards.
 async fn complete(disk: &MemoryDisk, drive: &Arc<Drive>, epoch: u64, seeds: &[u64]) -> usize {
     let (filling, reused) = fill(drive, epoch, seeds).await.unwrap();
-    filling.finish((0..1000).map(blob).collect()).await.unwrap();
+    filling.finish((0..1000).map(blob).collect(), unpaced).await.unwrap();
     let slot = SlotFile::open(&disk.copy().after_power_cut(&mut Draw(1)).disk(), AT).unwrap();
     assert_eq!((slot.damage().count, slot.usage().0, slot.fence_state()), (0, seeds.len() as u64, (Epoch(epoch), true)));
     for (blob, _, bytes) in seeds.iter().map(|seed| shard(*seed)) {
@@ -94,7 +94,7 @@ fn power_cuts_at_any_step_leave_a_fill_exactly_its_shards() {
                 let drive = open(&disk);
                 disk.cut_after(draw.below(28));
                 if let Ok((filling, _)) = fill(&drive, epoch, &wanted(&mut draw)).await {
-                    let _ = filling.finish((0..1000).map(blob).collect()).await;
+                    let _ = filling.finish((0..1000).map(blob).collect(), unpaced).await;
                 }
                 disk = if draw.below(3) == 0 { disk.after_kill() } else { disk.after_power_cut(&mut draw) };
             }
@@ -114,7 +114,7 @@ fn a_rotten_or_later_file_is_never_installed_and_does_not_block_the_next_fill() 
             fill(&drive, 2, &seeds).await.unwrap();
             rot.into_iter().for_each(|offset| disk.rot(&unfinished(&disk)[0], offset));
             if rot == Some(in_shard) {
-                assert!(matches!(fill(&drive, 2, &seeds).await.unwrap().0.finish([].into()).await, Err(Refusal::Corrupt { .. })));
+                assert!(matches!(fill(&drive, 2, &seeds).await.unwrap().0.finish([].into(), unpaced).await, Err(Refusal::Corrupt { .. })));
             }
             assert_eq!((complete(&disk, &drive, epoch, &seeds).await, unfinished(&disk).len()), (0, 0));
         }

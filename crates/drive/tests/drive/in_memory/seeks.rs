@@ -118,8 +118,8 @@ fn a_batch_takes_a_turn_unless_a_prefetch_took_one_for_it() {
             let turns = AtomicUsize::new(0);
             for _ in 0..2 {
                 let turn = || std::future::ready(turns.fetch_add(1, Ordering::Relaxed));
-                let batch = slot.read_batch((0..8).map(blob).collect(), STEP_BYTES, turn).await.unwrap();
-                assert_eq!(batch.lengths.len(), 8);
+                let batch = slot.read_shards((0..8).map(blob).collect(), STEP_BYTES, turn).await.unwrap();
+                assert_eq!(batch.len(), 8);
             }
             assert_eq!(turns.load(Ordering::Relaxed), expected);
         }

@@ -1,7 +1,7 @@
 //! Slots on a drive without space.
 
 use super::memory_disk::MemoryDisk;
-use super::{RECORDS_START, blob, copy_header};
+use super::{RECORDS_START, blob, copy_header, unpaced};
 use drive::{Drive, Operation, Refusal, SlotFile, file_name};
 use protocol::layout::SlotAddress;
 use protocol::{Epoch, Generation, Scheme, SlotIndex, VolumeId};
@@ -57,7 +57,7 @@ fn a_drive_that_clients_have_filled_takes_only_inherited_and_rewritten_slots() {
         assert_eq!(begin().await.add(shards()).await, Err(Refusal::Full));
         let mut inherited = begin().await.inherited();
         inherited.add(shards()).await.unwrap();
-        inherited.finish([].into()).await.unwrap();
+        inherited.finish([].into(), unpaced).await.unwrap();
         assert_eq!(begin().await.add(shards()).await, Ok(()));
     });
 }
@@ -82,7 +82,7 @@ fn a_late_rewrite_replaces_no_reopened_slot_and_a_replaced_file_takes_no_write()
         let drive = Arc::new(Drive::open(MemoryDisk::new().disk()).unwrap());
         drive.create_slot(AT, Epoch(1), SCHEME).await.unwrap();
         let old = drive.slot(AT).unwrap();
-        let rewrite = async |epoch| drive.begin_filling(AT, Epoch(epoch), SCHEME).await?.finish([].into()).await;
+        let rewrite = async |epoch| drive.begin_filling(AT, Epoch(epoch), SCHEME).await?.finish([].into(), unpaced).await;
         old.reopen(Epoch(3)).await.unwrap();
         assert_eq!(rewrite(2).await, Err(Refusal::StaleEpoch { slot: Epoch(3) }));
         rewrite(4).await.unwrap();
@@ -98,7 +98,7 @@ fn a_replaced_file_takes_no_write_if_its_folder_could_not_be_synced() {
         drive.create_slot(AT, Epoch(1), SCHEME).await.unwrap();
         let (old, filling) = (drive.slot(AT).unwrap(), drive.begin_filling(AT, Epoch(2), SCHEME).await.unwrap());
         disk.refuse_files(true);
-        assert!(filling.finish([].into()).await.is_err());
+        assert!(filling.finish([].into(), unpaced).await.is_err());
         disk.refuse_files(false);
         assert!(old.append(blob(1), Epoch(1), copy_header(1, SHARD), SHARD.into()).await.is_err());
     });

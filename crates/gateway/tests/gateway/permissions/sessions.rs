@@ -54,7 +54,7 @@ impl Site {
     pub(super) async fn provider(&self, audience: &str, keys: &str, source: Option<KeySource>) {
         let (issuer, keys) = ("https://cluster.test".into(), KeySet::parse(keys.as_bytes()).unwrap());
         let provider = Provider { issuer, audiences: vec![audience.into()], keys, source, mark: SessionMark::default() };
-        provider.put(&self.control, self.ann.account, later()).await.unwrap();
+        provider.put(None, &self.control, self.ann.account, later()).await.unwrap();
     }
 }
 

@@ -6,7 +6,7 @@ use crate::client::router::follow_table;
 use crate::machine::replication::{ReplicationRule, ReplicationRules, VersionState};
 use crate::machine::split::Ownership;
 use crate::{ActiveChild, BucketRef, Client, Deletion, ListQuery, Partitions, UploadQuery, VersionQuery, Walks};
-use consensus::{Bootstrap, GroupSpec, Host, HostDrive, Rows, RowsMut, Settings};
+use consensus::{Bootstrap, GroupSpec, Host, HostDrive, HostMemory, Rows, RowsMut, Settings};
 use futures::future::{join, join_all};
 use protocol::{ClusterId, Versioning};
 use runtime::rpc::{Rpc, Secret};
@@ -98,7 +98,7 @@ impl Cluster {
             (Settings { tick: Duration::from_millis(20), ..Settings::default() }, Arc::new(CopiedPartition::default()));
         let (groups, shared): (Vec<GroupSpec>, Arc<dyn StateMachine>) =
             ((1..=3).map(|group| child(group).spec()).collect(), machine.clone());
-        let (host, failed) = Host::open_with(settings, rpc.clone(), drives, groups, move |_| shared.clone()).await;
+        let (host, failed) = Host::open(settings, rpc.clone(), drives, groups, HostMemory::default(), move |_| shared.clone()).await;
         assert!(failed.is_empty(), "{failed:?}");
         let (walks, deadline) = (Walks::new(host.client()), soon());
         // A command of version 6 that changes nothing.

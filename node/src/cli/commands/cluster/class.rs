@@ -121,7 +121,7 @@ impl SetFlags {
         let request =
             ClassRequest { class, scheme: scheme.or(scheme_flag), survives, media, like_standard: like.is_some(), weaken, best_effort };
         let operator = connect(&flags.store).await?;
-        let (change, in_map) = operator.set_class_in_map(&request, flags.dry_run, step_end()).await?;
+        let (change, in_map) = operator.set_class(&request, flags.dry_run, step_end()).await?;
         let (mut lines, waits) = (vec![describe(&change.class, &in_map.after)], !no_wait && !flags.dry_run);
         lines.push(once_well(&in_map.after));
         lines.extend(operator.shared_disks(now() + DISKS_WAIT).await);

@@ -103,7 +103,7 @@ async fn import_store(Flags { url, source, bucket, account, options, count_later
     let buckets = bucket.into_iter().chain(location.bucket).collect();
     let import = Import { source, origin: location.origin, buckets, node, account, options, observer };
     let accepted = AcceptedGaps::new(accept, |remark| errln!("{remark}")).counting_later(count_later);
-    let outcome = import.run_accepting(&operator, &accepted, async { _ = runtime::process::stop_requested().await }).await;
+    let outcome = import.run(&operator, &accepted, async { _ = runtime::process::stop_requested().await }).await;
     let reports = printer.lock().expect("printing does not panic").end(outcome)?;
     if !options.delete && reports.iter().any(|report| report.gone_from_source > 0 && !report.finished) {
         errln!("Versions that are gone from the source stay here. --delete removes them.");

@@ -81,7 +81,7 @@ pub async fn run(command: AccountCommand) -> Result<(), Failure> {
         }
         AccountCommand::Set { store, account, settings } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;
-            outln!("{}", summary(&operator.change_account(id, &settings.into(), now() + ANSWER_WAIT).await?));
+            outln!("{}", summary(&operator.change_account(id, None, &settings.into(), now() + ANSWER_WAIT).await?));
         }
         AccountCommand::Remove { store, account } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;

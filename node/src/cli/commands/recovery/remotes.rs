@@ -97,7 +97,7 @@ pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
             let settings = RemoteSettings { unversioned, ..connection.settings(Some(url))? };
             let options = connection.options()?;
             let ((operator, owner), name) = (named.connect().await?, &named.name);
-            let kind = operator.add_remote_with(owner, name, &settings, &options, now() + ANSWER_WAIT).await?;
+            let kind = operator.add_remote(owner, name, &settings, &options, now() + ANSWER_WAIT).await?;
             if named.backup {
                 outln!("remote {name} is added: use it with `keepstone backup schedule --to {name}`");
             } else {
@@ -116,7 +116,7 @@ pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
             options.no_tags = options.no_tags.or(tags.then_some(false));
             settings.trusted = settings.trusted.or(system_ca.then(String::new));
             let (operator, owner) = named.connect().await?;
-            operator.change_remote_with(owner, &named.name, &settings, &options, now() + ANSWER_WAIT).await?;
+            operator.change_remote(owner, &named.name, &settings, &options, now() + ANSWER_WAIT).await?;
             outln!("remote {} is changed; all nodes know within {IN_FORCE_S} s", named.name);
             if settings.url.is_some() && !named.backup {
                 errln!("Completed versions are not sent again. `keepstone replication verify` shows whether the new address has them.");

@@ -3,7 +3,7 @@
 use super::list::List;
 use crate::consensus::watch;
 use crate::played_rpc;
-use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
+use consensus::{Bootstrap, GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::Rpc;
 use runtime::side::{Machine, SimDrive};
@@ -123,7 +123,7 @@ async fn live(number: u64, platter: SimDrive, settings: Settings, shared: Arc<Mu
         (HostDrive { drive: state.drive, disk: runtime::disk::timed::wrap(platter.mount()), bootstrap: state.bootstrap }, list)
     };
     let _watching = watch(&rpc, &drive);
-    let (host, refused) = Host::open_with(settings, rpc.clone(), vec![drive], founding(), list).await;
+    let (host, refused) = Host::open(settings, rpc.clone(), vec![drive], founding(), HostMemory::default(), list).await;
     if let Some((_, error)) = refused.first() {
         return lock(&shared).life = Some(Err(error.to_string()));
     }

@@ -5,10 +5,10 @@
 use super::nodes::{self, Reports};
 use crate::placement::spread;
 use crate::{Verdict, demand, played_rpc, same};
-use consensus::{GroupSpec, Host, HostDrive, ReplicaPlace, Rows, RowsMut, StateMachine};
+use consensus::{GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace, Rows, RowsMut, StateMachine};
 use control::commands::{Answer, Command, Query, Reply};
 use control::{Bootstrap, Changes, Client, Error, FillFailure, RoomySlot, Root, Work, place_replicas};
-use placement::{RebuildDelays, Service};
+use placement::{RebuildDelays, Service, ServiceOptions};
 use protocol::layout::SlotAddress;
 use protocol::{ClusterMap, DriveId, Epoch, GroupId, NodeId, ROOT, ReplicaId, Scheme, SlotIndex, SlotPlace};
 use protocol::{Volume, VolumeId, VolumeState, wire};
@@ -155,12 +155,24 @@ impl Stage {
             };
             let (own, changes) = (own.into_iter().map(mount).collect(), Changes::default());
             let machine = changes.fed_by(Arc::new(RiggedRoot { groups: root_voters.min(1)..=partitions, rig: rig.clone() }));
-            let host = Arc::new(Host::open(rpc.clone(), own, specs.clone(), move |_| machine.clone()).await.0);
+            let host = Arc::new(
+                Host::open(consensus::Settings::default(), rpc.clone(), own, specs.clone(), HostMemory::default(), move |_| {
+                    machine.clone()
+                })
+                .await
+                .0,
+            );
             tasks.push(rpc.listen().await.map_err(|error| error.to_string())?);
             if node > OPERATOR || root_voters == 0 {
                 all_changes.push(changes.clone());
                 let drive = Duration::from_secs(rebuild_after_s);
-                services.push(Service::start(rpc, host.clone(), bootstrap.clone(), changes, RebuildDelays { drive, zone: drive * 2 }));
+                services.push(Service::start(
+                    rpc,
+                    host.clone(),
+                    bootstrap.clone(),
+                    changes,
+                    ServiceOptions::new(RebuildDelays { drive, zone: drive * 2 }, Default::default()),
+                ));
             }
             hosts.insert(node, host);
         }

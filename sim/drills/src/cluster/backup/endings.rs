@@ -7,7 +7,7 @@ use super::{BackupTrial, REQUEST, UPKEEP, repeated, soon, wipe};
 use crate::cluster::PATIENCE;
 use crate::{Verdict, demand, done, same};
 use node_backup::{Backup, BackupId};
-use node_operator::operator::{RemoteOwner, RemoteSettings};
+use node_operator::operator::{RemoteOptionsChange, RemoteOwner, RemoteSettings};
 use node_recovery::restore::{AbsentPolicy, RestoreRequest};
 use protocol::{NodeId, ROOT, Scheme};
 use rand::RngExt;
@@ -68,7 +68,8 @@ impl BackupTrial {
             credentials: Some(Credentials { access_key: access_key.to_owned(), secret_key: secret_key.to_owned(), session_token: None }),
             ..RemoteSettings::default()
         };
-        repeated("adding the remote", || operator.add_remote(RemoteOwner::Backups, VAULT, &settings, soon())).await?;
+        let options = RemoteOptionsChange::default();
+        repeated("adding the remote", || operator.add_remote(RemoteOwner::Backups, VAULT, &settings, &options, soon())).await?;
         repeated("the schedule", || operator.schedule_backups(VAULT, EVERY, 1, REQUEST.hold, &secret)).await?;
         repeated("opening the remote", || operator.backup_remote(VAULT)).await
     }

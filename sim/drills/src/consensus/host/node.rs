@@ -3,7 +3,7 @@
 use super::table::Table;
 use crate::consensus::watch;
 use crate::played_rpc;
-use consensus::{Bootstrap, EntryMemory, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
+use consensus::{Bootstrap, EntryMemory, GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::disk::{self, Disk};
 use runtime::rpc::Rpc;
@@ -64,7 +64,8 @@ impl Node {
             };
             let drives: Vec<_> = (0..count).map(drive).collect();
             let mut tasks = Vec::from_iter(drives.iter().filter(|_| program.tells_stalls).map(|drive| watch(&rpc, drive)));
-            let (host, refused) = Host::open_with(program.settings, rpc.clone(), drives, program.groups, move |_| table.clone()).await;
+            let (host, refused) =
+                Host::open(program.settings, rpc.clone(), drives, program.groups, HostMemory::default(), move |_| table.clone()).await;
             tasks.push(rpc.listen().await.expect("the machine is its own"));
             (host, refused, (rpc, tasks))
         });
