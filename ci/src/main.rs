@@ -53,7 +53,6 @@ Commands:
               --only STEP      just this step (may be repeated); --list names them
               --from STEP      this step and those after it
               --wall SECONDS   also sweep under new seeds for so long (default with --full: 120; 0 for none)
-              --no-nextest     do not use nextest, although it is installed
               --verbose        show the output of passing steps too
   edges     dependencies of crates, import circles, banned names, anchors of planted bugs, references in the docs
   python    formatting, lints and types of ci/hardware and ci/platforms

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The folders that are read, besides the files at the root. Others may hold builds, or the drives of a `keepstone up`.
-const FOLDERS: [&str; 11] =
-    [".cargo", ".ci", ".config", ".github", "chaos-scenarios", "ci", "crates", "docs", "jepsen-like", "node", "sim"];
+const FOLDERS: [&str; 10] = [".cargo", ".ci", ".github", "chaos-scenarios", "ci", "crates", "docs", "jepsen-like", "node", "sim"];
 
 /// Endings of the files whose text is read. Of other files only the path is kept.
 const TEXTS: [&str; 4] = [".rs", ".md", ".toml", ".txt"];

@@ -43,15 +43,12 @@ fn excluded(flavour: Flavour) -> &'static [&'static str] {
     }
 }
 
-/// The verb for [`tests`] that runs them with nextest.
-pub const NEXTEST: &str = "nextest run";
-
 /// `cargo VERB` for the tests of `flavour`.
 pub fn tests(flavour: Flavour, verb: &str) -> Command {
     let mut command = cargo(flavour);
-    command.args(verb.split(' ')).args(selection(flavour));
+    command.arg(verb).args(selection(flavour));
     if flavour == Flavour::Simulation {
-        command.arg(if verb == NEXTEST { "--cargo-profile=sim" } else { "--profile=sim" });
+        command.arg("--profile=sim");
     }
     command
 }

@@ -57,7 +57,7 @@ pub fn all() -> Result<Vec<Part>, String> {
     let by_name = |name: &str, kind| Part { is_in_gate: false, ..gate(name, kind) };
     // The planted bugs test the checks, not the product, and need a build of their own.
     let step = |name| Part { is_in_gate: name != "bugs", ..gate(&format!("test/{name}"), Kind::Step(name)) };
-    let mut all: Vec<Part> = steps::all(Tier::Full, None, true)?.iter().map(|each| step(each.name)).collect();
+    let mut all: Vec<Part> = steps::all(Tier::Full, None)?.iter().map(|each| step(each.name)).collect();
     all.push(gate("package", Kind::Package));
     all.extend(SEQUENCES.map(|name| gate(&format!("operator/{name}"), Kind::Operator(Some(name)))));
     all.extend(clients::CLIENTS.map(|name| gate(&format!("clients/{name}"), Kind::Client(name))));

@@ -32,7 +32,7 @@ pub enum Tier {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Binary {
-    /// As nextest spells it: `PACKAGE`, `PACKAGE::TEST` or `PACKAGE::bin/NAME`.
+    /// `PACKAGE`, `PACKAGE::TEST` or `PACKAGE::bin/NAME`.
     pub id: String,
     pub path: PathBuf,
     /// They come before those of the harness.
@@ -88,16 +88,16 @@ impl Case {
     }
 }
 
-/// `cargo VERB` for the test binaries of `tier`.
-pub fn cargo(flavour: Flavour, tier: Tier, verb: &str) -> Command {
-    let mut command = workspace::tests(flavour, verb);
-    command.args((tier == Tier::Quick).then_some("--test=integration"));
+/// Builds the test binaries of `tier`.
+pub fn build(flavour: Flavour, tier: Tier) -> Command {
+    let mut command = workspace::tests(flavour, "test");
+    command.arg("--no-run").args((tier == Tier::Quick).then_some("--test=integration"));
     command
 }
 
 /// The tests of the crates. Those of the real binary take longest, so they come first.
 pub fn of_crates(flavour: Flavour, tier: Tier) -> Result<Vec<Case>, String> {
-    let messages = workspace::output(cargo(flavour, tier, "test").args(["--no-run", "--message-format=json"]))?;
+    let messages = workspace::output(build(flavour, tier).arg("--message-format=json"))?;
     let mut binaries: Vec<Binary> = messages.lines().filter_map(Binary::parse).collect();
     binaries.sort_by_key(|binary| (binary.id != OF_PROCESSES, binary.id.clone()));
     let mut cases = Vec::new();
@@ -169,14 +169,5 @@ mod tests {
         let chosen = |paths: &[&str]| below(["a::x", "ab::x", "c::seed_1", "c::seed_12"].map(case).into(), paths);
         assert!(chosen(&["a", "c::seed_1"]).unwrap().iter().map(|case| &case.name).eq(["a::x", "c::seed_1"]));
         assert!(chosen(&["a", "b"]).unwrap_err().starts_with("`b` names no test"));
-    }
-
-    #[test]
-    fn nextest_has_the_same_time_limits() {
-        let settings = std::fs::read_to_string(workspace::root().join(".config/nextest.toml")).unwrap();
-        for (head, limit) in [("[profile.default]".to_owned(), TIME_MAX), (format!("\"test({SLOW})\""), SLOW_TIME_MAX)] {
-            let minutes = limit.as_secs() / 60;
-            assert!(settings.contains(&format!("{head}\nslow-timeout = {{ period = \"60s\", terminate-after = {minutes} }}")), "{head}");
-        }
     }
 }

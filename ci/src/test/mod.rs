@@ -28,7 +28,6 @@ struct Options {
     also: Vec<String>,
     from: Option<String>,
     wall: Option<u32>,
-    no_nextest: bool,
     verbose: bool,
     list: bool,
 }
@@ -53,7 +52,7 @@ enum Outcome {
 
 pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let options = parse(arguments)?;
-    let all = steps::all(options.tier, options.wall, !options.no_nextest)?;
+    let all = steps::all(options.tier, options.wall)?;
     if options.list {
         for step in &all {
             let flags = [
@@ -79,7 +78,6 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
             "--quick" if options.tier != Tier::Full => options.tier = Tier::Quick,
             "--full" if options.tier != Tier::Quick => options.tier = Tier::Full,
             "--quick" | "--full" => return Err("give either --quick or --full".to_owned()),
-            "--no-nextest" => options.no_nextest = true,
             "--lints" => options.lints = true,
             "--from" => options.from = Some(value()?),
             "--wall" => options.wall = Some(value()?.parse().map_err(|_| "--wall takes a number of seconds".to_owned())?),
@@ -307,7 +305,7 @@ mod tests {
     fn the_long_steps_run_with_full_or_by_name() {
         let chosen = |line: &str| {
             let options = parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).unwrap();
-            let steps = choose(steps::all(options.tier, options.wall, !options.no_nextest).unwrap(), &options).unwrap();
+            let steps = choose(steps::all(options.tier, options.wall).unwrap(), &options).unwrap();
             steps.iter().map(|step| step.name).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(chosen("--quick"), "tests");

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::cases::Case;
 use super::journal::StepJournal;
@@ -17,14 +17,12 @@ pub const SKIPPED_TEST: &str = "SKIPPED TEST ";
 /// Begins the lines of the slowest tests.
 pub const SLOWEST: &str = "slowest: ";
 const SLOWEST_SHOWN: usize = 8;
-/// These tests run alone: their clients must keep a pace in real time. `.config/nextest.toml` says the same.
+/// These tests run alone, after the others: their clients must keep a pace in real time.
 const ALONE: &str = "slow_clients::";
 
 pub struct Runner {
     /// Tests that run at once.
     pub jobs: usize,
-    /// `cargo nextest run` for the binaries of the cases. Without it, this program starts them.
-    pub nextest: Option<Command>,
     /// Sets the variables of the tests.
     pub environment: fn(&mut Command) -> &mut Command,
 }
@@ -40,7 +38,7 @@ struct Ending {
 
 impl Runner {
     /// Runs the cases that `journal` lacks, and returns whether all have passed.
-    pub fn run(mut self, cases: &[Case], log: &Log, journal: &StepJournal) -> Result<bool, String> {
+    pub fn run(&self, cases: &[Case], log: &Log, journal: &StepJournal) -> Result<bool, String> {
         if cases.is_empty() {
             return Err("no test was found".to_owned());
         }
@@ -54,22 +52,14 @@ impl Runner {
                 journal.add(&ending.title);
             }
         };
-        match self.nextest.take().filter(|_| !open.is_empty()) {
-            Some(nextest) => self.run_with(nextest, &open, log, ended)?,
-            None => {
-                let (alone, together): (Vec<&Case>, Vec<&Case>) = open.iter().partition(|case| case.name.contains(ALONE));
-                for (cases, jobs) in [(together, self.jobs), (alone, 1)] {
-                    parallel::map(cases, jobs, |case| self.run_one(case).map(ended)).into_iter().collect::<Result<(), _>>()?;
-                }
-            }
+        let (alone, together): (Vec<&Case>, Vec<&Case>) = open.iter().partition(|case| case.name.contains(ALONE));
+        for (cases, jobs) in [(together, self.jobs), (alone, 1)] {
+            parallel::map(cases, jobs, |case| self.run_one(case).map(ended)).into_iter().collect::<Result<(), _>>()?;
         }
         let results = results.into_inner().expect("nothing panics under it");
         let mut slowest: Vec<(f64, &String)> = results.iter().map(|(title, (_, seconds))| (*seconds, title)).collect();
         slowest.sort_by(|one, other| other.0.total_cmp(&one.0));
         slowest.iter().take(SLOWEST_SHOWN).for_each(|(seconds, title)| log.append(&format!("{SLOWEST}{seconds:>5.1} s  {title}")));
-        if let Some(case) = open.iter().find(|case| !results.contains_key(&case.title())) {
-            log.append(&format!("nextest gave no result for {}, and perhaps others; --no-nextest runs the tests without it", case.title()));
-        }
         let failed = open.iter().filter(|case| !matches!(results.get(&case.title()), Some((true, _)))).count();
         log.append(&format!("test result: {} passed; {failed} failed", cases.len() - failed));
         Ok(failed == 0)
@@ -82,38 +72,9 @@ impl Runner {
         output.push(status.to_string());
         Ok(Ending { title: case.title(), succeeded: status.success(), seconds: started.elapsed().as_secs_f64(), output })
     }
-
-    fn run_with(&self, mut nextest: Command, cases: &[&Case], log: &Log, ended: impl Fn(Ending)) -> Result<(), String> {
-        (self.environment)(&mut nextest).arg(format!("--test-threads={}", self.jobs)).args(["--no-fail-fast", "--retries=0"]);
-        nextest.args(["--color=never", "--status-level=pass", "--final-status-level=none"]);
-        nextest.args(["--success-output=immediate", "--failure-output=immediate"]);
-        nextest.args(cases.iter().map(|case| format!("-Ebinary_id(={}) & test(={})", case.binary.id, case.name)));
-        // The output of a test follows its status line.
-        let mut last: Option<Ending> = None;
-        children::follow(nextest, Duration::MAX, |line| match (Ending::of_nextest(line), &mut last) {
-            (Some(next), _) => last.replace(next).into_iter().for_each(&ended),
-            (None, Some(last)) if !line.trim_start().starts_with("SLOW [") => last.output.push(line.to_owned()),
-            (None, _) => log.append(line),
-        })?;
-        last.into_iter().for_each(ended);
-        Ok(())
-    }
 }
 
 impl Ending {
-    /// From a status line, like `PASS [   0.012s] ( 3/90) BINARY TEST`.
-    fn of_nextest(line: &str) -> Option<Ending> {
-        let (status, rest) = line.trim().split_once(" [")?;
-        let (seconds, rest) = rest.split_once("s] ").filter(|_| !status.contains(char::is_lowercase))?;
-        let title = rest.split_once(") ").map_or(rest, |(_, title)| title).split_whitespace().collect::<Vec<_>>().join(" ");
-        Some(Ending {
-            title,
-            succeeded: matches!(status, "PASS" | "LEAK"),
-            seconds: seconds.trim().parse().ok()?,
-            output: vec![line.to_owned()],
-        })
-    }
-
     fn has_passed(&self) -> bool {
         self.succeeded && self.output.iter().any(|line| line.contains("test result: ok. 1 passed;"))
     }
@@ -132,6 +93,8 @@ impl Ending {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::test::cases::{Binary, TIME_MAX};
     use crate::test::failures;
@@ -142,19 +105,19 @@ mod tests {
         "case $1 in skips) echo 'SKIPPED TEST skips: no root';; dies) exit 3;; is_missing) exit 0;; hangs) exec sleep 300;; esac
         echo 'test result: ok. 1 passed; 0 failed'";
 
-    fn run(names: &[&str], nextest: Option<Command>, journal: &Journal) -> (bool, String) {
+    fn run(names: &[&str], journal: &Journal) -> (bool, String) {
         let binary = Binary { id: "b".into(), path: "sh".into(), arguments: &["-c", HARNESS], folder: "/".into() };
         let time_max = |name| if name == "hangs" { Duration::ZERO } else { TIME_MAX };
         let cases: Vec<Case> =
             names.iter().map(|&name| Case { binary: binary.clone(), name: name.into(), time_max: time_max(name) }).collect();
         let log = Log::create("/dev/null".as_ref(), false).unwrap();
-        let passed = Runner { jobs: 1, nextest, environment: |command| command }.run(&cases, &log, &journal.of("step")).unwrap();
+        let passed = Runner { jobs: 1, environment: |command| command }.run(&cases, &log, &journal.of("step")).unwrap();
         (passed, log.into_text())
     }
 
     #[test]
     fn a_test_that_dies_hangs_or_does_not_run_has_failed_and_is_named() {
-        let (passed, log) = run(&["dies", "hangs", "is_missing", "passes"], None, &Journal::default());
+        let (passed, log) = run(&["dies", "hangs", "is_missing", "passes"], &Journal::default());
         let shown = failures::excerpt(&log);
         assert!(!passed && log.ends_with("test result: 1 passed; 3 failed\n") && shown.contains("killed at its time limit"), "{log}");
         assert!(shown.ends_with("test b dies ... FAILED\ntest b hangs ... FAILED\ntest b is_missing ... FAILED"), "{shown}");
@@ -163,23 +126,15 @@ mod tests {
     #[test]
     fn a_resumed_run_leaves_out_only_what_has_passed() {
         let path = std::env::temp_dir().join(format!("keepstone-resumed-{}", std::process::id()));
-        let logs = [(); 2].map(|()| run(&["passes", "skips", "dies"], None, &Journal::open(&path).unwrap()).1);
+        let logs = [(); 2].map(|()| run(&["passes", "skips", "dies"], &Journal::open(&path).unwrap()).1);
         std::fs::remove_file(path).unwrap();
         assert_eq!(logs.each_ref().map(|log| log.contains("b passes")), [true, false]);
         assert!(logs.iter().all(|log| log.contains("SKIPPED TEST skips") && log.ends_with("2 passed; 1 failed\n")), "{logs:?}");
     }
 
     #[test]
-    fn a_test_that_nextest_does_not_report_has_failed() {
-        let (passed, log) = run(&["passes"], Some(Command::new("true")), &Journal::default());
-        assert!(!passed && log.contains("no result for b passes"), "{log}");
-    }
-
-    #[test]
-    fn only_the_status_lines_of_nextest_end_a_test() {
-        let read = |line| Ending::of_nextest(line).map(|ending| (ending.title, ending.succeeded, ending.seconds));
-        assert_eq!(read("        PASS [   0.500s] (  3/900) a::b c::d"), Some(("a::b c::d".into(), true, 0.5)));
-        assert_eq!(read("     TIMEOUT [ 600.000s] a::b   c::d"), Some(("a::b c::d".into(), false, 600.0)));
-        assert_eq!(["        SLOW [> 60.000s] a::b c::d", "     Summary [   1.000s] 3 tests run"].map(read), [None, None]);
+    fn tests_that_keep_a_pace_run_after_all_others() {
+        let (passed, log) = run(&["slow_clients::first", "second"], &Journal::default());
+        assert!(passed && log.lines().nth(1).is_some_and(|line| line.ends_with("b slow_clients::first ... ok")), "{log}");
     }
 }

@@ -77,7 +77,7 @@ pub fn take_early_build<'a>(current: &Step, later: &'a mut [Step]) -> Option<&'a
 }
 
 /// All steps, as `tier` runs them. `wall` adds a sweep of so many seconds under new seeds.
-pub fn all(tier: Tier, wall: Option<u32>, may_use_nextest: bool) -> Result<Vec<Step>, String> {
+pub fn all(tier: Tier, wall: Option<u32>) -> Result<Vec<Step>, String> {
     let full = tier == Tier::Full;
     let this = std::env::current_exe().map_err(|error| format!("where this program lies: {error}"))?;
     let ci = |arguments: &[&str]| {
@@ -116,8 +116,8 @@ pub fn all(tier: Tier, wall: Option<u32>, may_use_nextest: bool) -> Result<Vec<S
             needs: vec![has_deny(), (cargo(&["deny", "fetch", "db"]), "the list of advisories cannot be fetched")],
             ..Step::new("advisories", "known faults of the dependencies, against deny.toml", [cargo(&["deny", "check", "advisories"])])
         },
-        Step { tier: Tier::Quick, ..tests("tests", Flavour::Production, tier, may_use_nextest) },
-        Step { tier: Tier::Full, ..tests("tests-sim", Flavour::Simulation, tier.max(Tier::Default), may_use_nextest) },
+        Step { tier: Tier::Quick, ..tests("tests", Flavour::Production, tier) },
+        Step { tier: Tier::Full, ..tests("tests-sim", Flavour::Simulation, tier.max(Tier::Default)) },
         sweep(tier, wall.or(full.then_some(FRESH_SWEEP_SECONDS)).filter(|seconds| *seconds > 0)),
         processes(full),
         Step {
@@ -151,7 +151,7 @@ fn clippy(flavour: Flavour) -> Command {
     with(command, &["--", "--deny", "warnings"])
 }
 
-fn tests(name: &'static str, flavour: Flavour, tier: Tier, may_use_nextest: bool) -> Step {
+fn tests(name: &'static str, flavour: Flavour, tier: Tier) -> Step {
     let what = match (flavour, tier) {
         (Flavour::Simulation, _) => "tests inside the simulator",
         (_, Tier::Quick) => "the real binary: S3 requests, kills, three zones and released data",
@@ -162,17 +162,14 @@ fn tests(name: &'static str, flavour: Flavour, tier: Tier, may_use_nextest: bool
     let examples = (tier == Tier::Full).then(|| with(workspace::tests(flavour, "test"), &["--doc"]));
     let mut step = Step::within(cases::TIME_MAX, name, what, examples);
     let run: Action = Box::new(move |log, journal| {
-        let has_nextest = may_use_nextest && workspace::output(workspace::cargo(flavour).args(["nextest", "--version"])).is_ok();
         let runner = Runner {
             jobs: parallel::processors() + if flavour == Flavour::Production { EXTRA_JOBS } else { 0 },
-            nextest: has_nextest.then(|| cases::cargo(flavour, tier, workspace::NEXTEST)),
             environment: if tier == Tier::Full { |command| command.env(FRESH_SEEDS, "1") } else { |command| command },
         };
         runner.run(&cases::of_crates(flavour, tier)?, log, journal)
     });
     step.actions.insert(0, run);
-    let build = with(cases::cargo(flavour, tier, "test"), &["--no-run"]);
-    Step { build: Some(build), builds_early: true, is_simulated: flavour == Flavour::Simulation, ..step }
+    Step { build: Some(cases::build(flavour, tier)), builds_early: true, is_simulated: flavour == Flavour::Simulation, ..step }
 }
 
 fn sweep(tier: Tier, wall: Option<u32>) -> Step {
@@ -189,8 +186,7 @@ fn sweep(tier: Tier, wall: Option<u32>) -> Step {
         commands.push(sweep(&["swarm", "--fresh", "--wall", &wall.to_string()], "target/ci/sweep-swarm.json"));
     }
     let mut step = Step::new("sweep", &what, commands);
-    // Nextest would ask cargo for the simulator before each test.
-    let runner = Runner { jobs: parallel::processors(), nextest: None, environment: cases::with_fixed_seeds };
+    let runner = Runner { jobs: parallel::processors(), environment: cases::with_fixed_seeds };
     step.actions.insert(0, Box::new(move |log, journal| runner.run(&cases::of_sweep(tier)?, log, journal)));
     Step { build: Some(workspace::build_simulator_and_drills()), builds_early: true, is_simulated: true, ..step }
 }
@@ -220,7 +216,7 @@ mod tests {
 
     #[test]
     fn each_build_starts_once_beside_a_step_of_the_other_folder() {
-        let mut steps = all(Tier::Default, None, true).unwrap();
+        let mut steps = all(Tier::Default, None).unwrap();
         steps.retain(|step| step.is_lint || step.tier <= Tier::Default);
         let mut pairs = Vec::new();
         while !steps.is_empty() {
