@@ -5,7 +5,7 @@ use node_local::drives::{DriveFolder, RefusedDrive};
 use node_local::notes::map_note::MapNote;
 use node_local::secrets::Secrets;
 use node_local::settings::{LocalSettings, NodeOptions, Settings};
-use node_server::start::serving::HeldBytes;
+use node_server::endpoint::HeldBytes;
 use node_server::start::{Error, Roles};
 use protocol::{DriveId, Volume, VolumeId};
 use runtime::jobs::Jobs;

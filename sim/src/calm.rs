@@ -3,8 +3,8 @@
 //! injected after that must be found and repaired too.
 
 use crate::cluster::{Cluster, DOMAIN};
+use crate::fault_log::FaultLog;
 use crate::judge::Judge;
-use crate::nemesis::FaultLog;
 use crate::plan::Plan;
 use crate::rights::{self, Rights};
 use crate::status_checks::StatusRoute;

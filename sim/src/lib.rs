@@ -11,6 +11,7 @@ mod companions;
 mod confirmation;
 mod driver;
 mod epilogue;
+pub mod fault_log;
 pub mod first_buckets;
 mod guarded;
 mod identities;

@@ -12,7 +12,7 @@ mod compaction;
 mod conversion;
 mod database;
 mod error;
-mod free_pages;
+pub(crate) mod free_pages;
 mod staging;
 mod unwritten;
 mod write_queue;

@@ -12,7 +12,6 @@ mod choice;
 pub(crate) mod comparison;
 mod held_bytes;
 pub(crate) mod keeper;
-pub(crate) mod messages;
 pub(crate) mod newer;
 mod replay_base;
 mod round;
@@ -21,6 +20,7 @@ mod watch;
 mod writing;
 
 use super::Manifest;
+use crate::copy_folder::{NO_ROOM, is_low};
 use control::{Directory, Row};
 use node_local::facts::DriveCopy;
 use protocol::DriveId;
@@ -28,16 +28,10 @@ use protocol::limits::{BLOB_BYTES, is_short, takes_slots};
 use runtime::note::Note;
 use serde::{Deserialize, Serialize};
 
-/// The folder of a drive that holds its copy.
-pub const COPY_FOLDER: &str = "metadata-copy";
-/// Marks a drive whose copy has changes that a group has lost. Commands on stopped drives cannot ask the groups.
-pub const COPY_AHEAD: Note<()> = Note::mark("copy-ahead");
 /// Marks a drive that has had a copy. It outlasts the copy, so that the status can tell a store that has lost its copies from a new one.
 const HAD_COPY: Note<()> = Note::mark("had-copy");
 /// Most drives with a copy.
 const DRIVES_MAX: usize = 3;
-/// A copy is negligible if it takes less than one part in so many of the free space.
-const SPACE_PARTS: u64 = 40;
 /// Writing copies takes at most about one part in so many of the time.
 const TIME_PARTS: u32 = 50;
 /// The interval is this long for each MiB of the copy, and at least this long. So a young store is covered soon.
@@ -83,12 +77,6 @@ impl CopySetting {
     }
 }
 
-/// Whether objects need the space of a metadata copy: its drive [is short](is_short) of space, and the copy is not negligible beside what
-/// is free. No copy is written that would be such a copy.
-pub(crate) fn is_low(free_bytes: u64, total_bytes: u64, copy_bytes: u64) -> bool {
-    is_short(free_bytes, total_bytes) && free_bytes / SPACE_PARTS < copy_bytes
-}
-
 /// Whether a drive deletes the copy that it has. It does so only if that ends its shortage, because the copy may be the last one.
 /// At a [hidden limit](runtime::disk::limit) nothing shows that: the free bytes are the ballast, however far the drive is over its quota.
 pub fn gives_way(free_bytes: u64, total_bytes: u64, copy_bytes: u64, is_at_hidden_limit: bool) -> bool {
@@ -104,10 +92,6 @@ fn ends_shortage(free_bytes: u64, total_bytes: u64, freed_bytes: u64) -> bool {
     // The store never takes the last byte itself. A drive that reports none may lack inodes, or be any amount over its quota.
     free_bytes > 0 && takes_slots(after.saturating_sub(BLOB_BYTES as u64), total_bytes)
 }
-
-/// Why a copy is not written to a drive that it would make low.
-pub(crate) const NO_ROOM: &str =
-    "a copy would take space that objects need: free some space, or back up elsewhere with `keepstone backup create`";
 
 /// Whether a round or an order has failed with [`NO_ROOM`]. Orders cross the network, and their errors are only text.
 fn says_no_room(failure: &str) -> bool {

@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 
 mod copies;
+mod copy_folder;
+mod copy_messages;
 mod envelope;
 mod name;
 mod ranges;
@@ -17,9 +19,10 @@ mod writer;
 
 pub use copies::CopySetting;
 pub use copies::comparison::read_copied_progress;
+pub use copies::gives_way;
 pub use copies::keeper::CopyKeeper;
 pub use copies::newer::{NewerCopy, RecoverySource, SourceRows};
-pub use copies::{COPY_AHEAD, COPY_FOLDER, gives_way};
+pub use copy_folder::{COPY_AHEAD, COPY_FOLDER};
 pub use name::BackupId;
 pub use ranges::BackupRanges;
 pub use reader::{Backup, RowReader};

@@ -3,7 +3,8 @@
 //! Always holds: a file that was written is durable, and a manifest appears as a whole or not at all. Reads bypass the page cache.
 
 use super::Error;
-use super::copies::{self, COPY_FOLDER};
+use super::copy_folder::{self, COPY_FOLDER};
+use super::copy_messages;
 use super::name::{BackupId, FileName};
 use bytes::Bytes;
 use http::HeaderMap;
@@ -100,8 +101,8 @@ impl Store {
     /// Whether it is a drive whose metadata copy is marked as ahead of the store.
     pub(crate) async fn is_marked_ahead(&self) -> bool {
         match &self.medium {
-            Medium::Drive(disk, ..) => copies::COPY_AHEAD.read(disk).await == runtime::note::Reading::Present(()),
-            Medium::Node(names, ..) => names.iter().any(|name| name == copies::messages::LISTED_MARK),
+            Medium::Drive(disk, ..) => copy_folder::COPY_AHEAD.read(disk).await == runtime::note::Reading::Present(()),
+            Medium::Node(names, ..) => names.iter().any(|name| name == copy_messages::LISTED_MARK),
             _ => false,
         }
     }
@@ -170,7 +171,7 @@ impl Medium {
             Medium::Folder(disk) | Medium::Drive(disk, ..) => {
                 Ok(on(disk, move |disk| disk.list(folder)).await?.iter().filter_map(|entry| FileName::parse(&entry.name)).collect())
             }
-            Medium::Node(names, ..) if names.iter().any(|name| name == copies::messages::LISTING_FAILED) => {
+            Medium::Node(names, ..) if names.iter().any(|name| name == copy_messages::LISTING_FAILED) => {
                 Err("its node cannot read that folder".into())
             }
             Medium::ReadOnly(names, _) | Medium::Node(names, ..) => Ok(names.iter().filter_map(|name| FileName::parse(name)).collect()),
@@ -191,8 +192,8 @@ impl Medium {
             Medium::Drive(disk, Some(written)) => {
                 let (space, bytes) = (on(disk, |disk| disk.space()).await?, content.len() as u64);
                 let all = written.fetch_add(bytes, Ordering::Relaxed) + bytes;
-                if copies::is_low(space.free.saturating_sub(bytes), space.total, all) {
-                    return Err(copies::NO_ROOM.into());
+                if copy_folder::is_low(space.free.saturating_sub(bytes), space.total, all) {
+                    return Err(copy_folder::NO_ROOM.into());
                 }
                 Ok(on(disk, move |disk| disk.create_folder(COPY_FOLDER).and_then(|()| write_file(disk, COPY_FOLDER, name, &content)))
                     .await?)
@@ -209,7 +210,7 @@ impl Medium {
         let path = within(self.folder(), &name);
         match self {
             Medium::Folder(disk) | Medium::Drive(disk, ..) => Ok(on(disk, move |disk| read_file(disk, &path)).await?),
-            Medium::Node(_, rpc, node, drive) => Ok(copies::messages::fetch_file(rpc, *node, *drive, &name, FILE_BYTES_MAX).await?),
+            Medium::Node(_, rpc, node, drive) => Ok(copy_messages::fetch_file(rpc, *node, *drive, &name, FILE_BYTES_MAX).await?),
             Medium::ReadOnly(_, read) => Ok(read(&name)?.into()),
             Medium::Bucket(bucket, prefix) => {
                 let key = format!("{prefix}{name}");

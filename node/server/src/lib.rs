@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+pub mod endpoint;
 pub mod inspect;
 mod monitoring;
 pub mod splitting;

@@ -6,7 +6,7 @@
 mod buckets;
 mod page;
 
-use crate::start::serving::Readiness;
+use crate::endpoint::Readiness;
 use bytes::Bytes;
 use gateway::BucketFigures;
 use gateway::health::Question;

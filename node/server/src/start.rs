@@ -23,6 +23,7 @@ pub mod serving;
 mod skipping;
 mod stores;
 
+use crate::endpoint::{HeldBytes, Readiness};
 use crate::monitoring::ListenerState;
 use control::Bootstrap;
 use identity_check::IdentityCheck;
@@ -48,7 +49,6 @@ use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::task::Task;
 use runtime::time;
-use serving::{HeldBytes, Readiness};
 use skipping::{SkippedDrive, StartingDrives};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::violation::Violation;
-use node_server::start::serving::HeldBytes;
+use node_server::endpoint::HeldBytes;
 use runtime::time;
 use std::collections::BTreeMap;
 use std::time::Duration;

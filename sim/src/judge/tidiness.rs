@@ -2,7 +2,7 @@
 
 use super::drives::Harm;
 use super::{Judge, memory};
-use crate::nemesis::FaultLog;
+use crate::fault_log::FaultLog;
 use crate::plan::{DRIVE_BYTES, Plan, restarts_groups};
 use crate::violation::Violation;
 use consensus::ReplicaPlace;

@@ -38,6 +38,7 @@ pub(crate) use trial::{Claim, Trial};
 use crate::chores::Shelf;
 use crate::cluster::Cluster;
 use crate::companions::Stage as RunStage;
+use crate::fault_log::FaultLog;
 use crate::judge::{Judge, StatusAudit};
 use crate::plan::budget::{Cost, cost};
 use crate::plan::{DriveAddress, Moment, Plan, PlannedFault, Shape};
@@ -54,45 +55,11 @@ use runtime::task;
 use runtime::time::{self, Instant};
 use sim_base::steps::ArmedStep;
 use standing::ActiveFaults;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Where tasks starve, one wake-up of so many is late.
 const STARVED_ONE_IN: u32 = 200;
-
-/// All that the nemesis did.
-#[derive(Clone, Default, Debug)]
-pub struct FaultLog {
-    pub deeds: Vec<FaultEvent>,
-    /// Drives of which bytes were lost, changed or taken away; a node may refuse them.
-    pub damaged: BTreeSet<DriveAddress>,
-    /// In an attended run: the drives that stood there at that moment. They may be new drives.
-    pub damaged_drives: BTreeSet<DriveId>,
-    /// What the operator has found, and the clients of an attended run.
-    pub found: Vec<Violation>,
-    /// Where a read was to be misdirected. That leaves no mark, and may strike a replacement.
-    pub misread: BTreeSet<DriveAddress>,
-    /// Drives of which the state of some replica rotted: that alone is healed.
-    pub rotten_states: BTreeSet<DriveAddress>,
-    /// Places where another drive or an old copy was put.
-    pub exchanged: BTreeSet<DriveAddress>,
-    /// The drives that were taken out of these places for an old copy or for each other. They may be new drives.
-    pub taken_out: BTreeSet<DriveId>,
-    /// How often each procedure of an operator was carried out.
-    pub procedures: BTreeMap<String, usize>,
-    /// The change or procedure of the scenario that could not be made.
-    pub failed_change: Option<Violation>,
-    /// What fenced slots said that they hold.
-    pub sealed: Vec<repair::SealedVolume>,
-}
-
-impl FaultLog {
-    /// Faults that found nothing to strike.
-    pub fn idle(&self) -> impl Iterator<Item = &FaultEvent> {
-        self.deeds.iter().filter(|deed| deed.stage == Stage::Idle)
-    }
-}
 
 /// What a fault works on.
 struct World {

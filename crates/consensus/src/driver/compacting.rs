@@ -6,7 +6,8 @@
 use super::{Driver, FinishedJob};
 use crate::log::Key;
 use crate::replica::Replica;
-use crate::replica::compaction::{ENTRY_LOAD, SMALL_BYTES_MAX, SizeHistory, StateSize, free_bytes_min, is_worth_compacting};
+use crate::replica::compaction::{ENTRY_LOAD, SizeHistory, StateSize};
+use crate::state::free_pages::{SMALL_BYTES_MAX, free_bytes_min, is_worth_compacting};
 use crate::state::{Error, Meta, State, catching};
 use protocol::limits::takes_slots;
 use runtime::disk::{self, Disk};

@@ -3,13 +3,10 @@
 //! Measuring reads every row, so it needs a reason. Compacting stops the replica's applies and queries for a time that grows with its rows.
 //! So a large or busy state is compacted only if its drive is short of space; until then its own new rows reuse the free pages.
 
+use crate::state::free_pages::{SMALL_BYTES_MAX, free_bytes_min};
 use runtime::time::Instant;
 use std::time::Duration;
 
-/// Fewer free bytes are left in a file.
-const FREE_BYTES_MIN: u64 = 1 << 20;
-/// A state with at most so many bytes in use is compacted in about a second.
-pub(crate) const SMALL_BYTES_MAX: u64 = 64 << 20;
 /// No state with more rows is small.
 const SMALL_ROWS_MAX: u64 = SMALL_BYTES_MAX / 128;
 /// The peak that is assumed at a start, so that a state which was emptied before it is measured.
@@ -20,10 +17,6 @@ pub(crate) const ENTRY_LOAD: u64 = 4;
 const QUIET_LOAD_MAX: u64 = 50 * ENTRY_LOAD;
 /// A compaction that can wait first watches the load for this long, which is half the time between two looks.
 const WATCH: Duration = Duration::from_secs(5);
-
-pub(crate) fn free_bytes_min() -> u64 {
-    runtime::shrinkable("compaction-gain", FREE_BYTES_MIN, 32 << 10)
-}
 
 /// What decides when the state is next compacted.
 #[derive(Default)]
@@ -115,11 +108,6 @@ impl SizeHistory {
     }
 }
 
-/// Whether a file that takes `allocated` bytes for `used` bytes of rows is compacted.
-pub(crate) fn is_worth_compacting(allocated: u64, used: u64, is_drive_short: bool) -> bool {
-    allocated.saturating_sub(used) >= free_bytes_min().max(used / 3) && (is_drive_short || used <= SMALL_BYTES_MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,12 +133,6 @@ mod tests {
         assert!(history.note(size(5, 40, 1), false, true));
         history.note_compacted(1 << 20);
         assert_eq!([5000, 5001, 5002].map(|applied| history.note(size(5, 40, applied), false, true)), [false, true, false]);
-    }
-
-    #[test]
-    fn a_large_state_is_compacted_only_on_a_drive_that_is_short_of_space() {
-        let worth = |allocated: u64, used: u64| [false, true].map(|is_short| is_worth_compacting(allocated << 20, used << 20, is_short));
-        assert_eq!([worth(900, 1), worth(900, 400), worth(900, 800)], [[true, true], [false, true], [false, false]]);
     }
 
     #[test]

@@ -5,10 +5,21 @@
 //!
 //! Always holds: on a drive that is short of space, every estimate is replaced by a measurement, because each apply is a reason for one.
 
-use crate::replica::compaction::is_worth_compacting;
-
+/// Fewer free bytes are left in a file.
+const FREE_BYTES_MIN: u64 = 1 << 20;
+/// A state with at most so many bytes in use is compacted in about a second.
+pub(crate) const SMALL_BYTES_MAX: u64 = 64 << 20;
 /// A row takes up to about this multiple of its size, because pages are half empty after a split.
 pub(super) const PAGE_BYTES_PER_ROW_BYTE: u64 = 2;
+
+pub(crate) fn free_bytes_min() -> u64 {
+    runtime::shrinkable("compaction-gain", FREE_BYTES_MIN, 32 << 10)
+}
+
+/// Whether a file that takes `allocated` bytes for `used` bytes of rows is compacted.
+pub(crate) fn is_worth_compacting(allocated: u64, used: u64, is_drive_short: bool) -> bool {
+    allocated.saturating_sub(used) >= free_bytes_min().max(used / 3) && (is_drive_short || used <= SMALL_BYTES_MAX)
+}
 
 /// The free pages of the metadata's files on one drive.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -54,6 +65,12 @@ impl FreePages {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_state_is_compacted_only_on_a_drive_that_is_short_of_space() {
+        let worth = |allocated: u64, used: u64| [false, true].map(|is_short| is_worth_compacting(allocated << 20, used << 20, is_short));
+        assert_eq!([worth(900, 1), worth(900, 400), worth(900, 800)], [[true, true], [false, true], [false, false]]);
+    }
 
     const MIB: u64 = 1 << 20;
 

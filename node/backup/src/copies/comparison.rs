@@ -7,7 +7,7 @@
 //! nor the operator knew of it. Only a confirmation that names the copy gives it up. The same holds after a recovery that shares no history
 //! with the copy, such as one from nothing. That proves no loss, so it counts only if the copy can be read through.
 
-use super::COPY_AHEAD;
+use crate::copy_folder::COPY_AHEAD;
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, Error, GroupFile, REPLY_TIMEOUT, Store, envelope};
 use consensus::export::{Export, ExportBranch, ExportPage};

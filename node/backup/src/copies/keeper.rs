@@ -4,8 +4,9 @@
 //! A drive that hangs ends the work on it.
 
 use super::comparison::is_marked;
-use super::messages::{CopyRequest, LISTED_MARK, LISTING_FAILED, Manifests, Order, PIECE_BYTES, SERVICE, Work};
-use super::{COPY_FOLDER, DriveCopy, HAD_COPY, aged, gives_way, summarise};
+use super::{DriveCopy, HAD_COPY, aged, gives_way, summarise};
+use crate::copy_folder::COPY_FOLDER;
+use crate::copy_messages::{CopyRequest, LISTED_MARK, LISTING_FAILED, Manifests, Order, PIECE_BYTES, SERVICE, Work};
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, Error, REPLY_TIMEOUT, Store};
 use consensus::LogMeter;

@@ -14,9 +14,10 @@
 
 use super::choice::{Candidate, take_best};
 use super::keeper::CopyKeeper;
-use super::messages::{Work, order};
 use super::writing::expected_copy_bytes;
-use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, NO_ROOM, TIME_PARTS, aged, is_low, says_no_room};
+use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, TIME_PARTS, aged, says_no_room};
+use crate::copy_folder::{NO_ROOM, is_low};
+use crate::copy_messages::{Work, order};
 use crate::{BackupClient, Error, REPLY_TIMEOUT};
 use control::{LiveMap, feature};
 use node_local::report::{self, NodeSurvey, ReportAnswer};

@@ -7,7 +7,7 @@
 //! A search goes on without the drives that are away. They may be back when the restore surveys the nodes, and then nothing is absent that
 //! would make it refuse. So the restore [checks](Backup::check_newest) the result against the nodes that it has surveyed.
 
-use super::messages::{CopyRequest, Manifests, call};
+use crate::copy_messages::{CopyRequest, Manifests, call};
 use crate::name::FileName;
 use crate::{Backup, Error, Store};
 use futures::StreamExt;

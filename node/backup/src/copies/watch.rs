@@ -5,9 +5,9 @@
 //!
 //! Always holds: it is deleted only if a linearizable read shows all its rows as confirmed. The rows go last.
 
-use super::COPY_AHEAD;
 use super::comparison::{CopiedBranches, complete_copies, is_marked, read_failovers};
 use super::keeper::CopyKeeper;
+use crate::copy_folder::COPY_AHEAD;
 use crate::{Error, REPLY_TIMEOUT, Store};
 use control::{Directory, DivergedReplica, Edit};
 use protocol::{DriveId, ROOT};

@@ -3,8 +3,9 @@
 //! Always holds: the folder has at most two copies, and the older one goes only after the newer one was read back. Their ids decide
 //! which is newer, whatever the clocks show. Every export begins with a linearizable read, so the rows are fresh without a hold.
 
+use super::CopySetting;
 use super::comparison::KEPT;
-use super::{CopySetting, NO_ROOM, is_low};
+use crate::copy_folder::{NO_ROOM, is_low};
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, BackupRanges, Error, GroupFile, Manifest, REPLY_TIMEOUT, Store};
 use consensus::export::{Export, ExportPage};

@@ -1,7 +1,7 @@
 //! The page of `/metrics`. `docs/reference/metrics.md` lists all that is on it; a test compares the two.
 
 use super::{Source, buckets};
-use crate::start::serving::HeldBytes;
+use crate::endpoint::HeldBytes;
 use control::directory::tenants::Quota;
 use gateway::{BucketTraffic, TrafficByBucket};
 use node_health::overview::Labels;

@@ -1,39 +1,21 @@
-//! Starts a node's S3 gateway, and counts the memory that requests hold.
+//! Starts a node's S3 gateway.
 //!
 //! Always holds: S3 is served only after the root group has entered the base level, and given this start a writer id.
 
+use crate::endpoint::S3Endpoint;
 use crate::start::identity_check::IdentityCheck;
 use node_health::overview::ClusterView;
 use node_local::drives::DriveTable;
 use node_local::progress_watch::NotedProgress;
 use node_local::report::Reporter;
 use node_local::state_folder::StateFolder;
-use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::time;
-use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// One try to get a writer id from the root group.
 pub(crate) const WRITER_TRY: Duration = Duration::from_secs(10);
-
-/// A running gateway.
-#[derive(Clone)]
-pub struct S3Endpoint {
-    pub address: SocketAddr,
-    memory: gateway::BodyMemory,
-    pub reads: Arc<gateway::Reads>,
-    pub health: Arc<gateway::Health>,
-    pub stop: gateway::OrderlyStop,
-    pub(crate) failed_writes: gateway::FailedWrites,
-    pub figures: gateway::Figures,
-    pub region: String,
-    pub spool: Weak<gateway::Spool>,
-    pub websites: Weak<gateway::WebsitePort>,
-    pub console: Weak<gateway::admin::ConsoleEntry>,
-    pub tls: Option<runtime::tls::Acceptor>,
-}
 
 /// What a gateway uses of its own node.
 pub(crate) struct Local {
@@ -53,30 +35,6 @@ pub(crate) struct Local {
     pub reporter: Arc<Reporter>,
     /// Writes that a full store refuses ask it whether space is returning.
     pub view: ClusterView,
-}
-
-/// `None` until it is known whether S3 can be served.
-pub type Readiness = watch::Receiver<Option<Result<S3Endpoint, String>>>;
-
-/// Bytes held for requests in progress, by memory budget. All are 0 on an idle node.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct HeldBytes {
-    /// Bodies of objects, at the gateway.
-    pub bodies: usize,
-    /// Requests of other nodes and its own.
-    pub requests: usize,
-    /// Appends and reads of drives.
-    pub shards: usize,
-    /// Commands, and entries of other nodes, that wait to be taken by a drive's replicas.
-    pub inboxes: usize,
-}
-
-impl HeldBytes {
-    pub(crate) fn now(ready: &Readiness, rpc: &Rpc, host: &consensus::Host, storage: &storage::Server) -> HeldBytes {
-        let bodies = ready.borrow().iter().flatten().map(|served| served.memory.held_bytes()).sum();
-        let inboxes = host.entries_held().queued;
-        HeldBytes { bodies, requests: rpc.held_bytes(), shards: storage.held_bytes(), inboxes }
-    }
 }
 
 /// Get a writer id, then serve S3 for as long as the node lives.

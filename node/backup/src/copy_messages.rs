@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(super) const SERVICE: u8 = 14;
+pub(crate) const SERVICE: u8 = 14;
 /// The meta is a [`CopyRequest`], and the reply's body a `Result<T, String>`.
 const ASK: Method = Method(0x0e01);
 /// Most bytes of a file in one reply.
-pub(super) const PIECE_BYTES: usize = 1 << 20;
+pub(crate) const PIECE_BYTES: usize = 1 << 20;
 /// The tries for one request, and the pause between them.
 const TRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Each can be repeated.
 #[derive(Serialize, Deserialize)]
-pub(super) enum CopyRequest {
+pub(crate) enum CopyRequest {
     /// To [`Manifests`].
     List,
     /// To the next bytes of the file, and whether they are its last.
@@ -36,10 +36,10 @@ pub(crate) const LISTED_MARK: &str = "copy-ahead";
 pub(crate) const LISTING_FAILED: &str = "listing-failed";
 
 /// The names of the manifests on each drive that has any, and perhaps [`LISTED_MARK`].
-pub(super) type Manifests = BTreeMap<DriveId, Vec<String>>;
+pub(crate) type Manifests = BTreeMap<DriveId, Vec<String>>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Order {
+pub(crate) struct Order {
     /// Random. It tells a repeated request from a new order.
     pub ticket: u64,
     pub drive: DriveId,
@@ -47,7 +47,7 @@ pub(super) struct Order {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum Work {
+pub(crate) enum Work {
     /// With the median of the nodes' clocks, from before the order.
     Renew {
         clock_ms: u64,
@@ -56,7 +56,7 @@ pub(super) enum Work {
 }
 
 /// Has `node` do `work`, and waits for as long as it answers.
-pub(super) async fn order(rpc: &Rpc, node: NodeId, drive: DriveId, work: Work) -> Result<(), String> {
+pub(crate) async fn order(rpc: &Rpc, node: NodeId, drive: DriveId, work: Work) -> Result<(), String> {
     let request = CopyRequest::Obey(Order { ticket: runtime::entropy::u64(), drive, work });
     while !call::<bool>(rpc, node, &request).await? {}
     Ok(())
@@ -75,7 +75,7 @@ pub(crate) async fn fetch_file(rpc: &Rpc, node: NodeId, drive: DriveId, name: &s
     }
 }
 
-pub(super) async fn call<T: DeserializeOwned>(rpc: &Rpc, node: NodeId, request: &CopyRequest) -> Result<T, String> {
+pub(crate) async fn call<T: DeserializeOwned>(rpc: &Rpc, node: NodeId, request: &CopyRequest) -> Result<T, String> {
     let mut tries = TRIES;
     loop {
         tries -= 1;
