@@ -143,9 +143,9 @@ jobs:
           cp target/package/*.deb target/package/*.tar.gz target/publish/files
           tar -xzf target/package/*.tar.gz --directory target/given --strip-components 1
           target/given/keepstone --version | grep -F "(commit ${GITHUB_SHA::12},"
-      - name: The package installs and serves on Debian 12 and Ubuntu 22.04
+      - name: The package installs and serves on Debian 12 and 13, and on Ubuntu 22.04
         run: |
-          for system in debian:12 ubuntu:22.04; do
+          for system in debian:12 debian:13 ubuntu:22.04; do
             docker run --rm --volume "$PWD/target/package:/package:ro" "$system" timeout 600 sh -ec '
               apt-get update
               apt-get install --yes /package/*.deb

@@ -1,14 +1,14 @@
 #!/bin/sh
-# base.sh FOLDER: makes a minimal Debian 12 in FOLDER/root, in place of a pulled image. FOLDER/pool gets the packages that builds and
-# containers install, as they have no network. Both are kept.
+# base.sh FOLDER SUITE: makes a minimal Debian SUITE in FOLDER/root, in place of a pulled image. FOLDER/pool gets the packages that builds
+# and containers install, as they have no network. Both are kept.
 set -eu
 packages="adduser ca-certificates curl dbus systemd systemd-sysv"
 mkdir -p "$1/pool/partial"
 cd "$1"
 if [ ! -d root ]; then
-    echo "installing Debian 12 in $1"
+    echo "installing Debian $2 in $1"
     rm -rf --one-file-system unfinished
-    unshare --mount debootstrap --variant=minbase --force-check-gpg bookworm unfinished >debootstrap.log
+    unshare --mount debootstrap --variant=minbase --force-check-gpg "$2" unfinished >debootstrap.log
     mv unfinished root
 fi
 if [ "$(cat packages 2>/dev/null)" != "$packages" ]; then

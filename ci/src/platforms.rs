@@ -92,7 +92,8 @@ fn install(name: &str, folder: &Path) -> Result<(), String> {
     tools::debian_file("ip", "iproute2")?;
     if IN_CONTAINERS.contains(&name) {
         ENGINE.into_iter().try_for_each(|(program, package)| tools::debian_file(program, package).map(drop))?;
-        workspace::must("making the base image", Command::new(workspace::root().join("ci/platforms/base.sh")).arg(folder.join("base")))?;
+        let mut make = Command::new(workspace::root().join("ci/platforms/base.sh"));
+        workspace::must("making the base image", make.arg(base(name, folder)).arg(suite(name)))?;
     }
     match name {
         "test_image" => {
@@ -113,6 +114,17 @@ fn install(name: &str, folder: &Path) -> Result<(), String> {
     }
 }
 
+/// The Debian release in the containers of a platform. The images have that of their Containerfile. The package is tried on the oldest
+/// release that it must install on.
+fn suite(name: &str) -> &'static str {
+    if name == "debian" { "bookworm" } else { "trixie" }
+}
+
+/// Where the base image of a platform is kept.
+fn base(name: &str, folder: &Path) -> PathBuf {
+    folder.join(format!("base-{}", suite(name)))
+}
+
 /// The command of a platform, in an empty folder. It gets none of the caller's variables, which may name an engine or a cluster.
 fn driver(name: &str, folder: &Path, venv: &Path) -> Result<Command, String> {
     let work = folder.join("work").join(name);
@@ -122,7 +134,7 @@ fn driver(name: &str, folder: &Path, venv: &Path) -> Result<Command, String> {
     command.args(["--net", "--pid", "--mount-proc", "--kill-child", "bash", "-ec", INSIDE, "bash"]);
     command.arg(venv.join("bin/python")).arg("-Bu").arg(workspace::root().join(format!("ci/platforms/{name}.py")));
     let path = format!("{}/tools-{name}/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", folder.display());
-    command.env_clear().env("PATH", path).env("HOME", &work).env("BASE", folder.join("base")).env("AWS_EC2_METADATA_DISABLED", "true");
+    command.env_clear().env("PATH", path).env("HOME", &work).env("BASE", base(name, folder)).env("AWS_EC2_METADATA_DISABLED", "true");
     command.current_dir(work).stdin(Stdio::null());
     Ok(command)
 }
