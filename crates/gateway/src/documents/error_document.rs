@@ -50,8 +50,8 @@ fn shortened(text: &str, bytes_max: usize) -> Cow<'_, str> {
         return text.into();
     }
     let half = (bytes_max - GAP.len()) / 2;
-    let end = (0..=half).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0);
-    let start = (text.len() - half..text.len()).find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
+    let end = text.floor_char_boundary(half);
+    let start = text.ceil_char_boundary(text.len() - half);
     [&text[..end], GAP, &text[start..]].concat().into()
 }
 

@@ -158,5 +158,5 @@ pub(super) fn check_batch<T>(batch: &[T]) -> Result<(), Error> {
 }
 
 pub(super) fn shortened(text: &str) -> String {
-    text.char_indices().take_while(|(at, character)| at + character.len_utf8() <= TEXT_BYTES_MAX).map(|(_, character)| character).collect()
+    text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
 }
