@@ -73,7 +73,7 @@ fn report(files: &BTreeMap<String, Lines>, list: &Path) -> Result<(), String> {
 fn parse(trace: &str, root: &Path) -> BTreeMap<String, Lines> {
     let file = |record: &str| {
         let path = Path::new(record.lines().find_map(|line| line.strip_prefix("SF:"))?);
-        let path = path.strip_prefix(root).unwrap_or(path);
+        let path = path.trim_prefix(root);
         let mut lines = Lines::default();
         for (number, count) in record.lines().filter_map(|line| line.strip_prefix("DA:")?.split_once(',')) {
             lines.counted += 1;

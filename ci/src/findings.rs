@@ -75,7 +75,7 @@ impl Finding {
         let Finding { scenario, check, violation, .. } = self;
         let mut text = format!("scenario: {scenario}\ncheck: {check}\ncommit: {}\ncommand: {command}\nplan: {plan}\n", origin.commit);
         text.extend(violation.iter().map(|violation| format!("violation: {violation:.VIOLATION_CHARACTERS_MAX$}\n")));
-        text += &format!("log: {}\n", origin.log.strip_prefix(root).unwrap_or(origin.log).display());
+        text += &format!("log: {}\n", origin.log.trim_prefix(root).display());
         file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(fail)?;
         Ok(true)
     }

@@ -36,7 +36,7 @@ fn main() {
     let mut found: BTreeMap<&str, BTreeMap<String, String>> = MARKS.iter().map(|(_, list)| (*list, BTreeMap::new())).collect();
     for file in &files {
         let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        let path = file.strip_prefix(root).unwrap_or(file).display().to_string();
+        let path = file.trim_prefix(root).display().to_string();
         for (number, line) in text.lines().enumerate() {
             // Comments and documentation name no state.
             let code = line.split("//").next().unwrap_or_default();

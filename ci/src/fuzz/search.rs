@@ -208,7 +208,7 @@ impl<'a> Search<'a> {
         let mut command = format!("cargo ci chaos {}", run.arguments.join(" "));
         let released = self.options.released.as_ref().filter(|_| run.uses_last_release);
         for (flag, path) in [("--binary", self.options.binary.as_ref()), ("--released", released)] {
-            let quoted = |path: &PathBuf| path.strip_prefix(self.root).unwrap_or(path).to_string_lossy().replace('\'', r"'\''");
+            let quoted = |path: &PathBuf| path.trim_prefix(self.root).to_string_lossy().replace('\'', r"'\''");
             command.extend(path.map(|path| format!(" {flag} '{}'", quoted(path))));
         }
         command

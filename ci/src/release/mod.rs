@@ -195,7 +195,7 @@ fn run_once(part: &Part, command: Command, commit: &str, record: &mut Record) ->
         (Outcome::Passed, Kind::Package) => entry.note = package::checked_sums_of(commit.trim_end_matches(CHANGED))?,
         (Outcome::Failed, _) => {
             println!("{}", failures::excerpt(&output));
-            entry.note += &format!("see {}", path.strip_prefix(workspace::root()).unwrap_or(&path).display());
+            entry.note += &format!("see {}", path.trim_prefix(workspace::root()).display());
         }
         _ => {}
     }

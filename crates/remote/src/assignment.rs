@@ -66,7 +66,7 @@ fn of_shell(mut line: &str, is_script: bool) -> Vec<(&str, Value)> {
         };
         all.push((name, value));
         line = rest.trim_start().trim_start_matches([';', '&']).trim_start();
-        line = line.strip_prefix("export ").unwrap_or(line).trim_start();
+        line = line.trim_prefix("export ").trim_start();
     }
     if let Some((_, value)) = all.last_mut().filter(|_| !line.is_empty() && !line.starts_with('#') && line != "\\") {
         *value = Err(UNCLEAR);

@@ -35,7 +35,7 @@ pub fn host_and_port(address: &str) -> Option<(&str, u16)> {
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let is_label =
         |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    let name = host.strip_suffix('.').unwrap_or(host);
+    let name = host.trim_suffix('.');
     let is_name = name.len() <= 253 && name.split('.').all(is_label) && !name.split('.').all(is_number);
     port.parse().ok().filter(|number| is_name && is_number(port) && *number != 0).map(|port| (host, port))
 }

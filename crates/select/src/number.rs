@@ -25,7 +25,7 @@ impl Number {
     /// Exact, unless the text has an exponent or more digits than a decimal holds.
     #[inline]
     pub fn parse(text: &str) -> Option<Number> {
-        let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
+        let digits = text.trim_prefix('-').as_bytes();
         if digits.is_empty() || digits.len() > 18 {
             return Number::parse_any(text);
         }

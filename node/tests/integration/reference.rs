@@ -67,7 +67,7 @@ fn the_page_of_configuration_keys_names_exactly_those_of_the_files() {
         let mut named = BTreeSet::new();
         for cell in first_cells(part) {
             let table = cell[0].split_once(' ').map(|(table, _)| format!("{table} ")).unwrap_or_default();
-            named.extend(cell.iter().map(|key| format!("{table}{}", key.strip_prefix(&table).unwrap_or(key))));
+            named.extend(cell.iter().map(|key| format!("{table}{}", key.trim_prefix(&table))));
         }
         assert_eq!(named, keys, "give each key a row in docs/reference/configuration.md");
     }

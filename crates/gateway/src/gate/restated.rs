@@ -142,7 +142,7 @@ impl Restatement {
     /// Hide conditions from s3s that only the operations understand: some lists, and invalid dates, which are ignored.
     pub fn keep_conditions(&mut self, headers: &HeaderMap) {
         for (name, value) in headers {
-            let plain = name.as_str().strip_prefix("x-amz-copy-source-").unwrap_or(name.as_str());
+            let plain = name.as_str().trim_prefix("x-amz-copy-source-");
             let is_understood = match plain {
                 "if-match" | "if-none-match" => ETagCondition::parse_http_header(value.as_bytes()).is_ok(),
                 "if-modified-since" | "if-unmodified-since" => {

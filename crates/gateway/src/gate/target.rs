@@ -107,7 +107,7 @@ pub fn read_target(hosts: &Hosts, uri: &Uri, headers: &HeaderMap) -> Result<Targ
                 .detail("BucketName", named)
         }
         ParseS3PathError::KeyTooLong => {
-            let key = plain.strip_prefix('/').unwrap_or(&plain);
+            let key = plain.trim_prefix('/');
             let key = if host_bucket.is_some() { key } else { key.split_once('/').map_or("", |(_, key)| key) };
             Refusal::new(S3ErrorCode::KeyTooLongError, format!("A key has at most {KEY_BYTES_MAX} bytes."))
                 .detail("Size", key.len().to_string())

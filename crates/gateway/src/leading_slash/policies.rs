@@ -65,9 +65,7 @@ fn slashed_name(statement: &Value) -> Option<&str> {
     let mut resources = texts(&statement["Resource"]).chain(texts(&statement["NotResource"]));
     let conditions = statement["Condition"].as_object().into_iter().flatten().filter_map(|(_, keys)| keys.as_object()).flatten();
     let mut sources = conditions.filter(|(key, _)| key.eq_ignore_ascii_case("s3:x-amz-copy-source")).flat_map(|(_, values)| texts(values));
-    resources
-        .find(|arn| has_slashed_key(arn))
-        .or_else(|| sources.find(|source| has_slashed_key(source.strip_prefix('/').unwrap_or(source))))
+    resources.find(|arn| has_slashed_key(arn)).or_else(|| sources.find(|source| has_slashed_key(source.trim_prefix('/'))))
 }
 
 /// Whether the first slash of `pattern`, which ends the bucket's name, is followed by another.

@@ -74,7 +74,7 @@ fn rewritten_source(sent: &str) -> Result<Option<String>, SlashedKeyError> {
     let (path, version) = sent.split_at(sent.rfind("?versionId=").unwrap_or(sent.len()));
     let spaced = path.replace('+', " ");
     let Ok(path) = percent_decode_str(&spaced).decode_utf8() else { return Ok(None) };
-    let Some((bucket, key)) = path.strip_prefix('/').unwrap_or(&path).split_once('/') else { return Ok(None) };
+    let Some((bucket, key)) = path.trim_prefix('/').split_once('/') else { return Ok(None) };
     Ok(rewritten(key)?.map(|key| escaped(&format!("/{bucket}/{key}")) + version))
 }
 

@@ -437,7 +437,7 @@ fn read_source(header: &[u8]) -> Option<(String, String, Option<String>)> {
         None => (text, None),
     };
     let path = decode(path)?;
-    let (bucket, key) = path.strip_prefix('/').unwrap_or(&path).split_once('/')?;
+    let (bucket, key) = path.trim_prefix('/').split_once('/')?;
     Some((bucket.to_string(), key.to_string(), version))
 }
 

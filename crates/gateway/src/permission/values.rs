@@ -224,7 +224,7 @@ fn in_utc(date: OffsetDateTime) -> String {
 fn plain_source(header: &str) -> String {
     let spaced = header.rsplit_once("?versionId=").map_or(header, |(path, _)| path).replace('+', " ");
     let decoded = percent_encoding::percent_decode_str(&spaced).decode_utf8_lossy();
-    decoded.strip_prefix('/').unwrap_or(&decoded).to_owned()
+    decoded.trim_prefix('/').to_owned()
 }
 
 fn text<'a>(value: impl ToString) -> Cow<'a, str> {

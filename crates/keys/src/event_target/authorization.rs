@@ -31,7 +31,7 @@ pub(super) fn to_stored(url: &str, token: Option<&str>) -> io::Result<(String, O
 
 /// The token as an operator would give it. [`to_stored`] turns that into `stored` again.
 pub(super) fn given_token(stored: &str) -> &str {
-    stored.strip_prefix(WHOLE_HEADER_MARK).unwrap_or(stored)
+    stored.trim_prefix(WHOLE_HEADER_MARK)
 }
 
 /// The value of the header.

@@ -31,7 +31,7 @@ impl StateMachine for RecoverableRoot {
             Root.note_recovery(rows, 1_800_000_000);
         }
         self.merges.fetch_add(u16::from(matches!(wire::decode::<Command>(command), Ok(Command::MergePartitions(_)))), Ordering::SeqCst);
-        Root.apply(rows, command.strip_prefix(UNHEARD).unwrap_or(command))
+        Root.apply(rows, command.trim_prefix(UNHEARD))
     }
 
     fn after_recovery(&self, rows: &mut RowsMut<'_>) {

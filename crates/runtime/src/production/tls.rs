@@ -73,7 +73,7 @@ impl Certificate {
 /// Certificate and key. `number` makes the subject unique: clients look trusted certificates up by it.
 pub(crate) fn self_signed(names: &[String], valid_ms: Range<u64>, number: u64) -> io::Result<(String, String)> {
     for name in names {
-        server_name(name.strip_prefix("*.").unwrap_or(name))?;
+        server_name(name.trim_prefix("*."))?;
     }
     let at = |ms: u64| OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000).map_err(io::Error::other);
     let mut params = CertificateParams::new(names).map_err(io::Error::other)?;

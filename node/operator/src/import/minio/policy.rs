@@ -180,7 +180,7 @@ fn split_by_target(rule: &AccessRule, bucket: Option<&str>) -> Vec<AccessRule> {
         let has_objects = objects.contains(name) || objects.contains(&format!("{name}/*"));
         buckets.contains(name) && has_objects && !name.trim_end_matches('*').contains(WILDCARDS)
     };
-    if !buckets.union(&objects).all(|pattern| is_whole(pattern.strip_suffix("/*").unwrap_or(pattern))) {
+    if !buckets.union(&objects).all(|pattern| is_whole(pattern.trim_suffix("/*"))) {
         let of_acls: Actions = actions.iter().copied().filter(|action| actions::is_of_object_acl(*action)).collect();
         match (rule.allows, rule.is_negated) {
             (true, _) => actions = &actions - &of_acls,

@@ -81,7 +81,7 @@ pub fn run(flags: &Flags) -> Result<(), Failure> {
 /// The unit must be spelled out, because `Gb` and `GB` are easily confused.
 fn parse_bit_rate(text: &str) -> Result<u64, &'static str> {
     let text = text.to_ascii_lowercase();
-    let number = text.strip_suffix("/s").unwrap_or(&text).strip_suffix("bit");
+    let number = text.trim_suffix("/s").strip_suffix("bit");
     number.and_then(|number| size::parse(number).ok()).ok_or("give bits per second, such as 100Mbit or 2.5Gbit")
 }
 

@@ -161,7 +161,7 @@ fn parse_file(text: &str) -> Result<BTreeMap<String, String>, String> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let assignment = line.strip_prefix("export").unwrap_or(line).split_once('=');
+        let assignment = line.trim_prefix("export").split_once('=');
         let (name, value) = assignment.ok_or_else(|| format!("line {} must have the form NAME=VALUE", index + 1))?;
         let name = name.trim();
         let value = value.trim();
