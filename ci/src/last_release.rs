@@ -26,7 +26,7 @@ pub fn released() -> Result<PathBuf, String> {
 
 /// A build from an archive, as ours is, does not know its commit.
 fn is_released(version: &str) -> bool {
-    let commit = version.strip_prefix(VERSION.0).and_then(|rest| rest.strip_suffix(VERSION.1));
+    let commit = version.strip_circumfix(VERSION.0, VERSION.1);
     commit.is_some_and(|commit| commit == "unknown" || (commit.starts_with(RELEASED) && !commit.contains('+')))
 }
 

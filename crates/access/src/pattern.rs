@@ -244,7 +244,7 @@ fn parse_variable(variable: &str) -> Result<Piece, DocumentError> {
     let Some((name, default)) = variable.split_once(',') else {
         return Ok(Piece::Variable { key: Key::parse(variable.trim())?, default: None });
     };
-    let default = default.trim().strip_prefix('\'').and_then(|quoted| quoted.strip_suffix('\''));
+    let default = default.trim().strip_circumfix('\'', '\'');
     let default = default.ok_or_else(|| DocumentError::quoting("The default of a variable needs single quotes", variable))?;
     Ok(Piece::Variable { key: Key::parse(name.trim())?, default: Some(default.to_owned()) })
 }

@@ -67,7 +67,7 @@ pub(crate) fn mark_diverged(disk: &dyn Disk, key: Key) -> Result<(), disk::Error
 
 fn list_of(disk: &dyn Disk, suffix: &str) -> Result<Vec<Key>, disk::Error> {
     let key = |name: &str| {
-        let (group, replica) = name.strip_prefix('g')?.strip_suffix(suffix)?.split_once("-r")?;
+        let (group, replica) = name.strip_circumfix('g', suffix)?.split_once("-r")?;
         Some(Key { group: GroupId(group.parse().ok()?), replica: ReplicaId(replica.parse().ok()?) })
     };
     Ok(disk.list(FOLDER)?.iter().filter_map(|entry| key(&entry.name)).collect())

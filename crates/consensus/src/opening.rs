@@ -442,7 +442,7 @@ impl OpenedDrive {
 /// A number that no state file of the replica has.
 fn next_state_file(disk: &dyn Disk, key: Key) -> u64 {
     let prefix = format!("g{}-r{}-", key.group, key.replica);
-    let number = |name: &str| name.strip_prefix(&prefix)?.strip_suffix(".redb")?.parse::<u64>().ok();
+    let number = |name: &str| name.strip_circumfix(&prefix, ".redb")?.parse::<u64>().ok();
     let files = disk.list(crate::log::FOLDER).unwrap_or_default();
     files.iter().filter_map(|entry| number(&entry.name)).max().unwrap_or(0) + 1
 }

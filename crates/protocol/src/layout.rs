@@ -63,7 +63,7 @@ impl FromStr for Scheme {
     fn from_str(text: &str) -> Result<Scheme, NotAScheme> {
         let fail = || NotAScheme(text.to_string());
         let compact: String = text.chars().filter(|c| !c.is_whitespace()).collect();
-        let inside = |prefix: &str| compact.strip_prefix(prefix)?.strip_suffix(')').map(str::to_string);
+        let inside = |prefix: &str| compact.strip_circumfix(prefix, ')').map(str::to_string);
         let scheme = if let Some(arguments) = inside("rs(") {
             let (k, m) = arguments.split_once(',').ok_or_else(fail)?;
             let (k, m) = (k.parse().map_err(|_| fail())?, m.parse().map_err(|_| fail())?);

@@ -124,7 +124,7 @@ fn cells(line: &str, delimiter: char) -> Vec<String> {
         is_quoted ^= character == '"';
         character == delimiter && !is_quoted
     });
-    let unquoted = |cell: &str| Some(cell.strip_prefix('"')?.strip_suffix('"')?.replace("\"\"", "\""));
+    let unquoted = |cell: &str| Some(cell.strip_circumfix('"', '"')?.replace("\"\"", "\""));
     cells.map(str::trim).map(|cell| unquoted(cell).unwrap_or_else(|| cell.to_owned())).collect()
 }
 

@@ -88,7 +88,7 @@ from_text!(Redundancy, BackWithin, GoneWithin, ToldWithin, SpreadWithin, EvenWit
 
 /// `WHAT within 10s of the last fault`.
 fn within(text: &str, what: &str) -> Option<Duration> {
-    let time = text.strip_prefix(what)?.strip_prefix(" within ")?.strip_suffix(" of the last fault")?;
+    let time = text.strip_prefix(what)?.strip_circumfix(" within ", " of the last fault")?;
     Time::from_text(time).map(|time| time.0)
 }
 
@@ -140,7 +140,7 @@ impl FromText for EvenWithin {
 impl FromText for AtMost {
     const FORM: &'static str = "\"at most 32 on a drive\"";
     fn from_text(text: &str) -> Option<AtMost> {
-        text.strip_prefix("at most ")?.strip_suffix(" on a drive")?.parse().ok().map(AtMost)
+        text.strip_circumfix("at most ", " on a drive")?.parse().ok().map(AtMost)
     }
 }
 

@@ -26,7 +26,7 @@ pub fn document() -> String {
 
 fn operation(route: &Route) -> Value {
     let (tag, name) = route.name.split_once("::").expect("a module and a function");
-    let in_path = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+    let in_path = route.path.split('/').filter_map(|part| part.strip_circumfix('{', '}'));
     let in_path =
         in_path.map(|name| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string", "minLength": 1 } }));
     let in_query = route.input.iter().filter(|_| !route.has_body()).map(|(name, schema)| {

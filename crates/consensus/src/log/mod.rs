@@ -154,7 +154,7 @@ fn segment_name(generation: u64) -> String {
 }
 
 fn generation_of(name: &str) -> Option<u64> {
-    u64::from_str_radix(name.strip_prefix("log-")?.strip_suffix(".seg")?, 16).ok()
+    u64::from_str_radix(name.strip_circumfix("log-", ".seg")?, 16).ok()
 }
 
 /// The generation that a spare is named after.

@@ -24,7 +24,7 @@ pub(crate) fn id_of(row_name: &str) -> Option<&str> {
 
 /// The name of the webhook that an ARN of MinIO's stands for.
 pub(super) fn name_of(arn: &str) -> Option<String> {
-    let (_region, id) = arn.strip_prefix("arn:minio:sqs:")?.strip_suffix(":webhook")?.split_once(':')?;
+    let (_region, id) = arn.strip_circumfix("arn:minio:sqs:", ":webhook")?.split_once(':')?;
     Some(format!("{MINIO_PREFIX}{id}")).filter(|name| access::is_valid_name(name))
 }
 

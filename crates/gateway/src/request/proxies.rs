@@ -22,7 +22,7 @@ pub(crate) fn source(trusted: &[Network], peer: IpAddr, is_tls: bool, headers: &
     }
     // Each proxy appends its own peer. What stands before the first untrusted one was written by the client.
     for entry in last_first(headers, "x-forwarded-for") {
-        let bare = entry.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(entry);
+        let bare = entry.strip_circumfix('[', ']').unwrap_or(entry);
         let parsed = bare.parse().or_else(|_| entry.parse().map(|with_port: std::net::SocketAddr| with_port.ip()));
         // An unknown client must not get the rights of the proxy's address. Policies take this one to be in any network that they deny.
         address = parsed.unwrap_or(IpAddr::from([0; 4])).to_canonical();

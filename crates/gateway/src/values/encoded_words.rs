@@ -9,7 +9,7 @@ pub fn decode(header: &str) -> Option<String> {
 }
 
 fn decode_word(word: &str) -> Option<Vec<u8>> {
-    let (charset, rest) = word.strip_prefix("=?")?.strip_suffix("?=")?.split_once('?')?;
+    let (charset, rest) = word.strip_circumfix("=?", "?=")?.split_once('?')?;
     match rest.split_once('?').filter(|_| charset.eq_ignore_ascii_case("utf-8"))? {
         ("B" | "b", text) => BASE64_STANDARD.decode(text).ok(),
         ("Q" | "q", text) => {

@@ -156,8 +156,7 @@ impl Written {
         let fits = |header: &str| match &right {
             None => header.is_empty(),
             Some((seconds, number)) => {
-                let told =
-                    header.strip_prefix("expiry-date=\"").and_then(|rest| rest.strip_suffix(&format!("\", rule-id=\"rule%20{number}\"")));
+                let told = header.strip_circumfix("expiry-date=\"", &format!("\", rule-id=\"rule%20{number}\""));
                 told.and_then(date).and_then(|told| u64::try_from(told.unix_timestamp()).ok()).is_some_and(|told| seconds.contains(&told))
             }
         };

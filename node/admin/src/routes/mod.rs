@@ -177,7 +177,7 @@ impl Route {
         let (mut parts, mut parameters) = (path.split('/'), Map::new());
         for pattern in self.path.split('/') {
             let part = parts.next()?;
-            match pattern.strip_prefix('{').and_then(|name| name.strip_suffix('}')) {
+            match pattern.strip_circumfix('{', '}') {
                 Some(name) if !part.is_empty() => {
                     _ = parameters.insert(name.to_owned(), percent_decode_str(part).decode_utf8().ok()?.into())
                 }

@@ -52,7 +52,7 @@ pub struct Harm {
 pub fn batches(drive: &SimDrive) -> Result<Vec<Batch>, String> {
     let mut batches = Vec::new();
     for file in drive.files() {
-        let digits = file.name.strip_prefix("raft/log-").and_then(|name| name.strip_suffix(".seg"));
+        let digits = file.name.strip_circumfix("raft/log-", ".seg");
         let Some(generation) = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok()) else { continue };
         for (at, sector) in read_file(drive, &file.name)?.as_chunks::<SECTOR_BYTES>().0.iter().enumerate() {
             let field = |bytes: Range<usize>| sector[bytes].iter().rfold(0, |number, byte| number << 8 | usize::from(*byte));

@@ -179,7 +179,7 @@ fn rows(text: &str, delimiter: u8) -> Vec<(usize, Vec<String>)> {
             ReadFieldResult::Field { record_end } => {
                 let value = String::from_utf8_lossy(&cell[..std::mem::take(&mut length)]);
                 // After a space, the reader takes quotes for text.
-                let quoted = value.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).filter(|_| value.starts_with(' '));
+                let quoted = value.trim().strip_circumfix('"', '"').filter(|_| value.starts_with(' '));
                 cells.push(quoted.map_or_else(|| value.to_string(), |inner| inner.replace("\"\"", "\"")));
                 rows.extend(record_end.then(|| (line, std::mem::take(&mut cells))));
             }

@@ -165,7 +165,7 @@ fn parse_file(text: &str) -> Result<BTreeMap<String, String>, String> {
         let (name, value) = assignment.ok_or_else(|| format!("line {} must have the form NAME=VALUE", index + 1))?;
         let name = name.trim();
         let value = value.trim();
-        let value = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(value);
+        let value = ['"', '\''].into_iter().find_map(|quote| value.strip_circumfix(quote, quote)).unwrap_or(value);
         // Keepstone's own variables count only in the process. Those that it lacks are kept, to be named as ignored.
         if name.starts_with("MINIO_") || name.starts_with("KEEPSTONE_") && variables::get(name).is_none() {
             found.insert(name.to_owned(), value.trim().to_owned());
