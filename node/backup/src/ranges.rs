@@ -56,7 +56,7 @@ impl BackupRanges {
         }
         let is_whole = |mut ranges: Vec<Range>| {
             ranges.sort_by(|one, other| one.low.cmp(&other.low));
-            let are_adjacent = ranges.windows(2).all(|pair| pair[0].high.is_some() && pair[0].high == pair[1].low);
+            let are_adjacent = ranges.array_windows().all(|[one, next]| one.high.is_some() && one.high == next.low);
             are_adjacent && ranges[0].low.is_none() && ranges[ranges.len() - 1].high.is_none()
         };
         lineages.len() == manifest.bootstrap.partitions.len() && lineages.into_values().all(is_whole)

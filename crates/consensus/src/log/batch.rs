@@ -129,8 +129,8 @@ impl HeadRecord {
     /// Whether what it says of entries can be: that they follow one another, and that an index has a successor.
     pub(crate) fn is_sound(&self) -> bool {
         let ends = |run: &Run| run.count > 0 && run.first > 0 && run.first.checked_add(run.count).is_some();
-        let follows = |pair: &[Run]| pair[0].first + pair[0].count == pair[1].first;
-        self.entries.iter().all(ends) && self.lost.iter().all(ends) && self.entries.windows(2).all(follows)
+        let follows = |[one, next]: &[Run; 2]| one.first + one.count == next.first;
+        self.entries.iter().all(ends) && self.lost.iter().all(ends) && self.entries.array_windows().all(follows)
     }
 }
 

@@ -119,7 +119,7 @@ fn play(commands: &str) -> String {
     for record in &written {
         lost.extend(record.lost.iter().flat_map(|run| run.names()));
         entries.extend(record.entries.iter().map(|entry| (entry.index, entry.clone())));
-        let consecutive = record.entries.windows(2).all(|pair| pair[0].index + 1 == pair[1].index);
+        let consecutive = record.entries.array_windows().all(|[one, next]| one.index + 1 == next.index);
         assert!(consecutive && (record.lost.is_empty() || record.entries.is_empty()), "{record:?}");
     }
     assert_eq!((entries, lost), (one.entries, one.lost));

@@ -188,7 +188,7 @@ impl Replica {
 
     /// Whether several nodes have voters. An old copy of a node that had all elects itself, so only its term can show that it is the group.
     fn is_spread(&self) -> bool {
-        self.members.voters.windows(2).any(|pair| pair[0].node != pair[1].node)
+        self.members.voters.array_windows().any(|[one, next]| one.node != next.node)
     }
 
     /// By the store alone: Raft's commit index may refer to entries that have not reached it.

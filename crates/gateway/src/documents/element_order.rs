@@ -101,7 +101,7 @@ pub fn sorted(document: &str) -> Vec<u8> {
         if let [(_, first), .., (_, last)] = &*own {
             let all = first.start..last.end;
             let order: &[&str] = orders.entry(element.name).or_insert_with(|| order(element.name).split_whitespace().collect());
-            if !order.is_empty() && own.windows(2).all(|two| two[0].1.end == two[1].1.start) {
+            if !order.is_empty() && own.array_windows().all(|[one, next]| one.1.end == next.1.start) {
                 own.sort_by_cached_key(|(name, _)| rank(order, name));
                 scratch.clear();
                 own.iter().for_each(|(_, bytes)| scratch.extend_from_slice(&sorted[bytes.clone()]));

@@ -89,7 +89,7 @@ pub fn too_many(what: &str, most: usize) -> S3Error {
 }
 
 fn has_twins(sorted: &[(String, String)]) -> bool {
-    sorted.windows(2).any(|pair| pair[0].0 == pair[1].0)
+    sorted.array_windows().any(|[one, next]| one.0 == next.0)
 }
 
 /// Letters, digits, spaces and [`MARKS`], at most so many units of UTF-16.

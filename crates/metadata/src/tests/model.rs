@@ -621,7 +621,7 @@ impl Model {
         if named.is_empty() {
             return malformed();
         }
-        if !named.windows(2).all(|pair| pair[0].number < pair[1].number) {
+        if !named.array_windows().all(|[one, next]| one.number < next.number) {
             return Err(Error::InvalidPartOrder);
         }
         let at = (bucket, key.to_string(), upload);

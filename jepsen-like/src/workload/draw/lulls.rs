@@ -85,10 +85,10 @@ mod tests {
         let scenario = Scenario::parse("lulls", &text).unwrap();
         for client in 0..6 {
             let steps: Vec<Step> = draw(&scenario, 3).into_iter().filter(|step| step.client == client).collect();
-            let (pause, at) = steps.windows(2).map(|pair| (pair[1].at_us - pair[0].at_us, pair[1].at_us)).max().unwrap();
+            let (pause, at) = steps.array_windows().map(|[one, next]| (next.at_us - one.at_us, next.at_us)).max().unwrap();
             assert!((9_000_000..22_000_000).contains(&pause), "{pause}");
             assert!(steps.iter().filter(|step| (at..at + 1000).contains(&step.at_us)).count() > 100);
-            assert!(steps.windows(2).all(|pair| pair[0].number < pair[1].number && pair[0].at_us < pair[1].at_us));
+            assert!(steps.array_windows().all(|[one, next]| one.number < next.number && one.at_us < next.at_us));
         }
     }
 

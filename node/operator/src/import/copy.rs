@@ -271,7 +271,7 @@ mod tests {
             (parts[0].start, parts[parts.len() - 1].end) == (0, total)
                 && parts.len() <= PART_NUMBER_MAX.into()
                 && parts.iter().all(|part| part.end - part.start <= PUT_BYTES_MAX)
-                && parts.windows(2).all(|pair| pair[0].end == pair[1].start && pair[0].end - pair[0].start >= PART_BYTES_MIN)
+                && parts.array_windows().all(|[one, next]| one.end == next.start && one.end - one.start >= PART_BYTES_MIN)
         }
     }
 }

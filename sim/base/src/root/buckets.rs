@@ -265,7 +265,7 @@ impl BucketRow {
             Command::SetBucketTags { tags, .. } => {
                 let units = |text: &String| text.encode_utf16().count();
                 let is_sound = |(key, value): &(String, String)| (1..=128).contains(&units(key)) && units(value) <= 256;
-                if tags.len() > 50 || tags.windows(2).any(|two| two[0].0 >= two[1].0) || !tags.iter().all(is_sound) {
+                if tags.len() > 50 || tags.array_windows().any(|[one, next]| one.0 >= next.0) || !tags.iter().all(is_sound) {
                     return Err(malformed());
                 }
                 self.tags.clone_from(tags);

@@ -253,7 +253,7 @@ async fn backoff(bench: &mut Bench) -> Verdict {
     demand(timeout(Duration::from_secs(5), drive.clone().recover_slots()).await.is_ok(), || "it is not tried again".to_owned())?;
     bench.tricks.end();
     let tries: Vec<_> = bench.tricks.take_steps().into_iter().filter(|step| step.is_on_slot_file(StepKind::Open)).collect();
-    let found: Vec<u64> = tries.windows(2).map(|pair| (pair[1].when - pair[0].when + Duration::from_millis(100)).as_secs()).collect();
+    let found: Vec<u64> = tries.array_windows().map(|[one, next]| (next.when - one.when + Duration::from_millis(100)).as_secs()).collect();
     // The background looks once a second.
     let fits = found.len() == pauses.len() && found.iter().zip(pauses).all(|(found, pause)| (*pause..=pause + 1).contains(found));
     demand(fits, || format!("the pauses are {found:?} s, and {pauses:?} is right"))?;

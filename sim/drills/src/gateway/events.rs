@@ -48,7 +48,7 @@ pub async fn targets_refuse(mut bench: Bench, store: &Store) -> Verdict {
     }
     pause(15_000).await;
     let tries = server.visits("/shaky");
-    let pauses: Vec<_> = tries.windows(2).map(|pair| (pair[1].at - pair[0].at).as_secs_f64().round() as u64).collect();
+    let pauses: Vec<_> = tries.array_windows().map(|[one, next]| (next.at - one.at).as_secs_f64().round() as u64).collect();
     same("the seconds between tries", pauses, runtime::shrinkable("event-retry-pause", vec![1, 2, 4, 8], vec![1, 2, 4, 5, 5]))?;
     counted(store, [QUEUED, dropped, 3, tries.len(), 0]).await?;
 

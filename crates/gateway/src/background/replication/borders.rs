@@ -70,7 +70,7 @@ mod tests {
             (cut[0].range.start, last.range.end) == (0, kept[kept.len() - 1].range.end)
                 && cut.len() <= parts.len()
                 && last.bytes() <= size
-                && cut.windows(2).all(|pair| pair[0].range.end == pair[1].range.start && pair[0].bytes() == size && size >= PART_BYTES_MIN)
+                && cut.array_windows().all(|[one, next]| one.range.end == next.range.start && one.bytes() == size && size >= PART_BYTES_MIN)
                 && cut.iter().zip(&kept).all(|(ours, theirs)| ours.bytes() != theirs.bytes() || ours.range == theirs.range)
         }
     }

@@ -87,7 +87,7 @@ impl Upload {
             (other_sums, (400, "InvalidPart")),
             (other_sums, (400, "BadDigest")),
             (parts.is_empty(), (400, "MalformedXML")),
-            (parts.windows(2).any(|two| two[0].number >= two[1].number), (400, "InvalidPartOrder")),
+            (parts.array_windows().any(|[one, next]| one.number >= next.number), (400, "InvalidPartOrder")),
             (found.iter().any(Option::is_none), (400, "InvalidPart")),
             (found.iter().rev().skip(1).flatten().any(|part| part.bytes() < part_bytes_min()), (400, "EntityTooSmall")),
             (complete.bytes.is_some_and(|announced| announced != bytes), (400, "InvalidRequest")),

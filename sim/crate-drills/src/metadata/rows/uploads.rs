@@ -131,7 +131,7 @@ impl Model {
     fn mistakes(&self, begun: &BegunUpload, completion: &Completion) -> Refusals {
         let (mut refusals, parts) = (Refusals::new(), &completion.parts);
         refusals.extend(parts.is_empty().then(malformed));
-        refusals.extend(parts.windows(2).any(|pair| pair[0].number >= pair[1].number).then_some(Error::InvalidPartOrder));
+        refusals.extend(parts.array_windows().any(|[one, next]| one.number >= next.number).then_some(Error::InvalidPartOrder));
         for (index, NamedPart { number, etag, checksum }) in parts.iter().enumerate() {
             let value = |checksum: &protocol::Checksum| (checksum.kind, checksum.value.clone());
             let agrees = |part: &&Part| {

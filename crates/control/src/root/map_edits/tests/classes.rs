@@ -118,7 +118,7 @@ fn removed_volumes_are_kept_as_the_fewest_ranges() {
             removed.insert(id);
             let Ok(Reply::RemovedVolumes(ranges)) = model.query(Query::RemovedVolumes { after: VolumeId(0) }).result else { panic!() };
             assert!(ranges.iter().flat_map(|(first, last)| first.0..=last.0).eq(removed.iter().copied()));
-            assert!(ranges.windows(2).all(|pair| pair[0].1.0 + 1 < pair[1].0.0));
+            assert!(ranges.array_windows().all(|[one, next]| one.1.0 + 1 < next.0.0));
         }
     }
     quickcheck::quickcheck(holds as fn(Vec<u8>));
