@@ -129,7 +129,7 @@ pub fn run(command: &mut Command) -> Result<ExitStatus, String> {
 /// Run `command`; failing is an error.
 pub fn must(what: &str, command: &mut Command) -> Result<(), String> {
     let status = run(command)?;
-    if status.success() { Ok(()) } else { Err(format!("{what} failed ({status})")) }
+    status.success().ok_or_else(|| format!("{what} failed ({status})"))
 }
 
 /// What `command` prints, trimmed; failing is an error.

@@ -49,7 +49,7 @@ impl ReadBack {
         self.work.avoid_gateways(avoided.clone());
         let after = self.read_all().await;
         let changed = Vec::from_iter(self.lines.symmetric_difference(&after).take(4));
-        if changed.is_empty() { Ok(()) } else { Err(format!("clients read these only before or only after: {changed:?}")) }
+        changed.is_empty().ok_or_else(|| format!("clients read these only before or only after: {changed:?}"))
     }
 
     async fn read_all(&self) -> BTreeSet<String> {

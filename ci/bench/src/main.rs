@@ -301,7 +301,7 @@ async fn run(options: Options) -> Result<(), String> {
     }
     let _ = std::fs::remove_dir_all(&data);
     let slower = if options.base.is_some() && options.wants(REQUESTS) { rounds::regressions(&results[0], &results[1]) } else { Vec::new() };
-    if slower.is_empty() { Ok(()) } else { Err(format!("slower than the base:\n  {}", slower.join("\n  "))) }
+    slower.is_empty().ok_or_else(|| format!("slower than the base:\n  {}", slower.join("\n  ")))
 }
 
 /// The stores to measure, with their names: ours, then the base and our variants, then the installed peers. May start this program again, isolated.

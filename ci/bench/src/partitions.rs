@@ -213,7 +213,7 @@ async fn check_page(client: &Client, first: u64, keys: u64) -> Result<(), String
     let list = List { after: first.checked_sub(1).map(key).unwrap_or_default(), ..List::default() };
     let page = client.list(BUCKET, ListKind::V2, &list).await.map_err(|error| format!("LIST: {error}"))?;
     let is_right = page.objects.iter().map(|row| row.key.parse::<u64>().ok()).eq((first..keys.min(first + PAGE_KEYS)).map(Some));
-    if is_right { Ok(()) } else { Err(format!("LIST from {}: its {} keys are not the next ones", key(first), page.objects.len())) }
+    is_right.ok_or_else(|| format!("LIST from {}: its {} keys are not the next ones", key(first), page.objects.len()))
 }
 
 fn key(index: u64) -> String {

@@ -93,7 +93,7 @@ async fn until<T>(mut check: impl AsyncFnMut() -> Outcome<T>) -> Outcome<T> {
 }
 
 fn require(holds: bool, otherwise: impl Into<String>) -> Outcome<()> {
-    if holds { Ok(()) } else { Err(otherwise.into().into()) }
+    holds.ok_or_else(|| otherwise.into().into())
 }
 
 /// The deadline of one request.

@@ -89,7 +89,7 @@ async fn query(server: &Server, sql: &str, answer: &[u8]) -> Result<(), Box<dyn 
     // MinIO writes a large sum with an exponent.
     let numbers = |row: &[u8]| String::from_utf8_lossy(row).trim().split(',').map(str::parse).collect::<Result<Vec<f64>, _>>().ok();
     let is_right = records == answer || numbers(answer).is_some_and(|answer| Some(answer) == numbers(&records));
-    if is_right { Ok(()) } else { Err(format!("a wrong result: {:.200}", String::from_utf8_lossy(&records)).into()) }
+    is_right.ok_or_else(|| format!("a wrong result: {:.200}", String::from_utf8_lossy(&records)).into())
 }
 
 /// The payloads of the Records events before End.

@@ -284,7 +284,7 @@ impl RunningCommand {
 
     fn wait(&mut self) -> Result<(), String> {
         let status = self.child.wait().map_err(|error| format!("{}: {error}", self.folder.display()))?;
-        if status.success() { Ok(()) } else { Err(format!("the command on {} failed ({status})", self.folder.display())) }
+        status.success().ok_or_else(|| format!("the command on {} failed ({status})", self.folder.display()))
     }
 }
 

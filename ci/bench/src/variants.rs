@@ -91,7 +91,7 @@ pub async fn encrypt(server: &Server) -> Result<(), String> {
     configure(server, "encryption", ENCRYPTION).await?;
     let put = Request::object("PUT", BUCKET, "encrypted").source("probe");
     let (headers, _) = server.client.call_whole(&put).await.map_err(|error| format!("PUT: {error}"))?;
-    if headers.contains_key("x-amz-server-side-encryption") { Ok(()) } else { Err("the bucket does not encrypt a PUT".to_owned()) }
+    headers.contains_key("x-amz-server-side-encryption").ok_or_else(|| "the bucket does not encrypt a PUT".to_owned())
 }
 
 async fn configure(server: &Server, subresource: &str, document: &'static str) -> Result<(), String> {

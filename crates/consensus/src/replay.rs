@@ -92,7 +92,7 @@ impl ReplayBase {
         if signatures.iter().any(|other| other.contradicts(own, self.head.applied)) {
             return Err(Refusal::OtherHistory);
         }
-        signatures.contains(&own).then_some(()).ok_or(Refusal::Unproven)
+        signatures.contains(&own).ok_or(Refusal::Unproven)
     }
 }
 

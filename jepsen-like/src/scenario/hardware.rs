@@ -42,7 +42,7 @@ impl Hardware {
 
     pub(super) fn check(self, cluster: &Cluster) -> Result<(), String> {
         let exists = self.drives(cluster).iter().all(|(node, drive)| *node < cluster.nodes() && *drive < cluster.drives_per_node);
-        if exists { Ok(()) } else { Err(format!("[cluster] has no {self}")) }
+        exists.ok_or_else(|| format!("[cluster] has no {self}"))
     }
 }
 

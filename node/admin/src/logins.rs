@@ -35,7 +35,7 @@ impl Logins {
     /// 429 unless `source` may try at `now_ms`. That counts as a failure until it is [forgiven](Self::forgive).
     pub fn admit(&self, source: IpAddr, now_ms: u64) -> Result<(), Fault> {
         let is_admitted = lock(&self.addresses).add(network(source), ADDRESS_FAILURES_MAX, now_ms);
-        is_admitted.then_some(()).ok_or_else(|| Fault::too_many("logins from this address have failed"))
+        is_admitted.ok_or_else(|| Fault::too_many("logins from this address have failed"))
     }
 
     /// Takes back one attempt. Earlier failures stay, or the holder of one key could guess others without end.
@@ -46,7 +46,7 @@ impl Logins {
     /// The same for a password of `name`, from all addresses together.
     pub fn admit_name(&self, name: &str, source: IpAddr, now_ms: u64) -> Result<(), Fault> {
         let is_admitted = self.is_last_source(name, source) || lock(&self.names).add(format!("{name:.65}"), NAME_FAILURES_MAX, now_ms);
-        is_admitted.then_some(()).ok_or_else(|| Fault::too_many("logins with this name have failed"))
+        is_admitted.ok_or_else(|| Fault::too_many("logins with this name have failed"))
     }
 
     /// `source` has shown the password of `name`.
@@ -64,7 +64,7 @@ impl Logins {
     /// 429 unless `author` may sign out or change its password at `now_ms`.
     pub fn admit_change(&self, author: &str, now_ms: u64) -> Result<(), Fault> {
         let is_admitted = lock(&self.changes).add(author.to_owned(), CHANGES_MAX, now_ms);
-        is_admitted.then_some(()).ok_or_else(|| Fault::too_many("sessions of this caller were ended"))
+        is_admitted.ok_or_else(|| Fault::too_many("sessions of this caller were ended"))
     }
 
     /// The right to check a password, or 503. Guesses thus take at most one processor.

@@ -105,7 +105,7 @@ async fn answer(control: &Weak<control::Client>, keys: &TransitKeys, question: O
         KeyQuestion::IsCurrent(master) => {
             // The gateway reads this copy, which the load above has refreshed.
             let known = control.last_directory().and_then(|directory| directory.get::<RingKey>(master.key_name()));
-            if known.is_some_and(|key| key.current == master) { Ok(()) } else { Err("it has another generation".into()) }
+            known.is_some_and(|key| key.current == master).ok_or_else(|| "it has another generation".into())
         }
     }
 }

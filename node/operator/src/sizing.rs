@@ -296,5 +296,5 @@ fn nines(losses_per_year: f64) -> u32 {
 }
 
 fn require(holds: bool, message: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(message.to_owned()) }
+    holds.ok_or_else(|| message.to_owned())
 }

@@ -185,7 +185,7 @@ impl RestoreAgent {
             Step::SurveyTable => return Ok(wire::encode(&*self.follower.table())),
             Step::AdoptTable(table) => {
                 let is_stored = self.follower.adopt_table(&table).await;
-                is_stored.then_some(()).ok_or("a drive cannot record the partition table: see the node's log")?;
+                is_stored.ok_or("a drive cannot record the partition table: see the node's log")?;
             }
             Step::SurveyRange { group, place } => return Ok(wire::encode(&self.survey_range(group, place).await?)),
             Step::StageInherited { members, ancestor, from } => {
@@ -379,7 +379,7 @@ impl RestoreAgent {
         {
             tracing::warn!(%group, error, "the node cannot remember the restore without its drives: never start it on an absent one alone");
         }
-        is_stored.then_some(()).ok_or_else(|| "a drive cannot record the restore: see the node's log".into())
+        is_stored.ok_or_else(|| "a drive cannot record the restore: see the node's log".into())
     }
 
     fn disk_of(&self, place: Option<&ReplicaPlace>) -> Result<Arc<dyn Disk>, &'static str> {

@@ -65,7 +65,7 @@ mod slow {
             let mut plan = String::new();
             eventually(|| {
                 plan = self.machines.attempt(machine, line).unwrap_or_else(|text| text);
-                if plan.contains(wanted) { Ok(()) } else { Err(plan.clone()) }
+                plan.contains(wanted).ok_or_else(|| plan.clone())
             });
             eprintln!("{machine}$ {line}\n{plan}");
             plan

@@ -89,7 +89,7 @@ impl Store {
     fn audits(&self, author: &str, change: &str, outcome: &str) {
         let parts = [format!("author=\"{author}\" source=\"127.0.0.1\""), change.to_owned(), format!("outcome=\"{outcome}\"")];
         let is_logged = || self.log().lines().any(|line| parts.iter().all(|part| line.contains(part)));
-        eventually(|| if is_logged() { Ok(()) } else { Err(format!("no line has {parts:?}")) });
+        eventually(|| is_logged().ok_or_else(|| format!("no line has {parts:?}")));
     }
 }
 

@@ -21,7 +21,7 @@ mod slow {
     fn until(zones: &Zones, arguments: &[&str], wanted: &str) {
         eventually(|| {
             let output = zones.try_keepstone(1, arguments);
-            if output.stdout.contains(wanted) { Ok(()) } else { Err(format!("{output:?}")) }
+            output.stdout.contains(wanted).ok_or_else(|| format!("{output:?}"))
         });
     }
 
@@ -44,7 +44,7 @@ mod slow {
         let (zones, _) = three_machines(folder, 1, "scheme = 'replicas(3)'\npartitions = 2");
         eventually(|| put(&zones, 1, "small", "before"));
         for note in ["map".to_owned(), format!("level-{}", control::level::LEVEL)] {
-            eventually(|| (1..=3).all(|node| zones.drive(node, 1).join(&note).exists()).then_some(()).ok_or_else(|| note.clone()));
+            eventually(|| (1..=3).all(|node| zones.drive(node, 1).join(&note).exists()).ok_or_else(|| note.clone()));
         }
         zones
     }

@@ -154,14 +154,14 @@ mod slow {
         machines.serve("a1", "keepstone node");
         machines.until("a1", "keepstone status", WELL);
         let note = machines.path("a1", "etc/keepstone/node.state/recoveries");
-        crate::machines::eventually(|| note.exists().then_some(()).ok_or_else(|| "there is no note".to_owned()));
+        crate::machines::eventually(|| note.exists().ok_or_else(|| "there is no note".to_owned()));
         machines.stop("a1", "TERM");
         let before = std::fs::read(&note).unwrap();
         let told = machines.attempt("a1", "keepstone metadata-group recover --group 0 /disks/1").unwrap_err();
         let lost = told.rsplit_once("--lost ").unwrap().1.trim();
         machines.run("a1", &format!("keepstone metadata-group recover --group 0 --apply /disks/1 --lost {lost}"));
         machines.serve("a1", "keepstone node");
-        crate::machines::eventually(|| (std::fs::read(&note).unwrap() != before).then_some(()).ok_or_else(|| "it is not noted".to_owned()));
+        crate::machines::eventually(|| (std::fs::read(&note).unwrap() != before).ok_or_else(|| "it is not noted".to_owned()));
         machines.stop("a1", "TERM");
         machines.serve("a1", "keepstone node");
         // Time to store a fence, which would pass for a missed restore.

@@ -115,7 +115,7 @@ impl Machines {
             let ended = self.servers.get_mut(machine).unwrap().has_ended();
             let log = fs::read_to_string(self.path(machine, "log")).unwrap();
             assert!(!ended || log.contains(wanted), "{machine} has ended");
-            if log.contains(wanted) { Ok(()) } else { Err(format!("{machine} does not say {wanted:?}")) }
+            log.contains(wanted).ok_or_else(|| format!("{machine} does not say {wanted:?}"))
         });
     }
 

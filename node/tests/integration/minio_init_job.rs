@@ -17,7 +17,7 @@ fn mc(folder: &Path, line: &str) -> Result<(), String> {
     let mut command = Command::new(BINARY);
     command.arg0("mc").args(line.split(' ')).env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("TMPDIR", folder);
     let output = command.output().unwrap();
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+    output.status.success().ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
 /// Whether anybody may list the bucket `files`, read in it, and write to it.

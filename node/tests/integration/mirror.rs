@@ -355,7 +355,7 @@ mod slow {
             eventually(|| {
                 let _ = mirror.machines.attempt("a1", "keepstone policy confirm --apply");
                 plan = mirror.machines.attempt("a1", "keepstone recover --finish").unwrap_or_else(|text| text);
-                if plan.contains(wanted) { Ok(()) } else { Err(plan.clone()) }
+                plan.contains(wanted).ok_or_else(|| plan.clone())
             });
             plan
         };

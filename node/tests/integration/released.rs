@@ -136,7 +136,7 @@ fn read_back_one_process(folders: Vec<PathBuf>) {
             crate::machines::eventually(|| {
                 let today = until(|| status_of(&data, &["--json"]), |said| said.success || (has_link && said.stdout.contains("is paused")));
                 let missing = status::missing(&text.parse().unwrap(), &today.stdout.parse().unwrap());
-                if missing.is_empty() { Ok(()) } else { Err(format!("{}: the status lacks {missing:?}", release.display())) }
+                missing.is_empty().ok_or_else(|| format!("{}: the status lacks {missing:?}", release.display()))
             });
             block_on(up.client().abort_upload("empty", "held", &upload)).unwrap();
         }

@@ -318,7 +318,7 @@ mod slow {
         store.machines.until("a1", &store.line("keepstone metadata-group restore"), "predates its restore");
         assert!(!store.has("kept", "key", 1));
         store.run("keepstone metadata-group restore --apply");
-        eventually(|| store.has("kept", "key", 1).then_some(()).ok_or_else(String::new));
+        eventually(|| store.has("kept", "key", 1).ok_or_else(String::new));
         assert!(store.run("keepstone metadata-group confirm --apply").contains("stay in raft/"));
         block_on(store.client().delete("kept", "key")).unwrap();
         block_on(store.client().delete_bucket("kept")).unwrap();
@@ -344,7 +344,7 @@ mod slow {
         store.machines.stop("a1", "TERM");
         // The first hears of it while it runs, the second at its start.
         ["b1", "a1"].iter().for_each(|name| store.machines.start(name, "keepstone node"));
-        eventually(|| store.machines.path("b1", "disks/1/fences").exists().then_some(()).ok_or_else(String::new));
+        eventually(|| store.machines.path("b1", "disks/1/fences").exists().ok_or_else(String::new));
         store.machines.stop("a1", "TERM");
         store.machines.start("c1", "keepstone node");
         store.machines.logs("c1", "from before a restore");

@@ -12,7 +12,7 @@ fn await_status(root: &Path, words: &str) -> bool {
     eventually(|| {
         let said = Commands(&root.join("d1")).run("status");
         is_well = said.success;
-        if said.stdout.contains(words) { Ok(()) } else { Err(format!("{said:?}")) }
+        said.stdout.contains(words).ok_or_else(|| format!("{said:?}"))
     });
     is_well
 }
@@ -65,7 +65,7 @@ fn a_store_keeps_its_keys_without_its_first_disk_and_is_not_founded_again() {
     assert_eq!(fs::read(root.join("d2/self-signed.crt")).unwrap(), fs::read(root.join("unmounted/self-signed.crt")).unwrap());
     eventually(|| {
         let said = Commands(&root.join("d3")).run("status");
-        if said.stdout.contains("in 2 of 3 folders") { Ok(()) } else { Err(format!("{said:?}")) }
+        said.stdout.contains("in 2 of 3 folders").ok_or_else(|| format!("{said:?}"))
     });
     up.kill();
     for drive in ["d2/drive-2", "d3/drive-3"] {

@@ -326,7 +326,7 @@ mod slow {
         becomes(&all.client("b1", &revoked), &cat, 403);
         block_on(b.put("photos", "dog", Content::new(3, 100))).unwrap();
         becomes(&c, &Request::object("GET", "photos", "dog"), 200);
-        eventually(|| if hook.next().body.to_string().contains("dog") { Ok(()) } else { Err("another event".into()) });
+        eventually(|| hook.next().body.to_string().contains("dog").ok_or_else(|| "another event".into()));
         all.0.until("b1", "keepstone backup list", "completed");
 
         // A Deny may select a user by its path or its tags.

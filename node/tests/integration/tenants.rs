@@ -178,7 +178,7 @@ fn limit_versioned(up: &Up, commands: &Commands<'_>, quota: &str) {
     eventually(|| {
         bytes += 1;
         let put = block_on(up.client().put("probe", "a", body(bytes)));
-        if put.is_err_and(|error| error.status() == Some(403)) { Ok(()) } else { Err("no quota holds".to_owned()) }
+        put.is_err_and(|error| error.status() == Some(403)).ok_or_else(|| "no quota holds".to_owned())
     });
 }
 

@@ -65,7 +65,7 @@ mod slow {
         assert_eq!(["old-report", "archived"].map(place), [(true, 0), (false, 3)]);
 
         send(Request::bucket("PUT", "bucket").query("lifecycle", "").source(ARCHIVE));
-        let until = |is_so: &dyn Fn() -> bool| eventually(|| is_so().then_some(()).ok_or(format!("{:?}", place("old-report"))));
+        let until = |is_so: &dyn Fn() -> bool| eventually(|| is_so().ok_or(format!("{:?}", place("old-report"))));
         until(&|| place("old-report").1 == 3);
         until(&|| !place("old-report").0);
         assert_eq!(place("new-report"), (true, 0));
@@ -103,7 +103,7 @@ mod slow {
             done(&data, &["drive", "add", drive.to_str().unwrap(), "--media", media, "--holds", "shards"]);
             done(&data, &["class", "set", class, "replicas(1)", "--media", media, "--survives", "nothing", "--weaken"]);
         };
-        let until = |is_so: &dyn Fn() -> bool| eventually(|| is_so().then_some(()).ok_or_else(|| done(&data, &["usage"])));
+        let until = |is_so: &dyn Fn() -> bool| eventually(|| is_so().ok_or_else(|| done(&data, &["usage"])));
         let is_warm = |key| folders(&data).iter().any(|drive| holds(drive, key));
         let tiers = || {
             let report: serde_json::Value = serde_json::from_str(&done(&data, &["usage", "--json"])).unwrap();

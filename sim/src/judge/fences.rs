@@ -33,7 +33,7 @@ fn header(disk: &dyn Disk, at: SlotAddress, epoch: Epoch) -> Result<(), String> 
     let file = disk.open(&file_name(at), Open::Existing).map_err(|error| error.to_string())?;
     let slot = SlotView::open(&*file).map_err(|error| error.to_string())??;
     let fenced = slot.epoch > epoch || (slot.epoch == epoch && slot.sealed);
-    if fenced { Ok(()) } else { Err(format!("its header is at epoch {}, sealed: {}", slot.epoch, slot.sealed)) }
+    fenced.ok_or_else(|| format!("its header is at epoch {}, sealed: {}", slot.epoch, slot.sealed))
 }
 
 /// What is wrong with `sealed`, the volumes that were sealed during the run. Lists of `touched` drives are left out:

@@ -62,7 +62,7 @@ fn network_lacks() -> Vec<String> {
 fn kill_socket(namespace: &Namespace) -> Result<(), Error> {
     let _listener = namespace.within(|| TcpListener::bind("127.0.0.1:0")).map_err(Error::at("listen on the loopback device"))?;
     let closed = namespace.run("ss", &["--kill", "--tcp", "--numeric", "--listening"], "")?;
-    if closed.contains("127.0.0.1") { Ok(()) } else { Err(Error::Refused("the kernel needs CONFIG_INET_DIAG_DESTROY".to_owned())) }
+    closed.contains("127.0.0.1").ok_or_else(|| Error::Refused("the kernel needs CONFIG_INET_DIAG_DESTROY".to_owned()))
 }
 
 fn named<T>(name: &str, trial: Result<T, impl std::fmt::Display>) -> Option<String> {

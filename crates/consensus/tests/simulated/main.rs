@@ -46,7 +46,7 @@ fn main() {
     let test = |(name, _): (&'static str, _)| {
         libtest_mimic::Trial::test(name, move || {
             let status = std::process::Command::new(std::env::current_exe()?).arg(name).status()?;
-            if status.success() { Ok(()) } else { Err(status.into()) }
+            status.success().ok_or_else(|| status.into())
         })
     };
     libtest_mimic::run(&libtest_mimic::Arguments::from_args(), SCENARIOS.map(test).into()).exit();

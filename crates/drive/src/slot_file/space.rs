@@ -42,7 +42,7 @@ impl SlotFile {
         }
         let claim = batch.claim.take().map_or_else(|| BatchClaim::begin(&self.claims, &*self.disk), Ok);
         let claim = claim.inspect_err(|error| self.undo(batch.start, error)).map_err(Refusal::of_closing)?;
-        if batch.claim.insert(claim).add(shard_bytes, blob_bytes) { Ok(()) } else { Err(Refusal::Full) }
+        batch.claim.insert(claim).add(shard_bytes, blob_bytes).ok_or(Refusal::Full)
     }
 
     /// Its sizes. Does no I/O.

@@ -86,7 +86,7 @@ impl Promise {
             Promise::Sha256 { expected, hasher } => {
                 let code = S3ErrorCode::Custom("XAmzContentSHA256Mismatch".into());
                 let mismatch = || S3Error::with_message(code, "The body does not have the SHA-256 that x-amz-content-sha256 names.");
-                (hasher.finalize().as_slice() == expected).then_some(()).ok_or_else(mismatch)
+                (hasher.finalize().as_slice() == expected).ok_or_else(mismatch)
             }
             Promise::Trailer { chunks, digests } => {
                 let (name, value) = chunks.trailer_line().split_once(':').unwrap_or_default();

@@ -51,7 +51,7 @@ impl Call<'_> {
             OPERATOR => self.is_offered(&entity.name, &self.directory.holders(self.account)),
             _ => self.directory.has(entity),
         };
-        if exists { Ok(()) } else { Err(missing(format!("The {} with name {} cannot be found.", entity.kind.name(), entity.name))) }
+        exists.ok_or_else(|| missing(format!("The {} with name {} cannot be found.", entity.kind.name(), entity.name)))
     }
 
     /// Whether the caller's account, which has `holders`, sees the operator's policy `name`. A stored one may have been written for another

@@ -485,5 +485,5 @@ impl Client {
 }
 
 fn require(allowed: bool) -> S3Result<()> {
-    if allowed { Ok(()) } else { Err(access_denied()) }
+    allowed.ok_or_else(access_denied)
 }

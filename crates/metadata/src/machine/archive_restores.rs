@@ -23,7 +23,7 @@ pub(crate) fn begin(
         amend::version(rows, bucket, key, id, |record, extra| {
             place = extra.ranked_id(bucket, record.revision);
             (class, was_restored) = (extra.class, extra.restored_until_ms.replace(until_ms).is_some());
-            if class.is_archive() { Ok(()) } else { Err(Error::NotArchived) }
+            class.is_archive().ok_or(Error::NotArchived)
         })
     };
     let changed = events::noting(rows, (bucket, key, origin), set, |_| (EventKind::RestoreBegun, id))?;

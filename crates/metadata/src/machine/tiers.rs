@@ -227,7 +227,7 @@ fn may_be_tiered(rows: &impl Read, bucket: BucketId) -> Result<bool, Error> {
 
 fn check_named(named: &[Vec<u8>]) -> Result<(), Error> {
     let is_sound = named.len() <= VERSIONS_MAX && named.iter().all(|row| row.first() == Some(&keys::OBJECTS));
-    if is_sound { Ok(()) } else { Err(malformed("tiers are asked and changed for at most 256 versions")) }
+    is_sound.ok_or_else(|| malformed("tiers are asked and changed for at most 256 versions"))
 }
 
 impl ColdAmounts {

@@ -136,6 +136,6 @@ impl SlotRepairer {
             fences.push(self.storage.fence_page(*place, at, known.epoch, None, now() + WAIT));
         }
         let is_fenced = join_all(fences).await.iter().any(|fence| matches!(fence, Ok(_) | Err(storage::Error::NotFound)));
-        is_fenced.then_some(()).ok_or_else(|| Error::Unavailable(format!("no other node fences volume {}", known.id)))
+        is_fenced.ok_or_else(|| Error::Unavailable(format!("no other node fences volume {}", known.id)))
     }
 }

@@ -134,7 +134,7 @@ impl Keys {
     }
 
     fn check(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
-        if self.accepted.iter().any(|key| key[..] == shown[..]) { Ok(()) } else { Err(CertificateError::UnknownIssuer.into()) }
+        self.accepted.iter().any(|key| key[..] == shown[..]).ok_or_else(|| CertificateError::UnknownIssuer.into())
     }
 
     fn verify(&self, message: &[u8], shown: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Verified {

@@ -331,7 +331,7 @@ impl Logs {
         let plain_key = percent_decode_str(&got["key"]).decode_utf8_lossy().into_owned();
         got.extend([("request", target), ("key", plain_key)]);
         let Some(at) = visit.lines.iter().position(|line| line.iter().all(|(name, value)| got[name] == *value)) else {
-            return if visit.has_others { Ok(()) } else { Err(format!("{} still lacks only {:?}", visit.asked, visit.lines)) };
+            return visit.has_others.ok_or_else(|| format!("{} still lacks only {:?}", visit.asked, visit.lines));
         };
         visit.lines.swap_remove(at);
         // The time is cut to a second, and counted back on a clock that may have been set meanwhile.

@@ -63,7 +63,7 @@ pub(super) async fn copy_over<S>(pass: &BucketPass<S>, source: VersionReader<'_>
 /// Fails unless the answer confirms that the gateway acted on `header`.
 pub(super) fn confirmed(header: &ReplicaHeader, written: &Written) -> Attempt<()> {
     let ignored = || Here(remote::Error::Malformed("it does not confirm the import's header".into()));
-    header.is_echoed(&written.headers).then_some(()).ok_or_else(ignored)
+    header.is_echoed(&written.headers).ok_or_else(ignored)
 }
 
 struct VersionCopy<'a, S> {

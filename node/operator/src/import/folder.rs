@@ -109,7 +109,7 @@ impl FolderImport {
             destination.remove_own_key().await?;
             outcome.map_err(stopped)?;
         }
-        if index.flaws.is_empty() { Ok(()) } else { Err(Error::Incomplete(format!("objects may be missing: {}", index.flaws.join("; ")))) }
+        index.flaws.is_empty().ok_or_else(|| Error::Incomplete(format!("objects may be missing: {}", index.flaws.join("; "))))
     }
 
     #[runtime::boxed(?Send)]

@@ -65,7 +65,7 @@ impl Operator {
             Ok(is_trusted)
         };
         let recovered = || control::Error::Refused("after a recovery or a takeover, the first password may be a retired one".to_owned());
-        Ok(self.control.edit(deadline, put).await?.then_some(()).ok_or_else(recovered)?)
+        Ok(self.control.edit(deadline, put).await?.ok_or_else(recovered)?)
     }
 
     /// Replaces a password, which ends the login's sessions and the links that they shared. Returns the new [voucher](is_vouched).

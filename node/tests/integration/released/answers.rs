@@ -70,7 +70,7 @@ impl ExpectedAnswers {
             eventually(|| {
                 let said = Commands(data).run(&format!("{line} --json"));
                 let is_kept = said.stdout.parse::<Value>().is_ok_and(|today| includes(&today, json));
-                if is_kept { Ok(()) } else { Err(format!("{line}: {said:?} instead of {json}")) }
+                is_kept.ok_or_else(|| format!("{line}: {said:?} instead of {json}"))
             });
         }
         for (name, password) in &self.passwords {

@@ -26,7 +26,7 @@ fn await_checks(data: &Path, codes: &[&str], result: &str) {
         let status: Value = serde_json::from_str(&Commands(data).run("status --json").stdout).map_err(|error| error.to_string())?;
         let has_result =
             |code: &&str| status["checks"].as_array().unwrap().iter().any(|row| row["code"] == *code && row["result"] == result);
-        if codes.iter().all(has_result) { Ok(()) } else { Err(status.to_string()) }
+        codes.iter().all(has_result).ok_or_else(|| status.to_string())
     });
 }
 

@@ -152,7 +152,7 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
         Query::LostDrives => Call::LostDrives,
         _ => Call::Other,
     };
-    script.admits(call, ROOT.0).await.then_some(()).ok_or(Error::Busy)?;
+    script.admits(call, ROOT.0).await.ok_or(Error::Busy)?;
     let state = script.state();
     let (all, one) = (state.volumes.values().cloned(), |id| state.volumes.get(&id).cloned().ok_or(Error::NoSuchVolume));
     let last_id = state.volumes.keys().chain(&state.removed).max().map_or(0, |last| last.0);
@@ -234,7 +234,7 @@ async fn command_root(script: &Script, command: root::Command) -> Result<RootRep
         root::Command::OpenWriter => return Ok(RootReply::Writer(WriterId(runtime::entropy::u64()))),
         other => panic!("repair sends no {other:?}"),
     };
-    script.admits(Call::Seal, ROOT.0).await.then_some(()).ok_or(Error::NoSuchVolume)?;
+    script.admits(Call::Seal, ROOT.0).await.ok_or(Error::NoSuchVolume)?;
     let mut state = script.state();
     let volume = state.volumes.get_mut(&volume).ok_or(Error::NoSuchVolume)?;
     if volume.epoch == epoch {

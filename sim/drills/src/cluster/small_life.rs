@@ -312,5 +312,5 @@ fn unserved(what: &str, error: &Error) -> Violation {
 }
 
 fn require(holds: bool, check: &str, text: impl FnOnce() -> String) -> Judged {
-    if holds { Ok(()) } else { Err(Violation::new(check, text())) }
+    holds.ok_or_else(|| Violation::new(check, text()))
 }

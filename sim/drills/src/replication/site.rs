@@ -168,7 +168,7 @@ pub fn header(headers: &HeaderMap, name: &str) -> String {
 }
 
 pub fn require(check: &str, holds: bool, text: impl FnOnce() -> String) -> Finding {
-    if holds { Ok(()) } else { Err(Violation::new(check, text())) }
+    holds.ok_or_else(|| Violation::new(check, text()))
 }
 
 /// A request or a command fails that no fault explains.

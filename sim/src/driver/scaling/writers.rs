@@ -94,7 +94,7 @@ impl Writers {
             list.token = Some(page.next.ok_or("a truncated page has no token")?);
         }
         let is_right = missing.is_empty() && others <= self.failed();
-        if is_right { Ok(()) } else { Err(format!("a listing lacks {} stored keys, and has {others} others", missing.len())) }
+        is_right.ok_or_else(|| format!("a listing lacks {} stored keys, and has {others} others", missing.len()))
     }
 
     async fn put(&self, pattern: KeyPattern, bytes: u64) -> Result<(), String> {

@@ -17,7 +17,7 @@ fn isolate() -> io::Result<()> {
         libc::unshare(libc::CLONE_NEWNS) == 0
             && libc::mount(ptr::null(), c"/".as_ptr(), ptr::null(), libc::MS_REC | libc::MS_PRIVATE, ptr::null()) == 0
     };
-    if is_private { Ok(()) } else { Err(io::Error::last_os_error()) }
+    is_private.ok_or_else(io::Error::last_os_error)
 }
 
 #[test]

@@ -278,7 +278,7 @@ impl Site {
             self.machines[machine].process.signal(signal);
         }
         let have_ended = machines.iter().all(|machine| self.machines[*machine].process.ends_within(STOP_MAX));
-        if have_ended { Ok(()) } else { Err("a node does not stop".into()) }
+        have_ended.ok_or_else(|| "a node does not stop".into())
     }
 
     /// Runs `keepstone LINE` on `machine`.

@@ -139,7 +139,7 @@ impl<'a> OutgoingObject<'a> {
     pub async fn check_still_due(&self) -> Result<(), SendFault> {
         let LinkSender { resources, partition, link, .. } = self.sender;
         let is_due = resources.walks.is_task_due(*partition, *link, self.assignment.place.clone(), now() + REPLY_TIMEOUT).await?;
-        if is_due { Ok(()) } else { Err(SendFault::Local("the task ended or was paused while it was sent".into())) }
+        is_due.ok_or_else(|| SendFault::Local("the task ended or was paused while it was sent".into()))
     }
 
     /// What the failure of a request with one of these bodies means.

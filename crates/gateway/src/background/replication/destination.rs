@@ -92,7 +92,7 @@ impl Destination {
                 Some(_) => Err(SendFault::Link("the remote does not accept this key: run `keepstone replication accept` there".into())),
                 None => Err(no_echo()),
             },
-            RemoteKind::Plain => self.bucket.is_versioned().await.map_err(of_link)?.then_some(()).ok_or_else(no_versioning),
+            RemoteKind::Plain => self.bucket.is_versioned().await.map_err(of_link)?.ok_or_else(no_versioning),
             RemoteKind::Unversioned => self.bucket.client().send(self.bucket.request(Method::HEAD, "")).await.map(drop).map_err(of_link),
         }
     }
@@ -166,7 +166,7 @@ impl Destination {
             replica::probe(&self.bucket).await?.ok_or_else(no_echo)?.has_lock
         };
         self.has_lock.store(has_lock, Ordering::Relaxed);
-        if has_lock { Ok(()) } else { Err(SendFault::Version("it is locked, so the remote bucket needs object lock".into())) }
+        has_lock.ok_or_else(|| SendFault::Version("it is locked, so the remote bucket needs object lock".into()))
     }
 
     /// A plain remote may ignore the request to encrypt, and only its answer shows that. Then the copy is taken back.

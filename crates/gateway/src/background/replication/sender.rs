@@ -75,7 +75,7 @@ impl LinkSender {
     pub async fn report(&self, report: TaskReport) -> Result<(), SendFault> {
         let (committed, answer) = oneshot::channel();
         let is_applied = self.reports.send((report, committed)).await.is_ok() && answer.await.is_ok();
-        if is_applied { Ok(()) } else { Err(SendFault::Local("the link was removed".into())) }
+        is_applied.ok_or_else(|| SendFault::Local("the link was removed".into()))
     }
 }
 

@@ -146,5 +146,5 @@ fn describe(bucket: &BucketSummary) -> String {
 
 fn check_counted(buckets: &[BucketSummary]) -> Result<(), &'static str> {
     let is_counted = buckets.iter().all(|bucket| bucket.usage.is_some());
-    if is_counted { Ok(()) } else { Err("some figures are unknown, because a metadata group does not answer: see `keepstone status`") }
+    is_counted.ok_or("some figures are unknown, because a metadata group does not answer: see `keepstone status`")
 }

@@ -59,7 +59,7 @@ pub async fn run(Flags { store, json, verbose, brief }: Flags) -> Result<(), Fai
     } else {
         out!("{overview}");
     }
-    if overview.is_well() { Ok(()) } else { Err("the store has problems".into()) }
+    overview.is_well().ok_or_else(|| "the store has problems".into())
 }
 
 async fn look(operator: &Operator) -> Overview {

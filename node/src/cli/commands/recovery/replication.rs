@@ -169,7 +169,7 @@ async fn status(operator: &Operator, bucket: Option<&str>, json: bool) -> Result
         accepted.iter().for_each(|(bucket, key)| outln!("{bucket} accepts replicas from {key}"));
         troubles.iter().for_each(|trouble| outln!("- {trouble}"));
     }
-    if troubles.is_empty() { Ok(()) } else { Err("replication needs attention".into()) }
+    troubles.is_empty().ok_or_else(|| "replication needs attention".into())
 }
 
 /// Also returns a line for each link whose unsent versions could not be counted.
@@ -241,7 +241,7 @@ impl LinkFlags {
         for link in &links {
             failures.extend(work(&operator, link).await.err().map(|failure| failure.to_string()));
         }
-        if failures.is_empty() { Ok(()) } else { Err(failures.join("\n").into()) }
+        failures.is_empty().ok_or_else(|| failures.join("\n").into())
     }
 
     fn print(&self, link: &ReplicationLink, fields: impl Serialize, text: &str) {

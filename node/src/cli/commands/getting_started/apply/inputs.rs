@@ -64,5 +64,5 @@ impl Inputs<'_> {
 
 /// Fails with `rule` unless it holds.
 pub(super) fn require(holds: bool, rule: &str) -> Result<(), Failure> {
-    if holds { Ok(()) } else { Err(rule.into()) }
+    holds.ok_or_else(|| rule.into())
 }

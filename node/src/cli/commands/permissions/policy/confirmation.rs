@@ -35,7 +35,7 @@ impl Confirmation {
         let operator = self.store.connect()?;
         let Some(unconfirmed) = operator.unconfirmed_permissions(now() + ANSWER_WAIT).await? else {
             outln!("the permissions are in force: there is nothing to confirm");
-            return if self.close.is_empty() { Ok(()) } else { Err("no bucket was closed".into()) };
+            return self.close.is_empty().ok_or_else(|| "no bucket was closed".into());
         };
         let unfinished = operator.unfinished_takeover(now() + ANSWER_WAIT).await?.filter(|_| !self.accept_unfinished).map(|source| {
             format!("the takeover of {source} is not complete: repeat `keepstone backup take-over`, or add --accept-unfinished")

@@ -43,6 +43,6 @@ impl Question {
         if answer.depends_on_object {
             errln!("This depends on the object. It is assumed to be private, of the bucket's owner, and tagged only as --with says.");
         }
-        if answer.allowed { Ok(()) } else { Err("not allowed".into()) }
+        answer.allowed.ok_or_else(|| "not allowed".into())
     }
 }
