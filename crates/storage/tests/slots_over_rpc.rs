@@ -14,6 +14,7 @@ use runtime::process::block_on;
 use runtime::rpc::{Rpc, Secret, Settings};
 use runtime::task::Task;
 use runtime::time::{Instant, now, sleep};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,7 +109,7 @@ fn shards_go_there_and_back_by_socket_and_by_short_cut() {
                 client.create_slot(PLACE, at, Epoch(1), SCHEME, soon()).await.unwrap();
             }
             let other = client.create_slot(PLACE, at, Epoch(1), Scheme::Replicas { n: 2 }, soon()).await;
-            assert!(matches!(other, Err(Error::Invalid { .. })), "{other:?}");
+            assert_matches!(other, Err(Error::Invalid { .. }));
             for bytes in [0, 1, 65536, 300_000] {
                 let shard_address = ShardAddress { at, blob: BlobId { writer: WriterId(1), counter: bytes as u64 } };
                 let (header, content) = shard(9, bytes);
@@ -144,10 +145,10 @@ fn what_is_not_sound_or_not_there_is_refused() {
         let (header, bytes) = shard(1, 1000);
         let wrong = bytes.slice(1..);
         let outcome = client.append(PLACE, address(1), Epoch(1), header.clone(), wrong, soon()).await;
-        assert!(matches!(outcome, Err(Error::Invalid { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Error::Invalid { .. }));
         let flipped: Bytes = bytes.iter().map(|byte| byte ^ 1).collect();
         let outcome = client.append(PLACE, address(1), Epoch(1), header, flipped, soon()).await;
-        assert!(matches!(outcome, Err(Error::Invalid { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Error::Invalid { .. }));
         let nowhere = SlotPlace { drive: DriveId(99), ..PLACE };
         let outcome = client.create_slot(nowhere, AT, Epoch(1), SCHEME, soon()).await;
         assert_eq!(outcome, Err(Error::Drive { detail: "drive 99 is not mounted here".to_string() }));
@@ -230,7 +231,7 @@ fn a_drive_whose_folder_is_gone_answers_by_name_and_another_takes_its_place() {
         fixture.folder.close().unwrap();
         until_let_go(&fixture.server).await;
         let outcome = client.read(PLACE, address(1), 0, 1, soon()).await;
-        assert!(matches!(&outcome, Err(Error::Drive { detail }) if detail.contains(&path)), "{outcome:?}");
+        assert_matches!(&outcome, Err(Error::Drive { detail }) if detail.contains(&path));
 
         let elsewhere = TempDir::new().unwrap();
         fixture.server.add_drive(DRIVE, drive_in(&elsewhere)).await.unwrap();
@@ -249,7 +250,7 @@ fn a_drive_that_was_closed_is_let_go_and_mounts_again_with_all_it_held() {
         append(client, 1, 1, 1000).await.unwrap();
         disk.close("a sync failed");
         let outcome = append(client, 1, 2, 1000).await;
-        assert!(matches!(&outcome, Err(Error::Drive { detail }) if detail.ends_with("a sync failed")), "{outcome:?}");
+        assert_matches!(&outcome, Err(Error::Drive { detail }) if detail.ends_with("a sync failed"));
         drop(disk);
         until_let_go(&server).await;
         // The last request that used it may still hold the folder's lock for a moment.
@@ -267,7 +268,7 @@ fn a_drive_that_was_closed_is_let_go_and_mounts_again_with_all_it_held() {
         server.refuse_drive(DriveId(9), "/mnt/nine".to_string(), "its superblock is damaged".to_string());
         let nine = SlotPlace { drive: DriveId(9), ..PLACE };
         let outcome = client.read(nine, address(1), 0, 1, soon()).await;
-        assert!(matches!(&outcome, Err(Error::Drive { detail }) if detail == "/mnt/nine: its superblock is damaged"), "{outcome:?}");
+        assert_matches!(&outcome, Err(Error::Drive { detail }) if detail == "/mnt/nine: its superblock is damaged");
         assert_eq!(server.status().len(), 2);
     });
 }
@@ -289,7 +290,7 @@ fn a_drive_whose_slots_take_long_to_read_serves_what_is_ready_and_says_what_is_n
         let client = &Client::new(rpc);
         for _ in 0..3 {
             let read = client.read(PLACE, address(1), 0, 1, soon()).await;
-            assert!(matches!(read, Err(Error::NotReady { .. })), "{read:?}");
+            assert_matches!(read, Err(Error::NotReady { .. }));
         }
         assert!(matches!(append(client, 1, 2, 10).await, Err(Error::NotReady { .. })));
         assert_eq!((server.unread_slots(), server.status()[0].slots), (1, 1));

@@ -596,6 +596,7 @@ pub fn ids(node: NodeId) -> impl Iterator<Item = DriveId> {
 #[allow(clippy::disallowed_methods, reason = "real folders")]
 mod tests {
     use super::*;
+    use std::assert_matches;
     use std::path::Path;
 
     const CLUSTER: ClusterId = ClusterId(7);
@@ -624,7 +625,7 @@ mod tests {
         mark_replicas_created(&mounted[1].disk).unwrap();
         drop(mounted);
         let refused = bootstrap(CLUSTER, NODE, &slots(folder.path(), &["a", "b", "c", "d"]));
-        assert!(matches!(refused, Err(Error::InUse { .. })), "{refused:?}");
+        assert_matches!(refused, Err(Error::InUse { .. }));
     }
 
     #[test]

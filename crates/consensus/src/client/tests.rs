@@ -81,6 +81,7 @@ mod shedding {
     use super::*;
     use protocol::wire::encode;
     use runtime::rpc::{Reply, Request, Secret};
+    use std::assert_matches;
     use std::sync::atomic::{AtomicU64, Ordering};
 
     /// A client of a group of which the first so many replicas that are asked take no more, and how often they were asked.
@@ -115,7 +116,7 @@ mod shedding {
             } else {
                 client.propose(GroupId(1), None, Bytes::new(), deadline).await
             };
-            assert!(matches!(answer, Ok(_) | Err(Error::Busy { .. })), "{answer:?}");
+            assert_matches!(answer, Ok(_) | Err(Error::Busy { .. }));
             assert!(time::now() < deadline, "who is refused hears of it before his deadline");
             (answer.is_err(), asked.load(Ordering::Relaxed))
         })

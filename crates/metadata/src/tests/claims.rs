@@ -7,6 +7,7 @@ use crate::format::rows::{PartRow, VersionHead, decode_head};
 use crate::machine::upload::RESULTS_KEPT;
 use crate::{Etags, GarbageId, UploadQuery};
 use protocol::{Checksum, ChecksumKind, Home};
+use std::assert_matches;
 
 fn five_mib(counter: u64) -> BlobRef {
     blob(counter, 5 << 20)
@@ -248,7 +249,7 @@ fn conditions_are_judged_on_the_version_that_is_replaced() {
 #[test]
 fn keys_and_bodies_that_s3_does_not_know_are_refused() {
     let mut machine = Machine::open();
-    let refused = |result: Result<crate::AppliedWrite, Error>| assert!(matches!(result, Err(Error::Malformed(_))), "{result:?}");
+    let refused = |result: Result<crate::AppliedWrite, Error>| assert_matches!(result, Err(Error::Malformed(_)));
     refused(machine.put("", record_of("e")));
     refused(machine.put(&"k".repeat(1025), record_of("e")));
     refused(machine.put("k", Record { bytes: 4, ..record_of("e") }));

@@ -10,6 +10,7 @@ use crate::machine::unconfirmed_restore::RestoreMark;
 use crate::{Extra, Lock, Replica, Rewrap, Terms, Time};
 use protocol::encryption::{Envelope, Fingerprint, Form, MasterKey, WrappedKey, encrypted_bytes};
 use protocol::{ClassName, Versioning};
+use std::assert_matches;
 
 /// Bytes that differ from place to place, and from seed to seed.
 pub fn patterned(bytes: usize, seed: usize) -> Body {
@@ -66,7 +67,7 @@ fn a_missing_or_short_piece_fails_the_read_and_not_the_deletion() {
             machine.rows.rows_mut().remove(key)
         }
         let found = machine.ask::<FoundVersion>(&Query::Get { bucket: BUCKET, key: "k".into(), version: None });
-        assert!(matches!(found, Err(Error::Unavailable(_))), "{found:?}");
+        assert_matches!(found, Err(Error::Unavailable(_)));
         machine.delete("k").unwrap();
         assert!(pieces(&machine).is_empty());
     }

@@ -378,6 +378,7 @@ mod tests {
     use super::*;
     use control::testing::bootstrap;
     use protocol::{Generation, Scheme};
+    use std::assert_matches;
 
     struct Bench {
         bootstrap: Bootstrap,
@@ -596,7 +597,7 @@ mod tests {
         assert!(matches!(bench.decide(&BTreeMap::new(), &[]), Ok(Decision::Hand(_))));
         let Bench { bootstrap, allocator, volumes } = &mut bench;
         let decided = volumes.decide(bootstrap, allocator, &BTreeMap::new(), &BTreeSet::new(), false);
-        assert!(matches!(decided, Ok((Decision::Create { .. }, _))), "{decided:?}");
+        assert_matches!(decided, Ok((Decision::Create { .. }, _)));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use runtime::rpc::{Class, Error, Method, ReceivedReply, Reply, Rpc, Secret, Sett
 use runtime::side::{self, Connections, Machine};
 use runtime::task::Task;
 use runtime::time::{now, since, sleep, timeout};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -172,7 +173,7 @@ async fn a_slow_peer_is_not_silent() {
     assert!(nodes.call(SLOW, vec![]).await.is_none());
     sleep(Duration::from_secs(10)).await;
     let waited = nodes.call_within(SLOW, vec![], Duration::from_secs(60), Duration::from_secs(60)).await;
-    assert!(matches!(waited, Some(Ok(_))), "{waited:?}");
+    assert_matches!(waited, Some(Ok(_)));
     assert!(nodes.client.is_reachable(NodeId(2)));
     assert_eq!(nodes.open_connections(), 1);
     // Then it is idle, and closed in good order.
@@ -194,7 +195,7 @@ async fn a_given_up_call_frees_its_body() {
     assert!(overdue.iter().all(|result| matches!(result, Some(Err(Error::Busy { .. })))), "{overdue:?}");
     // Only a stall puts the blame on the peer.
     let stalled = nodes.call_within(ECHO, shards.one(), ms(2000), ms(1500)).await;
-    assert!(matches!(stalled, Some(Err(Error::Unreachable { .. }))), "{stalled:?}");
+    assert_matches!(stalled, Some(Err(Error::Unreachable { .. })));
     assert_eq!(shards.held(), 1);
     // That one goes with its connection.
     sleep(Duration::from_secs(7)).await;
@@ -228,5 +229,5 @@ async fn an_idle_connection_does_not_outlive_its_peer() {
     let _server = serve(&nodes.two, nodes.served.clone()).await;
     sleep(ms(3000)).await;
     let outcome = nodes.call(ECHO, vec![]).await;
-    assert!(matches!(outcome, Some(Ok(_))), "{outcome:?}");
+    assert_matches!(outcome, Some(Ok(_)));
 }

@@ -8,6 +8,7 @@ use consensus::{Bootstrap, GroupSpec, Host, HostDrive, HostMemory, Members, Repl
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::{Rpc, Secret};
 use runtime::time;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -226,7 +227,7 @@ fn a_replica_is_never_made_on_a_second_drive() {
         let client = host.client();
         let refused = async |place| {
             let outcome = client.create_replica(GROUP, place, within(2)).await;
-            assert!(matches!(outcome, Err(Error::Unavailable { .. })), "{place:?}: {outcome:?}");
+            assert_matches!(outcome, Err(Error::Unavailable { .. }), "{place:?}");
         };
         client.create_replica(GROUP, on(1, 1), within(60)).await.unwrap();
         refused(on(1, 2)).await;

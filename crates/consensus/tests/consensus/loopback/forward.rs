@@ -9,6 +9,7 @@ use consensus::{Bootstrap, GroupSpec, ReplicaPlace, Settings};
 use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use runtime::time;
+use std::assert_matches;
 use std::time::Duration;
 
 /// The one with all its voters on the node that stays.
@@ -46,7 +47,7 @@ fn what_many_groups_cannot_commit_is_written_forward_piece_by_piece() {
             let soon = time::now() + Duration::from_millis(600);
             let outcomes = (0..COMMANDS).map(|number| client.propose(group, None, largest(number), soon));
             for outcome in futures::future::join_all(outcomes).await {
-                assert!(matches!(outcome, Err(Error::Unknown { .. })), "{outcome:?}");
+                assert_matches!(outcome, Err(Error::Unknown { .. }));
             }
         }
         let raft = cluster.folders[0].path().join("raft");

@@ -8,6 +8,7 @@ use consensus::{Bootstrap, GroupSpec, Host, HostDrive, HostMemory, ReplicaPlace,
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::{Rpc, Secret};
 use runtime::time;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -127,7 +128,7 @@ fn a_group_without_quorum_does_not_answer_and_says_what_it_knows() {
         let client = cluster.client();
         let soon = time::now() + Duration::from_millis(1500);
         let outcome = client.propose(GROUP, session(1, 1), append(1, 5, 0), soon).await;
-        assert!(matches!(outcome, Err(Error::Unknown { .. } | Error::Unavailable { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Error::Unknown { .. } | Error::Unavailable { .. }));
         let soon = time::now() + Duration::from_millis(500);
         assert!(client.read(GROUP, Bytes::from_static(&[1]), soon).await.is_err(), "no stale read from a lonely leader");
     });
@@ -234,7 +235,7 @@ fn a_state_machine_that_panics_stops_its_own_group_and_no_other_on_the_same_driv
         client.read(GroupId(2), Bytes::from_static(&[1]), within(60)).await.unwrap();
         let soon = within(5);
         let outcome = client.propose(GroupId(2), session(1, 1), append(BROKEN_LIST, 1, 0), soon).await;
-        assert!(matches!(outcome, Err(Error::Unknown { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Error::Unknown { .. }));
         client.propose(GROUP, session(2, 2), append(1, 2, 0), within(60)).await.unwrap();
         assert_eq!(list(&client).await, [1, 2]);
         cluster.agree().await;

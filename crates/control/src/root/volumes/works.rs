@@ -139,6 +139,7 @@ mod tests {
     use crate::root::testing::Model;
     use protocol::SlotIndex;
     use protocol::{DriveId, NodeId};
+    use std::assert_matches;
 
     fn place(node: u64, ordinal: u16) -> SlotPlace {
         SlotPlace { node: NodeId(node), drive: DriveId::at_bootstrap(NodeId(node), ordinal) }
@@ -208,7 +209,7 @@ mod tests {
         let work = begin(&mut model, to(2, 3)).unwrap();
         model.apply(Command::LoseDrive { drive: place(2, 3).drive }).result.unwrap();
         let finished = model.apply(Command::FinishWork { volume: VolumeId(1), attempt: work.attempt }).result;
-        assert!(matches!(finished, Err(Error::Refused(_))), "it was lost meanwhile: {finished:?}");
+        assert_matches!(finished, Err(Error::Refused(_)), "it was lost meanwhile");
         let slots = (0..2).flat_map(|node| (0..3).map(move |ordinal| place(node + 1, ordinal))).collect();
         model.apply(Command::CreateVolume { scheme: "rs(4,2)".parse().unwrap(), slots, at_risk: false }).result.unwrap();
         let open = Command::BeginWork { volume: VolumeId(2), epoch: Epoch(1), plan: to(1, 3) };

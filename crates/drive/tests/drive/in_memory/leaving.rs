@@ -7,6 +7,7 @@ use drive::{Drive, Refusal, Slot, file_name};
 use protocol::layout::SlotAddress;
 use protocol::{Epoch, Generation, Scheme, SlotIndex, VolumeId};
 use runtime::process::block_on;
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -48,7 +49,7 @@ fn a_slot_that_was_removed_is_never_made_again_for_a_late_request() {
             assert!(matches!(drive.slot(at(3)), Err(Refusal::NotFound)), "life {life}");
             for volume in [3, 4] {
                 let late = drive.create_slot(at(volume), Epoch(1), SCHEME).await;
-                assert!(matches!(late, Err(Refusal::Invalid { .. })), "{volume} in life {life}: {late:?}");
+                assert_matches!(late, Err(Refusal::Invalid { .. }), "{volume} in life {life}");
             }
             // What is there is confirmed, and what is new is made.
             drive.create_slot(at(5), Epoch(1), SCHEME).await.unwrap();

@@ -11,6 +11,7 @@ use futures::future::{join, join_all};
 use protocol::{ClusterId, Versioning};
 use runtime::rpc::{Rpc, Secret};
 use runtime::time::{Instant, now, sleep};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -269,7 +270,7 @@ fn an_empty_replica_does_not_pass_for_a_child() {
         cluster.prune(PARENT).await;
         assert!(matches!(client.get(&cluster.bucket, "z", soon()).await, Err(Error::Unavailable(_))));
         let named = Partitions::new(&client.walks(), &[PARENT]).references(&[blob_id(1)], Duration::from_secs(60)).await;
-        assert!(matches!(named, Err(Error::Unavailable(_))), "{named:?}");
+        assert_matches!(named, Err(Error::Unavailable(_)));
     });
 }
 
@@ -308,7 +309,7 @@ fn a_parent_that_has_forgotten_its_last_split_lists_none_of_the_moved_keys() {
         follow_table(&groups, table(&[(3, "c"), (2, "m")]));
         let (client, query) = (Client::new(groups, WriterId(2)), ListQuery { max: 9, ..ListQuery::default() });
         let listed = client.list(&cluster.bucket, query, now() + Duration::from_secs(1)).await;
-        assert!(matches!(listed, Err(Error::Unavailable(_))), "{listed:?}");
+        assert_matches!(listed, Err(Error::Unavailable(_)));
     });
 }
 

@@ -7,6 +7,7 @@ use runtime::net::{TcpListener, TcpStream};
 use runtime::rpc::{Class, Error, Method, Reply, Rpc, Secret, Service, Settings};
 use runtime::task::Task;
 use runtime::time::{Instant, now, sleep, timeout};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -266,7 +267,7 @@ async fn a_service_that_panics_or_a_node_that_stops_fails_its_calls_as_unknown()
         drop(server.listening);
     };
     let (result, ()) = futures::join!(call(&client, 2, HELD, vec![], 60_000), stopping);
-    assert!(matches!(result, Err(Error::Unknown { .. })), "{result:?}");
+    assert_matches!(result, Err(Error::Unknown { .. }));
     assert!(begun.elapsed() < Duration::from_secs(20));
     assert!(matches!(call(&server.rpc, 2, ECHO, vec![], 1000).await, Err(Error::Unreachable { .. })));
     sleep(Duration::from_millis(50)).await;

@@ -2,6 +2,7 @@
 
 use super::*;
 use node_local::config::{ClusterFile, ClusterNode};
+use std::assert_matches;
 use std::slice::from_ref;
 
 fn founding(nodes: u64) -> Bootstrap {
@@ -32,11 +33,11 @@ fn heard(standings: &[FoundingState]) -> BTreeMap<NodeId, FoundingAnswer> {
 }
 
 fn waits_for(step: Step, what: &str) {
-    assert!(matches!(&step, Step::Wait(why) if why.contains(what)), "{step:?}");
+    assert_matches!(&step, Step::Wait(why) if why.contains(what));
 }
 
 fn refuses(step: Step, what: &str) {
-    assert!(matches!(&step, Step::Refuse(why) if why.contains(what)), "{step:?}");
+    assert_matches!(&step, Step::Refuse(why) if why.contains(what));
 }
 
 #[test]
