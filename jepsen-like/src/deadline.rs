@@ -12,9 +12,9 @@ use std::time::Duration;
 use runtime::time::Instant;
 
 /// After progress, the store has this long to make more.
-const STALL_MAX: Duration = Duration::from_secs(3 * 60);
+const STALL_MAX: Duration = Duration::from_mins(3);
 /// Progress postpones a deadline by this much at most.
-pub const EXTENSION_MAX: Duration = Duration::from_secs(20 * 60);
+pub const EXTENSION_MAX: Duration = Duration::from_mins(20);
 
 /// A deadline that progress postpones. Its `Display` says why it has passed.
 #[derive(Clone, Copy, Debug)]

@@ -21,7 +21,7 @@ const CLAIM_ROUNDS: usize = 2;
 /// Objects that each round adds: enough to reach every partition and several volumes.
 const OBJECTS: u64 = 16;
 /// The time in which the store must allow a loss again.
-const ALLOWED_WITHIN: Duration = Duration::from_secs(600);
+const ALLOWED_WITHIN: Duration = Duration::from_mins(10);
 /// The time in which all requests of a round must succeed. It includes elections and the detection of a silent node.
 const SERVED_WITHIN: Duration = Duration::from_secs(60);
 /// The pause between two questions or attempts, at most.

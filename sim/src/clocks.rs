@@ -16,7 +16,7 @@ const WRONG_FOR: Duration = Duration::from_secs(35);
 /// After this no reading of the wrong clocks counts.
 const READINGS_LAST: Duration = Duration::from_secs(25);
 /// Faults set no two clocks further apart.
-const APART_MAX: Duration = Duration::from_secs(30 * 60);
+const APART_MAX: Duration = Duration::from_mins(30);
 
 /// Sets all clocks so many days from the true time.
 pub fn set_all(cluster: &Cluster, days: i64) {

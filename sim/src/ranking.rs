@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Before the first bucket, and after a failure.
 const PAUSE: Duration = Duration::from_secs(3);
 const STEP_WAIT: Duration = Duration::from_secs(10);
-const DONE_WITHIN: Duration = Duration::from_secs(300);
+const DONE_WITHIN: Duration = Duration::from_mins(5);
 const KEY: &str = "UNUSED";
 
 pub async fn rank_buckets(cluster: Arc<Cluster>) -> Option<Violation> {

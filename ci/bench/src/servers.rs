@@ -220,7 +220,7 @@ pub async fn start_with(
                 return Err(format!("the server ended at once ({status}):\n{}", tail()));
             }
         }
-        if server.started.elapsed() > Duration::from_secs(600) {
+        if server.started.elapsed() > Duration::from_mins(10) {
             return Err(format!("the server does not answer after 600 s ({error}):\n{}", tail()));
         }
         runtime::time::sleep(START_POLL).await;

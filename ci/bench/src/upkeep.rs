@@ -28,7 +28,7 @@ const SETTLED: Duration = Duration::from_secs(2);
 /// A round of the scrub beside which requests are measured: drives of 16 TB that are full are read as fast in their 14 days.
 const SCRUB_BYTES_PER_S: u64 = 13 << 20;
 /// The longest wait for deleted bytes.
-const GIVEN_BACK_WAIT: Duration = Duration::from_secs(600);
+const GIVEN_BACK_WAIT: Duration = Duration::from_mins(10);
 
 /// Names of the cells that can be chosen, besides [`rebuild::NAME`].
 pub const NAMES: [&str; 4] = ["beside", "balance", "reencode", "deletes"];

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// Turns are long, because a sweep chooses its later runs by what its earlier ones have reached.
-const TURN_MAX: Duration = Duration::from_secs(3600);
+const TURN_MAX: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Part {

@@ -10,7 +10,7 @@ use crate::findings::Finding;
 /// The run crashed, hung, or could not be made.
 const NO_VERDICT: &str = "no-verdict";
 /// Ends a hang. `chaos` gives up on a scenario by itself, within an hour.
-const TIME_MAX: Duration = Duration::from_secs(75 * 60);
+const TIME_MAX: Duration = Duration::from_mins(75);
 /// The last lines of a run without a verdict, which its finding quotes.
 const LINES_QUOTED: usize = 3;
 

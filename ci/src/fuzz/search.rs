@@ -22,7 +22,7 @@ use crate::{children, parallel, workspace};
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(30);
 /// After this the simulator kills a run, and reports `killed-for-time`. It leaves room for a search at low priority.
-const SIMULATED_RUN_TIME_MAX: Duration = Duration::from_secs(1800);
+const SIMULATED_RUN_TIME_MAX: Duration = Duration::from_mins(30);
 /// So many runs in a row without a verdict show that a part cannot run at all.
 const MISSING_VERDICTS_MAX: usize = 3;
 /// One in so many runs of chaos is a mix of the swarm.

@@ -23,7 +23,7 @@ use record::{Entry, Outcome, Record};
 use standing::Standing;
 
 /// Ends a hang. A step with all its builds takes half as long on one processor.
-const RUN_TIME_MAX: Duration = Duration::from_secs(4 * 3600);
+const RUN_TIME_MAX: Duration = Duration::from_hours(4);
 
 struct Options {
     names: Vec<String>,

@@ -19,8 +19,8 @@ const SWEEP_LIST: &str = "chaos-scenarios/each-change.txt";
 /// In the name of a test that only [`Tier::Full`] runs.
 const SLOW: &str = "slow::";
 /// These end a hang. They are far above what a test takes on a busy machine.
-pub const TIME_MAX: Duration = Duration::from_secs(15 * 60);
-pub const SLOW_TIME_MAX: Duration = Duration::from_secs(30 * 60);
+pub const TIME_MAX: Duration = Duration::from_mins(15);
+pub const SLOW_TIME_MAX: Duration = Duration::from_mins(30);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub enum Tier {

@@ -32,7 +32,7 @@ pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, 
 /// The highest level that this build knows. Level 10 is released and closed: the next change of a format or command needs level 11.
 pub const LEVEL: u32 = ANNOUNCED_LEVEL as u32;
 /// A node that the root leader has not heard for this long is not waited for.
-pub const AWAY: Duration = Duration::from_secs(3600);
+pub const AWAY: Duration = Duration::from_hours(1);
 /// The longest wait for the nodes, and again for the groups.
 const ASK: Duration = Duration::from_secs(1);
 

@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How long an unwrapped key may be used.
-pub const HOLD_TIME: Duration = Duration::from_secs(300);
+pub const HOLD_TIME: Duration = Duration::from_mins(5);
 /// The pause before a renewal, after a call that succeeded and after one that failed.
 const RENEW_AFTER: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(5);

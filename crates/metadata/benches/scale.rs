@@ -178,7 +178,7 @@ mod real {
     }
 
     fn late() -> Instant {
-        time::now() + Duration::from_secs(300)
+        time::now() + Duration::from_mins(5)
     }
 
     fn key(number: u64) -> String {

@@ -95,7 +95,7 @@ async fn start_with(node: NodeId, bootstrap: &Bootstrap, folder: &Path, groups: 
         host.clone(),
         bootstrap.clone(),
         changes,
-        ServiceOptions::new(Duration::from_secs(600).into(), Default::default()),
+        ServiceOptions::new(Duration::from_mins(10).into(), Default::default()),
     );
     let client = Client::new(rpc, host.client());
     let closed = Arc::new(Mutex::new(None::<String>));

@@ -23,7 +23,7 @@ use crate::xml::Element;
 
 const STALL_MAX: Duration = Duration::from_secs(30);
 /// The same for the PUT of a [patient](Client::patient) client, while its store answers other requests.
-const PATIENT_STALL_MAX: Duration = Duration::from_secs(3600);
+const PATIENT_STALL_MAX: Duration = Duration::from_hours(1);
 const ERROR_BYTES_MAX: usize = 64 << 10;
 const BUCKETS_MAX: usize = 1_000_000;
 

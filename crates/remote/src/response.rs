@@ -14,7 +14,7 @@ use crate::xml::Element;
 /// Twice a page of 1,000 encoded keys of the greatest length.
 const DOCUMENT_BYTES_MAX: usize = 8 << 20;
 /// Completing an upload can take minutes. AWS sends white space meanwhile, and other stores are silent.
-pub(crate) const DOCUMENT_WAIT: Duration = Duration::from_secs(15 * 60);
+pub(crate) const DOCUMENT_WAIT: Duration = Duration::from_mins(15);
 const SHOWN_CHARACTERS_MAX: usize = 300;
 
 /// The body comes as it is stored: `Content-Encoding` is not undone.

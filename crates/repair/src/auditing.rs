@@ -55,7 +55,7 @@ pub(crate) const CANDIDATES_MAX: usize = 250_000;
 /// The longest interval between checks for due candidates, or for sealed volumes when there were none.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The longest pause between two volumes, so that a node that restarts often still reaches all of them.
-const PAUSE_MAX: Duration = Duration::from_secs(3600);
+const PAUSE_MAX: Duration = Duration::from_hours(1);
 /// Attempts to delete the candidates of a volume. After that they are dropped, and a later round finds them again.
 const DELETE_ATTEMPTS: u32 = 5;
 /// No page of a slot's list comes after this blob. Asking for that empty page shows whether the slot answers.

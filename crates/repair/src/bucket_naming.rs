@@ -13,7 +13,7 @@ use std::time::Duration;
 /// How often the job checks whether a partition that this node leads is due for naming.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// A partition is checked when this node begins to lead it, and then at this interval.
-const CHECK_EVERY: Duration = Duration::from_secs(3600);
+const CHECK_EVERY: Duration = Duration::from_hours(1);
 const BUCKET_PAGE: u32 = 500;
 const JOB: &str = "name-buckets";
 

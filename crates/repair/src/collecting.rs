@@ -51,7 +51,7 @@ const HOLDS_LAST: Duration = Duration::from_secs(2);
 /// Most pages of one queue per round, so that a long queue does not starve the node's other partitions.
 const PAGES_PER_ROUND: usize = 64;
 /// How long a volume is left alone after deletion failed in it.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(600));
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_mins(10));
 
 /// The garbage collector.
 pub struct Collector {

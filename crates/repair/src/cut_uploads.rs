@@ -52,7 +52,7 @@ const REST_FACTOR: u32 = 4;
 /// The least pause after a search has met an outage. All nodes meet it, and their searches would add to the load of the repair.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(30);
 /// The longest pause before a search or a deletion that has failed is tried again.
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
+const RETRY_PAUSE_MAX: Duration = Duration::from_mins(10);
 /// Searches may fail for this long, as they do right after a start, before refused PUTs stop waiting for their result.
 const COUNTING_PATIENCE: Duration = Duration::from_secs(120);
 /// A drive that has just returned is reported as open before its node begins to compare its notes, which it does within a second. So a

@@ -27,7 +27,7 @@ use std::time::Duration;
 use storage::messages::SlotSummary;
 
 /// A drive may return at any time, so the search never ends.
-const PAUSES: Backoff = Backoff::new(Duration::from_secs(3), Duration::from_secs(3600));
+const PAUSES: Backoff = Backoff::new(Duration::from_secs(3), Duration::from_hours(1));
 
 /// What a search could not settle.
 #[derive(Default)]

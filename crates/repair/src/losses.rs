@@ -17,9 +17,9 @@ use std::time::Duration;
 /// Objects, or parts of such, that are known by name in each partition.
 const KEPT_MAX: u32 = 64;
 /// How long checks stay frequent after a volume beyond repair was last seen.
-const HURRY: Duration = Duration::from_secs(300);
+const HURRY: Duration = Duration::from_mins(5);
 /// A search may depend on a drive that stays away. The suspicion that asked for it lapses after this time.
-const SUSPICION_MAX: Duration = Duration::from_secs(3600);
+const SUSPICION_MAX: Duration = Duration::from_hours(1);
 /// How long deletions wait after a check that could not tell whether shards have vanished.
 const VERDICT_WAIT: Duration = Duration::from_secs(60);
 

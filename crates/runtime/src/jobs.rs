@@ -24,13 +24,13 @@ use std::time::Duration;
 /// A short uptime cuts no pause below this.
 const UPTIME_PAUSE_MIN: Duration = Duration::from_secs(60);
 /// The pauses before a job starts again after a panic. They begin anew after a run that lasted longer than the longest.
-const RESTART_PAUSE_MAX: Duration = Duration::from_secs(300);
+const RESTART_PAUSE_MAX: Duration = Duration::from_mins(5);
 const RESTART_PAUSES: Backoff = Backoff::new(Duration::from_secs(1), RESTART_PAUSE_MAX);
 /// A job keeps failing once it has failed this often in a row, and for [`PATIENCE`]. Elections and restarts take less.
 const FAILURES_MIN: u64 = 3;
-const PATIENCE: Duration = Duration::from_secs(600);
+const PATIENCE: Duration = Duration::from_mins(10);
 /// A panic counts as a problem for this long, so that one of a daily job is not hidden between its rounds.
-const PANIC_SHOWN: Duration = Duration::from_secs(86_400);
+const PANIC_SHOWN: Duration = Duration::from_hours(24);
 /// Longer texts of errors and panics are cut.
 const TEXT_CHARS_MAX: usize = 200;
 

@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(400);
 /// A step of cluster time is known to the trial within this.
 const TIME_KNOWN_WITHIN: Duration = Duration::from_secs(5);
 /// After the last fault, all retentions have passed within this.
-const FREE_WITHIN: Duration = Duration::from_secs(300);
+const FREE_WITHIN: Duration = Duration::from_mins(5);
 
 /// Those of each worker. So the requests about one version never overlap, unless an answer is lost.
 pub struct Versions([Vec<Version>; WORKERS]);

@@ -13,9 +13,9 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Between two passes over the holds while the catalog stays the same: with some holds, and with none.
 const RECONCILE_EVERY: Duration = Duration::from_secs(15);
-const RECONCILE_IDLE: Duration = Duration::from_secs(3600);
+const RECONCILE_IDLE: Duration = Duration::from_hours(1);
 /// The pauses after failed backups.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(600));
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_mins(10));
 
 impl BackupClient {
     /// Never ends.

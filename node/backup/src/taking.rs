@@ -27,7 +27,7 @@ use std::time::Duration;
 const ATTEMPTS: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(500);
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(60);
-const HOLD_MAX: Duration = Duration::from_secs(3650 * 86_400);
+const HOLD_MAX: Duration = Duration::from_hours(3650 * 24);
 
 /// How long a backup is to last.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

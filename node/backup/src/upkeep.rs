@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A running backup without a heartbeat for this long is given up.
-const SILENCE_MAX: Duration = Duration::from_secs(300);
+const SILENCE_MAX: Duration = Duration::from_mins(5);
 /// Passes of a release over all partitions. Only a split during one pass calls for another.
 const PASSES_MAX: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(200);

@@ -36,7 +36,7 @@ const FAILOVER_AFTER_S: u64 = 60;
 const FAILOVER_AFTER_CLOSING_S: u64 = 1;
 /// The least time between two notes of the groups' progress, and the same if only the root group has advanced, which is never idle.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
-const ROOT_PROGRESS_EVERY: Duration = Duration::from_secs(600);
+const ROOT_PROGRESS_EVERY: Duration = Duration::from_mins(10);
 
 const STOPPED: &str = "the metadata is on two drives, and one is out of service, so the store has stopped: bring that drive back, or go \
                        on without it, losing no metadata, by `keepstone recover --apply`";

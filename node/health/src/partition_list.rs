@@ -10,7 +10,7 @@ use serde::Serialize;
 use std::time::Duration;
 
 /// A split that has waited or run for this long is stuck. A copy of 4 GiB takes minutes.
-const STUCK_AFTER: Duration = Duration::from_secs(3600);
+const STUCK_AFTER: Duration = Duration::from_hours(1);
 /// So is one that was abandoned this often. The pauses between the attempts add up to over an hour.
 const ABANDONED_MAX: u32 = 10;
 

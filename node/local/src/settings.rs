@@ -18,16 +18,16 @@ use std::time::Duration;
 pub use crate::memory::DefaultMemory;
 
 /// How often lifecycle rules are applied. The rules count in days.
-pub const LIFECYCLE_EVERY: Duration = Duration::from_secs(3600);
+pub const LIFECYCLE_EVERY: Duration = Duration::from_hours(1);
 
 /// The delay before the slots of an unavailable drive are rebuilt elsewhere. Most reboots take less.
-pub const REBUILD_AFTER: Duration = Duration::from_secs(600);
+pub const REBUILD_AFTER: Duration = Duration::from_mins(10);
 
 /// The longest delay for a zone that an operator may set: 30 days.
 const ZONE_AFTER_MINUTES_MAX: u32 = 30 * 1440;
 
 /// Within this time every shard on a drive is read and verified.
-pub const SCRUB_WITHIN: Duration = Duration::from_secs(14 * 86_400);
+pub const SCRUB_WITHIN: Duration = Duration::from_hours(14 * 24);
 
 /// The default of [`Settings::collect_after`].
 pub const COLLECT_AFTER: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ const RECLAIM_AFTER_SECONDS_MIN: u32 = 30;
 const RECLAIM_AFTER_SECONDS_MAX: u32 = 86_400;
 
 /// An orphan blob is deleted if it is still unreferenced this long after it was found. An upload that takes longer may be refused.
-pub const AUDIT_AFTER: Duration = Duration::from_secs(86_400);
+pub const AUDIT_AFTER: Duration = Duration::from_hours(24);
 
 /// Whether the RPC port of a node listens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -330,7 +330,7 @@ mod tests {
         let after = |seconds: u32| collect_after(&repair(&format!("reclaim_after_seconds = {seconds}")));
         assert_eq!(collect_after(&repair("")), Ok(COLLECT_AFTER));
         assert_eq!(after(30), Ok(Duration::from_secs(30)));
-        assert_eq!(after(86_400), Ok(Duration::from_secs(86_400)));
+        assert_eq!(after(86_400), Ok(Duration::from_hours(24)));
         assert_eq!(after(86_401), Err(Error::ReclaimTooLate(86_401)));
         let error = after(29).unwrap_err().to_string();
         assert!(error.contains("`[repair] reclaim_after_seconds` is 29, but must be at least 30"), "{error}");

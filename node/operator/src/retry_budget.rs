@@ -7,7 +7,7 @@ use runtime::time::Backoff;
 use std::time::Duration;
 
 /// The pauses after `SlowDown` may add up to this.
-const SLOW_DOWN_WAIT_MAX: Duration = Duration::from_secs(3600);
+const SLOW_DOWN_WAIT_MAX: Duration = Duration::from_hours(1);
 
 /// The retries that one request has left.
 pub(crate) struct RetryBudget {

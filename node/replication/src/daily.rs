@@ -19,7 +19,7 @@ use std::time::Duration;
 const JOB: &str = "verify-replicas";
 const LEADER_CHECK: Duration = Duration::from_secs(60);
 /// Also the time until a verification that failed is tried again.
-const ROUND_PAUSE: Duration = Duration::from_secs(3600);
+const ROUND_PAUSE: Duration = Duration::from_hours(1);
 const CHANGE_CHECK: Duration = Duration::from_secs(5);
 const INTERVAL_MS: u64 = 86_400_000;
 

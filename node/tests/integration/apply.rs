@@ -167,7 +167,7 @@ fn the_first_client_of_a_start_finds_all_that_is_declared() {
         std::thread::sleep(Duration::from_millis(1));
     }
     block_on(async {
-        let client = Client::new(address, Credentials::new("auditor-key", SECRET), "us-east-1").with_timeout(Duration::from_secs(300));
+        let client = Client::new(address, Credentials::new("auditor-key", SECRET), "us-east-1").with_timeout(Duration::from_mins(5));
         assert!(client.list_all("records", "", 10).await.unwrap().is_empty());
     });
 }

@@ -88,7 +88,7 @@ mod slow {
     fn clients_see_nothing_of_a_new_scheme_and_then_it_survives_more() {
         let folder = roomy_folder();
         let zones = start(folder.path(), 2, "rs(4,2)");
-        let (client, long) = (zones.clients().remove(0).with_timeout(Duration::from_secs(600)), Content::repeating(1, 3 * PART_BYTES));
+        let (client, long) = (zones.clients().remove(0).with_timeout(Duration::from_mins(10)), Content::repeating(1, 3 * PART_BYTES));
         block_on(async {
             put(&client, 0..40).await;
             client.call(&Request::bucket("PUT", "locked").header("x-amz-bucket-object-lock-enabled", "true")).await.unwrap();

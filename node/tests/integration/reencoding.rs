@@ -39,7 +39,7 @@ mod slow {
     fn until_gone(files: &BTreeSet<PathBuf>) {
         assert!(!files.is_empty());
         // The grace period of garbage and two slot counts take a minute each.
-        let end = Instant::now() + Duration::from_secs(420);
+        let end = Instant::now() + Duration::from_mins(7);
         while let Some(file) = files.iter().find(|file| file.exists()) {
             assert!(Instant::now() < end, "{} stays", file.display());
             std::thread::sleep(Duration::from_secs(1));

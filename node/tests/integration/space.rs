@@ -37,7 +37,7 @@ impl SmallStore {
     fn fill_from(&self, first_number: u64, bytes: u64) -> Vec<u64> {
         let (client, next, taken) = (self.zones.clients().remove(0), Cell::new(first_number), RefCell::new(Vec::new()));
         let client = client.with_timeout(Duration::from_secs(90));
-        let deadline = Instant::now() + Duration::from_secs(600);
+        let deadline = Instant::now() + Duration::from_mins(10);
         let write = async |_| loop {
             let number = next.replace(next.get() + 1);
             match put_with_retries(&client, "small", &number.to_string(), Content::new(number, bytes)).await {

@@ -175,7 +175,7 @@ mod slow {
             };
             let part = object("PUT", "slow").query("uploadId", &upload).query("partNumber", "1").source("x".repeat(4 << 20));
             let part = part.tamper(Tamper { pace: Some((1000, Duration::from_millis(100))), ..Tamper::default() });
-            let patient = client.with_timeout(Duration::from_secs(300));
+            let patient = client.with_timeout(Duration::from_mins(5));
             runtime::select! {
                 in_time = timeout(Duration::from_secs(240), ended) => in_time.unwrap(),
                 answer = patient.call_whole(&part) => panic!("the part has ended early: {:?}", answer.map(drop)),

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const KEPT: u32 = 2;
-const REQUEST: BackupRequest = BackupRequest { hold: Duration::from_secs(86_400), keep: Some(KEPT) };
+const REQUEST: BackupRequest = BackupRequest { hold: Duration::from_hours(24), keep: Some(KEPT) };
 
 pub struct Backups {
     cluster: Arc<Cluster>,

@@ -34,7 +34,7 @@ const OBJECT_BYTES: u64 = 20_000;
 const ALLOWANCE_OBJECTS: usize = 32;
 const ALLOWANCE_BYTES: u64 = 16 << 20;
 /// No fault lasts longer.
-const OUTAGE_MAX: Duration = Duration::from_secs(3600);
+const OUTAGE_MAX: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy)]
 enum WriteKind {

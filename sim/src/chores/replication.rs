@@ -34,7 +34,7 @@ const PEER_AHEAD_MS: i64 = 137;
 /// By then a request of unknown outcome has had its effect, if it has any.
 const SETTLED_AFTER: Duration = Duration::from_secs(15);
 /// Longer than a link's longest pause.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(420);
+const CAUGHT_UP_WITHIN: Duration = Duration::from_mins(7);
 
 pub struct Replication {
     source: Arc<Cluster>,

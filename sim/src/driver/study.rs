@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Simulated time after which a trial is taken to hang.
-const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
+const TIME_MAX: Duration = Duration::from_hours(24);
 
 /// The options of every study.
 #[derive(Args, Clone)]

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time for each step.
-const WITHIN: Duration = Duration::from_secs(300);
+const WITHIN: Duration = Duration::from_mins(5);
 const ANSWER: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_secs(5);
 /// A long rest also outlasts the delays of one and two minutes that no setting shortens.

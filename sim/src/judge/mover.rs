@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const LOOK: Duration = Duration::from_secs(2);
-const DONE_WITHIN: Duration = Duration::from_secs(600);
+const DONE_WITHIN: Duration = Duration::from_mins(10);
 
 fn uses(logs: &Logs) -> BTreeMap<VolumeId, VolumeUse> {
     uses_in(logs.root().rows())

@@ -14,7 +14,7 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(2);
 
 /// In which simulated time after the last fault all is whole, where the scenario does not say.
-const USUALLY: Duration = Duration::from_secs(600);
+const USUALLY: Duration = Duration::from_mins(10);
 /// What is rebuilt or read only after more milliseconds is so long after the run.
 const SOON_MS: u64 = 30_000;
 /// Faults that take drives with all that they hold.

@@ -27,7 +27,7 @@ const LOOK: Duration = Duration::from_secs(1);
 /// The pause between two rounds, and the time for which a dead drive is left.
 const PAUSE_S: std::ops::Range<u64> = 2..30;
 /// The time for a rebuild, from the last fault, unless it still makes progress.
-const REBUILT_WITHIN: Duration = Duration::from_secs(600);
+const REBUILT_WITHIN: Duration = Duration::from_mins(10);
 /// The time for all nodes to start.
 const START_MAX: Duration = Duration::from_secs(60);
 /// These put hands on a drive too.

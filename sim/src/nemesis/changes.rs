@@ -23,13 +23,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time for one change, from its beginning or from the last fault, whichever is later. A removal gets more while its drain makes progress.
-const ENDS_WITHIN: Duration = Duration::from_secs(300);
+const ENDS_WITHIN: Duration = Duration::from_mins(5);
 /// One run of a command, and the pause before the next.
 const COMMAND_WAIT: Duration = Duration::from_secs(20);
 /// A node that was stopped for a command then runs again for as long. It may be the root group's only voter, as after a restore.
 const STOPPED_MAX: Duration = Duration::from_secs(45);
 const PAUSE: Duration = Duration::from_secs(1);
-const INVITATION_LASTS: Duration = Duration::from_secs(86_400);
+const INVITATION_LASTS: Duration = Duration::from_hours(24);
 
 struct Administrator {
     world: Arc<World>,

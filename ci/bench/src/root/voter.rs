@@ -20,7 +20,7 @@ use super::{Outcome, require};
 pub const FLAG: &str = "--root-voter";
 /// Begins a command that holds a [`RowPage`]. No command of the product begins so.
 pub const LOAD: &[u8] = b"\xffload";
-const DELAYS: RebuildDelays = RebuildDelays { drive: Duration::ZERO, zone: Duration::from_secs(3600) };
+const DELAYS: RebuildDelays = RebuildDelays { drive: Duration::ZERO, zone: Duration::from_hours(1) };
 
 /// Keys and values.
 pub type RowPage = Vec<(Vec<u8>, Vec<u8>)>;

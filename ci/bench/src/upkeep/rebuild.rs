@@ -17,7 +17,7 @@ pub const NAME: &str = "rebuild";
 const PREFIX: &str = "filled";
 const LARGE_BYTES: u64 = 64 << 20;
 const POLL: Duration = Duration::from_millis(25);
-const WAIT_MAX: Duration = Duration::from_secs(900);
+const WAIT_MAX: Duration = Duration::from_mins(15);
 
 /// The state of a rebuild at one time.
 #[derive(Clone, Copy)]

@@ -155,7 +155,7 @@ fn text(mut file: File) -> Result<String> {
 mod tests {
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(600);
+    const LONG: Duration = Duration::from_mins(10);
 
     #[test]
     fn only_an_end_that_was_not_asked_for_is_the_nodes_own() {

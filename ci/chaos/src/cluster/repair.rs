@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// The time for a command that waits for a repair, unless that still makes progress.
-const ENDS_WITHIN: Duration = Duration::from_secs(300);
+const ENDS_WITHIN: Duration = Duration::from_mins(5);
 /// Between two looks at the status. Most commands end before the first.
 const LOOK: Duration = Duration::from_secs(30);
 

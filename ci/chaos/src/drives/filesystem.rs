@@ -35,7 +35,7 @@ macro_rules! answer {
 pub struct Fuse(pub Arc<Server>);
 
 fn entry_lifetime(folder: INodeNo) -> Duration {
-    if folder.0 == ROOT { UNCACHED } else { Duration::from_secs(3600) }
+    if folder.0 == ROOT { UNCACHED } else { Duration::from_hours(1) }
 }
 
 fn place(folder: INodeNo, name: &OsStr) -> Outcome<Place> {

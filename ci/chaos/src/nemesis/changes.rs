@@ -18,7 +18,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// The time for one change, over all attempts. A removal gets more while its drain makes progress.
-const ENDS_WITHIN: Duration = Duration::from_secs(480);
+const ENDS_WITHIN: Duration = Duration::from_mins(8);
 /// A command is killed after this time, and the next attempt follows after the pause.
 const COMMAND_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_secs(1);

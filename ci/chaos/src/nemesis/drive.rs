@@ -20,7 +20,7 @@ const BY_ITSELF: Duration = Duration::from_secs(15);
 /// Between two looks or attempts of the operator.
 const LOOK: Duration = Duration::from_secs(1);
 /// Time in which a command of the operator must succeed, over all attempts.
-const PATIENCE: Duration = Duration::from_secs(600);
+const PATIENCE: Duration = Duration::from_mins(10);
 
 /// Strike and heal. `copies` are the drives as they were at the fault's `copied_us`.
 pub fn carry_out(strike: &Strike, mut copies: BTreeMap<DriveAddress, Image>, random: &mut ChaCha12Rng) -> Result<()> {

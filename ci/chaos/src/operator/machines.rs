@@ -19,7 +19,7 @@ use crate::knobs::Knobs;
 use crate::wait;
 
 /// A command is killed after this time.
-const COMMAND_MAX: Duration = Duration::from_secs(300);
+const COMMAND_MAX: Duration = Duration::from_mins(5);
 const STOP_MAX: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(50);
 

@@ -32,9 +32,9 @@ use std::time::{Duration, Instant};
 /// Added to every time in which something must work. It tells a stuck store from an overloaded machine, and no slow store from a fast one.
 pub const GRACE: Duration = Duration::from_secs(180);
 /// The program ends if a run outlasts its workloads by so much, and by the time that a slow repair or drain may add.
-const OVERTIME_MAX: Duration = Duration::from_secs(30 * 60);
+const OVERTIME_MAX: Duration = Duration::from_mins(30);
 /// The same without the calm phase.
-const OVERTIME_WITHOUT_CALM_MAX: Duration = Duration::from_secs(11 * 60);
+const OVERTIME_WITHOUT_CALM_MAX: Duration = Duration::from_mins(11);
 
 /// What a run found.
 #[derive(Default)]

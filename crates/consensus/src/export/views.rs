@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const VIEWS_MAX: usize = 16;
 /// Between two pages, a client may be writing to a slow destination.
-const IDLE_MAX: Duration = Duration::from_secs(300);
+const IDLE_MAX: Duration = Duration::from_mins(5);
 const GONE: &str = "its replica was stopped or replaced, or the export was idle for too long";
 
 /// By token, each with its last use.

@@ -24,7 +24,7 @@ const PARTS: u64 = 8;
 const SLACK_PARTS: u64 = 2;
 /// How often the free space that halvings count from may rise. A renewal lowers the free space for a moment, so the drives of one pool
 /// could otherwise set each other off for ever.
-const RISE_EVERY: Duration = Duration::from_secs(600);
+const RISE_EVERY: Duration = Duration::from_mins(10);
 /// Between two parts that no write has asked for. A program that is still filling the pool would otherwise get all of them.
 const UNASKED_EVERY: Duration = Duration::from_secs(10);
 /// Exists for a moment, to find out whether there is room. The next trial removes one that a crash has left.

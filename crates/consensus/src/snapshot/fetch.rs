@@ -25,7 +25,7 @@ const PAGE_WAIT: Duration = Duration::from_secs(5);
 /// Between two attempts for one page, and two looks at what was committed meanwhile.
 const PAGE_PAUSE: Duration = Duration::from_millis(200);
 /// The longest wait for the proof: the sender reads all rows for it, and began when it made its offer.
-const PROOF_PATIENCE: Duration = Duration::from_secs(600);
+const PROOF_PATIENCE: Duration = Duration::from_mins(10);
 /// Between two looks at it while there is other work to do.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 /// Most answers in one poll: pages must not starve because the group commits faster than this replica can fetch.

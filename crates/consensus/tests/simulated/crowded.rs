@@ -81,7 +81,7 @@ async fn write(client: &Client, group: GroupId, writer: u64) {
     for counter in 1..=COMMANDS {
         let id = CommandId { writer: WriterId(writer), counter };
         let session = Some(Session { id, lowest_unfinished: counter });
-        let give_up = time::now() + Duration::from_secs(300);
+        let give_up = time::now() + Duration::from_mins(5);
         loop {
             assert!(time::now() < give_up, "group {group} stands still");
             let command = append(1, writer << 8 | counter, COMMAND_BYTES);

@@ -8,7 +8,7 @@ use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 /// A comparison that never ends must not fill the store.
-pub(super) const DEFERRAL_MAX: Duration = Duration::from_secs(3600);
+pub(super) const DEFERRAL_MAX: Duration = Duration::from_hours(1);
 
 /// Defers deletions in the whole cluster until it is dropped: see [`Client::defer_deletions`].
 #[must_use = "deletions resume when it is dropped"]

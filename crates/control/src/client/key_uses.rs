@@ -24,7 +24,7 @@ use std::time::Duration;
 const SERVICE: u8 = 15;
 /// The meta is an optional access key. The reply's body has the unwritten use of that key, or of all.
 const UNWRITTEN: Method = Method(0x0f01);
-const WRITE_EVERY: Duration = Duration::from_secs(3600);
+const WRITE_EVERY: Duration = Duration::from_hours(1);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest that a dead node delays a reader.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ use crate::operations::Operations;
 
 const SPOOL_EVERY: Duration = Duration::from_secs(1);
 /// A file becomes an object at this age or size.
-const FILE_AGE: Duration = Duration::from_secs(300);
+const FILE_AGE: Duration = Duration::from_mins(5);
 const FILE_BYTES: u64 = 4 << 20;
 /// Bounds of all files of a node.
 const BYTES_MAX: u64 = 1 << 30;

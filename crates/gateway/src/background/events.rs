@@ -29,13 +29,13 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How often a partition is asked for new events, while the cluster has a target.
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// The same while it has none. Rules may still name a target that was removed.
-const POLL_UNUSED_EVERY: Duration = Duration::from_secs(600);
+const POLL_UNUSED_EVERY: Duration = Duration::from_mins(10);
 /// A queue's task and connections end after it was empty for so many polls.
 const IDLE_POLLS_MAX: u32 = 8;
 /// A node's connections to targets, beyond the first of each queue.
 const EXTRA_CONNECTIONS_MAX: usize = 256;
 const RETRY_MIN: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(300);
+const RETRY_MAX: Duration = Duration::from_mins(5);
 /// The longest wait for a reply from a partition or the root group.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -32,7 +32,7 @@ const IDLE_TICK: Duration = Duration::from_secs(10);
 /// The longest wait for a reply from a partition or the root group. A permit to move blobs expires this long after it was requested.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pauses before a round that looks for late commits, or repeats failed moves. They stay short while a volume or a blob waits.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(86_400));
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_hours(24));
 const WAITING_PAUSE_MAX: Duration = Duration::from_secs(120);
 /// After a page, and after a round that moved nothing, it rests so many times as long as that took.
 const REST: u32 = 4;

@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn a_full_window_holds_back_large_blobs_in_order() {
         runtime::process::block_on(async {
-            let (throttle, later) = (Throttle::default(), now() + Duration::from_secs(600));
+            let (throttle, later) = (Throttle::default(), now() + Duration::from_mins(10));
             let all = throttle.launch(32 * MIB, later).await.unwrap();
             assert!(throttle.launch(MIB, now()).await.is_none());
             let mut first = pin!(throttle.launch(MIB, later));
@@ -267,7 +267,7 @@ mod tests {
         runtime::process::block_on(async {
             let throttle = Throttle::default();
             let mut begun: Vec<_> = (0..11).map(|_| throttle.admit_at_once(8 * MIB)).collect();
-            let mut new = pin!(throttle.admit(MIB, now() + Duration::from_secs(600)));
+            let mut new = pin!(throttle.admit(MIB, now() + Duration::from_mins(10)));
             for _ in 0..2 {
                 assert!(poll!(&mut new).is_pending() && throttle.is_crowded());
                 begun.pop();

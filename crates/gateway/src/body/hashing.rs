@@ -311,7 +311,7 @@ mod tests {
             (&[1; 16], 16, 16, 1),
             (&[1; 17], 16, 1, 8),
         ];
-        let far_off = Some(now() + Duration::from_secs(3600));
+        let far_off = Some(now() + Duration::from_hours(1));
         for (queued, spare_cores, threads, lanes) in cases {
             let mut schedule = Schedule { threads, spare_cores, ..Schedule::default() };
             let room = Arc::new(Semaphore::new(QUEUED_PIECES));

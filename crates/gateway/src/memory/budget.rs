@@ -275,7 +275,7 @@ mod tests {
     fn claims_wait_in_order_and_only_behind_their_own_claimant() {
         runtime::process::block_on(async {
             let budget = FairBudget::new(64 * MIB);
-            let later = now() + Duration::from_secs(600);
+            let later = now() + Duration::from_mins(10);
             let claim = |name, bytes, deadline| budget.claim(claimant(Some(1), name), bytes, deadline);
             let mut held = exhaust(&budget, claimant(Some(1), 0));
             assert!(claim(0, MIB, now()).await.is_err());

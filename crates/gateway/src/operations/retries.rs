@@ -24,7 +24,7 @@ use tracing::Instrument;
 const SETTLE_WAIT: Duration = Duration::from_secs(120);
 /// Calls that are remembered, and for how long.
 const KNOWN_MAX: usize = 4096;
-const KNOWN_FOR: Duration = Duration::from_secs(300);
+const KNOWN_FOR: Duration = Duration::from_mins(5);
 /// Conditional writes under way at a time.
 const UNDER_WAY_MAX: usize = 4096;
 /// Longest name of a call.

@@ -24,7 +24,7 @@ const ADMISSION_WAIT: Duration = Duration::from_secs(5);
 /// Slices that run at once.
 const THREADS: usize = 2;
 /// The time of all slices of one query.
-const BUSY_MAX: Duration = Duration::from_secs(300);
+const BUSY_MAX: Duration = Duration::from_mins(5);
 const FEED_BYTES: usize = 1 << 20;
 /// Of one `Records` event. The Java SDK fails on a message of 128 KiB.
 const PAYLOAD_BYTES_MAX: usize = 64 << 10;

@@ -133,7 +133,7 @@ impl Cluster {
             Arc::new(host),
             bootstrap,
             changes,
-            placement::ServiceOptions::new(Duration::from_secs(600).into(), Default::default()),
+            placement::ServiceOptions::new(Duration::from_mins(10).into(), Default::default()),
         );
         let control = control::Client::new(rpc.clone(), groups.clone());
         let clock_lag_ms = Arc::new(AtomicU64::new(0));

@@ -16,7 +16,7 @@ use super::key_set::KeySet;
 use super::provider::Provider;
 use super::source::TokenFile;
 
-const REFRESH_EVERY: Duration = Duration::from_secs(600);
+const REFRESH_EVERY: Duration = Duration::from_mins(10);
 const DEMAND_PAUSE: Duration = Duration::from_secs(10);
 /// The longest wait for a reply from the root group.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -300,7 +300,7 @@ fn a_call_is_repeated_until_its_reply_counts() {
             ready(Ok((calls.get(), if calls.get() < 3 { Extent::new(Range::of_bucket(BucketId(1)), None) } else { Extent::WHOLE })))
         };
         let visit = cover.next_visit().unwrap().unwrap();
-        assert_eq!(visit.count(now() + Duration::from_secs(600), call).await, Ok(3));
+        assert_eq!(visit.count(now() + Duration::from_mins(10), call).await, Ok(3));
         assert!(cover.next_visit().unwrap().is_none());
     });
 }

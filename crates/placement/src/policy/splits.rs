@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The pause after abandoned splits doubles up to this.
-const PAUSE_MAX: Duration = Duration::from_secs(3600);
+const PAUSE_MAX: Duration = Duration::from_hours(1);
 /// After so many in a row, it is a day: each leaves a row in the table for good.
 const HOURLY_TRIES_MAX: u32 = 24;
 /// Most partitions for which one plan looks for drives. Each look costs a pass over all voters and drives.

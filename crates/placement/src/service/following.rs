@@ -19,7 +19,7 @@ use std::time::Duration;
 /// How often the other root voters are asked about silent nodes, and how recent a heartbeat must be for them to vouch for it.
 pub(super) const VOUCH_EVERY: Duration = Duration::from_secs(5);
 /// A node without drives leaves the map after this much silence. Until then all garbage waits an hour for its reads.
-const GATEWAY_SILENCE_MAX: Duration = Duration::from_secs(86_400);
+const GATEWAY_SILENCE_MAX: Duration = Duration::from_hours(24);
 
 /// The stored cluster and what follows from it.
 pub(super) struct StoredCluster {

@@ -47,7 +47,7 @@ const REMEMBERED_MAX: usize = 1024;
 /// which itself begins no more fills than its memory admits.
 pub const COMING_TO_NODE_MAX: usize = 8;
 /// The pauses after failed rebuilds of one volume.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(3600));
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_hours(1));
 /// A drive that could not be filled is given nothing else for this long.
 const DRIVE_PAUSE: Duration = Duration::from_secs(60);
 

@@ -28,9 +28,9 @@ const IDLE_PASS_INTERVAL: Duration = Duration::from_secs(60);
 /// No voter of a healthy group moves while this many groups replace one. That leaves a place for repair.
 const REPLACING_MAX: usize = 3;
 /// In a cluster that only outages have made uneven, voters and leaders stay until all has been well for this long.
-const CALM: Duration = Duration::from_secs(300);
+const CALM: Duration = Duration::from_mins(5);
 /// The least time between two handovers of one group. A leader that leaves a slow drive is not sent back at once.
-const HANDOVER_PAUSE: Duration = Duration::from_secs(3600);
+const HANDOVER_PAUSE: Duration = Duration::from_hours(1);
 /// A group that has moved for its load stays for so many times the span over which load is measured: an hour.
 const LOAD_PAUSE_SPANS: u32 = 30;
 

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const ASIDE: Duration = Duration::from_secs(10);
 /// First backoff for a volume that fails after being reopened. It doubles with each failure within [`COUNTS`].
 const WAIT_MIN: Duration = Duration::from_secs(1);
-const COUNTS: Duration = Duration::from_secs(3600);
+const COUNTS: Duration = Duration::from_hours(1);
 /// Most volumes that are remembered as reopened, or as set aside.
 const REMEMBERED_MAX: usize = 4096;
 /// A volume whose slots are not reopened by then is sealed again.

@@ -23,7 +23,7 @@ use std::time::Duration;
 const CALM_FOR_WEAK: Duration = Duration::from_secs(20);
 /// Other stand-ins may serve the next restart of an upgrade. They stay for the rebuild delay of a zone, within these bounds.
 const CALM_MIN: Duration = Duration::from_secs(120);
-const CALM_MAX: Duration = Duration::from_secs(3600);
+const CALM_MAX: Duration = Duration::from_hours(1);
 /// Writers have this long to reopen an empty volume.
 const EMPTY_MAX: Duration = Duration::from_secs(50);
 

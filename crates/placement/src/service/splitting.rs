@@ -32,7 +32,7 @@ const PASS_INTERVAL: Duration = Duration::from_secs(1);
 const ASK: Duration = Duration::from_millis(500);
 const REPORT_AGE_MAX: Duration = Duration::from_secs(15);
 /// A request is forgotten this long after it was last repeated.
-const REQUEST_AGE_MAX: Duration = Duration::from_secs(600);
+const REQUEST_AGE_MAX: Duration = Duration::from_mins(10);
 /// A recovered root group does not wait for the table of a node that is silent for so long. Recovered partitions wait meanwhile.
 const ABSENT_AFTER: Duration = Duration::from_secs(5);
 /// The longest wait for the table of a node that sends heartbeats.

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 const FIRST: VolumeId = VolumeId(1);
 const ONE_SLOT: Scheme = Scheme::Replicas { n: 1 };
 

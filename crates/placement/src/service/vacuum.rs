@@ -26,7 +26,7 @@ const RUNNING_ON_NODE_MAX: usize = 6;
 /// Shortest interval between two seals. Writers need time to find other volumes.
 const SEAL_EVERY: Duration = Duration::from_secs(4);
 /// The pauses after the failed vacuums of one slot.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(20), Duration::from_secs(6 * 3600));
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(20), Duration::from_hours(6));
 
 /// The leader's soft state about vacuums.
 #[derive(Default)]

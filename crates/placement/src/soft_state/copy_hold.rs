@@ -32,7 +32,7 @@ struct State {
 
 impl CopyHold {
     /// The longest that a copy holds a deleted blob: twice the longest interval between two copies.
-    pub const AGE_MAX: Duration = Duration::from_secs(2 * 3600);
+    pub const AGE_MAX: Duration = Duration::from_hours(2);
 
     /// Whether a drive of `total` bytes, of which so many are free, needs the space of garbage of `held_bytes`.
     pub fn yields(free: u64, total: u64, held_bytes: u64) -> bool {

@@ -476,7 +476,7 @@ mod tests {
         let map = map(3, 1, 2);
         let mut liveness = Liveness::default();
         liveness.begin_term(&map);
-        liveness.tick(Duration::from_secs(3600));
+        liveness.tick(Duration::from_hours(1));
         assert!(liveness.suspected().is_empty());
     }
 
@@ -625,7 +625,7 @@ mod tests {
 
     #[test]
     fn slots_leave_a_node_that_stays_away_and_wait_longer_for_much_at_once() {
-        let (map, after) = (map(3, 4, 2), RebuildDelays::from(Duration::from_secs(600)));
+        let (map, after) = (map(3, 4, 2), RebuildDelays::from(Duration::from_mins(10)));
         let mut liveness = Liveness::default();
         liveness.begin_term(&map);
         let mut minutes = |count: u64, away: &[u64], closed: &[u64]| {
@@ -657,7 +657,7 @@ mod tests {
 
     #[test]
     fn a_node_that_another_voter_hears_is_suspected_and_keeps_its_slots() {
-        let (map, after) = (map(1, 1, 2), RebuildDelays::from(Duration::from_secs(600)));
+        let (map, after) = (map(1, 1, 2), RebuildDelays::from(Duration::from_mins(10)));
         let mut liveness = Liveness::default();
         liveness.follow(&map);
         led(&mut liveness, 599);
@@ -682,7 +682,7 @@ mod tests {
             }
         }
         let out = |zone_minutes: u64| {
-            let after = RebuildDelays { drive: Duration::from_secs(600), zone: Duration::from_secs(60 * zone_minutes) };
+            let after = RebuildDelays { drive: Duration::from_mins(10), zone: Duration::from_secs(60 * zone_minutes) };
             liveness.out(&map, &BTreeSet::new(), after).len()
         };
         assert_eq!([10, 20, 21, 600].map(out), [8, 8, 0, 0]);

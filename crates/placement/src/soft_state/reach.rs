@@ -15,7 +15,7 @@ const FAILED_CHECKS_MIN: u32 = 3;
 /// A node that was cut off returns after two good checks. That number doubles at most this often.
 const DOUBLINGS_MAX: u32 = 4;
 /// After this long without being cut off, a node's earlier outages are forgotten.
-const OUTAGES_REMEMBERED: Duration = Duration::from_secs(600);
+const OUTAGES_REMEMBERED: Duration = Duration::from_mins(10);
 /// Most nodes whose doubt of one node is kept.
 const DOUBTERS_MAX: usize = 4;
 

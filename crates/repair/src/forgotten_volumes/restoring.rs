@@ -12,7 +12,7 @@ use std::time::Duration;
 use storage::messages::SlotSummary;
 
 /// The longest wait for a drive that still reads its slots after its node's start, and the pause between two questions.
-const LOADING_WAIT: Duration = Duration::from_secs(600);
+const LOADING_WAIT: Duration = Duration::from_mins(10);
 const PAUSE: Duration = Duration::from_millis(500);
 
 type SlotFiles = Vec<(SlotPlace, SlotSummary)>;

@@ -40,9 +40,9 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// While so many absent slots are undecided, no more are looked for.
 const ABSENT_MAX: usize = 4096;
 /// How long to remember that all slots of a volume are empty.
-const NEVER_MADE: Duration = Duration::from_secs(3600);
+const NEVER_MADE: Duration = Duration::from_hours(1);
 /// The longest look at one slot.
-const LOOK_MAX: Duration = Duration::from_secs(600);
+const LOOK_MAX: Duration = Duration::from_mins(10);
 
 impl SlotRepairer {
     /// Compare the slots of this node's drives with the others of their volumes, each drive by itself, as long as it is polled.

@@ -54,7 +54,7 @@ const APART_MAX: Duration = Duration::from_secs(180);
 /// The same while a volume is beyond repair.
 const APART_HURRIED: Duration = Duration::from_secs(10);
 /// The longest delay before a partition's new leader walks over it. Leaders may change often.
-const FIRST_MAX: Duration = Duration::from_secs(600);
+const FIRST_MAX: Duration = Duration::from_mins(10);
 /// A round divided by this is the pause before a first walk, between two checks, and before repeating an incomplete walk.
 const SHARES: u32 = 8;
 /// Attempts to find the objects that a rebuild left out, while slots do not answer.

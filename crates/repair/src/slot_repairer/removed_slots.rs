@@ -20,7 +20,7 @@ use storage::{Drive, Slot};
 const JOB: &str = "delete-removed-slots";
 /// The pause between two passes, and the longest pass: a drive may hang for ever.
 const PAUSE: Duration = Duration::from_secs(10);
-const PASS_MAX: Duration = Duration::from_secs(600);
+const PASS_MAX: Duration = Duration::from_mins(10);
 /// Each node fetches all ranges of removed volumes after a removal. The pause grows with their number, to a page of them per [`PAUSE`].
 const PAUSE_PER_RANGE: Duration = Duration::from_millis(10);
 

@@ -18,7 +18,7 @@ const STRAY_LOOK: Duration = Duration::from_secs(60);
 const SHEDDING_LOOK: Duration = Duration::from_secs(4);
 /// First and longest backoff after an incomplete comparison.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// The same while a pass waits for the slot, and an operator perhaps for the pass.
 const AWAITED_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), PAUSE_MIN);
 

@@ -15,7 +15,7 @@ const SLOTS_MAX: usize = 16;
 /// A slot is reported once it has lost no shard for this long: a vacuum holds up garbage collection, and would copy what is about to go.
 const QUIET: Duration = Duration::from_secs(16);
 /// One that keeps losing shards is reported after this long.
-const WAIT_MAX: Duration = Duration::from_secs(600);
+const WAIT_MAX: Duration = Duration::from_mins(10);
 
 /// A slot that needs a vacuum.
 #[derive(Clone, Copy)]

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Longer than a start needs to elect leaders, compare drives and catch up with the clocks.
-const STALL_MIN: Duration = Duration::from_secs(900);
+const STALL_MIN: Duration = Duration::from_mins(15);
 /// Fewer skipped rounds in a row are no stall, however long the pauses between them are.
 const SKIPS_MIN: u64 = 3;
 
@@ -123,7 +123,7 @@ mod tests {
             assert_eq!(progress.stall(at(minute)).is_some(), is_stalled);
         }
         assert!(!progress.end_round(false, at(121)));
-        assert_eq!(progress.stall(at(121)), Some((Duration::from_secs(7200), "waits at 120".to_owned())));
+        assert_eq!(progress.stall(at(121)), Some((Duration::from_hours(2), "waits at 120".to_owned())));
         assert!(progress.end_round(true, at(122)));
         assert_eq!(progress.stall(at(122)), None);
     }

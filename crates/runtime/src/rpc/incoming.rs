@@ -47,7 +47,7 @@ const BULK_SILENCE_MAX: Duration = Duration::from_secs(90);
 /// How often silence is looked at.
 const WATCH: Duration = Duration::from_secs(1);
 /// The longest that a service may take for one request, whatever the caller asks for.
-const DEADLINE_MAX: Duration = Duration::from_secs(600);
+const DEADLINE_MAX: Duration = Duration::from_mins(10);
 /// Refusals that may wait beside the answers of requests under way.
 const SPARE_ANSWERS_MAX: usize = 256;
 /// Reads up to this size are buffered.

@@ -21,7 +21,7 @@ pub struct Settings {
 impl Settings {
     /// A simulation under `seed` on a calm network, of at most an hour.
     pub fn new(seed: u64) -> Settings {
-        Settings { seed, latency: Duration::from_micros(200)..Duration::from_millis(3), time_max: Duration::from_secs(3600) }
+        Settings { seed, latency: Duration::from_micros(200)..Duration::from_millis(3), time_max: Duration::from_hours(1) }
     }
 }
 

@@ -82,7 +82,7 @@ async fn a_dead_machine_is_silent() {
     let (took, ()) = time(async { while hangs(Duration::from_secs(1), read_some_once(&mut pair.dialled)).await {} }).await;
     assert!(took > Duration::from_secs(10) && took < Duration::from_secs(110), "{took:?}");
     // The other one sent nothing, and heard nothing.
-    assert!(hangs(Duration::from_secs(600), read_some_once(&mut idle)).await);
+    assert!(hangs(Duration::from_mins(10), read_some_once(&mut idle)).await);
     assert_eq!(side::connections(&pair.one), Connections { half_open: 1, ..Connections::default() });
     idle.write_all(b"x").await.unwrap();
     assert_eq!(read_some(&mut idle).await, Err(ErrorKind::ConnectionReset));

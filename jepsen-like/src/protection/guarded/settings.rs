@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// How long a gateway may go by a former default: in the calm, and otherwise.
 pub(super) const CACHED_FOR: Duration = Duration::from_secs(6);
-const CACHED_FOR_LONG: Duration = Duration::from_secs(86_400);
+const CACHED_FOR_LONG: Duration = Duration::from_hours(24);
 /// After so long nothing that a dead gateway sent is on its way any more.
 const SILENT: Duration = Duration::from_millis(1_500);
 /// Tries of one change.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Between two comparisons of a copy. Other machines may be set back while this node runs.
-const COMPARE_EVERY: Duration = Duration::from_secs(600);
+const COMPARE_EVERY: Duration = Duration::from_mins(10);
 /// A copy that is ahead, or could not be compared, rests for this fraction of the time for which that has lasted.
 const BACKOFF_PARTS: u32 = 10;
 /// The longest and the shortest pause before a retry, or a look for the confirmation. The status waits for both.

@@ -58,7 +58,7 @@ const BEGUN: &str = "begun";
 /// Any text counts: a crash while the mark is added may leave other bytes behind a request.
 const REQUEST_TEXT: Note<String> = Note::text(REQUEST, |text| Some(text.to_owned()), String::clone, note::first);
 /// A request expires after this time.
-const REQUEST_LASTS: Duration = Duration::from_secs(86_400);
+const REQUEST_LASTS: Duration = Duration::from_hours(24);
 
 /// A replacement request. It may name the drive to replace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

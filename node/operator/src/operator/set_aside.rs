@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// The longest wait for one answer, and for a node to read a whole replica.
 const WAIT: Duration = Duration::from_secs(10);
-const READ_WAIT: Duration = Duration::from_secs(300);
+const READ_WAIT: Duration = Duration::from_mins(5);
 /// Nodes or keys that are asked about at a time.
 const ASKED_AT_ONCE: usize = 16;
 /// The pauses before a key is asked about again.

@@ -19,9 +19,9 @@ const WAIT: Duration = Duration::from_secs(10);
 /// Between two looks at an obstacle.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// The same for a large partition without a median, unless it doubles. Its keys may change while its size does not.
-const WALK_AGAIN: Duration = Duration::from_secs(3600);
+const WALK_AGAIN: Duration = Duration::from_hours(1);
 /// A median is kept this long for a split that the root leader has put off.
-const MEDIAN_AGE_MAX: Duration = Duration::from_secs(300);
+const MEDIAN_AGE_MAX: Duration = Duration::from_mins(5);
 
 pub(super) struct SplitStarter {
     walks: Walks,

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A split is abandoned when its learners have not all been at work for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// The same if they work, but do not catch up. A slow drive copies some hundred GiB in this time.
-const COPYING_MAX: Duration = Duration::from_secs(6 * 3600);
+const COPYING_MAX: Duration = Duration::from_hours(6);
 
 /// Times the learners of one split under one leader.
 pub(super) struct LearnerWatch {

@@ -111,7 +111,7 @@ impl OnlyNode {
             host.clone(),
             bootstrap,
             changes,
-            ServiceOptions::new(Duration::from_secs(600).into(), Default::default()),
+            ServiceOptions::new(Duration::from_mins(10).into(), Default::default()),
         );
         let (control, walks) = (control::Client::new(rpc.clone(), host.client()), Walks::new(host.client()));
         let heartbeats = control.heartbeat(move || {
@@ -244,7 +244,7 @@ fn a_backup_finds_a_child_by_the_range_in_its_parents_file() {
         let (folder, keys) = (tempfile::tempdir().unwrap(), SecretKeys::new(&secret(), CLUSTER));
         let store = Store::folder(runtime::disk::open_folder(folder.path()).unwrap());
         let client = BackupClient { rpc: node.rpc.clone(), control: node.control.clone(), groups, keys };
-        let request = BackupRequest { hold: Duration::from_secs(3600), keep: None };
+        let request = BackupRequest { hold: Duration::from_hours(1), keep: None };
         let taken = client.take(&store, request, false, &|_: &GroupFile| {}).await.unwrap();
         assert_eq!(taken.manifest.groups.iter().map(|file| file.group).collect::<Vec<_>>(), [PARENT, CHILD, ROOT]);
     });

@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How often the store secret's fingerprint is compared.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a difference is logged.
-const REPEAT_EVERY: Duration = Duration::from_secs(600);
+const REPEAT_EVERY: Duration = Duration::from_mins(10);
 
 pub(crate) struct FingerprintCheck {
     pub control: control::Client,

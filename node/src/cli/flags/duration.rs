@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 const UNITS_MS: [(&str, u64); 5] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
-const CENTURY: Duration = Duration::from_secs(36_500 * 86_400);
+const CENTURY: Duration = Duration::from_hours(36_500 * 24);
 
 type Parser = fn(&str) -> Result<Duration, &'static str>;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const RELOAD_EVERY: Duration = Duration::from_secs(2);
 /// How often the same problem is logged.
-const REPEAT_EVERY: Duration = Duration::from_secs(600);
+const REPEAT_EVERY: Duration = Duration::from_mins(10);
 
 pub struct SecretWatch {
     /// Read anew each time, because it names the secret files.

@@ -234,7 +234,7 @@ fn a_pass_removes_the_keys_of_killed_ones_that_had_not_yet_taken_the_bucket() {
     let stalling = start(move |question| {
         if question.has("cors") {
             arrived.send(()).unwrap();
-            std::thread::sleep(Duration::from_secs(3600));
+            std::thread::sleep(Duration::from_hours(1));
         }
         usual(question, &["a"], true)
     });

@@ -18,9 +18,9 @@ use crate::subject::Subject;
 use crate::{armed, fail_fast, panics, passages, violation};
 
 /// Simulated time for a drill, and for a plan beyond its workloads. A run that needs more is taken to hang.
-pub const TIME_MAX: Duration = Duration::from_secs(3 * 3600);
+pub const TIME_MAX: Duration = Duration::from_hours(3);
 /// The same for the drill `small-life`, whose machine runs for hours.
-const LIFE_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
+const LIFE_TIME_MAX: Duration = Duration::from_hours(24);
 
 /// What is to be seen of a run.
 #[derive(Args, Clone, Debug, Default)]

@@ -109,7 +109,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
 
 /// A node runs for seconds at a time, with rounds of 14 days. Each start must read another piece, and an overdue round all the rest.
 pub async fn short_runs(bench: &mut Bench) -> Verdict {
-    const DAY: Duration = Duration::from_secs(86_400);
+    const DAY: Duration = Duration::from_hours(24);
     let (_, slot) = bench.begin("a scrub on a machine that is mostly off").await?;
     bench.put(&slot, &[512; SHARDS]).await?;
     bench.fence(&slot).await?;

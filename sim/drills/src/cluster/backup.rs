@@ -33,7 +33,7 @@ use std::time::Duration;
 
 const VERSIONED: &str = "versioned";
 const KEYS: usize = 6;
-const REQUEST: BackupRequest = BackupRequest { hold: Duration::from_secs(86_400), keep: Some(1) };
+const REQUEST: BackupRequest = BackupRequest { hold: Duration::from_hours(24), keep: Some(1) };
 /// Long enough for the collector and the audit to delete whatever they may.
 const UPKEEP: Duration = Duration::from_secs(25);
 

@@ -48,7 +48,7 @@ const LOW_FREE_BYTES: u64 = 64 << 10;
 const SMALL_DRIVE_BYTES: u64 = 32 << 20;
 const PAUSE: Duration = Duration::from_secs(5);
 /// The root leader's longest pause between two rounds. It follows a round that found no room for a copy.
-const ROUND_PAUSE_MAX: Duration = Duration::from_secs(3600);
+const ROUND_PAUSE_MAX: Duration = Duration::from_hours(1);
 
 struct CopyTrial {
     store: Store,

@@ -86,7 +86,7 @@ async fn read_slowly(store: &mut Store, splits: bool) -> Verdict {
     served("a completion", || client.complete_upload(BUCKET, READ_KEY, &upload, &parts)).await?;
     let read = store.blobs_since(&BTreeSet::new());
     let others = put_objects(store).await?;
-    let patient = client.with_timeout(Duration::from_secs(3600));
+    let patient = client.with_timeout(Duration::from_hours(1));
     let mut reply = served("a read", || patient.get_stream(BUCKET, READ_KEY)).await?;
     served("a deletion", || client.delete(BUCKET, READ_KEY)).await?;
     delete_objects(store).await?;

@@ -39,7 +39,7 @@ const SCHEMES: [Scheme; 6] = [
 const OBJECT_BYTES: usize = 20_000;
 const ROUNDS: usize = 5;
 /// Comparisons that have failed for minutes pause for up to ten.
-const MENDED_WITHIN: Duration = Duration::from_secs(900);
+const MENDED_WITHIN: Duration = Duration::from_mins(15);
 
 /// An acknowledged object of one blob.
 struct Kept {

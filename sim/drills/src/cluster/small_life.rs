@@ -46,9 +46,9 @@ const HONEST: &str = "not-well-while-failing";
 /// As `keepstone server` founds a store.
 const PARTITIONS: u16 = 4;
 /// A run of this length is *full*: the store must get on with its periodic work in it.
-const FULL_RUN: Duration = Duration::from_secs(600);
+const FULL_RUN: Duration = Duration::from_mins(10);
 /// A request is repeated for this long. A write may wait three minutes for space that is on its way back.
-const PATIENCE: Duration = Duration::from_secs(300);
+const PATIENCE: Duration = Duration::from_mins(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A longer stop needs `keepstone clock accept`.

@@ -96,7 +96,7 @@ impl TransitTrial {
         let upload = served("an upload", || client.create_upload_with(self.encrypted("POST", "upload"))).await?;
         let parts = [(1, served("a part", || client.upload_part(BUCKET, "upload", &upload, 1, part)).await?)];
         let backups = node_backup::Store::folder(SimDrive::new("backups", 1 << 30).mount());
-        let request = BackupRequest { hold: Duration::from_secs(86_400), keep: None };
+        let request = BackupRequest { hold: Duration::from_hours(24), keep: None };
         done("a backup", operator.create_backup(&backups, request, |_| ()).await)?;
 
         done("setting the engine", operator.set_transit_engine(&Engine::settings(), soon()).await)?;

@@ -18,7 +18,7 @@ use std::time::Duration;
 pub const FULL_RULE: DrawnRule = DrawnRule { is_enabled: true, prefix: SENT, markers: true, existing: true };
 const REMOTE: &str = "other";
 /// Longer than a link's longest pause.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(420);
+const CAUGHT_UP_WITHIN: Duration = Duration::from_mins(7);
 
 /// Give each side that sends its remote and its rule.
 pub async fn connect(stage: &Stage) -> Finding {

@@ -17,7 +17,7 @@ const SCENARIO: &str = include_str!("../../../../chaos-scenarios/drills/replicat
 /// An expiry takes up to three rounds of the lifecycle, of 20 s each.
 const OUTAGE: Duration = Duration::from_secs(90);
 /// A link reaches its longest pause.
-const LONG_OUTAGE: Duration = Duration::from_secs(900);
+const LONG_OUTAGE: Duration = Duration::from_mins(15);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RemoteKind {

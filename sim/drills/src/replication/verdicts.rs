@@ -34,7 +34,7 @@ const STEPS: usize = 70;
 const KEYS: [&str; 5] = ["sent/a1", "sent/a2", "sent/b c+", "sent/b/ü", "unselected"];
 /// S3 refuses requests between clocks that are 15 minutes apart.
 const CLOCK_STEP_MS_MAX: i64 = 300_000;
-const WAIT_FOR: Duration = Duration::from_secs(420);
+const WAIT_FOR: Duration = Duration::from_mins(7);
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -229,7 +229,7 @@ impl History {
         self.backup = Some((medium.clone(), self.shown));
         let create = move |operator: Operator| {
             let (folder, request) =
-                (node_backup::Store::folder(medium.mount()), BackupRequest { hold: Duration::from_secs(86_400), keep: None });
+                (node_backup::Store::folder(medium.mount()), BackupRequest { hold: Duration::from_hours(24), keep: None });
             async move { operator.create_backup(&folder, request, |_| ()).await.map(drop) }
         };
         self.stage.sites[SOURCE].operate("`backup create`", create).await

@@ -24,7 +24,7 @@ const STOP_DELAY: Duration = Duration::from_secs(5);
 const RESTART: Duration = Duration::from_secs(5);
 /// The operator's polling interval and timeout.
 const LOOK: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(600);
+const PATIENCE: Duration = Duration::from_mins(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize, Deserialize)]
 pub enum Incident {

@@ -27,7 +27,7 @@ const STEPS: [&str; 3] = ["split-begun-for-load", "voter-moved-for-load", "leade
 /// The usual speed of a simulated drive.
 const FULL_SPEED: u64 = 1_000_000_000;
 /// The longest wait for the splits, and for replicas that lag.
-const WAIT: Duration = Duration::from_secs(300);
+const WAIT: Duration = Duration::from_mins(5);
 /// The layout counts as settled after this time without a split or a move of a voter.
 const SETTLED: Duration = Duration::from_secs(15);
 /// With less use of the busiest drive, something else was the bottleneck.

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 const LOOK: Duration = Duration::from_millis(500);
 const ANSWER_WAIT: Duration = Duration::from_secs(60);
-const REBUILD_MAX: Duration = Duration::from_secs(4 * 3600);
+const REBUILD_MAX: Duration = Duration::from_hours(4);
 /// Of the appends to one slot that are under way together, unless a single shard is larger.
 const APPENDING_BYTES_MAX: usize = 256 << 10;
 

@@ -26,7 +26,7 @@ const SEEDS_MAX: u64 = 10_000;
 /// The seed that runs twice. The suites have no other run of it.
 const REPLAYED_SEED: u64 = 7;
 /// Wall time of one run. A new seed of the swarm can take minutes.
-const RUN_TIME_MAX: Duration = Duration::from_secs(1800);
+const RUN_TIME_MAX: Duration = Duration::from_mins(30);
 
 #[derive(Args)]
 pub struct TestArguments {

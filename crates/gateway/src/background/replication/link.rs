@@ -33,7 +33,7 @@ const BACKFILL_PENDING_MAX: u64 = 1024;
 const BACKFILL_STEPS: usize = 4;
 /// Bounds of the pause after a fault of the link.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(300);
+const PAUSE_MAX: Duration = Duration::from_mins(5);
 /// A worker without work ends after this time, and closes its connections.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 

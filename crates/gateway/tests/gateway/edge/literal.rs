@@ -39,7 +39,7 @@ fn values_are_understood_in_any_case() {
 fn unsigned_chunks_may_have_any_size() {
     block_on(async {
         let site = Site::start(Limits::default()).await;
-        let patient = Duration::from_secs(300);
+        let patient = Duration::from_mins(5);
         let put = |payload| put("key").source(Source::Content(Content::new(1, 20 << 20))).payload(payload).timeout(patient);
         assert_eq!(site.served(put(Payload::UnsignedTrailer { chunk_bytes: 20 << 20, checksum: Checksum::Crc32 })).await.len(), 1);
         assert!(site.seen.object("key").unwrap() == Content::new(1, 20 << 20).bytes());

@@ -7,7 +7,7 @@ use runtime::io::{AsyncRead, AsyncWrite, Duplex, split};
 use runtime::tls::{self, Certificate, Pem};
 
 /// Longer than any test takes.
-const NEVER: Duration = Duration::from_secs(3600);
+const NEVER: Duration = Duration::from_hours(1);
 /// A test that takes this long hangs.
 const HANG: Duration = Duration::from_secs(120);
 const SHORT: Duration = Duration::from_millis(200);

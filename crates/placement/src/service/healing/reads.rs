@@ -14,9 +14,9 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Reads that last longer are not waited for.
-pub(super) const READS_MAX: Duration = Duration::from_secs(86_400);
+pub(super) const READS_MAX: Duration = Duration::from_hours(24);
 /// How long reads may last at a gateway that is not heard.
-const UNHEARD_READS: Duration = Duration::from_secs(3600);
+const UNHEARD_READS: Duration = Duration::from_hours(1);
 
 /// An [annex](consensus::Client::annex) by which a node tells its own root service of the metadata copy that it has had made after its
 /// start. Garbage from before that start has no grace period, which would cover an error in the copy's age. So it waits for this copy.

@@ -33,7 +33,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_sec
 /// Between searches, the pause counts once for every so many steps of the last one. Otherwise one offline drive would keep a large partition
 /// searching without rest.
 const STEPS_PER_PAUSE: u32 = 8;
-const PAUSE_MAX: Duration = Duration::from_secs(900);
+const PAUSE_MAX: Duration = Duration::from_mins(15);
 /// Pages that a node searches at a time, and the longest rest after one. A page that has waited for a dead drive has cost nothing.
 const PAGES_AT_ONCE: usize = 4;
 const REST_MAX: Duration = Duration::from_secs(5);

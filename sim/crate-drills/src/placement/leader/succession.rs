@@ -11,8 +11,8 @@ use runtime::time;
 use std::time::Duration;
 
 pub const SETUP: Setup = Setup { root_voters: 2, ..Setup::USUAL };
-const HOUR: Duration = Duration::from_secs(3600);
-const DAY: Duration = Duration::from_secs(86_400);
+const HOUR: Duration = Duration::from_hours(1);
+const DAY: Duration = Duration::from_hours(24);
 const HOMES: [Home; 2] = [Home { bucket: BucketId(1), key_hash: 1 }, Home { bucket: BucketId(1), key_hash: 2 }];
 
 pub async fn leaders_change(stage: &mut Stage) -> Verdict {

@@ -24,7 +24,7 @@ use sim::plan::DRIVE_BYTES;
 use std::time::Duration;
 
 /// The longest time from the last step to a store that is well.
-const PATIENCE: Duration = Duration::from_secs(600);
+const PATIENCE: Duration = Duration::from_mins(10);
 const STEPS_MAX: usize = 60;
 /// Power cuts in steps of one kind.
 const CUTS_MAX: usize = 2;

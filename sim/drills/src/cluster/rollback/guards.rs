@@ -22,7 +22,7 @@ use runtime::time::sleep;
 use std::time::Duration;
 
 const LOCKED: &str = "locked";
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 /// Enough for a new note, or for the mover to move all objects.
 const SETTLED: Duration = Duration::from_secs(40);
 

@@ -203,8 +203,8 @@ async fn fill(store: &mut Store) -> Result<BlobId, String> {
     done("turning copies off", store.cluster.operator().set_metadata_copy(false).await)?;
     store.cluster.retune(|settings| {
         settings.collect_after = Duration::from_secs(4);
-        settings.scrub_within = Duration::from_secs(14 * 86_400);
-        settings.audit_after = Duration::from_secs(86_400);
+        settings.scrub_within = Duration::from_hours(14 * 24);
+        settings.audit_after = Duration::from_hours(24);
     });
     store.cluster.machines.iter().for_each(Machine::restart);
     for nth in 0..OBJECTS {

@@ -18,7 +18,7 @@ const CUT_WITHIN: Duration = Duration::from_secs(15);
 /// A node has recorded on its drives by then whether it knows of lost objects.
 const NOTED_WITHIN: Duration = Duration::from_secs(1);
 /// Longer than the attempts of a search that may give up.
-const LONG_OUTAGE: Duration = Duration::from_secs(900);
+const LONG_OUTAGE: Duration = Duration::from_mins(15);
 
 impl Store {
     /// Some objects lose one shard more than they can bear. They fail without a wrong byte and are reported, until they are deleted or

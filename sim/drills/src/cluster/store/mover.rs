@@ -26,7 +26,7 @@ impl Store {
             parts.push((number, served("a part", || client.upload_part(BUCKET, KEY, &upload, number, part)).await?));
         }
         served("a completion", || client.complete_upload(BUCKET, KEY, &upload, &parts)).await?;
-        let patient = client.with_timeout(Duration::from_secs(600));
+        let patient = client.with_timeout(Duration::from_mins(10));
         let (mut reply, mut verifier) = (served("a read", || patient.get_stream(BUCKET, KEY)).await?, Verifier::new(content));
         let request = ClassRequest { scheme: Some(Scheme::ReedSolomon { k: 3, m: 3 }), ..ClassRequest::default() };
         operator.set_class(&request, false, now() + PATIENCE).await.map_err(|error| format!("class set fails: {error}"))?;

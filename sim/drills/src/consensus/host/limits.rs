@@ -156,7 +156,7 @@ async fn on_full_drives(bench: &mut Bench) -> Verdict {
 pub async fn entries_share_memory(bench: &mut Bench) -> Verdict {
     const MEMORY_BYTES: usize = 256 << 10;
     const COMMANDS: usize = 10;
-    let (checkpoint_bytes, checkpoint_after) = (64 << 20, Duration::from_secs(3600));
+    let (checkpoint_bytes, checkpoint_after) = (64 << 20, Duration::from_hours(1));
     let settings = Settings { log_memory_bytes: MEMORY_BYTES, tail_bytes: 4096, checkpoint_bytes, checkpoint_after, ..Settings::default() };
     bench.clear(settings, vec![spec(GROUP, 1), spec(OTHER, 1)]);
     bench.start([0]).await?;

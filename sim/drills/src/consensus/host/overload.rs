@@ -26,7 +26,7 @@ const STALLED: [GroupId; 2] = [OTHER, GroupId(12)];
 
 /// Only a lack of memory makes a checkpoint due.
 fn within(entries_bytes: usize) -> Settings {
-    Settings { entries_bytes, tail_bytes: LARGE, checkpoint_after: Duration::from_secs(3600), ..Settings::default() }
+    Settings { entries_bytes, tail_bytes: LARGE, checkpoint_after: Duration::from_hours(1), ..Settings::default() }
 }
 
 /// A crowd of commands or queries meets a leader that its follower does not answer.

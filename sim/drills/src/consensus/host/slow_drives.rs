@@ -19,7 +19,7 @@ const BUSY: u32 = 700;
 
 /// Starts a group whose client is as patient as a gateway's, and returns its leader once that is no longer new.
 async fn found(bench: &mut Bench, tells_stalls: bool) -> Result<usize, String> {
-    bench.clear(Settings { checkpoint_after: Duration::from_secs(3600), ..Settings::default() }, vec![spec(GROUP, VOTERS)]);
+    bench.clear(Settings { checkpoint_after: Duration::from_hours(1), ..Settings::default() }, vec![spec(GROUP, VOTERS)]);
     bench.program.tells_stalls = tells_stalls;
     bench.client = bench.client.with_outage_limit(STALL_MAX);
     bench.start(0..VOTERS).await?;
