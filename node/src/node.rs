@@ -4,7 +4,7 @@ use node_admin::AdminPort;
 use node_local::drives::{DriveFolder, RefusedDrive};
 use node_local::notes::map_note::MapNote;
 use node_local::secrets::Secrets;
-use node_local::settings::{LocalSettings, NodeOptions, Settings};
+use node_local::settings::Settings;
 use node_server::endpoint::HeldBytes;
 use node_server::start::{Error, Roles};
 use protocol::{DriveId, Volume, VolumeId};
@@ -21,23 +21,12 @@ impl Node {
     /// Mounts `drives`, recovers and runs. Returns before the node is part of a quorum; [`ready`](Self::ready) waits for S3. In a new
     /// cluster, this waits until all nodes have taken part in the bootstrap.
     pub async fn start(settings: Settings, drives: Vec<DriveFolder>) -> Result<Node, Error> {
-        Node::start_configured(settings, drives, LocalSettings::default(), NodeOptions::default()).await
-    }
-
-    /// As [`start`](Self::start), with `options` for all roles. `local` describes a node that has joined, uses host names, or may get
-    /// more folders.
-    pub async fn start_configured(
-        settings: Settings,
-        drives: Vec<DriveFolder>,
-        local: LocalSettings,
-        options: NodeOptions,
-    ) -> Result<Node, Error> {
-        let mut roles = Roles::start_configured(settings, drives, local, options).await?;
+        let mut roles = Roles::start(settings, drives).await?;
         node_operator::auto_failover::attach(&mut roles);
         Ok(Node(roles))
     }
 
-    /// Lets clients in, if the gateway [started closed](gateway::Options::starts_closed). Call it after [`ready`](Self::ready).
+    /// Lets clients in, if the gateway [started closed](gateway::Settings::starts_closed). Call it after [`ready`](Self::ready).
     pub fn open(&self) {
         self.0.ready.borrow().iter().flatten().for_each(|served| served.health.open());
     }

@@ -24,7 +24,7 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Disk};
-use runtime::rpc::{Rpc, Secret};
+use runtime::rpc::Rpc;
 use runtime::side::{self, Machine, SimDrive, stream_for};
 use runtime::sync::Notify;
 use std::collections::BTreeMap;
@@ -110,9 +110,22 @@ struct MachineState {
     /// Changes the settings of its next lives.
     retune: Option<fn(&mut settings::Settings)>,
     /// Those of its next lives.
-    options: settings::NodeOptions,
+    mirror_rules: MirrorRules,
     /// Its next lives answer what commands ask of the admin service, without an admin port.
     has_admin_service: bool,
+}
+
+/// What a node does when one of its two drives is left. The fields are those of [`settings::Settings`], with the same defaults.
+#[derive(Clone, Copy)]
+pub struct MirrorRules {
+    pub auto_failover: bool,
+    pub single_copy_writes: bool,
+}
+
+impl Default for MirrorRules {
+    fn default() -> MirrorRules {
+        MirrorRules { auto_failover: true, single_copy_writes: false }
+    }
 }
 
 /// What stands in an edited configuration.
@@ -156,10 +169,10 @@ impl Cluster {
         let bootstrap = settings::bootstrap(&file).expect("a scenario's cluster is sound");
         let chores = scenario.map(|scenario| knobs.chores(scenario)).unwrap_or_default();
         let (has_state, older_level) = (has_changes || chores.failover_every.is_some(), chores.upgrade.map(|upgrade| upgrade.from_level));
-        let mut options = settings::NodeOptions::default();
+        let mut mirror_rules = MirrorRules::default();
         if scenario.is_some() {
             // The judge follows only the failovers that a scenario announces.
-            (options.auto_failover, options.single_copy_writes) = (chores.auto_failover, chores.single_copy_writes);
+            mirror_rules = MirrorRules { auto_failover: chores.auto_failover, single_copy_writes: chores.single_copy_writes };
         }
         let mut machines = Vec::new();
         let (mut seats, mut first_settings) = (Vec::new(), Vec::new());
@@ -176,25 +189,24 @@ impl Cluster {
                 drives::bootstrap(bootstrap.map.cluster, id, &slots).expect("new drives are empty");
             }
             let files = NodeFiles::new(index, founds_with.map(|_| id), founds_with.unwrap_or(0), has_state);
-            let seat = Arc::new(Mutex::new(MachineState { files, older_level, options: options.clone(), ..MachineState::default() }));
+            let seat = Arc::new(Mutex::new(MachineState { files, older_level, mirror_rules, ..MachineState::default() }));
             seats.push(seat.clone());
             let settings = settings::Settings {
-                node: id,
-                secrets: site.secrets(),
-                configured: bootstrap.clone(),
-                faults: Vec::new(),
-                listens: settings::ListenPolicy::Always,
-                gateway: gateway_settings(site, index, knobs),
                 metrics: node_local::config::MetricsAddress::Address(site.address(index, METRICS_PORT)),
                 consensus: consensus_settings(knobs),
                 lifecycle_every: knobs.day_ms.map_or(settings::LIFECYCLE_EVERY, |day_ms| Duration::from_millis(day_ms / WALKS_A_DAY)),
                 rebuild_after: Duration::from_millis(knobs.rebuild_after_ms).into(),
-                stand_ins: Default::default(),
                 scrub_within: Duration::from_millis(knobs.scrub_within_ms),
                 collect_after: Duration::from_millis(knobs.collect_after_ms),
                 audit_after: Duration::from_millis(knobs.audit_after_ms),
-                open_folder: folders(&seat, &drives),
                 machine: if chores.restore.is_some() { tap::machine } else { node_local::raft_groups::machine },
+                ..settings::Settings::new(
+                    id,
+                    site.secrets(),
+                    bootstrap.clone(),
+                    gateway_settings(site, index, knobs),
+                    folders(&seat, &drives),
+                )
             };
             first_settings.push(settings.clone());
             let name = format!("{}-{id}", site.machines());
@@ -365,9 +377,9 @@ impl Cluster {
         self.seats.iter().for_each(|seat| lock(seat).retune = Some(change));
     }
 
-    /// A node has these options from its next life on.
-    pub fn set_options(&self, index: usize, options: settings::NodeOptions) {
-        lock(&self.seats[index]).options = options;
+    /// A node has these rules from its next life on.
+    pub fn set_mirror_rules(&self, index: usize, rules: MirrorRules) {
+        lock(&self.seats[index]).mirror_rules = rules;
     }
 
     /// From their next lives on, all nodes tell an import where they serve S3.
@@ -459,9 +471,9 @@ fn folders(seat: &Arc<Mutex<MachineState>>, drives: &[SimDrive]) -> OpenFolder {
 
 /// One life of a machine: the node runs until it is told to end. One that finds no drive ends by itself, as production's does.
 async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc<Mutex<MachineState>>) {
-    let mut local = membership::enter(&seat, &mut settings).await;
+    membership::enter(&seat, &mut settings).await;
     let is_copy = lock(&seat).is_copy;
-    local.listen = local.listen.or(is_copy.then(|| everywhere(RPC_PORT)));
+    settings.rpc_listen = is_copy.then(|| everywhere(RPC_PORT));
     let (id, stop) = (settings.node, Arc::new(Notify::new()));
     let errand = lock(&seat).errand.clone();
     if let Some(OfflineTask { drive, work }) = errand {
@@ -473,11 +485,13 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         let mut seat = lock(&seat);
         seat.stop = stop.clone();
         seat.retune.iter().for_each(|change| change(&mut settings));
+        settings.auto_failover = seat.mirror_rules.auto_failover;
+        settings.single_copy_writes = seat.mirror_rules.single_copy_writes;
         if seat.upgraded {
             settings.machine = next::machine;
         }
-        seat.options.hold_level = seat.older_level.filter(|level| control::level::HOLD_LEVELS.contains(level));
-        settings.machine = seat.older_level.filter(|_| seat.options.hold_level.is_none()).map_or(settings.machine, releases::machines);
+        settings.hold_level = seat.older_level.filter(|level| control::level::HOLD_LEVELS.contains(level));
+        settings.machine = seat.older_level.filter(|_| settings.hold_level.is_none()).map_or(settings.machine, releases::machines);
         let mount = |(ordinal, drive): (usize, &SimDrive)| match seat.shown.get(&ordinal) {
             Some(other) => Ok(other.mount_again()),
             None if Canary::LyingDrive.is_on() && id == NodeId(1) => Ok(Arc::new(LyingDisk(drive.mount())) as Arc<dyn Disk>),
@@ -515,9 +529,8 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
     lock(&seat).found_no_drive = false;
     let section = node_local::config::AdminSection { listen: node_local::config::MetricsAddress::Nowhere, plain: false, public_url: None };
     let admin = node_admin::Settings::new(&section, &settings.gateway, None, None).filter(|_| lock(&seat).has_admin_service);
-    let mut options = lock(&seat).options.clone();
-    options.state_opener = membership::state_opener(&seat);
-    match Node::start_configured(settings, slots, local, options).await {
+    settings.state_opener = membership::state_opener(&seat);
+    match Node::start(settings, slots).await {
         Ok(mut node) => {
             if let Some(admin) = admin {
                 assert!(node.serve_admin(admin).await.is_ok(), "it opens no port");
@@ -620,12 +633,6 @@ fn edited(site: Site, file: &ClusterFile, random: &mut ChaCha12Rng) -> EditedCon
 fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> gateway::Settings {
     let (access_key, secret_key) = site.keys();
     gateway::Settings {
-        listen: site.address(index, S3_PORT),
-        region: REGION.to_string(),
-        access_key: access_key.to_string(),
-        secret_key: Secret(Arc::from(secret_key.as_bytes())),
-        tls: None,
-        presigned_v2: true,
         bytes_max: knobs.gateway_bytes_max,
         connections_max: knobs.connections_max,
         domains: vec![DOMAIN.to_string()],
@@ -637,6 +644,7 @@ fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> gateway::Setting
         // Small, so that small objects have several blobs.
         blob_bytes: knobs.blob_bytes,
         day_ms: knobs.day_ms.unwrap_or(protocol::lifecycle::DAY_MS),
+        ..gateway::Settings::new(site.address(index, S3_PORT), REGION, access_key, secret_key)
     }
 }
 

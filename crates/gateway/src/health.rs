@@ -119,7 +119,7 @@ impl Health {
         Health { probe: Some(Arc::new(probe)), ..self }
     }
 
-    /// Lets clients in, if the gateway [started closed](crate::Options::starts_closed).
+    /// Lets clients in, if the gateway [started closed](crate::Settings::starts_closed).
     pub fn open(&self) {
         self.is_closed.send_replace(false);
     }

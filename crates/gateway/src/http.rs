@@ -155,7 +155,7 @@ pub struct Edge {
     stop: OrderlyStop,
     /// Where the CORS rules and websites of buckets come from.
     control: Option<::control::Client>,
-    options: crate::Options,
+    leniency: crate::Leniency,
     slash_rule: Option<Arc<SlashRule>>,
     recorder: Option<Arc<Recorder>>,
     tls: Option<Acceptor>,
@@ -187,7 +187,7 @@ impl Edge {
             health: None,
             stop: OrderlyStop::default(),
             control: None,
-            options: crate::Options::default(),
+            leniency: crate::Leniency::default(),
             slash_rule: None,
             recorder: None,
             tls: None,
@@ -214,8 +214,8 @@ impl Edge {
         Edge { recorder: Some(Arc::new(recorder)), ..self }
     }
 
-    pub(crate) fn with_options(self, options: crate::Options) -> Edge {
-        Edge { options, ..self }
+    pub(crate) fn with_leniency(self, leniency: crate::Leniency) -> Edge {
+        Edge { leniency, ..self }
     }
 
     pub(crate) fn with_slash_rule(self, slash_rule: Option<Arc<SlashRule>>) -> Edge {
@@ -450,7 +450,7 @@ impl Edge {
                     Err(Box::pin(self.sts.answer(&head, body, circumstances, &handle, notes, request_id)).await)
                 }
             }
-            Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight(&self.options.cors_origins).await),
+            Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight(&self.leniency.cors_origins).await),
             _ => self.admit(&mut head, incoming, &watch, source).await.map_err(Refusal::into_response),
         };
         let (mut response, operation, read_whole) = match admitted {
@@ -476,7 +476,7 @@ impl Edge {
             response = Box::pin(question.answer(health)).await;
         }
         if let Some(cross_origin) = cross_origin {
-            cross_origin.complete(&mut response, &self.options.cors_origins).await;
+            cross_origin.complete(&mut response, &self.leniency.cors_origins).await;
         }
 
         let action = call_notes.and_then(|notes| notes.action.get().copied());
@@ -525,12 +525,12 @@ impl Edge {
         // A form has its key and signature in the body, so the gate cannot decide by the head alone.
         if let Some(form) = Form::of(head, &self.gate.hosts)? {
             let body = self.guarded_unverified(incoming, &form.framing(), watch, source);
-            let upload = form.open(&self.gate, &self.options, head, body, watch.clone(), self.tls.is_some()).await?;
+            let upload = form.open(&self.gate, &self.leniency, head, body, watch.clone(), self.tls.is_some()).await?;
             // The fields are verified, and the file is admitted like the bytes of any object.
             watch.claim_received_bytes(None);
             return Ok((upload.admitted, upload.file, Some(upload.success)));
         }
-        let admitted = self.gate.admit_with(head, time::wall_ms(), self.options.any_region)?;
+        let admitted = self.gate.admit_with(head, time::wall_ms(), self.leniency.any_region)?;
         if admitted.may_need_resigning {
             Box::pin(self.gate.resign(head, &admitted)).await?;
         }
@@ -580,7 +580,7 @@ impl Edge {
             source: source.address,
             is_secure: source.is_secure,
             is_local: peer.ip().to_canonical().is_loopback() || self.address.get() == Some(&Some(peer.ip())),
-            is_like_minio: self.options.like_minio,
+            is_like_minio: self.leniency.like_minio,
             requester: Arc::default(),
             notes: Arc::default(),
             body,

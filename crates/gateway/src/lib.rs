@@ -62,7 +62,7 @@ use leading_slash::rule::SlashRule;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// What a gateway needs. Callers build it field by field, so it is closed: a new setting goes into [`Options`].
+/// What a gateway needs.
 #[derive(Clone)]
 pub struct Settings {
     pub listen: SocketAddr,
@@ -87,27 +87,53 @@ pub struct Settings {
     pub blob_bytes: usize,
     /// Length of a lifecycle day in milliseconds: [`protocol::lifecycle::DAY_MS`], except in tests.
     pub day_ms: u64,
+    pub leniency: Leniency,
+    /// Leave clients waiting, and be unready, until [`Health::open`]. Commands and the console are served meanwhile.
+    pub starts_closed: bool,
+    /// The most buckets that the metrics name. With 0, nothing is counted by bucket.
+    pub metrics_buckets_max: u16,
+    /// The root leader's rules for writing during an outage. The cluster's health check for writes applies them.
+    pub stand_ins: control::policy::stand_in::StandInRules,
 }
 
-/// Further settings of a gateway. By default it behaves as S3 does.
+impl Settings {
+    /// Plain HTTP with the default limits, and the behaviour of S3.
+    pub fn new(listen: SocketAddr, region: &str, access_key: &str, secret_key: &str) -> Settings {
+        Settings {
+            listen,
+            tls: None,
+            region: region.to_owned(),
+            access_key: access_key.to_owned(),
+            secret_key: runtime::rpc::Secret(Arc::from(secret_key.as_bytes())),
+            presigned_v2: true,
+            bytes_max: protocol::limits::GATEWAY_BYTES_MAX,
+            connections_max: http::CONNECTIONS_MAX,
+            domains: Vec::new(),
+            trusted_proxies: Vec::new(),
+            inline_bytes_max: protocol::limits::INLINE_BYTES_MAX,
+            blob_bytes: protocol::limits::BLOB_BYTES,
+            day_ms: protocol::lifecycle::DAY_MS,
+            leniency: Leniency::default(),
+            starts_closed: false,
+            metrics_buckets_max: 0,
+            stand_ins: Default::default(),
+        }
+    }
+}
+
+/// What a gateway accepts from clients although S3 would not. By default nothing.
 #[derive(Clone, Debug, Default)]
-pub struct Options {
+pub struct Leniency {
     /// Accept signatures and new buckets for any region. Answers and policies still see [`Settings::region`].
     pub any_region: bool,
     /// The origins that a bucket without CORS rules allows, each with at most one `*`.
     pub cors_origins: Vec<String>,
-    /// Leave clients waiting, and be unready, until [`Health::open`]. Commands and the console are served meanwhile.
-    pub starts_closed: bool,
     /// Follow MinIO where S3 refuses. Where ACLs are off, an upload or CreateBucket may state any ACL, which is not stored, and
     /// PutBucketAcl accepts `private`. A caller without `s3:ListAllMyBuckets` gets the buckets that it may list.
     pub like_minio: bool,
     /// Serve the key `/a//b` as `a/b`, as MinIO does, in paths, copy sources, DeleteObjects and forms. Such keys are refused until the
     /// gateway has [scanned](Gateway::slash_scan) the store and found no key or policy with a leading slash.
     pub drop_leading_slash: bool,
-    /// The most buckets that the metrics name. With 0, nothing is counted by bucket.
-    pub metrics_buckets_max: u16,
-    /// The root leader's rules for writing during an outage. The cluster's health check for writes applies them.
-    pub stand_ins: control::policy::stand_in::StandInRules,
 }
 
 /// The clients of the services below.
@@ -156,13 +182,13 @@ impl BodyMemory {
 impl Gateway {
     /// Listen and serve. Fails if the keys or the region are unusable, or if the address cannot be bound.
     #[runtime::boxed]
-    pub async fn start_with(settings: Settings, options: Options, cluster: Cluster) -> std::io::Result<Gateway> {
+    pub async fn start(settings: Settings, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;
         let health = Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.control.clone());
-        let health = Arc::new(health.with_probe(health::ClusterProbe::new(cluster.clone(), options.stand_ins)));
-        health.is_closed.send_replace(options.starts_closed);
+        let health = Arc::new(health.with_probe(health::ClusterProbe::new(cluster.clone(), settings.stand_ins)));
+        health.is_closed.send_replace(settings.starts_closed);
         let control = cluster.control.clone();
-        let operations = Operations::with_options(settings.clone(), &options, cluster.clone());
+        let operations = Operations::new(settings.clone(), cluster.clone());
         let log_writer = operations.without_permit();
         let (admission, reads) = (operations.admission().clone(), operations.reads().clone());
         admission.follow(health.stop.clone());
@@ -172,9 +198,9 @@ impl Gateway {
         let address = listener.local_addr()?;
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
-        let figures = edge.figures().with_buckets(options.metrics_buckets_max);
-        let slash_rule = options.drop_leading_slash.then(|| leading_slash::scan::start(&cluster));
-        let edge = edge.with_options(options).with_slash_rule(slash_rule.clone()).with_outcomes(log_writer.outcomes().clone());
+        let figures = edge.figures().with_buckets(settings.metrics_buckets_max);
+        let slash_rule = settings.leniency.drop_leading_slash.then(|| leading_slash::scan::start(&cluster));
+        let edge = edge.with_leniency(settings.leniency).with_slash_rule(slash_rule.clone()).with_outcomes(log_writer.outcomes().clone());
         let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
         let recorder = access_log::logged_request::Recorder {
             queue: log_lines.clone(),
@@ -311,7 +337,7 @@ impl Gateway {
         &self.console
     }
 
-    /// Follows the scan that [`Options::drop_leading_slash`] needs. `None` without that option.
+    /// Follows the scan that [`Leniency::drop_leading_slash`] needs. `None` without that option.
     pub fn slash_scan(&self) -> Option<runtime::sync::watch::Receiver<SlashScan>> {
         self.slash_rule.as_ref().map(|rule| rule.scan())
     }

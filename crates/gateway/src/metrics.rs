@@ -160,7 +160,7 @@ impl Figures {
         Traffic { errors: self.errors.get(), received_bytes, sent_bytes, latencies: latencies.collect() }
     }
 
-    /// Requests by bucket, unless [`Options::metrics_buckets_max`](crate::Options::metrics_buckets_max) is 0.
+    /// Requests by bucket, unless [`Settings::metrics_buckets_max`](crate::Settings::metrics_buckets_max) is 0.
     pub fn buckets(&self) -> Option<&Arc<BucketFigures>> {
         self.buckets.as_ref()
     }

@@ -44,6 +44,12 @@ pub struct NodeFile {
     pub website: Option<Website>,
     #[serde(default)]
     pub admin: AdminSection,
+    /// Whether reads resume by themselves after one of exactly two drives has failed.
+    #[serde(default = "yes")]
+    pub auto_failover: bool,
+    /// Take writes while only one drive is left.
+    #[serde(default)]
+    pub single_copy_writes: bool,
 }
 
 /// The `[admin]` section: the port of the console and the admin API.
@@ -104,6 +110,8 @@ pub struct Metrics {
     /// Parsed by [`metrics_at`].
     #[serde(deserialize_with = "metrics_listen")]
     pub listen: MetricsAddress,
+    /// So many of the largest buckets get metrics of their own.
+    pub buckets: u16,
 }
 
 /// Where a node serves its metrics.
@@ -189,6 +197,15 @@ pub struct S3 {
     /// Where others reach S3, for the links that the console shares. Parsed by [`origin`].
     #[serde(default, deserialize_with = "some_origin")]
     pub public_url: Option<String>,
+    /// Accept requests that are signed for any region.
+    #[serde(default)]
+    pub any_region: bool,
+    /// The origins that may call buckets without CORS rules, each read by [`cors_origin`].
+    #[serde(default, deserialize_with = "cors_origins")]
+    pub cors_origins: Vec<String>,
+    /// Serve the key `/a/b` as `a/b`, as MinIO does.
+    #[serde(default)]
+    pub drop_leading_slash: bool,
 }
 
 /// The cluster's file: identity, protection, and the nodes of the static bootstrap.
@@ -335,6 +352,22 @@ pub fn base_url(text: &str) -> Result<String, String> {
     Ok(origin(start)? + path.trim_end_matches('/'))
 }
 
+/// Parses `*`, or an origin with at most one `*`, and writes it as browsers send it.
+pub fn cors_origin(text: &str) -> Result<String, String> {
+    let origin = origin(text.trim()).unwrap_or_else(|_| text.trim().to_ascii_lowercase());
+    let is_plain = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-._:[]*".contains(&byte));
+    let is_pattern = origin.split_once("://").is_some_and(|(scheme, host)| is_plain(scheme) && is_plain(host));
+    if origin == "*" || (is_pattern && origin.matches('*').count() <= 1) {
+        return Ok(origin);
+    }
+    Err(format!("{text:?} is no origin: write `*`, or a scheme and a host with at most one `*`, such as https://*.example.com"))
+}
+
+/// A list of [`cors_origin`]s.
+pub fn cors_origins<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    Vec::<String>::deserialize(deserializer)?.iter().map(|text| cors_origin(text).map_err(serde::de::Error::custom)).collect()
+}
+
 /// Parses an IP address, or a network in CIDR notation.
 pub fn network(text: &str) -> Result<access::Network, String> {
     access::Network::parse(text.trim_matches(is_blank))
@@ -424,6 +457,38 @@ mod tests {
         let text = "cluster_file='c'\nnode=1\ndrives=[]\ncolour='red'\n[s3]\nlisten='127.0.0.1:1'\ncredentials_file='k'\n";
         let error = parse::<NodeFile>(Path::new("n.toml"), text).unwrap_err().to_string();
         assert!(error.contains("colour"), "{error}");
+    }
+
+    /// A node's file with `top` before its sections, and `rest` from line 7 on, which is still under `[s3]`.
+    fn node_file(top: &str, rest: &str) -> Result<NodeFile, String> {
+        let text = format!("{top}cluster_file='c'\nnode=1\ndrives=[]\n[s3]\nlisten='1'\ncredentials_file='k'\n{rest}");
+        parse(Path::new("n"), &text).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_node_is_lenient_only_by_keys_that_are_written_correctly() {
+        let s3 = node_file("", "any_region=true\ncors_origins=['HTTPS://*.a.test:443/', 'tauri://localhost']").unwrap().s3;
+        assert!(s3.any_region && s3.cors_origins == ["https://*.a.test", "tauri://localhost"], "{s3:?}");
+        assert!(!s3.drop_leading_slash && node_file("", "drop_leading_slash=true").unwrap().s3.drop_leading_slash);
+        for wrong in ["any_regoin=true", "any_region='yes'", "cors_origins=['a.test']", "cors_origins=['https://a.test/page']"] {
+            assert!(node_file("", wrong).unwrap_err().contains("line 7"), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_node_file_names_no_bucket_unless_it_has_the_key() {
+        let read = |rest: &str| node_file("", rest).ok().map(|file| file.metrics.buckets);
+        assert_eq!(read(""), Some(0));
+        assert_eq!(read("[metrics]\nlisten='2'\nbuckets=20"), Some(20));
+        assert_eq!(read("[metrics]\nbuckets=-1"), None);
+        assert_eq!(read("[metrics]\nbukets=20"), None);
+    }
+
+    #[test]
+    fn a_mirror_fails_over_and_takes_no_single_copy_unless_its_file_says_otherwise() {
+        let read = |top: &str| node_file(top, "").map(|file| (file.auto_failover, file.single_copy_writes));
+        assert_eq!(read(""), Ok((true, false)));
+        assert_eq!(read("auto_failover=false\nsingle_copy_writes=true\n"), Ok((false, true)));
     }
 
     #[test]

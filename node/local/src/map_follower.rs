@@ -10,7 +10,6 @@ use crate::drives::{DriveTable, REMOVED, times};
 use crate::notes::fence_note::{FENCES, Fences};
 use crate::notes::map_note::MapNote;
 use crate::notes::versioned_writes::VersionedWrites;
-use crate::settings::LocalSettings;
 use crate::split_figures::SplitFigures;
 use crate::state_folder::{NoteFolder, StateFolder};
 use crate::table_follower::TableFollower;
@@ -23,6 +22,7 @@ use runtime::rpc::{Reply, Request, Rpc};
 use runtime::sync::watch;
 use runtime::time::{now, sleep, timeout};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -41,8 +41,16 @@ const ADDITION_WAIT: Duration = Duration::from_secs(30);
 /// A node's one view of the map.
 pub struct MapFollower {
     pub founding: Bootstrap,
-    /// Without its state folder, which has become `state_folder`.
-    pub local: LocalSettings,
+    /// The addresses in the node's files, completed from the bootstrap record.
+    pub addresses: AddressBook,
+    /// See [`Settings::rpc_listen`](crate::settings::Settings::rpc_listen).
+    pub rpc_listen: Option<SocketAddr>,
+    /// See [`Settings::zone`](crate::settings::Settings::zone).
+    pub zone: Option<String>,
+    /// See [`Settings::folder_count`](crate::settings::Settings::folder_count).
+    pub folder_count: Option<Arc<dyn Fn() -> usize + Send + Sync>>,
+    /// See [`Settings::device_of`](crate::settings::Settings::device_of).
+    pub device_of: Option<fn(&str) -> Option<u64>>,
     pub state_folder: Arc<StateFolder>,
     pub rpc: Rpc,
     pub control: control::Client,
@@ -67,7 +75,7 @@ pub struct MapFollower {
 impl MapFollower {
     /// Never returns.
     pub async fn run(self: Arc<Self>) {
-        let callers = serve_note(&self.rpc, self.local.addresses.clone(), self.note.subscribe(), Arc::downgrade(&self));
+        let callers = serve_note(&self.rpc, self.addresses.clone(), self.note.subscribe(), Arc::downgrade(&self));
         futures::join!(self.follow_root(), self.follow_peers(callers), self.keep_notes(), self.keep_rows(), self.table_follower.run());
     }
 
@@ -93,7 +101,7 @@ impl MapFollower {
 
     /// Where other machines reach this node, if they can.
     pub fn own_address(&self) -> Option<String> {
-        own_address(self.rpc.node(), &self.local.addresses, self.note().as_deref())
+        own_address(self.rpc.node(), &self.addresses, self.note().as_deref())
     }
 
     /// Takes `map` if it is newer than the note. False if it lacks rows of this node that could not be put back.
@@ -103,7 +111,7 @@ impl MapFollower {
             return true;
         }
         let mut note = MapNote { founding: self.founding.clone(), map: map.clone() };
-        self.local.addresses.apply(&self.rpc, Some(&note));
+        self.addresses.apply(&self.rpc, Some(&note));
         if let Some(edit) = known.and_then(|known| known.readmission(self.rpc.node(), map)) {
             match self.control.edit_map(None, edit, now() + WAIT).await {
                 Ok(map) => note.map = LiveMap::clone(&map),
@@ -114,7 +122,7 @@ impl MapFollower {
             }
         }
         if self.note.send_if_modified(|known| replace_older(known, note)) {
-            self.local.addresses.apply(&self.rpc, self.note().as_deref());
+            self.addresses.apply(&self.rpc, self.note().as_deref());
         }
         true
     }
@@ -284,7 +292,7 @@ impl MapFollower {
     pub async fn announce(&self, note: &MapNote, with_address: bool) -> Result<(), control::Error> {
         let node = self.rpc.node();
         let Some(row) = note.map.nodes.get(&node).filter(|row| !row.removed) else { return Ok(()) };
-        if let Some(zone) = self.local.zone.clone().filter(|zone| *zone != row.zone) {
+        if let Some(zone) = self.zone.clone().filter(|zone| *zone != row.zone) {
             if note.has_grown() {
                 tracing::warn!("this node stays in zone {}; to change that, run `keepstone node set {node} --zone {zone}`", row.zone);
             } else {
@@ -344,7 +352,7 @@ impl MapFollower {
 
     /// Its bytes, and its device if that is known. `None` if it does not answer.
     pub async fn file_system(&self, disk: &Arc<dyn Disk>) -> Option<(u64, Option<u64>)> {
-        let (asked, device_of) = (disk.clone(), self.local.device_of);
+        let (asked, device_of) = (disk.clone(), self.device_of);
         let ask = move || {
             // A hidden limit comes and goes. The map must not change with it.
             let space = asked.limit().map_or_else(|| asked.space(), |limit| limit.shown_space()).ok()?;

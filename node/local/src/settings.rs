@@ -51,8 +51,6 @@ pub enum ListenPolicy {
 }
 
 /// What a node needs to start, apart from its drives.
-///
-/// This type is released and closed. Additions go into [`NodeOptions`].
 #[derive(Clone)]
 pub struct Settings {
     pub node: NodeId,
@@ -82,31 +80,18 @@ pub struct Settings {
     pub open_folder: OpenFolder,
     /// Makes the state machine of a group: [`machine`](crate::raft_groups::machine), except in upgrade tests.
     pub machine: fn(GroupId) -> Arc<dyn StateMachine>,
-}
-
-/// What else a node knows of its machine. The default suits a founder with IP addresses and fixed folders.
-///
-/// This type is released and closed. Additions go into [`NodeOptions`].
-#[derive(Clone, Default)]
-pub struct LocalSettings {
     /// The state folder, which is no drive. A node that has no drive yet needs it for the note `map`.
     pub state: Option<Arc<dyn Disk>>,
     /// They take precedence over the addresses in [`Settings::configured`].
     pub addresses: AddressBook,
     /// Where the RPC port listens. By default that [follows from the node's address](crate::discovery::default_listen).
-    pub listen: Option<SocketAddr>,
+    pub rpc_listen: Option<SocketAddr>,
     /// The zone that the node moves to, unless another node has joined.
     pub zone: Option<String>,
     /// How many folders [`Settings::open_folder`] can open by now. It is called every second, and never falls.
     pub folder_count: Option<Arc<dyn Fn() -> usize + Send + Sync>>,
     /// The file system of the drive with this label. Drives on the same one share its size. It may block.
     pub device_of: Option<fn(&str) -> Option<u64>>,
-}
-
-/// Further choices of the operator.
-#[derive(Clone, Debug)]
-pub struct NodeOptions {
-    pub gateway: gateway::Options,
     /// A node with both drives of a mirror goes on from one of them by itself, and then serves reads. On by default.
     pub auto_failover: bool,
     /// Take all writes while only one drive is online, unless [`Settings::stand_ins`] demands full parity. The root group's leader uses
@@ -119,20 +104,36 @@ pub struct NodeOptions {
     pub hold_level: Option<u32>,
     /// The store rises to the [base level](control::level::BASE_LEVEL) before it serves. True, except in tests that play an earlier release.
     pub has_base_level: bool,
-    /// Opens [the state folder](LocalSettings::state) again after its disk was replaced. By default that takes a restart.
+    /// Opens [the state folder](Settings::state) again after its disk was replaced. By default that takes a restart.
     pub state_opener: Option<StateOpener>,
 }
 
-impl Default for NodeOptions {
-    fn default() -> NodeOptions {
-        gateway::Options::default().into()
-    }
-}
-
-impl From<gateway::Options> for NodeOptions {
-    fn from(gateway: gateway::Options) -> NodeOptions {
-        NodeOptions {
+impl Settings {
+    /// The defaults, which suit a founder with IP addresses and fixed folders, and without a state folder.
+    pub fn new(node: NodeId, secrets: Secrets, configured: Bootstrap, gateway: gateway::Settings, open_folder: OpenFolder) -> Settings {
+        Settings {
+            node,
+            secrets,
+            configured,
+            faults: Vec::new(),
+            listens: ListenPolicy::Always,
             gateway,
+            metrics: MetricsAddress::default(),
+            consensus: consensus::Settings::default(),
+            lifecycle_every: LIFECYCLE_EVERY,
+            rebuild_after: REBUILD_AFTER.into(),
+            stand_ins: Default::default(),
+            scrub_within: SCRUB_WITHIN,
+            collect_after: COLLECT_AFTER,
+            audit_after: AUDIT_AFTER,
+            open_folder,
+            machine: crate::raft_groups::machine,
+            state: None,
+            addresses: AddressBook::default(),
+            rpc_listen: None,
+            zone: None,
+            folder_count: None,
+            device_of: None,
             auto_failover: true,
             single_copy_writes: false,
             secret_keeper: None,

@@ -14,7 +14,6 @@ use crate::facts::StateReport;
 use protocol::DriveId;
 use runtime::disk::{self, Disk, Lane, timed};
 use runtime::time::sleep;
-use std::fmt;
 use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -56,12 +55,6 @@ impl StateOpener {
     /// It should create no missing folder, whose disk may only be unmounted. Its error is shown in the status: the cause, and what to do.
     pub fn new(open: impl Fn() -> Result<Arc<dyn Disk>, String> + Send + Sync + RefUnwindSafe + 'static) -> StateOpener {
         StateOpener(Arc::new(open))
-    }
-}
-
-impl fmt::Debug for StateOpener {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("StateOpener")
     }
 }
 

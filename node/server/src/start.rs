@@ -42,7 +42,7 @@ use node_local::plural::count;
 use node_local::progress_watch::{FoundNotes, ProgressWatch};
 use node_local::report::Reporter;
 use node_local::secrets::Secrets;
-use node_local::settings::{LocalSettings, NodeOptions, Settings};
+use node_local::settings::Settings;
 use node_local::state_folder::StateFolder;
 use protocol::NodeId;
 use runtime::rpc::Rpc;
@@ -131,49 +131,39 @@ impl Roles {
     /// A drive that stands still for 20 s is skipped until it answers.
     /// The caller carries out [automatic failovers](Self::failover_alarm).
     #[runtime::boxed]
-    pub async fn start_configured(
-        mut settings: Settings,
-        drives: Vec<DriveFolder>,
-        local: LocalSettings,
-        options: NodeOptions,
-    ) -> Result<Roles, Error> {
+    pub async fn start(mut settings: Settings, drives: Vec<DriveFolder>) -> Result<Roles, Error> {
         let untimed = settings.open_folder.clone();
         settings.open_folder = Arc::new(move |place| untimed(place).map(node_local::drives::instrument));
-        let attempt = |drives, skipped| Roles::attempt(settings.clone(), drives, skipped, local.clone(), options.clone());
+        let attempt = |drives, skipped| Roles::attempt(settings.clone(), drives, skipped);
         StartingDrives::new(drives).start(attempt).await
     }
 
     #[runtime::boxed]
-    async fn attempt(
-        settings: Settings,
-        drives: Vec<DriveFolder>,
-        skipped: Vec<SkippedDrive>,
-        mut local: LocalSettings,
-        options: NodeOptions,
-    ) -> Result<Roles, Error> {
-        if options.has_base_level {
-            let addresses = local.addresses.clone().or_from(&settings.configured.map);
+    async fn attempt(mut settings: Settings, drives: Vec<DriveFolder>, skipped: Vec<SkippedDrive>) -> Result<Roles, Error> {
+        if settings.has_base_level {
+            let addresses = settings.addresses.clone().or_from(&settings.configured.map);
             let contacts = Contacts { addresses, ..Contacts::of(&settings.configured, settings.secrets.clone()) };
-            rise::check(&settings, options.hold_level, contacts, local.state.as_ref(), &drives).await?;
+            rise::check(&settings, contacts, &drives).await?;
         }
-        let mut member = Membership::establish(&settings, &mut local, drives, options.has_base_level).await?;
+        let mut member = Membership::establish(&mut settings, drives).await?;
         let mark = member.note.as_ref().and_then(|note| note.map.head.mark);
-        let reached = FoundNotes::read(&member.mounted, local.state.as_ref(), mark).await;
-        let state_folder = StateFolder::new(local.state.clone(), options.state_opener);
+        let reached = FoundNotes::read(&member.mounted, settings.state.as_ref(), mark).await;
+        let state_folder = StateFolder::new(settings.state.clone(), settings.state_opener.clone());
         // The note `mirror` goes on writing to this handle, whose timer shows whether the folder hangs.
-        local.state = state_folder.disk();
+        settings.state = state_folder.disk();
         let (mut mirror, fences) =
-            recollection::read_mirror(&local, member.note.as_ref(), &member.mounted, &member.fences, &reached.all).await;
+            recollection::read_mirror(&settings, member.note.as_ref(), &member.mounted, &member.fences, &reached.all).await;
         consensus::restore::merge_fences(&mut member.fences, fences);
-        let stores = Stores::open(&settings, &mut member, options.hold_level, mirror.record(), &reached.latest).await;
+        let stores = Stores::open(&settings, &mut member, mirror.record(), &reached.latest).await;
         mirror.enforce(&stores.host);
-        let stand_ins = control::policy::stand_in::StandInRules::new(settings.stand_ins, options.single_copy_writes);
-        if options.single_copy_writes && !stand_ins.allows_single_copy() {
+        let stand_ins = control::policy::stand_in::StandInRules::new(settings.stand_ins, settings.single_copy_writes);
+        if settings.single_copy_writes && !stand_ins.allows_single_copy() {
             tracing::warn!("ignoring `single_copy_writes`: `stand_ins = \"full-parity\"` overrides it");
         }
+        settings.gateway.stand_ins = stand_ins;
         member.listen_with_replicas(settings.listens).await?;
-        let mut service_options = placement::ServiceOptions::new(settings.rebuild_after, stand_ins);
-        service_options.level_gate = stores.level_gate.clone();
+        let level_gate = stores.level_gate.clone();
+        let service_options = placement::ServiceOptions { rebuild_after: settings.rebuild_after, stand_ins, level_gate };
         // On every node: a replica of the root group may come to any.
         let service = placement::Service::start(
             member.rpc.clone(),
@@ -184,9 +174,8 @@ impl Roles {
         );
 
         let (sender, ready) = watch::channel(None);
-        local.state = None;
-        let mut launch = Launch::follow_cluster(&settings, local, state_folder, &mut member, &stores, service.split_desk(), mirror);
-        if let Some(keeper) = options.secret_keeper {
+        let mut launch = Launch::follow_cluster(&settings, state_folder, &mut member, &stores, service.split_desk(), mirror);
+        if let Some(keeper) = settings.secret_keeper.clone() {
             launch.follower.drive_table.set_secret_keeper(keeper);
         }
         // Before the slot repairer, whose first request tells the other nodes whether deletions must wait.
@@ -196,8 +185,8 @@ impl Roles {
         let (repairer, shards) = launch.keep_slots(&member, &ready);
         let (reporter, view, metrics) = launch.report(&mut member, &repairer, &ready).await;
         reporter.note_single_copy(stand_ins.allows_single_copy());
-        reporter.note_drops_leading_slash(options.gateway.drop_leading_slash);
-        let alarm = launch.watch_mirror(options.auto_failover, stand_ins.allows_single_copy());
+        reporter.note_drops_leading_slash(settings.gateway.leniency.drop_leading_slash);
+        let alarm = launch.watch_mirror(settings.auto_failover, stand_ins.allows_single_copy());
         launch.watch_state_folder();
         launch.rejoin_drives(skipped, &repairer);
         launch.close_unwritable_drives(&view);
@@ -207,9 +196,7 @@ impl Roles {
         launch.guard_copies(view, &keys);
         launch.copy_metadata(&reporter, &keys, &progress_watch, copies_deferral, repairer.record_check().clone(), member.is_new_cluster);
         launch.confirm_founding(std::mem::take(&mut member.mounted));
-        let mut gateway_options = options.gateway;
-        gateway_options.stand_ins = stand_ins;
-        let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), gateway_options, sender);
+        let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), sender);
 
         let Launch { follower, tasks, .. } = launch;
         let Stores { host, storage, without_replicas, .. } = stores;
@@ -298,7 +285,7 @@ impl Roles {
             if own.ip().is_unspecified() {
                 own.set_ip(if own.is_ipv4() { std::net::Ipv4Addr::LOCALHOST.into() } else { std::net::Ipv6Addr::LOCALHOST.into() });
             }
-            let mut addresses = follower.local.addresses.clone().or_from(&follower.founding.map);
+            let mut addresses = follower.addresses.clone().or_from(&follower.founding.map);
             addresses.overrides.insert(follower.rpc.node(), own.to_string());
             let (note, secrets) = (follower.note().as_deref().cloned(), secrets.borrow().clone());
             Some(Contacts { configured: follower.founding.clone(), secrets, addresses, note })

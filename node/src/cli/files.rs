@@ -6,9 +6,6 @@
 pub mod syntax;
 
 use crate::cli::endpoint::served;
-use crate::cli::flags::bucket_metrics::BucketMetrics;
-use crate::cli::flags::leniency::Leniency;
-use crate::cli::flags::mirror_flags::MirrorFlags;
 use crate::cli::flags::variables;
 use node_local::config::{self, ClusterFile, Credentials, Encryption, NodeFile};
 use node_local::secrets::Secrets;
@@ -228,9 +225,6 @@ pub struct NodeConfig {
     pub file: NodeFile,
     /// Whether the file sets `[s3] bytes_max`. The default in `file` cannot know of the drives that were added later.
     pub sets_body_memory: bool,
-    pub leniency: Leniency,
-    pub mirror: MirrorFlags,
-    pub bucket_metrics: BucketMetrics,
     pub cluster: ClusterFile,
     pub secrets: Secrets,
     pub secret_files: SecretFiles,
@@ -263,7 +257,7 @@ pub fn read_node_config_to_watch(path: &Path) -> Result<NodeConfig, Error> {
 
 fn read_node_config_with(path: &Path, read_secrets: fn(&SecretFiles) -> Result<Secrets, Error>) -> Result<NodeConfig, Error> {
     let text = read(path)?;
-    let ((file, leniency), mirror) = (Leniency::split(path, &text)?, config::parse(path, &text)?);
+    let file: NodeFile = config::parse(path, &text)?;
     let cluster_path = beside(path, &file.cluster_file);
     let cluster_text = read(&cluster_path)?;
     let cluster: ClusterFile = config::parse(&cluster_path, &cluster_text)?;
@@ -285,9 +279,6 @@ fn read_node_config_with(path: &Path, read_secrets: fn(&SecretFiles) -> Result<S
     Ok(NodeConfig {
         file,
         sets_body_memory,
-        leniency,
-        mirror,
-        bucket_metrics: BucketMetrics::parse(path, &text)?,
         cluster,
         secrets,
         secret_files,

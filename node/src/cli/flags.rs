@@ -1,7 +1,6 @@
 //! The flags that several commands share, the parsers of their values, and their defaults from variables and files.
 
 pub mod admin_flags;
-pub mod bucket_metrics;
 pub mod default_config;
 pub mod duration;
 pub mod label;

@@ -1,6 +1,6 @@
 //! What the commands share that set up or run a node: its folders, its first files, and what is watched while it runs.
 //!
-//! This file has what `keepstone up`, `node` and `bootstrap` hand to the library: gateway settings and open drive folders.
+//! This file has what `keepstone up`, `node` and `bootstrap` hand to the library: open drive folders, and the default scheme.
 
 pub mod certificate;
 pub mod data_folder;
@@ -16,39 +16,10 @@ pub mod start_obstacles;
 pub mod wide_scheme;
 
 use crate::cli::files;
-use node_local::config::Credentials;
 use node_local::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
-use node_local::settings;
 use protocol::{NodeId, Scheme};
-use runtime::rpc::Secret;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-
-/// Settings of a gateway with the default limits.
-pub fn gateway_settings(
-    listen: SocketAddr,
-    region: &str,
-    credentials: &Credentials,
-    domains: Vec<String>,
-    presigned_v2: bool,
-) -> gateway::Settings {
-    gateway::Settings {
-        listen,
-        region: region.to_string(),
-        access_key: credentials.access_key.clone(),
-        secret_key: Secret(Arc::from(credentials.secret_key.as_bytes())),
-        tls: None,
-        presigned_v2,
-        bytes_max: settings::DefaultMemory::of_process().body_bytes,
-        connections_max: gateway::http::CONNECTIONS_MAX,
-        domains,
-        trusted_proxies: Vec::new(),
-        inline_bytes_max: protocol::limits::INLINE_BYTES_MAX,
-        day_ms: protocol::lifecycle::DAY_MS,
-        blob_bytes: protocol::limits::BLOB_BYTES,
-    }
-}
 
 /// The scheme of a new store on this many drives of one machine, unless its disks allow that of `wide_scheme.rs`.
 pub fn default_scheme(drives: usize) -> Scheme {

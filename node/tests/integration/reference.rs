@@ -58,12 +58,7 @@ fn keys<T: DeserializeOwned>() -> BTreeSet<String> {
 fn the_page_of_configuration_keys_names_exactly_those_of_the_files() {
     let page = read("../docs/reference/configuration.md");
     let (cluster, node) = page.split_once("## The node file").unwrap();
-    // The binary reads these apart from the others.
-    let apart = BTreeSet::from(
-        ["[s3] any_region", "[s3] cors_origins", "[s3] drop_leading_slash", "[metrics] buckets", "auto_failover", "single_copy_writes"]
-            .map(str::to_owned),
-    );
-    for (part, keys) in [(cluster, keys::<ClusterFile>()), (node, &keys::<NodeFile>() | &apart)] {
+    for (part, keys) in [(cluster, keys::<ClusterFile>()), (node, keys::<NodeFile>())] {
         let mut named = BTreeSet::new();
         for cell in first_cells(part) {
             let table = cell[0].split_once(' ').map(|(table, _)| format!("{table} ")).unwrap_or_default();

@@ -313,13 +313,7 @@ fn every_key_of_the_configuration_is_still_taken() {
         // The binary parses both files before it misses the secrets.
         let said = crate::three_zones::said(&["status", "--config", release.join("node.toml").to_str().unwrap()]);
         assert!(said.stderr.contains("the file is missing"), "{said:?}");
-        let is_of_binary = |line: &str| {
-            ["auto_failover", "single_copy_writes", "any_region", "cors_origins", "buckets", "drop_leading_slash"]
-                .iter()
-                .any(|key| line.starts_with(key))
-        };
-        let of_library = String::from_iter(text("node.toml").split_inclusive('\n').filter(|line| !is_of_binary(line)));
-        let node: config::NodeFile = config::parse(&release.join("node.toml"), &of_library).unwrap();
+        let node: config::NodeFile = config::parse(&release.join("node.toml"), &text("node.toml")).unwrap();
         assert_eq!((node.s3.bytes_max, node.s3.presigned_v2, node.metadata.bytes_max), (100_000_000, false, 50_000_000));
         let cluster: config::ClusterFile = config::parse(&release.join("cluster.toml"), &text("cluster.toml")).unwrap();
         assert_eq!((cluster.partitions, cluster.region.as_str(), cluster.node[0].rack.as_deref()), (8, "eu-central-1", Some("a1")));

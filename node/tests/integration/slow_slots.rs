@@ -4,14 +4,12 @@
 mod gated_disk;
 
 use gated_disk::{Gate, open_gated};
-use gateway::http::CONNECTIONS_MAX;
 use jepsen_like::s3::{Client, Content, Credentials};
 use node::Node;
 use node_local::config::MetricsAddress;
 use node_local::drives;
-use node_local::raft_groups::machine;
-use node_local::settings::{AUDIT_AFTER, COLLECT_AFTER, LIFECYCLE_EVERY, REBUILD_AFTER, SCRUB_WITHIN, Settings};
-use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId, limits};
+use node_local::settings::{ListenPolicy, Settings};
+use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId};
 use runtime::process::block_on;
 use runtime::rpc::Secret;
 use runtime::time::{now, since, sleep};
@@ -28,46 +26,23 @@ pub fn settings() -> Settings {
         |ordinal| Drive { id: DriveId::at_bootstrap(THIS, ordinal), state: DriveState::In, weight: 100, label: format!("drive {ordinal}") };
     let address = "127.0.0.1:1".parse().unwrap();
     let node = protocol::Node { id: THIS, zone: "here".into(), rack: "here".into(), address, drives: (0..6).map(drive).collect() };
+    let secrets = node_local::secrets::Secrets::undivided(Secret(Arc::from(&b"secret"[..])), Default::default());
+    let configured = control::Bootstrap {
+        map: ClusterMap { cluster: CLUSTER, version: 1, nodes: vec![node] },
+        partitions: (1..=4).map(GroupId).collect(),
+        scheme: "rs(4,2)".parse().unwrap(),
+        best_effort: true,
+        region: "us-east-1".into(),
+    };
+    let gateway = gateway::Settings::new("127.0.0.1:0".parse().unwrap(), "us-east-1", KEYS.0, KEYS.1);
+    let open_folder: drives::OpenFolder = Arc::new(|place| {
+        let (label, reason) = (format!("drive {place}"), "it is not opened again".into());
+        Err(drives::RefusedDrive { drive: DriveId::at_bootstrap(THIS, 0), label, reason })
+    });
     Settings {
-        node: THIS,
-        secrets: node_local::secrets::Secrets::undivided(Secret(Arc::from(&b"secret"[..])), Default::default()),
-        configured: control::Bootstrap {
-            map: ClusterMap { cluster: CLUSTER, version: 1, nodes: vec![node] },
-            partitions: (1..=4).map(GroupId).collect(),
-            scheme: "rs(4,2)".parse().unwrap(),
-            best_effort: true,
-            region: "us-east-1".into(),
-        },
-        faults: Vec::new(),
-        listens: node_local::settings::ListenPolicy::Never,
-        gateway: gateway::Settings {
-            listen: "127.0.0.1:0".parse().unwrap(),
-            region: "us-east-1".into(),
-            access_key: KEYS.0.into(),
-            secret_key: Secret(Arc::from(KEYS.1.as_bytes())),
-            tls: None,
-            presigned_v2: true,
-            bytes_max: limits::GATEWAY_BYTES_MAX,
-            connections_max: CONNECTIONS_MAX,
-            domains: Vec::new(),
-            trusted_proxies: Vec::new(),
-            inline_bytes_max: limits::INLINE_BYTES_MAX,
-            day_ms: protocol::lifecycle::DAY_MS,
-            blob_bytes: limits::BLOB_BYTES,
-        },
+        listens: ListenPolicy::Never,
         metrics: MetricsAddress::Nowhere,
-        consensus: Default::default(),
-        lifecycle_every: LIFECYCLE_EVERY,
-        rebuild_after: REBUILD_AFTER.into(),
-        stand_ins: Default::default(),
-        scrub_within: SCRUB_WITHIN,
-        collect_after: COLLECT_AFTER,
-        audit_after: AUDIT_AFTER,
-        open_folder: Arc::new(|place| {
-            let (label, reason) = (format!("drive {place}"), "it is not opened again".into());
-            Err(drives::RefusedDrive { drive: DriveId::at_bootstrap(THIS, 0), label, reason })
-        }),
-        machine,
+        ..Settings::new(THIS, secrets, configured, gateway, open_folder)
     }
 }
 

@@ -4,7 +4,7 @@ use super::{Cluster, MachineState, RPC_PORT, lock, zone_name};
 use crate::plan::{DRIVE_BYTES, DriveAddress};
 use node_local::discovery::{AddressBook, Contacts};
 use node_local::notes::map_note::{MAP, MapNote};
-use node_local::settings::{LocalSettings, Settings};
+use node_local::settings::Settings;
 use node_server::start::adoption::Adoption;
 use node_server::start::joining::{self, Applicant, Token};
 use protocol::{DriveId, NodeId};
@@ -168,9 +168,9 @@ impl Cluster {
 }
 
 /// Waits until the machine is a node, which it may have to join for. Then reads its files into the settings.
-pub(super) async fn enter(seat: &Arc<Mutex<MachineState>>, settings: &mut Settings) -> LocalSettings {
+pub(super) async fn enter(seat: &Arc<Mutex<MachineState>>, settings: &mut Settings) {
     let state = lock(seat).files.state.clone();
-    let Some(state) = state.map(|state| state.mount()) else { return LocalSettings::default() };
+    let Some(state) = state.map(|state| state.mount()) else { return };
     while lock(seat).files.node.is_none() {
         let invitation = lock(seat).files.invitation.clone();
         let adoption = lock(seat).files.adoption.clone();
@@ -191,13 +191,10 @@ pub(super) async fn enter(seat: &Arc<Mutex<MachineState>>, settings: &mut Settin
     if !files.seeds.is_empty() {
         settings.configured.map.nodes.clear();
     }
-    LocalSettings {
-        state: Some(state),
-        device_of: files.device_of,
-        addresses: AddressBook { hints: files.seeds.clone(), ..AddressBook::default() },
-        folder_count: Some(Arc::new(move || lock(&listed).files.folders)),
-        ..LocalSettings::default()
-    }
+    settings.state = Some(state);
+    settings.device_of = files.device_of;
+    settings.addresses = AddressBook { hints: files.seeds.clone(), ..AddressBook::default() };
+    settings.folder_count = Some(Arc::new(move || lock(&listed).files.folders));
 }
 
 /// Opens whatever the machine's state folder holds by then.

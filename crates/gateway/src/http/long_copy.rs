@@ -94,7 +94,7 @@ impl Edge {
             *response.headers_mut() = offer.headers;
             response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
             if let Some(cross_origin) = &cross_origin {
-                cross_origin.complete(&mut response, &self.options.cors_origins).await;
+                cross_origin.complete(&mut response, &self.leniency.cors_origins).await;
             }
             finish(&mut response, &Method::PUT, &[]);
             self.add_connection_headers(&mut response, &offer.request_id, watch.is_read_whole());

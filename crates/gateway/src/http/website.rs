@@ -109,7 +109,7 @@ impl PageRequest<'_> {
         let cross_origin = CrossOrigin::at(self.head, S3Path::object(&asked.bucket, &asked.key), control, &self.edge.dispatch.screen);
         let answered = match self.fetch_website(control, &asked.bucket).await {
             Err(error) => return error.into_page(),
-            Ok(_) if cross_origin.is_preflight() => return cross_origin.preflight(&self.edge.options.cors_origins).await,
+            Ok(_) if cross_origin.is_preflight() => return cross_origin.preflight(&self.edge.leniency.cors_origins).await,
             Ok(_) if !matches!(self.head.method, Method::GET | Method::HEAD) => {
                 Err(s3_error!(MethodNotAllowed, "A website can only be read. Send S3 requests to the S3 port.").into())
             }
@@ -117,7 +117,7 @@ impl PageRequest<'_> {
             Ok(Website::Hosted(site)) => self.page(asked, &site).await,
         };
         let mut response = answered.unwrap_or_else(PageError::into_page);
-        cross_origin.complete(&mut response, &self.edge.options.cors_origins).await;
+        cross_origin.complete(&mut response, &self.edge.leniency.cors_origins).await;
         response
     }
 

@@ -25,7 +25,7 @@ pub(crate) struct SlashRule {
     _scanning: Task<()>,
 }
 
-/// How far a gateway with [`drop_leading_slash`](crate::Options::drop_leading_slash) has got in its scan for stored keys and policies with
+/// How far a gateway with [`drop_leading_slash`](crate::Leniency::drop_leading_slash) has got in its scan for stored keys and policies with
 /// a leading slash. The default is a scan that has not ended.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]

@@ -128,10 +128,6 @@ pub struct Store {
 
 impl Operations {
     pub fn new(settings: Settings, cluster: Cluster) -> Operations {
-        Operations::with_options(settings, &crate::Options::default(), cluster)
-    }
-
-    pub(crate) fn with_options(settings: Settings, options: &crate::Options, cluster: Cluster) -> Operations {
         let cluster = Cluster { metadata: cluster.metadata.with_outage_limit(runtime::rpc::flow::STALL_MAX), ..cluster };
         let admission = Arc::new(Admission::new(settings.bytes_max, WritePath::BEGINNING_MEMORY));
         let suspects = Arc::new(Suspects::default());
@@ -142,13 +138,13 @@ impl Operations {
         let store_key = StoreKey::new(&cluster.secret_keys);
         let master_keys = MasterKeys::of_node(&cluster.secret_keys, &cluster.control);
         let buckets = Buckets::new(&cluster);
-        let Settings { region, day_ms, .. } = settings;
+        let Settings { region, day_ms, leniency, .. } = settings;
         let store = Store {
             quotas: Quotas::new(cluster.control.clone(), cluster.metadata.walks()),
             read_notes: ReadNotes::new(cluster.control.clone(), cluster.metadata.walks(), day_ms),
             region,
-            any_region: options.any_region,
-            drops_leading_slash: options.drop_leading_slash,
+            any_region: leniency.any_region,
+            drops_leading_slash: leniency.drop_leading_slash,
             day_ms,
             cluster,
             admission,

@@ -143,7 +143,7 @@ impl Permit {
             .is_some_and(|Client { head, .. }| head.facts.operation != Operation::ListObjects && head.query.get("metadata") == Some("true"))
     }
 
-    /// See [`crate::Options::like_minio`].
+    /// See [`crate::Leniency::like_minio`].
     pub fn is_like_minio(&self) -> bool {
         self.facts().is_some_and(|facts| facts.is_like_minio)
     }

@@ -36,7 +36,7 @@ pub struct RequestFacts {
     pub body: Arc<BodyWatch>,
     /// Whether `peer` is this machine.
     pub(crate) is_local: bool,
-    /// See [`crate::Options::like_minio`].
+    /// See [`crate::Leniency::like_minio`].
     pub(crate) is_like_minio: bool,
     pub(crate) content: Content,
     pub(crate) framing: Framing,

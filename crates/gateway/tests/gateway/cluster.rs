@@ -169,19 +169,11 @@ impl Cluster {
             secret_keys: secret_keys(),
         };
         let settings = Settings {
-            listen: "127.0.0.1:0".parse().unwrap(),
-            region: "us-east-1".into(),
-            access_key: "key".into(),
-            secret_key: Secret(b"secret".as_slice().into()),
-            tls: None,
-            presigned_v2: true,
             bytes_max: 64 << 20,
-            connections_max: gateway::http::CONNECTIONS_MAX,
             domains: vec!["s3.test".to_owned()],
-            trusted_proxies: Vec::new(),
             inline_bytes_max: INLINE_BYTES,
             blob_bytes: BLOB_BYTES,
-            day_ms: protocol::lifecycle::DAY_MS,
+            ..Settings::new("127.0.0.1:0".parse().unwrap(), "us-east-1", "key", "secret")
         };
         let metadata = clients.metadata.clone();
         let parts = (settings.clone(), clients.clone());

@@ -77,9 +77,9 @@ fn the_policy_of_a_form_sees_the_slash_that_its_key_then_loses() {
     block_on(async {
         let cluster = Cluster::start().await;
         cluster.create_bucket("bucket").await.unwrap();
-        let mut options = gateway::Options::default();
-        options.drop_leading_slash = true;
-        let gateway = gateway::Gateway::start_with(cluster.parts.0.clone(), options, cluster.parts.1.clone()).await.unwrap();
+        let mut settings = cluster.parts.0.clone();
+        settings.leniency.drop_leading_slash = true;
+        let gateway = gateway::Gateway::start(settings, cluster.parts.1.clone()).await.unwrap();
         let client = Client::new(gateway.address(), Credentials::new("key", "secret"), "us-east-1");
         let form = |key, start| Form::signed(&[("key", key), ("success_action_status", "201")], &[json!(["starts-with", "$key", start])]);
         assert_eq!(code(&client, form("/up/a", "up/").post(b"")).await, "AccessDenied");

@@ -134,7 +134,7 @@ impl DriveReplacer {
             sleep(POLL_INTERVAL).await;
             self.say_what_is_left(&mut rebuilds).await;
             let (mut asked, mut causes) = (Vec::new(), Causes::new());
-            self.drive_table.extend_places(self.follower.local.folder_count.as_ref().map_or(0, |count| count()));
+            self.drive_table.extend_places(self.follower.folder_count.as_ref().map_or(0, |count| count()));
             for place in self.drive_table.empty_places() {
                 if let Some((intake, _)) = full.remove(&place) {
                     self.resume(place, intake, &mut full).await;

@@ -8,7 +8,6 @@ use crate::facts::FileCopies;
 use protocol::DriveId;
 use runtime::disk::{self, Disk};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
@@ -30,12 +29,6 @@ impl SecretKeeper {
         keep: impl Fn(&dyn Disk) -> Result<(), String> + Send + Sync + RefUnwindSafe + 'static,
     ) -> SecretKeeper {
         SecretKeeper { labels: labels.into(), keep: Arc::new(keep) }
-    }
-}
-
-impl fmt::Debug for SecretKeeper {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("SecretKeeper")
     }
 }
 

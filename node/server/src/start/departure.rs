@@ -102,9 +102,9 @@ impl Roles {
     ///
     /// The caller must then end the node: its heartbeats would pass for health, although no peer reaches it. Its next start listens there.
     pub async fn moved(&self) -> String {
-        let (node, local, listens_at) = (self.rpc.node(), &self.follower.local, self.rpc.listens_at());
+        let (node, follower, listens_at) = (self.rpc.node(), &self.follower, self.rpc.listens_at());
         let advice = |note: &MapNote| {
-            let is_from_map = local.listen.is_none() && !local.addresses.overrides.contains_key(&node);
+            let is_from_map = follower.rpc_listen.is_none() && !follower.addresses.overrides.contains_key(&node);
             let address = note.map.nodes.get(&node)?.address.as_ref().filter(|_| is_from_map)?;
             let differs = discovery::default_listen(address)? != listens_at;
             differs.then(|| format!("node {node} has the new address {address}, but listens on {listens_at}: start it again"))

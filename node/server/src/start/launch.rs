@@ -33,7 +33,7 @@ use node_local::notes::level_note;
 use node_local::notes::mirror_note::MirrorNote;
 use node_local::progress_watch::{FoundNotes, ProgressWatch};
 use node_local::report::Reporter;
-use node_local::settings::{LocalSettings, Settings};
+use node_local::settings::Settings;
 use node_local::state_folder::StateFolder;
 use node_local::table_follower::TableFollower;
 use protocol::{GroupId, NodeId};
@@ -64,7 +64,6 @@ impl<'a> Launch<'a> {
     /// Follows the cluster's level, map and partition table, watches the drives, sends heartbeats, and splits partitions.
     pub fn follow_cluster(
         settings: &'a Settings,
-        local: LocalSettings,
         state_folder: Arc<StateFolder>,
         member: &mut Membership,
         stores: &'a Stores,
@@ -104,7 +103,11 @@ impl<'a> Launch<'a> {
         tasks.push(control.watch());
         let follower = Arc::new(MapFollower {
             founding: member.founded.clone(),
-            local,
+            addresses: settings.addresses.clone(),
+            rpc_listen: settings.rpc_listen,
+            zone: settings.zone.clone(),
+            folder_count: settings.folder_count.clone(),
+            device_of: settings.device_of,
             state_folder,
             rpc: member.rpc.clone(),
             control,
@@ -215,7 +218,7 @@ impl<'a> Launch<'a> {
         reporter.note_control(self.control());
         reporter.note_stand_ins(settings.stand_ins);
         reporter.note_state_folder(Arc::downgrade(&self.follower.state_folder));
-        reporter.note_address_overrides(self.follower.local.addresses.overrides.clone());
+        reporter.note_address_overrides(self.follower.addresses.overrides.clone());
         self.tasks.push(reporter.run(&member.rpc));
         let faults = settings.faults.iter().map(ToString::to_string).collect();
         let edits = report_edits(self.follower.clone(), reporter.clone(), settings.configured.clone(), faults);
@@ -342,7 +345,6 @@ impl<'a> Launch<'a> {
         member: &Membership,
         reporter: &Arc<Reporter>,
         (shards, keys, expiries): (storage::Client, SecretKeys, repair::Expiries),
-        options: gateway::Options,
         ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
     ) -> Arc<Admissions> {
         let (settings, Stores { host, storage, .. }) = (self.settings, self.stores);
@@ -353,7 +355,6 @@ impl<'a> Launch<'a> {
             led: Box::new(self.led()),
             leads_root: Box::new(leads_root(host)),
             expiries,
-            options,
             identity: member.identity.clone(),
             reporter: reporter.clone(),
             view: self.view(member),

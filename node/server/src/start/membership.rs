@@ -11,7 +11,7 @@ use node_local::notes::fence_note::Fences;
 use node_local::notes::level_note;
 use node_local::notes::loss_note::LossNotes;
 use node_local::notes::map_note::MapNote;
-use node_local::settings::{ListenPolicy, LocalSettings, Settings};
+use node_local::settings::{ListenPolicy, Settings};
 use node_local::{file_edits, look_alikes};
 use protocol::ClusterMap;
 use runtime::disk::Disk;
@@ -48,18 +48,13 @@ pub(super) struct Membership {
 
 impl Membership {
     /// Fails if the node must not run. In a new cluster, this waits until all nodes have taken part in the bootstrap.
-    pub async fn establish(
-        settings: &Settings,
-        local: &mut LocalSettings,
-        drives: Vec<DriveFolder>,
-        has_base_level: bool,
-    ) -> Result<Membership, Error> {
-        local.addresses = take(&mut local.addresses).or_from(&settings.configured.map);
+    pub async fn establish(settings: &mut Settings, drives: Vec<DriveFolder>) -> Result<Membership, Error> {
+        let has_base_level = settings.has_base_level;
+        settings.addresses = take(&mut settings.addresses).or_from(&settings.configured.map);
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
-        let Recollection { mut mounted, mut refused, pending, standing, note, fences, loss_notes } =
-            recollect(settings, local, drives).await?;
-        local.addresses = take(&mut local.addresses).or_from(&standing.founding().map);
-        let rpc = open_rpc(settings, local, standing.founding(), note.as_ref())?;
+        let Recollection { mut mounted, mut refused, pending, standing, note, fences, loss_notes } = recollect(settings, drives).await?;
+        settings.addresses = take(&mut settings.addresses).or_from(&standing.founding().map);
+        let rpc = open_rpc(settings, standing.founding(), note.as_ref())?;
         let level = level_note::read(&mounted).await.max(if note.is_some() { control::level::LEVEL_5 } else { 1 });
         // Before any replica runs: a leader raises its group to the base without asking whether the other members can follow.
         control::level::refuse_older(&rpc, if has_base_level { level.max(BASE_LEVEL) } else { level });
@@ -84,7 +79,7 @@ impl Membership {
         if let Some(warning) = look_alikes::warning(&map) {
             tracing::warn!("{warning}");
         }
-        introduce(&rpc, local, &founded, note.as_ref());
+        introduce(&rpc, settings, &founded, note.as_ref());
         identity.begin(!mounted.is_empty());
         Ok(Membership {
             rpc,

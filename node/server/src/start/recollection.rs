@@ -16,7 +16,7 @@ use node_local::notes::loss_note::LossNotes;
 use node_local::notes::map_note::{MAP, MapNote};
 use node_local::notes::mirror_note::{MirrorNote, MirrorRecord};
 use node_local::notes::reached_note::ReachedNote;
-use node_local::settings::{LocalSettings, Settings};
+use node_local::settings::Settings;
 use protocol::{ClusterId, DriveId, GroupId, NodeId};
 use runtime::rpc::{self, Rpc};
 use runtime::time;
@@ -45,15 +45,15 @@ pub(super) struct Recollection {
 }
 
 /// Mounts `drives`. Fails if the node must not run.
-pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives: Vec<DriveFolder>) -> Result<Recollection, Error> {
+pub(super) async fn recollect(settings: &Settings, drives: Vec<DriveFolder>) -> Result<Recollection, Error> {
     let (node, given, cluster) = (settings.node, drives.len(), settings.configured.map.cluster);
-    let mut contacts = Contacts { addresses: local.addresses.clone(), ..Contacts::of(&settings.configured, settings.secrets.clone()) };
-    if let Some(state) = &local.state {
+    let mut contacts = Contacts { addresses: settings.addresses.clone(), ..Contacts::of(&settings.configured, settings.secrets.clone()) };
+    if let Some(state) = &settings.state {
         // The drives have the note too.
         let read = time::timeout(STATE_WAIT, MAP.read(state)).await;
         contacts.note = read.ok().and_then(|read| read.intact()).filter(|note| note.map.head.cluster == cluster);
     }
-    super::renewal::renew(settings, local, &mut contacts, &drives).await;
+    super::renewal::renew(settings, &mut contacts, &drives).await;
     let mut pending = Vec::new();
     for disk in drives.iter().flatten() {
         pending.extend(addition::requested(disk).await.map(|_| disk.label().to_owned()));
@@ -72,9 +72,9 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
     }
     let mut note = MapNote::newest(notes);
     // The node may have been moved or removed while it was stopped.
-    let may_have_moved = !is_new && (local.state.is_some() || note.as_ref().is_some_and(MapNote::has_grown));
+    let may_have_moved = !is_new && (settings.state.is_some() || note.as_ref().is_some_and(MapNote::has_grown));
     contacts.note.clone_from(&note);
-    let mut fences = if is_new { Fences::new() } else { read_fences(node, local, &contacts, &mounted).await? };
+    let mut fences = if is_new { Fences::new() } else { read_fences(settings, &contacts, &mounted).await? };
     if let Some(note) = note.as_ref().filter(|_| !may_have_moved || !fences.is_empty()) {
         // Nodes that missed a restore may be acknowledging writes right now, and this node may be one of them.
         let (rpc, wait) = (contacts.connect(), if fences.is_empty() { PEERS_WAIT } else { FENCING_WAIT });
@@ -129,12 +129,13 @@ fn renamed(folder: RefusedDrive, drive: DriveId) -> RefusedDrive {
 
 /// The fences on the drives. A damaged note shows that there was a restore, so former replicas might run without it. If the node has no
 /// intact copy, it waits for that of a peer, and fails if it has no peer.
-async fn read_fences(node: NodeId, local: &LocalSettings, contacts: &Contacts, mounted: &[MountedDrive]) -> Result<Fences, Error> {
+async fn read_fences(settings: &Settings, contacts: &Contacts, mounted: &[MountedDrive]) -> Result<Fences, Error> {
+    let node = settings.node;
     loop {
         let copies = fence_note::read_copies(mounted).await;
         // Only then is the state folder kept current. The other drive of a mirror may have missed the last failover.
         let mark = contacts.note.as_ref().filter(|note| note.map.head.voters <= 2).and_then(|note| note.map.head.mark);
-        let seen = match local.state.as_ref().zip(mark).filter(|_| copies.doubted_restore().is_some()) {
+        let seen = match settings.state.as_ref().zip(mark).filter(|_| copies.doubted_restore().is_some()) {
             Some((state, mark)) => read_recoveries_in(state, mark).await,
             None => None,
         };
@@ -168,16 +169,16 @@ async fn read_fences(node: NodeId, local: &LocalSettings, contacts: &Contacts, m
 /// The note `mirror`, and the fences that the state folder knows. A damaged note counts as having overruled all but the last failover.
 /// `known` are the fences of the drives and peers.
 pub(super) async fn read_mirror(
-    local: &LocalSettings,
+    settings: &Settings,
     map: Option<&MapNote>,
     mounted: &[MountedDrive],
     known: &Fences,
     reached: &ReachedNote,
 ) -> (MirrorNote, Fences) {
-    let mut mirror = MirrorNote::read(local.state.clone(), map, mounted).await;
+    let mut mirror = MirrorNote::read(settings.state.clone(), map, mounted).await;
     // A drive that missed a failover or restore lacks its fence, and may hold an only voter, which would serve. The fence of an
     // interrupted failover counts too, even if both drives are back: otherwise the other drive would later pass for left behind.
-    let mut fences = match local.state.as_ref().zip(map.and_then(|note| note.map.head.mark)) {
+    let mut fences = match settings.state.as_ref().zip(map.and_then(|note| note.map.head.mark)) {
         Some((state, mark)) => read_recoveries_in(state, mark).await.unwrap_or_default().numbers,
         None => Fences::new(),
     };
@@ -272,20 +273,20 @@ pub(super) async fn judge(
 }
 
 /// The node's endpoint, with the peers of `note`, or else of the bootstrap record.
-pub(super) fn open_rpc(settings: &Settings, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) -> Result<Rpc, Error> {
+pub(super) fn open_rpc(settings: &Settings, founding: &Bootstrap, note: Option<&MapNote>) -> Result<Rpc, Error> {
     let (node, cluster, secret) = (settings.node, founding.map.cluster, settings.secrets.cluster.clone());
-    let address = local.addresses.address(node, note);
-    let listen = local.listen.or_else(|| discovery::default_listen(address.as_ref()?)).ok_or(Error::NotListed(node))?;
+    let address = settings.addresses.address(node, note);
+    let listen = settings.rpc_listen.or_else(|| discovery::default_listen(address.as_ref()?)).ok_or(Error::NotListed(node))?;
     let rpc = Rpc::new(rpc::Settings { node, cluster, secret, listen, peers: BTreeMap::new() });
     // The shards that other gateways send need room in proportion to the drives, as bodies do.
     rpc.raise_bulk_limit(settings.gateway.bytes_max / 2);
     settings.secrets.apply(&rpc);
-    introduce(&rpc, local, founding, note);
+    introduce(&rpc, settings, founding, note);
     Ok(rpc)
 }
 
-pub(super) fn introduce(rpc: &Rpc, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) {
-    let mut addresses = local.addresses.clone().or_from(&founding.map);
+pub(super) fn introduce(rpc: &Rpc, settings: &Settings, founding: &Bootstrap, note: Option<&MapNote>) {
+    let mut addresses = settings.addresses.clone().or_from(&founding.map);
     if founding.map.node(rpc.node()).is_some() {
         // An edited cluster file makes no peers.
         addresses.hints.retain(|node, _| founding.map.node(*node).is_some());

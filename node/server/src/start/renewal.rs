@@ -11,7 +11,7 @@ use node_local::drives::{DriveFolder, replacement};
 use node_local::map_follower::{Callers, serve_note};
 use node_local::notes::waiting_note::{Causes, WaitingNote};
 use node_local::raft_groups;
-use node_local::settings::{ListenPolicy, LocalSettings, Settings};
+use node_local::settings::{ListenPolicy, Settings};
 use protocol::NodeId;
 use runtime::rpc::{self, Rpc};
 use runtime::sync::watch;
@@ -38,7 +38,7 @@ struct EarlyPort {
 
 /// Replaces all drives before startup, if some folders hold a replacement request and none holds a drive. The other nodes must have a quorum
 /// of the root group. A node that still has some drives starts with those, and replaces the others while it runs.
-pub(super) async fn renew(settings: &Settings, local: &LocalSettings, contacts: &mut Contacts, drives: &[DriveFolder]) {
+pub(super) async fn renew(settings: &Settings, contacts: &mut Contacts, drives: &[DriveFolder]) {
     if replacement::requests(drives).await.is_empty() || !replacement::formatted(drives).await.is_empty() {
         return;
     }
@@ -59,14 +59,14 @@ pub(super) async fn renew(settings: &Settings, local: &LocalSettings, contacts: 
             }
             Err(why) => {
                 if port.is_none() && settings.listens != ListenPolicy::Never {
-                    port = EarlyPort::open(settings, local, contacts).await;
+                    port = EarlyPort::open(settings, contacts).await;
                 }
                 let calls = if port.is_some() { "It waits for one to call. " } else { "" };
                 let why = format!("{why}. {calls}Start the other nodes, or name one under `[rpc]` in its file: seeds.ID = \"HOST:PORT\"");
                 causes.extend(replacement::requests(drives).await.iter().map(|(_, request)| (request.place, why.clone())));
             }
         }
-        waiting.tell(local.state.clone(), causes).await;
+        waiting.tell(settings.state.clone(), causes).await;
         if replacement::requests(drives).await.is_empty() {
             return;
         }
@@ -103,9 +103,10 @@ async fn learn_from(Caller { node, address }: Caller, contacts: &mut Contacts) {
 
 impl EarlyPort {
     /// `None` if the node does not know its own address, or cannot listen there.
-    async fn open(settings: &Settings, local: &LocalSettings, contacts: &Contacts) -> Option<EarlyPort> {
+    async fn open(settings: &Settings, contacts: &Contacts) -> Option<EarlyPort> {
         let (node, cluster, secret) = (settings.node, settings.configured.map.cluster, settings.secrets.cluster.clone());
-        let listen = local.listen.or_else(|| discovery::default_listen(&contacts.addresses.address(node, contacts.note.as_ref())?))?;
+        let listen =
+            settings.rpc_listen.or_else(|| discovery::default_listen(&contacts.addresses.address(node, contacts.note.as_ref())?))?;
         let rpc = Rpc::new(rpc::Settings { node, cluster, secret, listen, peers: BTreeMap::new() });
         settings.secrets.apply(&rpc);
         let callers = serve_note(&rpc, Default::default(), watch::channel(None).1, Weak::new());

@@ -17,10 +17,8 @@ use node_local::notes::map_note::{MAP, MapNote};
 use node_local::raft_groups;
 use node_local::settings::Settings;
 use protocol::NodeId;
-use runtime::disk::Disk;
 use runtime::rpc::Rpc;
 use runtime::time::{now, since, sleep, timeout};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest wait for the peers. It covers all steps of a slow handshake.
@@ -39,13 +37,8 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Fails if the store is below the base, and this node's `hold` or a running peer objects to the rise. `contacts` has no map yet.
 /// Call it before the drives are mounted, which writes to them.
-pub(super) async fn check(
-    settings: &Settings,
-    hold: Option<u32>,
-    mut contacts: Contacts,
-    state: Option<&Arc<dyn Disk>>,
-    folders: &[DriveFolder],
-) -> Result<(), Error> {
+pub(super) async fn check(settings: &Settings, mut contacts: Contacts, folders: &[DriveFolder]) -> Result<(), Error> {
+    let hold = settings.hold_level;
     let cluster = settings.configured.map.cluster;
     let disks = drives::own_disks(cluster, settings.node, folders).await;
     if level_note::read_on(&disks).await >= BASE_LEVEL {
@@ -57,7 +50,7 @@ pub(super) async fn check(
     for disk in &disks {
         notes.extend(MAP.read(disk).await.intact());
     }
-    if let Some(state) = state {
+    if let Some(state) = &settings.state {
         notes.extend(timeout(STATE_WAIT, MAP.read(state)).await.ok().and_then(|read| read.intact()));
     }
     notes.retain(|note| note.map.head.cluster == cluster);

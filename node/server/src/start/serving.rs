@@ -30,7 +30,6 @@ pub(crate) struct Local {
     pub leads_root: Box<dyn Fn() -> bool + Send + Sync>,
     /// What the node's lifecycle walks expire, for access logs.
     pub expiries: repair::Expiries,
-    pub options: gateway::Options,
     pub identity: Arc<IdentityCheck>,
     pub reporter: Arc<Reporter>,
     /// Writes that a full store refuses ask it whether space is returning.
@@ -44,7 +43,7 @@ pub(crate) async fn serve_s3(
     groups: consensus::Client,
     storage: storage::Client,
     secret_keys: keys::secret_keys::SecretKeys,
-    Local { pace, drive_table, state, led, leads_root, expiries, options, identity, reporter, view }: Local,
+    Local { pace, drive_table, state, led, leads_root, expiries, identity, reporter, view }: Local,
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
@@ -73,7 +72,7 @@ pub(crate) async fn serve_s3(
     let jobs = control.clone();
     let cluster = gateway::Cluster { control, metadata, storage, writer, partitions, secret_keys };
     let tls = settings.tls.clone();
-    match gateway::Gateway::start_with(settings, options, cluster).await {
+    match gateway::Gateway::start(settings, cluster).await {
         Ok(gateway) => {
             reporter.note_outcomes(gateway.outcomes().clone());
             let refusals = Arc::downgrade(&reporter);

@@ -34,15 +34,9 @@ pub(super) struct Stores {
 }
 
 impl Stores {
-    pub async fn open(
-        settings: &Settings,
-        member: &mut Membership,
-        hold_level: Option<u32>,
-        mirror: &MirrorRecord,
-        reached: &ReachedNote,
-    ) -> Stores {
+    pub async fn open(settings: &Settings, member: &mut Membership, mirror: &MirrorRecord, reached: &ReachedNote) -> Stores {
         let sources = if reached.is_empty() { None } else { Some(newer_sources(settings, member).await) };
-        let level_gate = member.level_gate(hold_level);
+        let level_gate = member.level_gate(settings.hold_level);
         let Membership { rpc, founded, fences, mounted, refused, .. } = member;
         let groups = raft_groups::groups(founded);
         let host_drives = mounted.iter().map(host_drive).collect();

@@ -1,11 +1,7 @@
-//! What a node does when one drive is left. These are flags of `up`, and keys at the top of a node's file.
-
-use node_local::settings::NodeOptions;
-use serde::Deserialize;
+//! The flags of `up` that say what a node does when one drive is left. A node's file has them as keys at its top.
 
 // No doc comment: clap would show it as the description of the command.
-#[derive(clap::Args, Deserialize, Debug, Clone, Default)]
-#[serde(default)]
+#[derive(clap::Args, Debug, Clone, Default)]
 pub struct MirrorFlags {
     /// Whether reads resume by themselves after one of exactly two drives has failed: within seconds, or a minute if it hangs. Default: true
     #[arg(long, value_name = "BOOLEAN")]
@@ -16,8 +12,6 @@ pub struct MirrorFlags {
 }
 
 impl MirrorFlags {
-    pub const KEYS: [&str; 2] = ["auto_failover", "single_copy_writes"];
-
     /// What the owner of a new mirror should know before a drive fails. `setting` is how to choose writes on one drive.
     pub fn founding_advice(setting: &str) -> String {
         format!(
@@ -30,10 +24,7 @@ impl MirrorFlags {
         self.single_copy_writes
     }
 
-    pub fn options(&self, gateway: gateway::Options) -> NodeOptions {
-        let mut options = NodeOptions::from(gateway);
-        options.auto_failover = self.auto_failover.unwrap_or(options.auto_failover);
-        options.single_copy_writes = self.single_copy_writes;
-        options
+    pub fn fails_over_by_itself(&self) -> bool {
+        self.auto_failover.unwrap_or(true)
     }
 }

@@ -4,13 +4,15 @@
 
 use crate::cli::files::{self, Error, NodeConfig};
 use crate::cli::startup;
+use control::Bootstrap;
 use node_health::survival::{shared_disks, unknown_disks};
 use node_local::discovery::{AddressBook, Contacts};
 use node_local::drives::replacement::NO_REQUEST;
 use node_local::drives::{OpenFolder, RefusedDrive};
 use node_local::notes::founding_note::FOUNDING;
 use node_local::notes::map_note::{self, MAP, MapNote};
-use node_local::settings::{self, LocalSettings};
+use node_local::secrets::Secrets;
+use node_local::settings::{self, Settings};
 use node_local::state_folder::StateOpener;
 use node_local::store_folders::AddedDrives;
 use protocol::{ClusterId, DriveId, NodeId, Scheme};
@@ -169,7 +171,7 @@ impl NodeFolders {
     }
 
     /// A node runs without its state folder: the files of an earlier release may lie in a read-only place.
-    pub fn local_settings(&self, addresses: AddressBook) -> LocalSettings {
+    pub fn state_for_node(&self) -> Option<Arc<dyn Disk>> {
         let warn = |error: &String| tracing::warn!(error, "no state folder: set `state` in the node's file before you add nodes or drives");
         let opener = self.clone();
         let opened = self.answering_state().ok().and_then(|_| unless_blocked(STATE_WAIT, move || opener.open_state()));
@@ -179,13 +181,17 @@ impl NodeFolders {
                 "the state folder {state} hangs, so the node runs without it and may lack added drives. Restart once it answers"
             );
         }
+        opened.and_then(|opened| opened.inspect_err(warn).ok())
+    }
+
+    /// The default settings of a node on these folders. The caller adds the [state folder](Self::state_for_node).
+    pub fn node_settings(&self, secrets: Secrets, configured: Bootstrap, gateway: gateway::Settings) -> Settings {
         let folders = self.clone();
-        LocalSettings {
-            state: opened.and_then(|opened| opened.inspect_err(warn).ok()),
-            addresses,
+        Settings {
             folder_count: Some(Arc::new(move || folders.count_drives())),
             device_of: Some(|label| Some(fs::metadata(label).ok()?.dev())),
-            ..LocalSettings::default()
+            state_opener: Some(self.state_opener(configured.map.cluster)),
+            ..Settings::new(self.node, secrets, configured, gateway, self.opener())
         }
     }
 

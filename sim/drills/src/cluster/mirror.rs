@@ -15,14 +15,13 @@ use super::{BUCKET, PATIENCE, Store, answered, on_own_machine, until};
 use crate::{Verdict, demand, done, same};
 use jepsen_like::s3::{Client, Content};
 use node_health::overview::Overview;
-use node_local::settings::NodeOptions;
 use protocol::Scheme;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{CopyOnWrite, SimDrive};
 use runtime::time::{now, sleep};
-use sim::cluster::{Cluster, Outsider, Site};
+use sim::cluster::{Cluster, MirrorRules, Outsider, Site};
 use sim::first_buckets::create_buckets;
 use sim::nemesis::guard::Guard;
 use sim::nemesis::replaced::{answer, id_of, say};
@@ -78,15 +77,14 @@ pub async fn run(is_automatic: bool, seed: u64, mut random: ChaCha12Rng) -> Verd
         let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
         move_sizes(&cluster);
         cluster.give_state_folder(0);
-        let mut options = NodeOptions::default();
-        (options.auto_failover, options.single_copy_writes) = (is_automatic, is_automatic && seed % 4 == 3);
-        cluster.set_options(0, options.clone());
+        let rules = MirrorRules { auto_failover: is_automatic, single_copy_writes: is_automatic && seed % 4 == 3 };
+        cluster.set_mirror_rules(0, rules);
         let (keys, client) = (Mutex::default(), cluster.client(0).with_timeout(PAUSE * 2));
         let writing = write(client, &keys, ChaCha12Rng::seed_from_u64(random.random()));
         let mut store = Store { cluster, random };
         let mut trial = MirrorTrial { store: &mut store, keys: &keys, absent: None, children: 0, shares_a_disk: false };
         let verdict = runtime::select! {
-            verdict = trial.go_through(&options) => verdict,
+            verdict = trial.go_through(rules) => verdict,
             never = writing => match never {},
         };
         store.end("mirror", verdict)
@@ -129,36 +127,36 @@ async fn delete(client: &Client, keys: &Mutex<AcknowledgedKeys>, key: String) {
 }
 
 impl MirrorTrial<'_> {
-    async fn go_through(&mut self, options: &NodeOptions) -> Verdict {
+    async fn go_through(&mut self, rules: MirrorRules) -> Verdict {
         create_buckets(self.store.client(), vec![BUCKET.to_owned()], now() + PATIENCE).await?;
         self.until_mirrored().await?;
-        if options.auto_failover && self.store.random.random_bool(0.4) {
+        if rules.auto_failover && self.store.random.random_bool(0.4) {
             self.store.await_level().await?;
             self.split().await?;
             self.children += 1;
             self.until_mirrored().await?;
         }
-        let shares_a_disk = options.auto_failover && self.store.random.random_bool(0.3);
-        if options.auto_failover && !options.single_copy_writes {
+        let shares_a_disk = rules.auto_failover && self.store.random.random_bool(0.3);
+        if rules.auto_failover && !rules.single_copy_writes {
             self.undo_deletions().await.map_err(|text| format!("undone deletions: {text}"))?;
         }
         if shares_a_disk {
-            return self.share_a_disk(options.single_copy_writes).await;
+            return self.share_a_disk(rules.single_copy_writes).await;
         }
         for _ in 0..ROUNDS {
             use DriveFailure::*;
             let failure = *[WhileRunning, WhileRunning, WhileOff, Hangs, LosesItsLog].choose(&mut self.store.random).expect("some");
-            let verdict = match options.auto_failover {
-                true => self.survive_alone(failure, options.single_copy_writes).await,
+            let verdict = match rules.auto_failover {
+                true => self.survive_alone(failure, rules.single_copy_writes).await,
                 false => self.survive(failure).await,
             };
             verdict.map_err(|text| format!("{failure:?}: {text}"))?;
         }
         self.read_all().await?;
-        if options.auto_failover && self.store.random.random_bool(0.6) {
+        if rules.auto_failover && self.store.random.random_bool(0.6) {
             let step = *automatic::SPLIT_STEPS.choose(&mut self.store.random).expect("some");
             self.fail_in_a_split(step).await.map_err(|text| format!("at {step}: {text}"))?;
-        } else if options.auto_failover && !options.single_copy_writes {
+        } else if rules.auto_failover && !rules.single_copy_writes {
             self.meet_a_snapshot().await.map_err(|text| format!("a snapshot: {text}"))?;
         } else {
             self.set_both_back().await.map_err(|text| format!("both drives set back: {text}"))?;

@@ -10,10 +10,9 @@ use keys::secret_keys::SecretKeys;
 use metadata::{BucketRef, Extra};
 use node_operator::operator::Operator;
 use prometheus_client::registry::Registry;
-use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use protocol::{Record, Version};
 use rand_chacha::ChaCha12Rng;
-use runtime::rpc::{Leg, Method, Rpc, Secret};
+use runtime::rpc::{Leg, Method, Rpc};
 use runtime::side::{self, Fate, Interception, Machine, SimDrive};
 use runtime::task::Task;
 use runtime::time::{self, Instant};
@@ -62,21 +61,8 @@ pub fn certificate() -> String {
 
 /// The usual ones, for the machine with this number.
 pub fn settings(number: u8) -> Settings {
-    Settings {
-        listen: SocketAddr::from(([10, 16, 0, number + 1], 9000)),
-        tls: None,
-        region: REGION.to_owned(),
-        access_key: ACCESS_KEY.to_owned(),
-        secret_key: Secret(SECRET_KEY.as_bytes().into()),
-        presigned_v2: true,
-        bytes_max: GATEWAY_BYTES_MAX,
-        connections_max: gateway::http::CONNECTIONS_MAX,
-        domains: vec![DOMAIN.to_owned()],
-        trusted_proxies: Vec::new(),
-        inline_bytes_max: INLINE_BYTES_MAX,
-        blob_bytes: BLOB_BYTES,
-        day_ms: protocol::lifecycle::DAY_MS,
-    }
+    let listen = SocketAddr::from(([10, 16, 0, number + 1], 9000));
+    Settings { domains: vec![DOMAIN.to_owned()], ..Settings::new(listen, REGION, ACCESS_KEY, SECRET_KEY) }
 }
 
 /// Clients of all services, as a new writer.

@@ -15,9 +15,9 @@ type Parts = (gateway::Settings, gateway::Cluster);
 
 /// A gateway with the rule, once its scan has ended or failed, and a client with the node's own key.
 async fn start_dropping((settings, cluster): &Parts) -> (Gateway, Client, SlashScan) {
-    let mut options = gateway::Options::default();
-    options.drop_leading_slash = true;
-    let gateway = Gateway::start_with(settings.clone(), options, cluster.clone()).await.unwrap();
+    let mut settings = settings.clone();
+    settings.leniency.drop_leading_slash = true;
+    let gateway = Gateway::start(settings, cluster.clone()).await.unwrap();
     let client = Client::new(gateway.address(), Credentials::new("key", "secret"), "us-east-1").with_timeout(Duration::from_secs(90));
     let scan = gateway.slash_scan().unwrap().wait_for(|scan| *scan != SlashScan::default()).await.unwrap().clone();
     (gateway, client, scan)

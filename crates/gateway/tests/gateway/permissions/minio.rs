@@ -6,10 +6,10 @@ use super::*;
 fn minios_requests_get_no_more_than_their_caller_may_have() {
     runtime::process::block_on(async {
         let cluster = Cluster::start().await;
-        let mut options = gateway::Options::default();
-        options.like_minio = true;
-        options.any_region = true;
-        let gateway = gateway::Gateway::start_with(cluster.parts.0.clone(), options, cluster.parts.1.clone()).await.unwrap();
+        let mut settings = cluster.parts.0.clone();
+        settings.leniency.like_minio = true;
+        settings.leniency.any_region = true;
+        let gateway = gateway::Gateway::start(settings, cluster.parts.1.clone()).await.unwrap();
         let mut site = Site::on(cluster).await;
         let client = Client::new(gateway.address(), Credentials::new("key", "secret"), "US").with_timeout(Duration::from_secs(90));
         site.ann = Person::new(&site.control, &client, "root", site.ann.account, Holder::Root(site.ann.account)).await;

@@ -5,12 +5,13 @@ use crate::cli::files::{self, NodeConfig};
 use crate::cli::flags::admin_flags::NEEDS_TLS;
 use crate::cli::startup::certificate::{self, CertificateFiles};
 use crate::cli::startup::first_login;
+use crate::cli::startup::node_folders::NodeFolders;
 use crate::cli::startup::running::{StopFlags, run_until, shut_down};
 use crate::cli::startup::secret_watch::SecretWatch;
 use crate::cli::{Failure, journal, startup};
 use control::Bootstrap;
 use node_local::discovery::Contacts;
-use node_local::settings::{self, LocalSettings, Settings};
+use node_local::settings::{self, Settings};
 use protocol::NodeId;
 use runtime::process::stop_requested;
 use std::path::{Path, PathBuf};
@@ -29,9 +30,7 @@ pub async fn run(
     if let Some(fault) = config.credentials_fault {
         return Err(fault.into());
     }
-    let mut options = config.mirror.options(config.leniency.options());
-    options.gateway.metrics_buckets_max = config.bucket_metrics.named_max;
-    options.hold_level = crate::cli::startup::level_hold::read()?;
+    let hold_level = crate::cli::startup::level_hold::read()?;
     let (Contacts { configured: cluster, addresses, .. }, faults) = config.contacts()?;
     let node = NodeId(config.file.node);
     let configured = cluster.region.clone();
@@ -41,8 +40,9 @@ pub async fn run(
     }
     let scheme = if certificate.is_some() { "https" } else { "http" };
     let folders = config.folders();
-    options.state_opener = Some(folders.state_opener(cluster.map.cluster));
-    let mut settings = node_settings(&config, cluster, faults, certificate.as_ref())?;
+    let mut settings = node_settings(&config, &folders, cluster, faults, certificate.as_ref())?;
+    settings.addresses = addresses;
+    settings.hold_level = hold_level;
     settings.lifecycle_every = lifecycle_every.unwrap_or(settings.lifecycle_every);
     let website = config.file.website.as_ref().map(|website| website.listen);
     let admin = node_admin::Settings::new(&config.file.admin, &settings.gateway, config.file.s3.public_url.clone(), website)
@@ -53,13 +53,13 @@ pub async fn run(
     if !config.sets_body_memory {
         settings.gateway.bytes_max = settings::DefaultMemory::of_node(slots.len()).body_bytes;
     }
-    let local = LocalSettings { listen: config.file.rpc.listen, ..folders.local_settings(addresses) };
+    settings.state = folders.state_for_node();
     // One listener for all phases: a signal between two listeners would be lost.
     let mut stop = std::pin::pin!(stop_requested());
     // A new cluster waits here for all of its nodes.
     let mut running = runtime::select! {
         stopped = &mut stop => return Ok(stopped?),
-        started = node::Node::start_configured(settings, slots, local, options) => started?,
+        started = node::Node::start(settings, slots) => started?,
     };
     if let Some(url) = running.serve_admin(admin).await.map_err(|error| format!("{error}; see `[admin]` in the node's file"))?.url() {
         outln!("node {node} has its console at {url}; `keepstone console` prints a link that logs in");
@@ -106,40 +106,46 @@ pub async fn run(
 
 fn node_settings(
     config: &NodeConfig,
+    folders: &NodeFolders,
     cluster: Bootstrap,
     faults: Vec<settings::Error>,
     certificate: Option<&CertificateFiles>,
 ) -> Result<Settings, settings::Error> {
-    let (node, s3) = (NodeId(config.file.node), &config.file.s3);
+    let s3 = &config.file.s3;
     // Earlier releases start with any text here, so an invalid one must not stop an upgrade.
     let domain = |text: &String| {
         node_local::config::domain(text).inspect_err(|fault| tracing::warn!("ignoring a part of `[s3] domains`: {fault}")).ok()
     };
-    let domains = s3.domains.iter().filter_map(domain).collect();
-    let mut gateway = startup::gateway_settings(s3.listen, &cluster.region, &config.credentials, domains, s3.presigned_v2);
-    gateway.trusted_proxies = s3.trusted_proxies.clone();
-    gateway.bytes_max = s3.bytes_max;
-    gateway.connections_max = s3.connections_max;
-    gateway.tls = certificate.map(CertificateFiles::acceptor);
+    let gateway = gateway::Settings {
+        tls: certificate.map(CertificateFiles::acceptor),
+        presigned_v2: s3.presigned_v2,
+        bytes_max: s3.bytes_max,
+        connections_max: s3.connections_max,
+        domains: s3.domains.iter().filter_map(domain).collect(),
+        trusted_proxies: s3.trusted_proxies.clone(),
+        leniency: gateway::Leniency {
+            any_region: s3.any_region,
+            cors_origins: s3.cors_origins.clone(),
+            like_minio: false,
+            drop_leading_slash: s3.drop_leading_slash,
+        },
+        metrics_buckets_max: config.file.metrics.buckets,
+        ..gateway::Settings::new(s3.listen, &cluster.region, &config.credentials.access_key, &config.credentials.secret_key)
+    };
     if config.file.repair.scrub_days == 0 {
         tracing::warn!("`[repair] scrub_days = 0` counts as 1: the scrub cannot be turned off. To run one now, use `keepstone scrub`");
     }
     Ok(Settings {
-        node,
-        secrets: config.secrets.clone(),
-        configured: cluster,
         faults,
-        listens: settings::ListenPolicy::Always,
-        gateway,
         metrics: config.file.metrics.listen,
         consensus: consensus::Settings::within(config.file.metadata.bytes_max),
-        lifecycle_every: settings::LIFECYCLE_EVERY,
         rebuild_after: settings::rebuild_after(&config.file.repair)?,
         stand_ins: config.cluster.stand_ins,
         scrub_within: Duration::from_secs(86_400 * u64::from(config.file.repair.scrub_days.max(1))),
         collect_after: settings::collect_after(&config.file.repair)?,
-        audit_after: settings::AUDIT_AFTER,
-        open_folder: config.folders().opener(),
-        machine: node_local::raft_groups::machine,
+        rpc_listen: config.file.rpc.listen,
+        auto_failover: config.file.auto_failover,
+        single_copy_writes: config.file.single_copy_writes,
+        ..folders.node_settings(config.secrets.clone(), cluster, gateway)
     })
 }

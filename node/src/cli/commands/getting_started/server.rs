@@ -9,7 +9,7 @@ mod volumes;
 mod webhooks;
 
 use crate::cli::commands::getting_started::up::{self, ServeFlags, Store};
-use crate::cli::flags::{leniency, variables};
+use crate::cli::flags::variables;
 use crate::cli::startup::{data_folder, run_as};
 use crate::cli::{Failure, files};
 use environment::Environment;
@@ -186,7 +186,7 @@ impl Server {
         flags.bucket.extend(environment.take_buckets()?);
         flags.leniency.like_minio = true;
         if flags.leniency.cors_origin.is_empty() {
-            let origins = environment.take(&["MINIO_API_CORS_ALLOW_ORIGIN"], list(leniency::origin))?;
+            let origins = environment.take(&["MINIO_API_CORS_ALLOW_ORIGIN"], list(config::cors_origin))?;
             flags.leniency.cors_origin = origins.unwrap_or_else(|| vec!["*".to_owned()]);
         }
         Ok(())

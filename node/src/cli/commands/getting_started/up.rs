@@ -11,17 +11,16 @@ pub use key_flags::HiddenSecret;
 use crate::cli::commands::getting_started::apply::{self, Declaration, DeclaredBucket};
 use crate::cli::endpoint::served;
 use crate::cli::flags::admin_flags::{AdminFlags, NEEDS_TLS};
-use crate::cli::flags::bucket_metrics::BucketMetrics;
-use crate::cli::flags::leniency::Leniency;
+use crate::cli::flags::leniency::LeniencyFlags;
 use crate::cli::flags::mirror_flags::MirrorFlags;
 use crate::cli::flags::{duration, variables};
 use crate::cli::startup::certificate::CertificateFiles;
 use crate::cli::startup::data_folder::{DATA, Identity, THIS, bootstrap, read_identity, write_list};
 use crate::cli::startup::node_folders::NodeFolders;
+use crate::cli::startup::open_folders;
 use crate::cli::startup::running::{StopFlags, run_until};
 use crate::cli::startup::setup::CREDENTIALS;
 use crate::cli::startup::{first_login, minio_drives, wide_scheme};
-use crate::cli::startup::{gateway_settings, open_folders};
 use crate::cli::{Failure, author, files, output};
 use banner::{Circumstances, Endpoint, banner};
 use clap::Args;
@@ -33,7 +32,7 @@ use node_local::discovery::AddressBook;
 use node_local::drives;
 use node_local::notes::map_note::MapNote;
 use node_local::notes::state_memory;
-use node_local::settings::{self, ListenPolicy, LocalSettings, Settings};
+use node_local::settings::{self, ListenPolicy, Settings};
 use node_local::store_folders::address::ADDRESS;
 use node_local::store_folders::layout::{self, FOLDERS_MAX, IDENTITY, Layout, STATE};
 use node_local::store_folders::{FOLDER_WAIT, FolderKeeper, StoreFolders, StoreIdentity};
@@ -83,7 +82,7 @@ pub struct ServeFlags {
     #[arg(long, value_name = "FILE")]
     apply: Option<PathBuf>,
     #[command(flatten)]
-    pub leniency: Leniency,
+    pub leniency: LeniencyFlags,
     #[command(flatten)]
     mirror: MirrorFlags,
     #[command(flatten)]
@@ -118,8 +117,9 @@ pub struct ServeFlags {
     /// Address for Prometheus metrics, or `off`. Default: 127.0.0.1:9180, if it is free
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = node_local::config::metrics_at)]
     metrics: Option<MetricsAddress>,
-    #[command(flatten)]
-    bucket_metrics: BucketMetrics,
+    /// Export metrics for this many of the largest buckets, and one sum for the others. The metrics port then shows their names
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    metrics_buckets: u16,
     /// Write this node's status to FILE as JSON every second
     #[arg(long, value_name = "FILE")]
     status_file: Option<PathBuf>,
@@ -342,48 +342,47 @@ impl Store {
             drives::bootstrap(cluster, THIS, &slots)?;
         }
         watch.keeper.keep_at_start(&slots);
-        let (mut local, listens) = self.local_settings(&folders, note.as_ref());
+        let (addresses, listens) = self.rpc_settings(note.as_ref());
+        let mut state = folders.state_for_node();
         if found.has_stand_in_home() {
             // The store may have run on another state folder since it last used this one.
             let forgets = |state| matches!(runtime::disk::unless_blocked(FOLDER_WAIT, move || state_memory::forget(&state)), Some(Ok(())));
-            local.state = local.state.filter(|state| forgets(state.clone()));
+            state = state.filter(|state| forgets(state.clone()));
         }
-        let mut gateway = gateway_settings(self.listen, &identity.region, &credentials, self.flags.domains, !self.flags.no_presigned_v2);
-        gateway.bytes_max = settings::DefaultMemory::of_node(slots.len()).body_bytes;
-        gateway.trusted_proxies = self.flags.trusted_proxies;
-        gateway.connections_max = self.flags.connections_max;
-        gateway.day_ms = self.flags.test_day_ms;
-        gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
+        let gateway = gateway::Settings {
+            tls: certificate.as_ref().map(CertificateFiles::acceptor),
+            presigned_v2: !self.flags.no_presigned_v2,
+            bytes_max: settings::DefaultMemory::of_node(slots.len()).body_bytes,
+            connections_max: self.flags.connections_max,
+            domains: self.flags.domains,
+            trusted_proxies: self.flags.trusted_proxies,
+            day_ms: self.flags.test_day_ms,
+            leniency: self.flags.leniency.leniency(),
+            starts_closed: true,
+            metrics_buckets_max: self.flags.metrics_buckets,
+            ..gateway::Settings::new(self.listen, &identity.region, &credentials.access_key, &credentials.secret_key)
+        };
         let website = self.flags.websites.section();
         let admin = node_admin::Settings::new(&self.admin, &gateway, self.flags.public_url, website.as_ref().map(|one| one.listen));
         let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls()).with_notice_at(self.admin_notice_ip);
         let admin = first_login::add_to(admin, &self.data.join(first_login::FILE));
         let settings = Settings {
-            node: THIS,
-            secrets,
-            configured: bootstrap.clone(),
-            faults: Vec::new(),
             listens,
-            gateway,
             metrics: self.flags.metrics.unwrap_or_default(),
-            consensus: consensus::Settings::within(node_local::settings::DefaultMemory::of_process().metadata_bytes),
+            consensus: consensus::Settings::within(settings::DefaultMemory::of_process().metadata_bytes),
             lifecycle_every: self.flags.lifecycle_every,
-            rebuild_after: settings::REBUILD_AFTER.into(),
-            stand_ins: Default::default(),
             scrub_within: self.flags.scrub_within.map_or(settings::SCRUB_WITHIN, |time| time.max(Duration::from_secs(1))),
-            collect_after: settings::COLLECT_AFTER,
-            audit_after: settings::AUDIT_AFTER,
-            open_folder: folders.opener(),
-            machine: node_local::raft_groups::machine,
+            state,
+            addresses,
+            rpc_listen: self.flags.rpc_listen,
+            zone: self.flags.zone.clone(),
+            auto_failover: self.flags.mirror.fails_over_by_itself(),
+            single_copy_writes: self.flags.mirror.takes_single_copies(),
+            secret_keeper: watch.keeper.for_node(),
+            hold_level,
+            ..folders.node_settings(secrets, bootstrap.clone(), gateway)
         };
-        let mut options = self.flags.leniency.options();
-        options.starts_closed = true;
-        options.metrics_buckets_max = self.flags.bucket_metrics.named_max;
-        let mut options = self.flags.mirror.options(options);
-        options.hold_level = hold_level;
-        options.secret_keeper = watch.keeper.for_node();
-        options.state_opener = Some(folders.state_opener(cluster));
-        let mut node = Node::start_configured(settings, slots, local, options).await?;
+        let mut node = Node::start(settings, slots).await?;
         let admin = node.serve_admin(admin).await.map_err(|error| Error::Address(error, self.admin_flag))?;
         // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.
         if node.rpc_address().is_some_and(|address| !watch.keeper.announce(address)) {
@@ -473,7 +472,7 @@ impl Store {
         Ok(FolderWatch { keeper: Arc::new(keeper), only_identity: (!found.is_spread()).then(|| found.home.join(IDENTITY)), in_use })
     }
 
-    fn local_settings(&self, folders: &NodeFolders, note: Option<&MapNote>) -> (LocalSettings, ListenPolicy) {
+    fn rpc_settings(&self, note: Option<&MapNote>) -> (AddressBook, ListenPolicy) {
         let stored = note.and_then(|note| note.map.nodes.get(&THIS)?.address.as_ref());
         if let Some((given, stored)) = self.flags.rpc.as_ref().zip(stored).filter(|(given, stored)| given != stored) {
             tracing::warn!("other nodes still dial {stored}; to change that, run `keepstone node set {THIS} --address {given}`");
@@ -482,7 +481,7 @@ impl Store {
             AddressBook { overrides: self.flags.rpc.iter().map(|address| (THIS, address.clone())).collect(), ..AddressBook::default() };
         // Without other machines, only commands need the port.
         let listens = if self.flags.rpc.is_some() || stored.is_some() { ListenPolicy::Always } else { ListenPolicy::IfPossible };
-        (LocalSettings { listen: self.flags.rpc_listen, zone: self.flags.zone.clone(), ..folders.local_settings(addresses) }, listens)
+        (addresses, listens)
     }
 
     /// Read or make the cluster's identity.

@@ -5,7 +5,6 @@ use super::events::{self, DeclaredEventRule};
 use super::inputs::{Inputs, require};
 use super::quota::DeclaredQuota;
 use crate::cli::Failure;
-use crate::cli::flags::leniency;
 use access::{Kind, Policy};
 use control::BucketView;
 use node_local::plural::count;
@@ -63,7 +62,7 @@ struct Retention {
 #[derive(Deserialize, Clone)]
 #[serde(deny_unknown_fields, expecting = "a table with `origins` and `methods`")]
 struct CorsRule {
-    #[serde(deserialize_with = "leniency::origins")]
+    #[serde(deserialize_with = "node_local::config::cors_origins")]
     origins: Vec<String>,
     methods: Vec<String>,
     #[serde(default)]

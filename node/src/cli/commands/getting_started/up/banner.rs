@@ -3,7 +3,7 @@
 //! A terminal gets half the lines. Programs read the full form from a pipe.
 
 use super::key_flags::HiddenSecret;
-use crate::cli::flags::leniency::Leniency;
+use crate::cli::flags::leniency::LeniencyFlags;
 use crate::cli::flags::mirror_flags::MirrorFlags;
 use crate::cli::startup::first_login;
 use node::Node;
@@ -39,7 +39,7 @@ pub struct Circumstances<'a> {
     pub is_brief: bool,
     /// The folders that hold the founding drives.
     pub data_folders: &'a [&'a Path],
-    pub leniency: &'a Leniency,
+    pub leniency: &'a LeniencyFlags,
     pub mirror: &'a MirrorFlags,
     /// `None`: the secret key is printed.
     pub hidden_secret: Option<&'a HiddenSecret>,
