@@ -12,7 +12,6 @@ mod commit;
 mod console;
 mod copied_texts;
 mod coverage;
-mod deletions;
 mod edges;
 mod findings;
 mod frozen_lists;

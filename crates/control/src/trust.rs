@@ -2,13 +2,13 @@
 //!
 //! A job deletes because metadata says so: a blob is queued, or has no reference. If that metadata has lost writes, the job destroys what
 //! is left of them. Several things show such a loss, and no job looks at any of them itself. It names its [`Purpose`] and the [`Basis`] of
-//! its decision, and gets a [`Trust`] or a reason to wait. `cargo ci edges` refuses a deletion outside [`Trust::permit`].
+//! its decision, and gets a [`Trust`] or a reason to wait. Each function that deletes demands a [token](Trust::token) of it.
 //!
 //! Always holds: while evidence of a loss is unconfirmed, nothing is deleted that was written before it and may belong to its group.
 
 use crate::rows::recoveries::RecoveryNumbers;
 use crate::{Directory, DivergedReplica, Doubt, Error, MissedRestoreRow};
-use protocol::{DriveId, GroupId, ROOT, WriterId};
+use protocol::{DeletionToken, DriveId, GroupId, ROOT, WriterId};
 
 /// What a job is about to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,9 +85,10 @@ impl Trust {
         Some(writer) > self.last_protected
     }
 
-    /// Returns `deletion`, usually a future. A call that must be written inside this one cannot be made without a trust.
-    pub fn permit<T>(&self, deletion: T) -> T {
-        deletion
+    /// What one call of a function that deletes demands.
+    #[expect(clippy::disallowed_methods, reason = "this is the one source of tokens")]
+    pub fn token(&self) -> DeletionToken {
+        DeletionToken::unchecked()
     }
 }
 

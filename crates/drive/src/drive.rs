@@ -14,7 +14,7 @@ use crate::{Error, Refusal};
 use crate::{START_AGAIN, horizon};
 use protocol::layout::SlotAddress;
 use protocol::limits::{takes_slots, takes_slots_for_small_objects};
-use protocol::{BlobId, Epoch, Generation, Scheme, SlotIndex, VolumeId};
+use protocol::{BlobId, DeletionToken, Epoch, Generation, Scheme, SlotIndex, VolumeId};
 use runtime::disk::{self, Disk, Open};
 use runtime::sync::Semaphore;
 use runtime::time::{Instant, now, since, sleep};
@@ -387,7 +387,13 @@ impl Drive {
     /// Remove a stray slot, with its index and any file that was set aside. `judged` comes from [`read_slots`](Self::read_slots): if the
     /// slot was rebuilt since, it stays. Afterwards no slot is created for a volume up to `horizon`, so all these volumes must be fully
     /// built or abandoned.
-    pub async fn remove_slot(self: &Arc<Drive>, at: SlotAddress, judged: Option<Arc<Slot>>, horizon: VolumeId) -> Result<(), Refusal> {
+    pub async fn remove_slot(
+        self: &Arc<Drive>,
+        _token: DeletionToken,
+        at: SlotAddress,
+        judged: Option<Arc<Slot>>,
+        horizon: VolumeId,
+    ) -> Result<(), Refusal> {
         let drive = self.clone();
         disk::run(&self.disk, move || {
             let mut noted = drive.creating.lock().expect("nothing panics under this lock");

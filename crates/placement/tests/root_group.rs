@@ -606,7 +606,8 @@ fn a_removal_is_known_of_just_its_volume_and_makes_no_mover_reload() {
         let retire = protocol::wire::encode(&control::commands::Command::RetireVolumes { redefined, volumes });
         host.client().propose(ROOT, None, retire.into(), soon()).await.unwrap();
         let before = client.relocation_for_moves(soon()).await.unwrap();
-        client.remove_volume(id, epoch, soon()).await.unwrap();
+        let token = protocol::DeletionToken::unchecked();
+        client.remove_volume(token, id, epoch, soon()).await.unwrap();
         assert!(Arc::ptr_eq(&before, &client.relocation_for_moves(soon()).await.unwrap()));
         assert_eq!((before.retired(), client.relocation(soon()).await.unwrap().retired()), (vec![id], vec![]));
         for other in id.0 - 1..=id.0 + 1 {

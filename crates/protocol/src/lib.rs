@@ -2,6 +2,7 @@
 
 pub mod class;
 pub mod cluster;
+pub mod deletion;
 pub mod encryption;
 pub mod ids;
 pub mod layout;
@@ -13,6 +14,7 @@ pub mod wire;
 
 pub use class::ClassName;
 pub use cluster::{ClusterMap, Drive, DriveState, Node, Zone};
+pub use deletion::DeletionToken;
 pub use ids::*;
 pub use layout::{Scheme, SlotPlace, Volume, VolumeState};
 pub use lifecycle::Lifecycle;

@@ -340,8 +340,9 @@ impl Auditor {
         let trust = trust(&self.control, Purpose::Unreferenced, &self.partitions(), 0).await.map_err(|why| why.to_string())?;
         let (blobs, bytes): (Vec<BlobId>, Vec<u64>) = orphans.into_iter().unzip();
         tracing::info!(volume = %id, blobs = blobs.len(), bytes = bytes.iter().sum::<u64>(), "deleting orphan blobs");
-        trust
-            .permit(self.storage.patient().delete_everywhere(&volume, &blobs, REPLY_TIMEOUT))
+        self.storage
+            .patient()
+            .delete_everywhere(trust.token(), &volume, &blobs, REPLY_TIMEOUT)
             .await
             .map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
         runtime::probe!("repair: blobs that no record named were deleted");

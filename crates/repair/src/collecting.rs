@@ -295,8 +295,9 @@ impl Collector {
         // One page may span hundreds of volumes, and a silent drive costs a timeout in each.
         self.control.job(JOB).note_page();
         let (volume, _) = self.control.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-        trust
-            .permit(self.storage.patient().delete_everywhere(&volume, blobs, REPLY_TIMEOUT))
+        self.storage
+            .patient()
+            .delete_everywhere(trust.token(), &volume, blobs, REPLY_TIMEOUT)
             .await
             .map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
         // A rebuild or move may have copied the shards, before their tombstones, to a drive that `volume` does not list. While it runs it

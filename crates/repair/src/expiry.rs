@@ -233,7 +233,7 @@ impl Walker {
             let Some(trust) = self.trust(partition).await else { return Ok(()) };
             let (begun, walk) = (now(), cursor.walk);
             let expired =
-                trust.permit(walks.expire(partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT)).await?;
+                walks.expire(trust.token(), partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT).await?;
             self.rest(begun).await;
             *removed += expired.gone.len();
             self.report(partition, bucket, expired.gone).await;
@@ -267,7 +267,7 @@ impl Walker {
             {
                 runtime::probe::waypoint("expiry-rows-found").await;
                 let rows = self.without_active_uploads(partition, from, cutoff, page.rows).await?;
-                let aborted = trust.permit(self.walks.end_overdue(partition, rows, cutoff, now() + REPLY_TIMEOUT)).await?;
+                let aborted = self.walks.end_overdue(trust.token(), partition, rows, cutoff, now() + REPLY_TIMEOUT).await?;
                 for of_bucket in aborted.chunk_by(|one, other| one.0 == other.0) {
                     let (bucket, count) = (of_bucket[0].0, of_bucket.len());
                     tracing::info!(%partition, %bucket, count, "aborted unfinished uploads: see `keepstone uploads`");
@@ -316,7 +316,7 @@ impl Walker {
                 && let Some(trust) = self.trust(partition).await
             {
                 runtime::probe::waypoint("expiry-rows-found").await;
-                trust.permit(self.walks.retier(partition, page.rows, rules, now() + REPLY_TIMEOUT)).await?;
+                self.walks.retier(trust.token(), partition, page.rows, rules, now() + REPLY_TIMEOUT).await?;
             }
             self.rest(begun).await;
             next = page.next;

@@ -61,7 +61,7 @@ impl Inventory {
                 }
                 trust => trust?,
             };
-            match trust.permit(self.control.remove_volume(id, epoch, now() + REPLY_TIMEOUT)).await {
+            match self.control.remove_volume(trust.token(), id, epoch, now() + REPLY_TIMEOUT).await {
                 Ok(()) => {
                     probe!("repair: an empty volume was removed");
                     tracing::info!(volume = %id, "removed an empty volume");

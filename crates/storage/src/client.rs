@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
-use protocol::{BlobId, Epoch, NodeId, Scheme, SlotIndex, SlotPlace, Volume};
+use protocol::{BlobId, DeletionToken, Epoch, NodeId, Scheme, SlotIndex, SlotPlace, Volume};
 use runtime::rpc::flow::Target;
 use runtime::rpc::{Class, Method, ReceivedReply, Rpc};
 use runtime::time::{Instant, now};
@@ -352,7 +352,13 @@ impl Client {
     /// [`Client::delete`] on all slots of `volume`, for any number of blobs. The timeout applies to each message. If a slot fails, the
     /// others are still tried and one error is returned. A blob left on only some slots would hold up a rebuild.
     #[runtime::boxed]
-    pub async fn delete_everywhere(&self, volume: &Volume, blobs: &[BlobId], wait: Duration) -> Result<(), (SlotIndex, Error)> {
+    pub async fn delete_everywhere(
+        &self,
+        _token: DeletionToken,
+        volume: &Volume,
+        blobs: &[BlobId],
+        wait: Duration,
+    ) -> Result<(), (SlotIndex, Error)> {
         let slots = volume.slots.iter().zip(0..).map(async |(place, slot)| {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
             for blobs in blobs.chunks(runtime::shrinkable("tombstone-batch", messages::DELETED_MAX, 3)) {

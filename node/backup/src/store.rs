@@ -8,7 +8,7 @@ use super::copy_messages;
 use super::name::{BackupId, FileName};
 use bytes::Bytes;
 use http::HeaderMap;
-use protocol::{ClusterId, DriveId, NodeId, ROOT};
+use protocol::{ClusterId, DeletionToken, DriveId, NodeId, ROOT};
 use runtime::disk::{self, Disk, Open};
 use runtime::rpc::Rpc;
 use runtime::time::{Backoff, sleep};
@@ -117,7 +117,7 @@ impl Store {
     }
 
     /// Deletes these backups, each manifest before its segments.
-    pub(crate) async fn delete(&self, cluster: ClusterId, numbers: &BTreeSet<u64>) -> Result<(), Error> {
+    pub(crate) async fn delete(&self, _token: DeletionToken, cluster: ClusterId, numbers: &BTreeSet<u64>) -> Result<(), Error> {
         let names = self.list().await?.into_iter().filter(|name| name.cluster == cluster && numbers.contains(&name.id.0));
         for (index, name) in Vec::from_iter(names).into_iter().enumerate() {
             if index == 0 {

@@ -252,7 +252,7 @@ impl BackupClient {
         let retired =
             self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| Ok(catalog.retire(&stored, keep, is_scheduled))).await?;
         runtime::probe::waypoint("backup-retired").await;
-        trust.permit(store.delete(cluster, &retired)).await?;
+        store.delete(trust.token(), cluster, &retired).await?;
         Ok(retired.into_iter().map(BackupId).collect())
     }
 

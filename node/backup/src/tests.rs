@@ -172,7 +172,9 @@ fn the_newest_manifest_of_the_secret_is_chosen_and_other_files_are_left_alone() 
         assert!(chosen(None, "a").await.unwrap_err().contains("damaged"));
         let foreign = format!("{}-copy", name(2, 7));
         disk.open(&foreign, Open::New).unwrap();
-        store.delete(ClusterId(7), &[2].into()).await.unwrap();
+        #[allow(clippy::disallowed_methods, reason = "a test deletes without asking")]
+        let token = protocol::DeletionToken::unchecked();
+        store.delete(token, ClusterId(7), &[2].into()).await.unwrap();
         assert_eq!((chosen(None, "a").await, chosen(Some(2), "b").await), (Ok(1), Ok(2)));
         assert!(disk.open(&foreign, Open::Existing).is_ok());
     });

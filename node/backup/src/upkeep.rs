@@ -67,7 +67,8 @@ impl BackupClient {
         let before = BackupCatalog::of(&*self.control.directory_now(now() + REPLY_TIMEOUT).await?);
         let (answers, now_ms) =
             (self.fetch_holds().await?, self.control.stored_clock_status(now() + REPLY_TIMEOUT).await?.reached_ms.min(wall_ms()));
-        let trust = self.trust(answers.keys().copied().collect()).await?;
+        // Ending a hold frees the blobs of its backup.
+        self.trust(answers.keys().copied().collect()).await?;
         heard.retain(|number, (state, _)| before.entries.get(number).is_some_and(|entry| entry.state == *state));
         let mut ended = BTreeMap::new();
         for (number, entry) in &before.entries {
@@ -89,7 +90,7 @@ impl BackupClient {
             let Ok(holds) = holds else { continue };
             for (&backup, hold) in holds {
                 if hold.until_ms <= now_ms || !catalog.wants_hold(backup) {
-                    trust.permit(self.change_hold(*partition, HoldChange::Release { backup })).await?;
+                    self.change_hold(*partition, HoldChange::Release { backup }).await?;
                 }
             }
         }

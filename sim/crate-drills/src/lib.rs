@@ -170,3 +170,9 @@ pub fn same<T: PartialEq + Debug>(what: &str, got: T, expected: T) -> Verdict {
 pub fn demand(holds: bool, text: impl FnOnce() -> String) -> Verdict {
     if holds { Ok(()) } else { Err(text()) }
 }
+
+/// For a drill that deletes by itself, in place of a job that would ask first.
+#[expect(clippy::disallowed_methods, reason = "a drill needs no trust")]
+pub fn deletion_token() -> protocol::DeletionToken {
+    protocol::DeletionToken::unchecked()
+}

@@ -8,7 +8,7 @@ use crate::messages::movement::Inventory;
 use crate::messages::relocation::{MoverPermit, MoverReport, Reencoding, Relocation, RemovedVolumes, UsePage, UseSummary};
 use crate::root::volumes::PAGE_MAX;
 use futures::{StreamExt, stream};
-use protocol::{ClassName, DriveId, Epoch, NodeId, Scheme, Volume, VolumeId, wire};
+use protocol::{ClassName, DeletionToken, DriveId, Epoch, NodeId, Scheme, Volume, VolumeId, wire};
 use runtime::rpc::Class;
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
@@ -105,7 +105,7 @@ impl Client {
     /// Remove a retired volume for good. The caller has fenced all its slots at `epoch` and found them empty, and afterwards found no
     /// reference to it in any partition. [`Error::Refused`] if the volume has changed.
     #[runtime::boxed]
-    pub async fn remove_volume(&self, volume: VolumeId, epoch: Epoch, deadline: Instant) -> Result<(), Error> {
+    pub async fn remove_volume(&self, _token: DeletionToken, volume: VolumeId, epoch: Epoch, deadline: Instant) -> Result<(), Error> {
         self.command(Command::RemoveVolume { volume, epoch }, deadline).await.map(drop)
     }
 

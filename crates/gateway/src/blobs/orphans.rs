@@ -212,7 +212,7 @@ async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, B
         };
         for (id, blobs) in volumes {
             let Ok(volume) = cluster.control.volume(id, now() + REPLY_TIMEOUT).await else { continue };
-            match trust.permit(cluster.storage.delete_everywhere(&volume, &blobs, REPLY_TIMEOUT)).await {
+            match cluster.storage.delete_everywhere(trust.token(), &volume, &blobs, REPLY_TIMEOUT).await {
                 Ok(()) => runtime::probe!("gateway: blobs that no record will name were deleted"),
                 Err((slot, error)) => tracing::debug!(volume = %id, %slot, %error, "blobs that no record will name are left to the audit"),
             }

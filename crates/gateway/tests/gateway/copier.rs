@@ -102,7 +102,9 @@ fn an_unreadable_blob_is_reported_and_the_others_move_but_only_to_a_target() {
         assert!(copier.relocate(object.0, &object.1, ClassName::Standard, &no_targets, &[]).await.problem.unwrap().contains("falls short"));
         let lost = object.1.blobs[0];
         let volume = cluster.control.volume(lost.volume, soon()).await.unwrap();
-        cluster.parts.1.storage.delete_everywhere(&volume, &[lost.blob], Duration::from_secs(20)).await.unwrap();
+        #[allow(clippy::disallowed_methods, reason = "a test deletes without asking")]
+        let token = protocol::DeletionToken::unchecked();
+        cluster.parts.1.storage.delete_everywhere(token, &volume, &[lost.blob], Duration::from_secs(20)).await.unwrap();
         let outcome = relocate(&cluster, &cluster.operations, &object, ClassName::Standard).await;
         assert!(outcome.moved_bytes == 1000 && outcome.problem.unwrap().contains("lost-objects list"));
         cluster.put("bucket", "key", b"new").await.unwrap();

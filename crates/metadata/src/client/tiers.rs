@@ -1,6 +1,6 @@
 //! The calls about [access tiers](crate::machine::tiers). They are safe to repeat, and need level 8.
 
-use protocol::{ClassName, GroupId, Record};
+use protocol::{ClassName, DeletionToken, GroupId, Record};
 use runtime::time::Instant;
 
 use super::partition_of;
@@ -44,7 +44,14 @@ impl Walks {
 
     /// Make the changes that are still due in one such page.
     #[runtime::boxed]
-    pub async fn retier(&self, partition: GroupId, found: Vec<Vec<u8>>, rules: TierRules, deadline: Instant) -> Result<(), Error> {
+    pub async fn retier(
+        &self,
+        _token: DeletionToken,
+        partition: GroupId,
+        found: Vec<Vec<u8>>,
+        rules: TierRules,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         self.command(partition, &Command::Retier { found, rules }, deadline).await
     }
 

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use protocol::encryption::MasterKey;
-use protocol::{BlobId, BucketId, ClassName, GroupId, ROOT, Revision, Version, VersionId, WriterId, wire};
+use protocol::{BlobId, BucketId, ClassName, DeletionToken, GroupId, ROOT, Revision, Version, VersionId, WriterId, wire};
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,6 +111,7 @@ impl Walks {
     #[runtime::boxed]
     pub async fn expire(
         &self,
+        _token: DeletionToken,
         partition: GroupId,
         bucket: BucketId,
         from: Cursor,
@@ -135,6 +136,7 @@ impl Walks {
     #[runtime::boxed]
     pub async fn end_overdue(
         &self,
+        _token: DeletionToken,
         partition: GroupId,
         found: Vec<Vec<u8>>,
         cutoff: Cutoff,

@@ -403,7 +403,7 @@ impl SlotRepairer {
         }
         probe::tell("repair-removes-a-stray", &[at.volume.0, u64::from(at.slot.0), here.drive.0]);
         probe::waypoint("repair-before-removing-a-stray").await;
-        trust.permit(drive.remove_slot(at, slot, horizon)).await.map_err(|error| error.to_string())?;
+        drive.remove_slot(trust.token(), at, slot, horizon).await.map_err(|error| error.to_string())?;
         probe!("repair: a stray slot was removed");
         tracing::info!(drive = drive.disk().label(), slot = %at, "removed a stray slot");
         Ok(SlotFinding::Gone)

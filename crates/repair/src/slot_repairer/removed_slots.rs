@@ -60,7 +60,7 @@ impl SlotRepairer {
                 trust => trust?,
             };
             probe::tell("repair-removes-a-stray", &[at.volume.0]);
-            trust.permit(drive.remove_slot(at, slot, horizon)).await.map_err(|error| error.to_string())?;
+            drive.remove_slot(trust.token(), at, slot, horizon).await.map_err(|error| error.to_string())?;
             self.note_needed(id, at, None);
             tracing::info!(drive = drive.disk().label(), slot = %at, "deleted a slot of a removed volume");
         }

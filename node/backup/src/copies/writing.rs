@@ -101,7 +101,7 @@ impl BackupClient {
     pub(super) async fn delete_copies(&self, store: &Store, cluster: ClusterId, kept: Option<BackupId>) -> Result<(), Error> {
         let (_, trust) = self.fetch_confirmed_holds().await?;
         let others: BTreeSet<u64> = store.numbers(cluster).await?.into_keys().filter(|number| Some(BackupId(*number)) != kept).collect();
-        trust.permit(store.delete(cluster, &others)).await
+        store.delete(trust.token(), cluster, &others).await
     }
 
     async fn first_intact(&self, store: &Store, cluster: ClusterId, ids: &[BackupId], verified: Verified<'_>) -> Option<Backup> {

@@ -109,7 +109,7 @@ async fn perform(bench: &Bench, case: &Case, drive: &mut Arc<Drive>) -> Result<(
         }
         (Create, ..) => drive.create_slot(AT, EPOCH, bench.scheme).await,
         (Refill | Replace, _, Ok(model)) => fill(drive, AT, Epoch(model.epoch), bench.scheme, shards_of(model)).await,
-        (Remove, ..) => drive.remove_slot(AT, Some(drive.slot(AT)?), AT.volume).await,
+        (Remove, ..) => drive.remove_slot(crate::deletion_token(), AT, Some(drive.slot(AT)?), AT.volume).await,
         (Start, ..) => {
             *drive = bench.open().await?;
             drive.recovered_slot(AT).await.map(drop)

@@ -92,7 +92,11 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     same("the emptiest slots", found, SCHEMES.into_iter().flat_map(of).collect())?;
 
     is("the filling of a newer build's slot", fill(&drive, with(&[Newer])[0], EPOCH, SCHEMES[0], Vec::new()).await, "invalid")?;
-    is("the removal of a newer build's slot", drive.remove_slot(with(&[Newer])[0], None, VolumeId(LATER)).await, "invalid")?;
+    is(
+        "the removal of a newer build's slot",
+        drive.remove_slot(crate::deletion_token(), with(&[Newer])[0], None, VolumeId(LATER)).await,
+        "invalid",
+    )?;
     demand(unusable(bench) == unusable_before, || "a file that cannot be used was changed".to_owned())?;
     let at = bench.any(&with(&[Unusable, SetAside, Missing]));
     replace(bench, &drive, at, states[&at]).await?;
@@ -178,14 +182,18 @@ async fn replace(bench: &mut Bench, drive: &Arc<Drive>, at: SlotAddress, state: 
         is("a filling that lacks a shard", filling.finish(BTreeSet::from([shards[given_up].0]), turn).await, expected)?;
         same("the turns of a verification in steps of one shard", turns.into_inner(), shards.len() - 1)?;
     }
-    is("the removal of a slot that was rebuilt since", drive.remove_slot(at, Some(slot), at.volume).await, "invalid")
+    is(
+        "the removal of a slot that was rebuilt since",
+        drive.remove_slot(crate::deletion_token(), at, Some(slot), at.volume).await,
+        "invalid",
+    )
 }
 
 /// A removal takes all files, and its horizon never falls.
 async fn remove(bench: &mut Bench, drive: &Arc<Drive>, states: &States, replaced: SlotAddress) -> Verdict {
     let mut horizon = LATER;
     for (at, slot) in drive.read_slots().into_iter().filter(|(at, _)| states[at] != Sound && *at != replaced) {
-        done("a removal", drive.remove_slot(at, slot, VolumeId(horizon)).await)?;
+        done("a removal", drive.remove_slot(crate::deletion_token(), at, slot, VolumeId(horizon)).await)?;
         is("a removed slot", drive.slot(at), "not found")?;
         demand(!bench.platter.files().iter().any(|file| file.name.starts_with(&file_name(at))), || format!("a file of {at} is left"))?;
         horizon -= 1;

@@ -211,7 +211,7 @@ async fn questions(bench: &mut Bench, server: &Server, client: &Client, blobs: &
     let (scheme, state) = (bench.scheme, VolumeState::Open);
     let volume = Volume { id: AT.volume, scheme, epoch: EPOCH, generation: AT.generation, state, slots, at_risk: false };
     let dead = [&many[..runtime::shrinkable("tombstone-batch", 1001, 7)], &blobs[1..2]].concat();
-    let buried = client.delete_everywhere(&volume, &dead, SECOND).await;
+    let buried = client.delete_everywhere(crate::deletion_token(), &volume, &dead, SECOND).await;
     demand(matches!(buried, Err((SlotIndex(0), Error::Drive { .. }))), || format!("a deletion on all slots ends in {buried:?}"))?;
     bench.model.take(&Operation::Bury { blobs: dead });
     let after = client.digest(GOOD, AT, soon()).await.map_err(|error| error.to_string())?;

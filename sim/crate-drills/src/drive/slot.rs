@@ -351,10 +351,14 @@ impl SlotDrill {
 
     async fn remove(&mut self, drive: &Arc<Drive>, slot: Arc<Slot>) -> Verdict {
         self.story.push("its removal");
-        let early = drive.remove_slot(AT, Some(slot.clone()), VolumeId(AT.volume.0 - 1)).await;
+        let early = drive.remove_slot(crate::deletion_token(), AT, Some(slot.clone()), VolumeId(AT.volume.0 - 1)).await;
         same("a removal beyond the horizon", kind(&early).as_str(), "invalid")?;
-        same("the removal of another file than was judged", kind(&drive.remove_slot(AT, None, AT.volume).await).as_str(), "invalid")?;
-        done("the removal", drive.remove_slot(AT, Some(slot), AT.volume).await)?;
+        same(
+            "the removal of another file than was judged",
+            kind(&drive.remove_slot(crate::deletion_token(), AT, None, AT.volume).await).as_str(),
+            "invalid",
+        )?;
+        done("the removal", drive.remove_slot(crate::deletion_token(), AT, Some(slot), AT.volume).await)?;
         same(
             "the files of a removed slot",
             self.files().into_iter().filter(|name| !name.ends_with(".new")).collect(),

@@ -37,11 +37,16 @@ fn judged(drive: &Drive, volume: u64) -> Option<Arc<Slot>> {
     drive.read_slots().into_iter().find(|(known, _)| *known == at(volume)).unwrap().1
 }
 
+#[expect(clippy::disallowed_methods, reason = "a test deletes without a cluster to ask")]
+fn token() -> protocol::DeletionToken {
+    protocol::DeletionToken::unchecked()
+}
+
 #[test]
 fn a_slot_that_was_removed_is_never_made_again_for_a_late_request() {
     block_on(async {
         let (disk, mut drive) = with_slots(&[3, 5]).await;
-        drive.remove_slot(at(3), judged(&drive, 3), VolumeId(4)).await.unwrap();
+        drive.remove_slot(token(), at(3), judged(&drive, 3), VolumeId(4)).await.unwrap();
         for life in 1..=2 {
             if life == 2 {
                 drive = Arc::new(Drive::open(disk.after_power_cut(&mut Draw(1)).disk()).unwrap());
@@ -70,12 +75,12 @@ fn a_slot_that_was_made_anew_since_it_was_judged_stays() {
         let filling = drive.begin_filling(at(3), Epoch(2), SCHEME).await.unwrap();
         filling.finish(BTreeSet::new(), unpaced).await.unwrap();
         for judged in [judged, None] {
-            assert!(matches!(drive.remove_slot(at(3), judged, VolumeId(9)).await, Err(Refusal::Invalid { .. })));
+            assert!(matches!(drive.remove_slot(token(), at(3), judged, VolumeId(9)).await, Err(Refusal::Invalid { .. })));
         }
         assert_eq!(drive.slot(at(3)).unwrap().fence_state(), (Epoch(2), true));
         // Nor does one go whose volume may be in the midst of being built.
         let present = self::judged(&drive, 3);
-        assert!(matches!(drive.remove_slot(at(3), present, VolumeId(2)).await, Err(Refusal::Invalid { .. })));
+        assert!(matches!(drive.remove_slot(token(), at(3), present, VolumeId(2)).await, Err(Refusal::Invalid { .. })));
     });
 }
 
@@ -83,7 +88,7 @@ fn a_slot_that_was_made_anew_since_it_was_judged_stays() {
 fn where_the_note_of_removed_slots_is_damaged_nothing_up_to_the_newest_slot_is_made() {
     block_on(async {
         let (disk, drive) = with_slots(&[3, 5]).await;
-        drive.remove_slot(at(3), judged(&drive, 3), VolumeId(3)).await.unwrap();
+        drive.remove_slot(token(), at(3), judged(&drive, 3), VolumeId(3)).await.unwrap();
         drop(drive);
         disk.rot("slots-removed", 0);
         let drive = Arc::new(Drive::open(disk.after_kill().disk()).unwrap());
@@ -130,7 +135,7 @@ fn a_slot_whose_file_is_gone_is_damaged_and_what_was_set_aside_goes_when_asked()
         drive.remove_set_aside(at(1)).await.unwrap();
         drive.remove_set_aside(at(1)).await.unwrap();
         assert!(!disk.disk().list("slots").unwrap().iter().any(|entry| aside.ends_with(&entry.name)));
-        drive.remove_slot(at(2), None, VolumeId(2)).await.unwrap();
+        drive.remove_slot(token(), at(2), None, VolumeId(2)).await.unwrap();
         assert!(matches!(drive.slot(at(2)), Err(Refusal::NotFound)));
     });
 }

@@ -17,7 +17,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use keys::remotes::{Remote, RemoteOptions};
 use metadata::replication::{LinkStatus, LinkUpdate, Queue, QueuedTask};
-use protocol::GroupId;
+use protocol::{DeletionToken, GroupId};
 use runtime::sync::watch;
 use runtime::task::{Task, spawn};
 use runtime::time::{Backoff, Instant, now, since, sleep, wall_ms};
@@ -141,7 +141,7 @@ impl LinkWorker {
             let count = (KEYS_MAX - self.running.len()).min(if self.problem.is_some() { 1 } else { self.waiting.len() });
             for task in self.waiting.drain(..count) {
                 let is_resumed = task.sequence <= self.status.retry_through;
-                self.running.push(spawn(trust.permit(run_transfer(self.sender.clone(), destination.clone(), task, is_resumed))));
+                self.running.push(spawn(run_transfer(trust.token(), self.sender.clone(), destination.clone(), task, is_resumed)));
             }
             if let Some((_, until)) = &mut self.problem {
                 *until = now() + PAUSE_MIN;
@@ -262,7 +262,14 @@ impl LinkWorker {
     }
 }
 
-async fn run_transfer(sender: Arc<LinkSender>, destination: Arc<Destination>, task: QueuedTask, is_resumed: bool) -> EndedTransfer {
+/// It needs a token, because a transfer may overwrite or delete at the remote.
+async fn run_transfer(
+    _token: DeletionToken,
+    sender: Arc<LinkSender>,
+    destination: Arc<Destination>,
+    task: QueuedTask,
+    is_resumed: bool,
+) -> EndedTransfer {
     let result = Box::pin(transfer::run(&sender, &destination, &task, is_resumed)).await;
     if matches!(result, Err(SendFault::Local(_))) {
         sleep(LOCAL_PAUSE).await;

@@ -71,7 +71,10 @@ impl Model {
         // Only the query looks at parts.
         for (row, is_due) in self.endable_rows(group, cutoff, |begun| begun.revision) {
             let revision = Revision(self.host.revision(group).0 + u64::from(is_due));
-            must("ending an overdue row", self.walks.end_overdue(group, vec![row.clone(); 2], cutoff, soon()).await)?;
+            must(
+                "ending an overdue row",
+                self.walks.end_overdue(crate::deletion_token(), group, vec![row.clone(); 2], cutoff, soon()).await,
+            )?;
             same("the revision after ending a row", self.host.revision(group), revision)?;
             if let Some(upload) = keys::upload_of(&row).filter(|_| is_due) {
                 self.bucket.uploads.remove(&upload);

@@ -124,7 +124,10 @@ impl Model {
             if self.draw.chance(0.7) {
                 at = ahead.at;
             }
-            let step = must("a step of a walk", self.walks.expire(group, id, cursor.clone(), at.clone(), now_ms, soon()).await)?;
+            let step = must(
+                "a step of a walk",
+                self.walks.expire(crate::deletion_token(), group, id, cursor.clone(), at.clone(), now_ms, soon()).await,
+            )?;
             let has_ended = step.cursor.walk == walk + 1;
             let passed: Vec<&Row> = rows.iter().filter(|row| row.at >= at && (has_ended || row.at < step.cursor.at)).collect();
             let due: Vec<_> = passed.iter().filter(|row| row.is_due).map(|row| (&row.key, row.what)).collect();
@@ -152,7 +155,7 @@ impl Model {
     async fn is_stale(&self, group: GroupId, which: &str, from: Cursor, at: Vec<u8>, now_ms: u64) -> Verdict {
         same(
             &format!("a step {which}"),
-            self.walks.expire(group, self.bucket.at.id, from, at, now_ms, soon()).await,
+            self.walks.expire(crate::deletion_token(), group, self.bucket.at.id, from, at, now_ms, soon()).await,
             Err(Error::StaleAttempt),
         )
     }

@@ -130,7 +130,10 @@ impl Model {
         let (at, attempt, terms) = (self.bucket.at.clone(), self.bucket.attempt + 1, self.plain_terms(u64::MAX / 2));
         let is_empty = self.bucket.keys.values().all(Vec::is_empty) && self.bucket.uploads.is_empty();
         same("whether a bucket is empty", self.client.close_bucket(&at, attempt, soon()).await, Ok(is_empty))?;
-        let step = self.walks.expire(at.partitions[0], at.id, Cursor::default(), Vec::new(), self.draw.now_ms, soon()).await;
+        let step = self
+            .walks
+            .expire(crate::deletion_token(), at.partitions[0], at.id, Cursor::default(), Vec::new(), self.draw.now_ms, soon())
+            .await;
         same("a step of a walk in a closed bucket", step, Err(Error::Closed))?;
         self.read("a").await?;
         must("reopening a bucket", self.client.open_bucket(&at, attempt, soon()).await)?;
@@ -158,7 +161,10 @@ impl Model {
             client.list(&at, metadata::ListQuery { max: 1, ..Default::default() }, soon()).await.err(),
             client.list_versions(&at, metadata::VersionQuery { max: 1, ..Default::default() }, soon()).await.err(),
             client.list_uploads(&at, metadata::UploadQuery { max: 1, ..Default::default() }, soon()).await.err(),
-            self.walks.expire(at.partitions[0], at.id, Cursor::default(), Vec::new(), self.draw.now_ms, soon()).await.err(),
+            self.walks
+                .expire(crate::deletion_token(), at.partitions[0], at.id, Cursor::default(), Vec::new(), self.draw.now_ms, soon())
+                .await
+                .err(),
         ];
         same("the answers about a removed bucket", errors, [const { Some(Error::NotOpen) }; 7])
     }

@@ -127,7 +127,10 @@ impl Store {
         let shard = self.shards().into_iter().find(|shard| shard.blob == object.blobs[0]).ok_or("no shard is stored")?;
         let all = done("the inventory", self.cluster.operator().inventory(now() + PATIENCE).await)?;
         let volume = done("the layout", all.control.refresh_volume(shard.volume, now() + PATIENCE).await)?;
-        all.storage.delete_everywhere(&volume, &object.blobs, PATIENCE).await.map_err(|error| format!("deleting shards: {error:?}"))
+        all.storage
+            .delete_everywhere(crate_drills::deletion_token(), &volume, &object.blobs, PATIENCE)
+            .await
+            .map_err(|error| format!("deleting shards: {error:?}"))
     }
 
     async fn read_fails(&mut self, key: &str) -> Verdict {
