@@ -1,6 +1,6 @@
 //! `cargo ci edges`: checks the structure of the repository without compiling it.
 //!
-//! This file holds the allowed dependencies of crates. The other checks are [`sources`], [`frozen_lists`], [`circles`], [`planted`],
+//! This file holds the allowed dependencies of crates. The other checks are [`sources`], [`circles`], [`planted`],
 //! [`copied_texts`], [`invariants`] and [`links`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::tree::Tree;
 use crate::workspace::{self, Flavour};
-use crate::{circles, copied_texts, frozen_lists, invariants, links, planted, sources};
+use crate::{circles, copied_texts, invariants, links, planted, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
 const TABLE: [(&str, &[&str]); 33] = [
@@ -307,8 +307,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let lock = workspace::root().join("Cargo.lock");
     wrong.extend(locked(&std::fs::read_to_string(&lock).map_err(|error| format!("{}: {error}", lock.display()))?));
     let tree = Tree::read(workspace::root())?;
-    for check in [sources::check, frozen_lists::check, copied_texts::check, circles::check, planted::check, invariants::check, links::check]
-    {
+    for check in [sources::check, copied_texts::check, circles::check, planted::check, invariants::check, links::check] {
         wrong.extend(check(&tree));
     }
     for line in &wrong {

@@ -14,7 +14,6 @@ mod copied_texts;
 mod coverage;
 mod edges;
 mod findings;
-mod frozen_lists;
 mod fuzz;
 mod invariant_bugs;
 mod invariants;

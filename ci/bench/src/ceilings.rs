@@ -18,7 +18,7 @@ use jepsen_like::s3::{Client, Request};
 use metadata::{Partitions, Walks};
 use node_local::config::Encryption;
 use node_local::secrets::Secrets;
-use protocol::{BlobId, GroupId, ROOT, WriterId, wire};
+use protocol::{BlobId, Lineages, ROOT, WriterId, wire};
 use runtime::rpc::Secret;
 use runtime::time::{now, sleep, wall_ms};
 
@@ -44,7 +44,7 @@ struct FullStore {
     binary: PathBuf,
     folder: PathBuf,
     endpoint: SocketAddr,
-    partitions: Vec<GroupId>,
+    partitions: Lineages,
     groups: consensus::Client,
     control: control::Client,
 }
@@ -169,7 +169,7 @@ impl FullStore {
     /// Returns how many shares of buckets have a rule.
     async fn walk_lifecycles(&self) -> Outcome<u64> {
         let (walks, mut walked) = (Walks::new(self.groups.clone()), 0);
-        for partition in &self.partitions {
+        for partition in self.partitions.without_children() {
             let mut after = None;
             while let (page, _) = walks.lifecycles(*partition, after, now() + WAIT).await?
                 && !page.is_empty()

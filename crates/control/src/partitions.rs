@@ -21,7 +21,7 @@ pub use status::{PartitionReport, PartitionStatus, SPLIT_BYTES, SplitCause, Spli
 
 use crate::error::Error;
 use consensus::{GroupSpec, ReplicaPlace};
-use protocol::{BucketId, GroupId};
+use protocol::{BucketId, GroupId, Lineages};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -203,8 +203,8 @@ impl PartitionTable {
     }
 
     /// The `founding` partitions, and then the active children. A partition may have split since the table was read.
-    pub fn partitions(&self, founding: &[GroupId]) -> Vec<GroupId> {
-        founding.iter().copied().chain(self.active().map(|row| row.child)).collect()
+    pub fn partitions(&self, founding: &Lineages) -> Vec<GroupId> {
+        founding.without_children().iter().copied().chain(self.active().map(|row| row.child)).collect()
     }
 
     /// The founding partition that `partition` descends from. A group without a row counts as a founding one.

@@ -9,7 +9,8 @@ pub mod replication;
 
 use consensus::{GroupSpec, ReplicaPlace};
 use protocol::{
-    BucketId, ClusterMap, Drive, DriveId, Epoch, GroupId, Lifecycle, NodeId, ReplicaId, Scheme, SlotIndex, SlotPlace, Versioning, VolumeId,
+    BucketId, ClusterMap, Drive, DriveId, Epoch, GroupId, Lifecycle, Lineages, NodeId, ReplicaId, Scheme, SlotIndex, SlotPlace, Versioning,
+    VolumeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -17,8 +18,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Bootstrap {
     pub map: ClusterMap,
-    /// All partitions.
-    pub partitions: Vec<GroupId>,
+    /// The founding partitions.
+    pub partitions: Lineages,
     /// The scheme of the class STANDARD.
     pub scheme: Scheme,
     /// Accept a scheme that does not survive the loss of the widest domain with a spare.
@@ -49,7 +50,7 @@ pub struct Bucket {
     /// nothing.
     pub attempt: u64,
     /// Where its keys are.
-    pub partitions: Vec<GroupId>,
+    pub partitions: Lineages,
     /// As it was last set in every partition. Partitions judge by their own rows, never by this.
     pub versioning: Versioning,
     /// A pending change, which some partitions may already have. The next request resumes or replaces it.

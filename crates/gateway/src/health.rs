@@ -12,7 +12,7 @@ use futures::future::join;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header, request};
-use protocol::GroupId;
+use protocol::{GroupId, Lineages};
 use runtime::sync::watch;
 use runtime::task::spawn;
 use runtime::time::{Instant, now, since};
@@ -93,10 +93,10 @@ fn is_of_bucket(headers: &HeaderMap, hosts: &Hosts) -> bool {
 
 impl Health {
     /// Of a gateway whose objects are recorded in `partitions`.
-    pub fn new(metadata: metadata::Client, partitions: &[GroupId]) -> Health {
+    pub fn new(metadata: metadata::Client, partitions: &Lineages) -> Health {
         // An evenly spaced sample.
         let apart = partitions.len().div_ceil(ASKED_MAX).max(1);
-        let partitions = partitions.iter().step_by(apart).copied().collect();
+        let partitions = partitions.without_children().iter().step_by(apart).copied().collect();
         Health {
             metadata,
             partitions,

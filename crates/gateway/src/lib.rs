@@ -144,7 +144,7 @@ pub struct Cluster {
     pub storage: storage::Client,
     pub writer: protocol::WriterId,
     /// Where objects are recorded.
-    pub partitions: Vec<protocol::GroupId>,
+    pub partitions: protocol::Lineages,
     /// Derives the secret keys of the root group's identities.
     pub secret_keys: SecretKeys,
 }

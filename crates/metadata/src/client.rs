@@ -378,12 +378,6 @@ impl Client {
         self.command(partition.into(), &Command::Settle { writer, up_to, asked }, deadline).await
     }
 
-    /// Which of `asked` (at most 10,000) a partition references now. For a lasting answer see [`Client::settle`].
-    #[runtime::boxed]
-    pub async fn named(&self, partition: GroupId, asked: Vec<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
-        self.ask(partition.into(), &Query::Named { asked }, deadline).await
-    }
-
     /// At most `max` next steps of a partition's garbage queue, oldest entries first, behind `after`. Empty at the end.
     #[runtime::boxed]
     pub async fn garbage(&self, partition: GroupId, after: Option<GarbageId>, max: u32, deadline: Instant) -> Result<Vec<Garbage>, Error> {
@@ -425,7 +419,7 @@ impl Client {
         let commands: Vec<Command> = (0..of).map(|index| command(Share { index, of })).collect();
         let send = |visit: Visit| {
             // A split divides a range of keys, not the hashes. So all partitions of a lineage get the same share.
-            let index = bucket.partitions.iter().position(|lineage| *lineage == visit.lineage).expect("only its lineages are visited");
+            let index = bucket.partitions.position(visit.lineage).expect("only its lineages are visited");
             self.command_in(visit, &commands[index], deadline)
         };
         let outcomes = Partitions::of_bucket(&self.walks(), bucket).cover(send).await;
@@ -455,7 +449,7 @@ impl Client {
         query: Query,
         deadline: Instant,
     ) -> Result<(Page<L>, Range), Error> {
-        let owner = Target::Owner { lineage: bucket.partitions[index], bucket: bucket.id, key: &first };
+        let owner = Target::Owner { lineage: bucket.partitions.without_children()[index], bucket: bucket.id, key: &first };
         let _call = timeout_at(deadline, self.listing_calls.acquire()).await.map_err(|_| Error::Busy)?;
         let Served { reply, extent } = self.read(owner, &query, deadline).await?;
         Ok((reply_of(&reply, answers::decode)?.result?, extent.range))
@@ -469,7 +463,7 @@ impl Partitions {
         let mut below = Position::new(bucket.id, key);
         below.key.pop();
         let span = Range::new(Some(below), Some(Position::new(bucket.id, key)));
-        Ok(Partitions::new(walks, &[partition_of(bucket, key)?]).within(span))
+        Ok(Partitions::new(walks, &[partition_of(bucket, key)?].into()).within(span))
     }
 }
 
@@ -497,8 +491,7 @@ impl BucketRef {
 /// The founding partition of the lineage that holds `key`.
 pub(crate) fn partition_of(bucket: &BucketRef, key: &str) -> Result<GroupId, Error> {
     check_partitions(bucket)?;
-    let index = key_hash(bucket.id, key) % bucket.partitions.len() as u64;
-    Ok(bucket.partitions[usize::try_from(index).expect("less than a length")])
+    Ok(bucket.partitions.of_hash(key_hash(bucket.id, key)).expect("it has partitions"))
 }
 
 fn check_partitions(bucket: &BucketRef) -> Result<(), Error> {
@@ -530,18 +523,18 @@ mod tests {
 
     #[test]
     fn a_bucket_without_partitions_is_refused() {
-        let bucket = BucketRef { id: BucketId(1), partitions: Vec::new() };
+        let bucket = BucketRef { id: BucketId(1), partitions: Default::default() };
         assert!(matches!(partition_of(&bucket, "k"), Err(Error::Malformed(_))));
     }
 
     #[test]
     fn a_key_lies_in_the_partition_whose_share_holds_its_hash() {
-        let bucket = BucketRef { id: BucketId(1), partitions: vec![GroupId(5), GroupId(9), GroupId(7)] };
+        let bucket = BucketRef { id: BucketId(1), partitions: [GroupId(5), GroupId(9), GroupId(7)].into() };
         let mut hit = std::collections::BTreeSet::new();
         for number in 0..100 {
             let key = format!("key {number}");
             let group = partition_of(&bucket, &key).unwrap();
-            let index = bucket.partitions.iter().position(|candidate| *candidate == group).unwrap();
+            let index = bucket.partitions.position(group).unwrap();
             for other in 0..3 {
                 assert_eq!(Share { index: other, of: 3 }.holds(key_hash(bucket.id, &key)), other as usize == index);
             }

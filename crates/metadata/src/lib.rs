@@ -40,16 +40,16 @@ pub mod split {
 
 use protocol::record::Headers;
 use protocol::{
-    BlobRef, Body, BucketId, Checksum, ChecksumKind, GroupId, Home, Marker, Revision, UploadId, Version, VersionId, Versioning,
+    BlobRef, Body, BucketId, Checksum, ChecksumKind, Home, Lineages, Marker, Revision, UploadId, Version, VersionId, Versioning,
 };
 use serde::{Deserialize, Serialize};
 
 /// A bucket as its requests reach partitions: incarnation and the lineages that hold its keys.
-/// Key k lies in `partitions[key_hash % partitions.len()]`. To reach all of them, use [`Partitions::of_bucket`].
+/// [`BucketRef::lineage_of`] tells where a key lies. To reach all of them, use [`Partitions::of_bucket`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BucketRef {
     pub id: BucketId,
-    pub partitions: Vec<GroupId>,
+    pub partitions: Lineages,
 }
 
 /// What a bucket demands of new versions. The default demands nothing.

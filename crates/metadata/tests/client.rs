@@ -56,7 +56,7 @@ async fn start_with(machine: Arc<dyn StateMachine>) -> Node {
     let settings = Settings { tick: Duration::from_millis(20), ..Settings::default() };
     let (host, failed) = Host::open(settings, rpc, drives, groups, HostMemory::default(), move |_| machine.clone()).await;
     assert!(failed.is_empty(), "{failed:?}");
-    Node { host, bucket: BucketRef { id: BucketId(7), partitions }, _listening: listening, _folder: folder }
+    Node { host, bucket: BucketRef { id: BucketId(7), partitions: partitions.into() }, _listening: listening, _folder: folder }
 }
 
 fn record(etag: &str, body: Body) -> Record {
@@ -212,8 +212,8 @@ fn an_upload_is_completed_settled_deleted_and_collected() {
         assert_eq!(client.completed_parts(bucket, "k", upload, 1, 10, soon()).await.unwrap(), [part(5)]);
 
         let home = Home::of(bucket.id, "k");
-        let group = bucket.partitions[usize::try_from(home.key_hash % 3).unwrap()];
-        let wrong = bucket.partitions[usize::try_from((home.key_hash + 1) % 3).unwrap()];
+        let group = bucket.partitions.of_hash(home.key_hash).unwrap();
+        let wrong = bucket.partitions.of_hash(home.key_hash % 3 + 1).unwrap();
         let asked = vec![(home, blob(1, 5).blob), (home, blob(1, 6).blob)];
         assert_eq!(client.settle(wrong, WriterId(1), 6, asked.clone(), soon()).await, Err(Error::NotOpen));
         assert_eq!(client.settle(group, WriterId(1), 6, asked, soon()).await, Ok(vec![blob(1, 5).blob]));
@@ -221,7 +221,7 @@ fn an_upload_is_completed_settled_deleted_and_collected() {
         let many: Vec<BlobId> = (5..=10_010).map(|counter| blob(1, counter).blob).collect();
         let (all, wait) = (Partitions::new(&client.walks(), &bucket.partitions), Duration::from_secs(20));
         assert_eq!(all.references(&many, wait).await, Ok([many[0]].into()));
-        assert!(Partitions::new(&client.walks(), &[group, GroupId(9)]).references(&many[..1], wait).await.is_err());
+        assert!(Partitions::new(&client.walks(), &[group, GroupId(9)].into()).references(&many[..1], wait).await.is_err());
         let late = client.put(bucket, "k", record_of(6), Preconditions::default(), soon()).await.result;
         assert_eq!(late, Err(Error::Settled));
 
@@ -235,7 +235,7 @@ fn an_upload_is_completed_settled_deleted_and_collected() {
         collected.dedup();
         assert_eq!(collected, [1, 2, 3, 4, 5]);
         assert!(client.garbage(group, None, 10, soon()).await.unwrap().is_empty());
-        assert_eq!(client.named(group, (1..=6).map(|counter| blob(1, counter).blob).collect(), soon()).await, Ok(vec![]));
+        assert_eq!(all.references(&Vec::from_iter((1..=6).map(|counter| blob(1, counter).blob)), wait).await, Ok([].into()));
         let usage = client.usage(group, bucket.id, soon()).await.unwrap().unwrap();
         assert_eq!((usage.open, usage.objects, usage.bytes), (true, 0, 0));
     });

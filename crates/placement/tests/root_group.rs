@@ -44,7 +44,7 @@ fn bootstrap(addresses: &[SocketAddr], drives: u16) -> Bootstrap {
     };
     let nodes = (0..addresses.len()).map(node).collect();
     let map = ClusterMap { cluster: ClusterId(5), version: 1, nodes };
-    let partitions = vec![GroupId(1), GroupId(2)];
+    let partitions = [GroupId(1), GroupId(2)].into();
     Bootstrap { map, partitions, scheme: "rs(4,2)".parse().unwrap(), best_effort: true, region: "us-east-1".into() }
 }
 
@@ -166,7 +166,7 @@ fn one_machine_end_to_end_and_after_a_restart() {
 
         create(client, "photos").await;
         let live = client.bucket("photos", soon()).await.unwrap();
-        assert_eq!((live.state, live.partitions.as_slice()), (BucketState::Live, &bootstrap.partitions[..]));
+        assert_eq!((live.state, &live.partitions), (BucketState::Live, &bootstrap.partitions));
         let again = client.begin_create_bucket("photos", "bob", 8, soon()).await;
         assert_eq!(again, Err(Error::BucketExists { owner: "ann".into() }));
         create(client, "old").await;

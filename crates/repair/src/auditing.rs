@@ -36,7 +36,7 @@ use control::{CountedOrphans, feature};
 use futures::future::join_all;
 use metadata::{Partitions, Walks};
 use protocol::layout::SlotAddress;
-use protocol::{BlobId, GroupId, NodeId, SlotIndex, Volume, VolumeId, VolumeState, WriterId};
+use protocol::{BlobId, Lineages, NodeId, SlotIndex, Volume, VolumeId, VolumeState, WriterId};
 use runtime::jobs::Job;
 use runtime::task::{Task, spawn};
 use runtime::time::{Instant, now, since, sleep};
@@ -73,7 +73,7 @@ pub struct Auditor {
     /// Asks partitions for references, and raises their floors.
     pub walks: Walks,
     /// The founding partitions of the cluster.
-    pub partitions: Vec<GroupId>,
+    pub partitions: Lineages,
     /// The interval between two passes through all volumes. A pass begins sooner after volumes were retired.
     pub round: Duration,
     /// The delay between finding an orphan blob and deleting it.

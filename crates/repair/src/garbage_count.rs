@@ -9,7 +9,7 @@ use control::messages::garbage_holds::{LONG_READ, ReadAges};
 use control::trust::{Basis, Distrust, Purpose};
 use futures::future::join_all;
 use metadata::{Garbage, GarbageId, Partitions, Visit, Walks};
-use protocol::{GroupId, WriterId};
+use protocol::{GroupId, Lineages, WriterId};
 use runtime::time::{Instant, now, timeout_at};
 use std::collections::BTreeMap;
 
@@ -60,7 +60,7 @@ impl GarbageCount {
     pub async fn fetch(
         control: &control::Client,
         walks: &Walks,
-        founding: &[GroupId],
+        founding: &Lineages,
         check: &RecordCheck,
         enough_bytes: u64,
         deadline: Instant,

@@ -2,7 +2,7 @@
 
 use metadata::{Partitions, StoredPosition, Walks};
 use protocol::layout::SlotAddress;
-use protocol::{BlobRef, GroupId, Home, SlotIndex, SlotPlace, Volume, VolumeId};
+use protocol::{BlobRef, Home, Lineages, SlotIndex, SlotPlace, Volume, VolumeId};
 use runtime::time::now;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub struct Inventory {
     pub storage: storage::Client,
     pub walks: Walks,
     /// The founding partitions of the cluster.
-    pub partitions: Vec<GroupId>,
+    pub partitions: Lineages,
 }
 
 impl Inventory {

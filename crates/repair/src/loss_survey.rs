@@ -9,7 +9,7 @@ use control::{AcknowledgedLoss, Directory, KeyObstacle, feature};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
 use metadata::short::ShortPage;
 use metadata::{Partitions, Visit, Walks};
-use protocol::{BucketId, DriveId, GroupId, ROOT};
+use protocol::{BucketId, DriveId, GroupId, Lineages, ROOT};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub struct LossSurvey {
 impl LossSurvey {
     /// `lineages` are the founding partitions of the cluster.
     #[runtime::boxed]
-    pub async fn fetch(control: &control::Client, walks: &Walks, lineages: &[GroupId], deadline: Instant) -> LossSurvey {
+    pub async fn fetch(control: &control::Client, walks: &Walks, lineages: &Lineages, deadline: Instant) -> LossSurvey {
         let (mut survey, mut names) = (LossSurvey::default(), BucketNames::default());
         let cause = match fetch_cause(control, walks, deadline).await {
             Ok(cause) => cause,

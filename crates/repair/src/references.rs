@@ -3,7 +3,7 @@
 use control::root::buckets::choose_partitions;
 use control::trust::{Basis, Distrust, Purpose, Trust};
 use metadata::{Partitions, Walks};
-use protocol::{BlobId, BucketId, GroupId, Home};
+use protocol::{BlobId, BucketId, GroupId, Home, Lineages};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,20 +14,20 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Groups blobs by the partitions that may own the key that they were written for: those of its bucket in its lineage. That is only a hint: a
 /// reference there settles the question, but its absence proves nothing. A restored machine reuses blob ids under other keys, and the
 /// bucket's row is not read.
-pub(crate) fn by_home(walks: &Walks, blobs: impl Iterator<Item = (BlobId, Home)>, lineages: &[GroupId]) -> Vec<(Partitions, Vec<BlobId>)> {
+pub(crate) fn by_home(walks: &Walks, blobs: impl Iterator<Item = (BlobId, Home)>, lineages: &Lineages) -> Vec<(Partitions, Vec<BlobId>)> {
     let (mut of_buckets, mut homes) = (BTreeMap::new(), BTreeMap::<(GroupId, BucketId), Vec<BlobId>>::new());
     for (blob, home) in blobs {
         let chosen = of_buckets.entry(home.bucket).or_insert_with(|| choose_partitions(home.bucket, lineages));
-        if let Some(index) = home.key_hash.checked_rem(chosen.len() as u64) {
-            homes.entry((chosen[usize::try_from(index).expect("less than a length")], home.bucket)).or_default().push(blob);
+        if let Some(lineage) = chosen.of_hash(home.key_hash) {
+            homes.entry((lineage, home.bucket)).or_default().push(blob);
         }
     }
     Partitions::grouped(walks, homes)
 }
 
 /// Fails unless `lineages` are all that the cluster was founded with. Blobs that another one references would pass for garbage.
-pub(crate) async fn check_founding(control: &control::Client, lineages: &[GroupId], deadline: Instant) -> Result<(), String> {
-    if control.founding(deadline).await.map_err(|error| error.to_string())?.partitions != lineages {
+pub(crate) async fn check_founding(control: &control::Client, lineages: &Lineages, deadline: Instant) -> Result<(), String> {
+    if control.founding(deadline).await.map_err(|error| error.to_string())?.partitions != *lineages {
         return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
     }
     Ok(())

@@ -37,7 +37,7 @@ use futures::future::join;
 use last_copies::NeededStrays;
 use metadata::{Partitions, Walks};
 use protocol::layout::SlotAddress;
-use protocol::{DriveId, GroupId, NodeId, SlotIndex, VolumeId};
+use protocol::{DriveId, Lineages, NodeId, SlotIndex, VolumeId};
 use runtime::jobs::JobPace;
 use runtime::sync::Notify;
 use runtime::task::{Task, spawn};
@@ -76,7 +76,7 @@ pub struct SlotRepairer {
     server: Arc<storage::Server>,
     walks: Walks,
     /// The founding partitions of the cluster.
-    partitions: Vec<GroupId>,
+    partitions: Lineages,
     /// The root group has confirmed `partitions`. Its list never changes, and comes with the whole first map.
     knows_partitions: AtomicBool,
     /// The object reads in progress at this node's gateway.
@@ -111,7 +111,7 @@ impl SlotRepairer {
         storage: storage::Client,
         server: Arc<storage::Server>,
         walks: Walks,
-        partitions: Vec<GroupId>,
+        partitions: Lineages,
         reading: impl Fn() -> ReadReport + Send + Sync + 'static,
     ) -> Arc<SlotRepairer> {
         Arc::new(SlotRepairer {

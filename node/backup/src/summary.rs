@@ -5,7 +5,7 @@ use control::directory::backups::{BackupCatalog, BackupState};
 use control::feature;
 use metadata::hold::Holds;
 use metadata::{Partitions, Visit};
-use protocol::{GroupId, ROOT};
+use protocol::{Lineages, ROOT};
 use runtime::time::{Instant, wall_ms};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -69,7 +69,7 @@ impl BackupList {
     pub async fn fetch(
         control: &control::Client,
         groups: &consensus::Client,
-        partitions: &[GroupId],
+        partitions: &Lineages,
         deadline: Instant,
     ) -> Result<BackupList, control::Error> {
         let directory = control.directory_now(deadline).await?;

@@ -66,7 +66,7 @@ use node_backup::BackupSummary;
 use node_local::facts::NodeFacts;
 use node_local::report::{self, NodeReport, ReportAnswer, StoppedReplica};
 use node_local::units::size;
-use protocol::{ClusterMap, DriveId, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, SlotPlace, Volume, VolumeId};
+use protocol::{ClusterMap, DriveId, GroupId, Lineages, NodeId, ReplicaId, Scheme, SlotIndex, SlotPlace, Volume, VolumeId};
 use runtime::rpc::Rpc;
 use spares::Spares;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +77,7 @@ use std::time::Duration;
 pub struct ClusterView {
     /// The map to go by until the root group has answered.
     pub map: ClusterMap,
-    pub partitions: Vec<GroupId>,
+    pub partitions: Lineages,
     pub rpc: Rpc,
     pub control: control::Client,
     pub groups: consensus::Client,

@@ -22,7 +22,7 @@ impl Tolerance {
     /// That of a new cluster with all its drives.
     pub fn at_bootstrap(cluster: &Bootstrap, stand_ins: StandIns) -> Tolerance {
         let mut layout = Layout::new(cluster.map.clone(), cluster.scheme, Some(stand_ins), BTreeMap::new());
-        for group in place_replicas(&cluster.map, &[&[ROOT], &cluster.partitions[..]].concat()) {
+        for group in place_replicas(&cluster.map, &[&[ROOT], cluster.partitions.without_children()].concat()) {
             layout.groups.add(group.voters.iter().map(|voter| voter.drive), group.voters.len() / 2 + 1);
         }
         layout.tolerance()

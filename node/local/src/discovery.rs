@@ -254,8 +254,13 @@ mod tests {
         runtime::process::block_on(async {
             let map = ClusterMap { cluster: protocol::ClusterId(1), version: 1, nodes: Vec::new() };
             let rpc = connect_rpc(&map, &Secrets::undivided(rpc::Secret(b"secret".as_slice().into()), Default::default()));
-            let founding =
-                Bootstrap { map, partitions: Vec::new(), scheme: "rs(2,1)".parse().unwrap(), best_effort: true, region: String::new() };
+            let founding = Bootstrap {
+                map,
+                partitions: Default::default(),
+                scheme: "rs(2,1)".parse().unwrap(),
+                best_effort: true,
+                region: String::new(),
+            };
             let (calls, sent) = (AtomicUsize::new(0), Arc::new(AtomicUsize::new(0)));
             let counted = sent.clone();
             // One endpoint plays all nodes. Only the 90th that is asked has version 8.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// All groups of a cluster, and where their replicas are placed at bootstrap.
 pub fn groups(bootstrap: &Bootstrap) -> Vec<GroupSpec> {
     let mut groups = vec![ROOT];
-    groups.extend(&bootstrap.partitions);
+    groups.extend(bootstrap.partitions.without_children());
     control::place_replicas(&bootstrap.map, &groups)
 }
 

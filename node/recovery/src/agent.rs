@@ -321,7 +321,14 @@ impl RestoreAgent {
         let voting = self.host.status().into_iter().filter(|status| !status.to_be_replaced && survey.drives.contains_key(&status.drive));
         survey.voting = voting.map(|status| (status.group, status.replica)).collect();
         let children: Vec<GroupId> = self.follower.table().rows().map(|row| row.child).collect();
-        survey.members = founding.partitions.iter().chain(&children).chain([&ROOT]).filter_map(|group| groups.known(*group).ok()).collect();
+        survey.members = founding
+            .partitions
+            .without_children()
+            .iter()
+            .chain(&children)
+            .chain([&ROOT])
+            .filter_map(|group| groups.known(*group).ok())
+            .collect();
         let mut fences = self.host.fences();
         consensus::restore::merge_fences(&mut fences, recall_recoveries(&self.follower).await.unwrap_or_default().numbers);
         Ok(NodeSurvey { clock_ms: wall_ms(), fences, ..survey })

@@ -64,8 +64,8 @@ impl LinkSummary {
             return Ok(Vec::new());
         }
         let directory = control.directory_now(deadline).await?;
-        let lineages: BTreeSet<GroupId> = links.iter().flat_map(|link| link.bucket.partitions.clone()).collect();
-        let partitions = Partitions::new(walks, &Vec::from_iter(lineages));
+        let lineages: BTreeSet<GroupId> = links.iter().flat_map(|link| link.bucket.partitions.without_children()).copied().collect();
+        let partitions = Partitions::new(walks, &lineages.into_iter().collect());
         let answers = partitions.cover(|visit: Visit| async move { visit.walks.links(visit.partition, None, deadline).await });
         let problems: Vec<_> = links.iter().map(|link| fetch_problem(control, walks, link, deadline)).collect();
         let (answers, problems) = futures::join!(answers, stream::iter(problems).buffered(LINKS_AT_ONCE).collect::<Vec<_>>());

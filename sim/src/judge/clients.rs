@@ -38,7 +38,7 @@ impl Judge {
         let state = self.state.lock().expect("nothing panics under this lock");
         let lacking = ledger::without_quorum(&Harm::now(&self.drives(), &self.cluster), &state.logs);
         let Some(bucket) = node_server::inspect::bucket(state.logs.root().rows(), bucket) else { return BTreeSet::new() };
-        let lineage = |key: &str| bucket.partitions[(protocol::key_hash(bucket.id, key) % bucket.partitions.len() as u64) as usize];
+        let lineage = |key: &str| bucket.partitions.of_hash(protocol::key_hash(bucket.id, key)).expect("a bucket has partitions");
         let is_silent = |key: &&str| state.logs.owner(lineage(key), bucket.id, key).is_some_and(|owner| lacking.contains(&owner));
         keys.map(String::as_str).filter(is_silent).collect()
     }

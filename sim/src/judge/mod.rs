@@ -192,7 +192,9 @@ impl Judge {
         if scenario.chores.restore.is_some() {
             logs.keep_entries();
         }
-        for group in cluster.bootstrap.partitions.iter().chain([&ROOT]).filter(|_| scenario.chores.failover_every.is_some()) {
+        for group in
+            cluster.bootstrap.partitions.without_children().iter().chain([&ROOT]).filter(|_| scenario.chores.failover_every.is_some())
+        {
             logs.expect_restart(*group, refoundings::Restart::Failover, &drives);
         }
         let state = Mutex::new(State {
@@ -289,7 +291,7 @@ impl Judge {
     pub fn buckets(&self) -> BTreeMap<BucketId, Vec<GroupId>> {
         let state = self.advanced();
         let buckets = node_server::inspect::buckets(state.logs.root().rows());
-        buckets.into_iter().map(|bucket| (bucket.id, bucket.partitions)).collect()
+        buckets.into_iter().map(|bucket| (bucket.id, bucket.partitions.without_children().to_vec())).collect()
     }
 
     /// Groups that cannot go on without the drives that are `away`, if nothing that was acknowledged would be lost with them in this moment.

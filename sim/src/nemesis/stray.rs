@@ -84,7 +84,7 @@ impl StrayBatch {
                     body: Body::Inline(protocol::record::run::Bytes(bytes::Bytes::from_static(b"stray"))),
                 };
                 // Its list of partitions is not the bucket's: all keys go to the one.
-                let bucket = BucketRef { id: bucket, partitions: vec![to] };
+                let bucket = BucketRef { id: bucket, partitions: [to].into() };
                 client.put(&bucket, &key, record, Preconditions::default(), deadline).await.result.is_ok()
             }
             StrayBatch::Settle { to, writer, up_to, asked } => client.settle(to, writer, up_to, asked, deadline).await.is_ok(),

@@ -419,7 +419,7 @@ mod tests {
             created_ms: 5,
             state,
             attempt,
-            partitions: Vec::new(),
+            partitions: Default::default(),
             versioning: Versioning::Unversioned,
             setting: None,
         }

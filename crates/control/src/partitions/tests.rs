@@ -55,7 +55,7 @@ fn an_abandoned_child_stays_so_and_takes_its_descendants_along() {
     let active = table.clone();
     assert!(table.merge(&[row(2, 1, "m", ChildState::Abandoned)].into_iter().collect()));
     assert!(!table.merge(&active));
-    assert_eq!(table.partitions(&[GroupId(1)]), [GroupId(1)]);
+    assert_eq!(table.partitions(&[GroupId(1)].into()), [GroupId(1)]);
 }
 
 #[test]

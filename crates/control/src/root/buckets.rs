@@ -14,7 +14,7 @@ use crate::commands::Reply;
 use crate::policy::allocator::mix;
 use crate::{Bootstrap, Bucket, BucketAccess, BucketState, Error, feature, refusals};
 use consensus::{Rows, RowsMut};
-use protocol::{BucketId, GroupId, Versioning, wire};
+use protocol::{BucketId, Lineages, Versioning, wire};
 
 /// Most buckets of a cluster.
 pub const BUCKETS_MAX: u64 = 100_000;
@@ -310,13 +310,13 @@ fn key(name: &str) -> Vec<u8> {
 
 /// The partitions of a bucket, in order: up to [`PARTITIONS_PER_BUCKET`] of `all`, or [`PARTITIONS_PER_WIDE_BUCKET`] if its id says so.
 /// They are chosen by highest hash, so that buckets spread evenly.
-pub fn choose_partitions(bucket: BucketId, all: &[GroupId]) -> Vec<GroupId> {
-    let mut ranked: Vec<_> = all.iter().map(|group| (mix(mix(bucket.0) ^ group.0), *group)).collect();
+pub fn choose_partitions(bucket: BucketId, all: &Lineages) -> Lineages {
+    let mut ranked: Vec<_> = all.without_children().iter().map(|group| (mix(mix(bucket.0) ^ group.0), *group)).collect();
     ranked.sort();
     let count = if bucket.0 & WIDE == 0 { PARTITIONS_PER_BUCKET } else { PARTITIONS_PER_WIDE_BUCKET };
     let mut chosen: Vec<_> = ranked.into_iter().rev().take(count).map(|(_, group)| group).collect();
     chosen.sort();
-    chosen
+    chosen.into()
 }
 
 #[cfg(test)]
@@ -324,6 +324,7 @@ mod tests {
     use super::*;
     use crate::commands::{Command, LEVEL_9, Query};
     use crate::root::testing::Model;
+    use protocol::GroupId;
     use std::collections::{BTreeMap, BTreeSet};
 
     fn begin(name: &str, owner: &str) -> Command {
@@ -611,15 +612,15 @@ mod tests {
 
     #[test]
     fn buckets_lie_in_few_partitions_and_use_all_of_them_evenly() {
-        let all: Vec<_> = (1..=16).map(GroupId).collect();
+        let all: Lineages = (1..=16).map(GroupId).collect();
         let mut used = BTreeMap::new();
         for id in 1..=1000 {
             let chosen = choose_partitions(BucketId(id), &all);
-            assert_eq!(chosen.iter().collect::<BTreeSet<_>>().len(), 4);
-            chosen.iter().for_each(|group| *used.entry(*group).or_insert(0) += 1);
+            assert_eq!(chosen.without_children().iter().collect::<BTreeSet<_>>().len(), 4);
+            chosen.without_children().iter().for_each(|group| *used.entry(*group).or_insert(0) += 1);
         }
         assert!(used.len() == 16 && used.values().all(|count| (180..320).contains(count)), "{used:?}");
-        assert_eq!(choose_partitions(BucketId(1), &all[..2]), all[..2]);
+        assert_eq!(choose_partitions(BucketId(1), &[1, 2].map(GroupId).into()), [1, 2].map(GroupId).into());
     }
 
     #[test]
@@ -642,7 +643,7 @@ mod tests {
 
     #[test]
     fn a_bucket_is_wide_only_in_a_large_cluster_at_level_nine_and_its_id_tells() {
-        let all: Vec<_> = (1..=20).map(GroupId).collect();
+        let all: Lineages = (1..=20).map(GroupId).collect();
         for (nodes_per_zone, level, count) in [(4, LEVEL_9, 16), (3, LEVEL_9, 4), (4, LEVEL_9 - 1, 4)] {
             let mut model = Model::founded(3, nodes_per_zone, 2);
             let founded = Bootstrap { partitions: all.clone(), ..crate::root::map::stored(&model.0.rows_mut()).unwrap() };
@@ -656,8 +657,8 @@ mod tests {
 
     #[test]
     fn the_partitions_of_a_wide_id_never_change() {
-        let chosen = choose_partitions(BucketId(0x0010_0000_0000_0001), &Vec::from_iter((1..=20).map(GroupId)));
-        assert_eq!(chosen, [1, 2, 3, 6, 8, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20].map(GroupId));
+        let chosen = choose_partitions(BucketId(0x0010_0000_0000_0001), &(1..=20).map(GroupId).collect());
+        assert_eq!(chosen.without_children(), [1, 2, 3, 6, 8, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20].map(GroupId));
     }
 
     #[test]
@@ -701,7 +702,7 @@ mod tests {
             created_ms: 300,
             state: BucketState::Deleting,
             attempt: 7,
-            partitions: vec![GroupId(1), GroupId(9)],
+            partitions: [GroupId(1), GroupId(9)].into(),
             versioning: Versioning::Enabled,
             setting: Some(Versioning::Suspended),
         };

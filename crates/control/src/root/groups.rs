@@ -29,7 +29,7 @@ pub const PAGE_MAX: u32 = 256;
 /// Store all groups with their bootstrap voters.
 pub(super) fn found(rows: &mut RowsMut<'_>, bootstrap: &Bootstrap) {
     let mut groups = vec![ROOT];
-    groups.extend(&bootstrap.partitions);
+    groups.extend(bootstrap.partitions.without_children());
     for spec in place_replicas(&bootstrap.map, &groups) {
         store(rows, &Group::founded(spec));
     }

@@ -63,7 +63,7 @@ impl Bootstrap {
 
     fn check_within(&self, drives_max: usize) -> Result<(), String> {
         check_map(&self.map, drives_max)?;
-        let partitions: BTreeSet<_> = self.partitions.iter().collect();
+        let partitions: BTreeSet<_> = self.partitions.without_children().iter().collect();
         if self.partitions.is_empty() || partitions.len() != self.partitions.len() || partitions.contains(&ROOT) {
             return Err("partitions must be distinct groups other than the root group, at least one".into());
         }
@@ -200,7 +200,7 @@ mod tests {
         one_machine.check().unwrap();
         let mut too_few = bootstrap(1, 1, 5);
         assert!(too_few.check().unwrap_err().contains("6 distinct drives"));
-        too_few.partitions.clear();
+        too_few.partitions = Default::default();
         assert!(too_few.check().is_err());
     }
 

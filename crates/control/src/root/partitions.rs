@@ -12,7 +12,7 @@ use crate::commands::Reply;
 use crate::partitions::{Border, ChildRow, ChildState, PartitionTable, RangeClaim, SplitEvidence, TableCursor, TablePage, partitions_max};
 use crate::{Error, feature};
 use consensus::{Members, Rows, RowsMut};
-use protocol::{DriveId, GroupId, wire};
+use protocol::{DriveId, GroupId, Lineages, wire};
 use serde::{Deserialize, Serialize};
 
 const HEAD: &[u8] = b"partitions";
@@ -75,7 +75,7 @@ pub(super) fn begin(
     if let Some(busy) = before.open().flat_map(|row| &row.learners).find(|place| drives.contains(&place.drive)) {
         return Err(Error::Refused(format!("drive {} takes part in another split", busy.drive)));
     }
-    let child = GroupId(founders.iter().map(|founder| founder.0).fold(head.last_id, u64::max) + 1);
+    let child = GroupId(founders.without_children().iter().map(|founder| founder.0).fold(head.last_id, u64::max) + 1);
     let learners = groups::found_child(rows, parent, child, drives)?;
     let mut row = ChildRow::new(child, parent, before.lineage(parent), low, learners, recovery_number);
     row.begun_ms = time::now_ms(rows.get(time::row()));
@@ -193,7 +193,7 @@ fn merge_into(rows: &mut RowsMut<'_>, before: &PartitionTable, news: &PartitionT
     true
 }
 
-fn check_partition(founders: &[GroupId], table: &PartitionTable, group: GroupId) -> Result<(), Error> {
+fn check_partition(founders: &Lineages, table: &PartitionTable, group: GroupId) -> Result<(), Error> {
     let is_active = table.row(group).is_some_and(|row| row.state == ChildState::Active);
     if is_active || founders.contains(&group) { Ok(()) } else { Err(Error::Refused(format!("group {group} is not an active partition"))) }
 }

@@ -175,7 +175,7 @@ mod tests {
             created_ms: 0,
             state: BucketState::Deleting,
             attempt,
-            partitions: Vec::new(),
+            partitions: Default::default(),
             versioning: Versioning::Unversioned,
             setting: None,
         };

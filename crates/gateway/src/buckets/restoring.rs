@@ -21,8 +21,9 @@ const NAMING_WAIT: Duration = Duration::from_secs(1);
 /// ones included. None if the bucket has no keys in that lineage. Fails if a stored setting cannot be read.
 pub fn restoring_commands(view: &BucketView, lifecycle: &BucketLifecycle, partition: GroupId) -> S3Result<Vec<Command>> {
     let Bucket { id: bucket, attempt, ref partitions, versioning, setting, .. } = *view.bucket;
-    let Some((index, _)) = (0..).zip(partitions).find(|(_, own)| **own == partition) else { return Ok(Vec::new()) };
-    let share = Share { index, of: u32::try_from(partitions.len()).expect("a bucket has few partitions") };
+    let Some(index) = partitions.position(partition) else { return Ok(Vec::new()) };
+    let narrow = |number: usize| u32::try_from(number).expect("a bucket has few partitions");
+    let share = Share { index: narrow(index), of: narrow(partitions.len()) };
     let (access, versioning) = (&*view.access, setting.unwrap_or(versioning));
     let rules = Command::Replication(ReplicationCommand::SetRules { bucket, attempt, rules: replication::rules_of(access)? });
     let mut commands = vec![Command::OpenBucket { bucket, attempt, share }, Command::NameBucket { bucket, name: name_of(&view.bucket) }];

@@ -126,8 +126,13 @@ impl Cluster {
             .await;
         assert!(failed.is_empty(), "{failed:?}");
         let groups = consensus::Client::new(rpc.clone(), specs);
-        let bootstrap =
-            Bootstrap { map, partitions, scheme: Scheme::ReedSolomon { k: 4, m: 2 }, best_effort: true, region: "us-east-1".into() };
+        let bootstrap = Bootstrap {
+            map,
+            partitions: partitions.into(),
+            scheme: Scheme::ReedSolomon { k: 4, m: 2 },
+            best_effort: true,
+            region: "us-east-1".into(),
+        };
         let service = placement::Service::start(
             rpc.clone(),
             Arc::new(host),
@@ -165,7 +170,7 @@ impl Cluster {
             storage: storage::Client::new(rpc.clone()),
             control,
             writer,
-            partitions: Vec::new(),
+            partitions: Default::default(),
             secret_keys: secret_keys(),
         };
         let settings = Settings {

@@ -187,8 +187,7 @@ fn phantom(number: u16) -> metadata::Part {
 async fn live(parts: u16) {
     let machine = Arc::new(MeasuredPartition::default());
     let object = HugeObject::begin(Cluster::start_with(machine.clone()).await, parts).await;
-    let partitions = &object.bucket.partitions;
-    let partition = partitions[(protocol::Home::of(object.bucket.id, "key").key_hash % partitions.len() as u64) as usize];
+    let partition = object.bucket.lineage_of("key").unwrap();
     let record_bytes = 4096 + 8 * usize::from(parts);
 
     let uploads = futures::stream::iter(1..=parts).map(|number| object.upload_part(number)).buffered(16).collect();

@@ -259,7 +259,7 @@ fn a_copy_that_the_remote_did_not_encrypt_is_taken_back_and_sent_again_only_afte
         let report = TaskReport { place: failed.place, change: failed.task.change, result };
         link.walks.report_tasks(partition, status.link(), vec![report], soon()).await.unwrap();
         link.until(|status| status.first_failed.is_some_and(|(_, failed_ms)| failed_ms > 0)).await;
-        let bucket = metadata::BucketRef { id: status.bucket, partitions: vec![partition] };
+        let bucket = metadata::BucketRef { id: status.bucket, partitions: [partition].into() };
         link.walks.set_link_paused(&bucket, &status.remote, false, soon()).await.unwrap();
         link.next("PUT /b/k").await;
     });

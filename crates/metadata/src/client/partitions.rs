@@ -4,7 +4,7 @@
 //! all calls of its visit. A list of partitions never counts as all of them: one may have split since the list was read.
 
 use futures::future::{join_all, try_join_all};
-use protocol::{BlobId, BucketId, GroupId};
+use protocol::{BlobId, BucketId, GroupId, Lineages};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,8 +60,8 @@ pub struct Cover {
 
 impl Partitions {
     /// All partitions of these `lineages`. Those of a cluster are its founding partitions.
-    pub fn new(walks: &Walks, lineages: &[GroupId]) -> Partitions {
-        Partitions { walks: walks.clone(), lineages: lineages.to_vec(), span: Range::WHOLE, table: Vec::new() }
+    pub fn new(walks: &Walks, lineages: &Lineages) -> Partitions {
+        Partitions { walks: walks.clone(), lineages: lineages.without_children().to_vec(), span: Range::WHOLE, table: Vec::new() }
     }
 
     /// All partitions that may hold keys of `bucket`.
@@ -73,7 +73,7 @@ impl Partitions {
     pub fn grouped<T>(walks: &Walks, items: BTreeMap<(GroupId, BucketId), Vec<T>>) -> Vec<(Partitions, Vec<T>)> {
         let mut grouped: BTreeMap<Vec<GroupId>, (Partitions, Vec<T>)> = BTreeMap::new();
         for ((lineage, bucket), items) in items {
-            let own = Partitions::new(walks, &[lineage]).within(Range::of_bucket(bucket));
+            let own = Partitions::new(walks, &[lineage].into()).within(Range::of_bucket(bucket));
             let (owners, all) = grouped.entry(own.expected()).or_insert_with(|| (own.clone(), Vec::new()));
             // The buckets come in rising order.
             owners.span.high = own.span.high;

@@ -106,7 +106,7 @@ where
 {
     let mut indexes: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
     for (index, bucket) in buckets.iter().enumerate() {
-        bucket.partitions.iter().for_each(|lineage| indexes.entry(*lineage).or_default().push(index));
+        bucket.partitions.without_children().iter().for_each(|lineage| indexes.entry(*lineage).or_default().push(index));
     }
     for indexes in indexes.values_mut() {
         indexes.sort_by_key(|index| buckets[*index].id);
@@ -118,7 +118,7 @@ where
             for page in indexes.chunks(runtime::shrinkable("usage-page", BUCKETS_MAX, 2)) {
                 let (first, last) = (buckets[page[0]].id, buckets[page[page.len() - 1]].id);
                 let span = Range::new(Range::of_bucket(first).low, Range::of_bucket(last).high);
-                let partitions = Partitions::new(walks, &[*lineage]).within(span);
+                let partitions = Partitions::new(walks, &[*lineage].into()).within(span);
                 let ask_own = |visit: Visit| {
                     let ids: Vec<BucketId> = touched(page, buckets, visit.range()).iter().map(|index| buckets[*index].id).collect();
                     // Such a visit fails, which concerns no bucket.
@@ -169,7 +169,8 @@ mod tests {
         let low = |group: u64| Position::new(BucketId(10 * group), "m");
         let child = |group: u64| (ActiveChild::new(lineage, GroupId(group), low(group)), Child::new(GroupId(group), Vec::new()));
         follow_table(&groups, (2..=4).map(child).collect());
-        let (buckets, asked) = ([45, 20, 5].map(|id| BucketRef { id: BucketId(id), partitions: vec![lineage] }), RefCell::new(Vec::new()));
+        let (buckets, asked) =
+            ([45, 20, 5].map(|id| BucketRef { id: BucketId(id), partitions: [lineage].into() }), RefCell::new(Vec::new()));
         let ask = |visit: Visit, ids: Vec<BucketId>| {
             let (group, ids) = (visit.partition.0, Vec::from_iter(ids.iter().map(|id| id.0)));
             asked.borrow_mut().push((group, ids.clone()));

@@ -148,7 +148,7 @@ impl Walks {
     /// Which of `asked` (at most 10,000) one partition references now. That proves no blob unreferenced: see
     /// [`Partitions::references`](crate::Partitions::references).
     #[runtime::boxed]
-    pub async fn named(&self, partition: GroupId, asked: Vec<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
+    pub(crate) async fn named(&self, partition: GroupId, asked: Vec<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
         Ok(self.ask(partition, &Query::Named { asked }, deadline).await?.0)
     }
 

@@ -143,7 +143,7 @@ impl Run {
         for (lineage, at, is_known) in &case.before {
             table.extend(model.split(*lineage, at).filter(|_| *is_known).map(|child| ActiveChild::new(*lineage, child, at.clone())));
         }
-        let partitions = Partitions::new(&walks(), &LINEAGES).within(case.span.clone()).with_table(table);
+        let partitions = Partitions::new(&walks(), &LINEAGES.into()).within(case.span.clone()).with_table(table);
         Run { case, model: RefCell::new(model), partitions }
     }
 
@@ -239,7 +239,7 @@ fn a_backup_has_every_row_under_a_hold_although_partitions_split_before_their_ex
 #[test]
 fn a_reply_that_contradicts_the_table_or_leaves_a_gap_does_not_count() {
     let (parent, child, at) = (GroupId(1), GroupId(3), |key| Some(Position::new(BucketId(1), key)));
-    let partitions = Partitions::new(&walks(), &[parent]).with_table(vec![ActiveChild::new(parent, child, at("m").unwrap())]);
+    let partitions = Partitions::new(&walks(), &[parent].into()).with_table(vec![ActiveChild::new(parent, child, at("m").unwrap())]);
     let counts = |low, high, next| {
         let visit = partitions.cover_in_turn().next_visit().unwrap().unwrap();
         visit.note(Extent::new(Range::new(low, high), next)).is_ok()
@@ -282,7 +282,7 @@ fn the_stretches_of_a_span_need_only_the_borders_around_it() {
 #[test]
 fn nothing_is_covered_without_a_reply_or_a_lineage() {
     for lineages in [&LINEAGES[..], &[]] {
-        let partitions = Partitions::new(&walks(), lineages);
+        let partitions = Partitions::new(&walks(), &lineages.to_vec().into());
         assert!(partitions.try_cover(|_| ready(Ok(()))).now_or_never().unwrap().is_err());
         let mut cover = partitions.cover_in_turn();
         while let Ok(visit) = cover.next_visit() {
@@ -294,7 +294,7 @@ fn nothing_is_covered_without_a_reply_or_a_lineage() {
 #[test]
 fn a_call_is_repeated_until_its_reply_counts() {
     runtime::process::block_on(async {
-        let (mut cover, calls) = (Partitions::new(&walks(), &[GroupId(1)]).cover_in_turn(), Cell::new(0));
+        let (mut cover, calls) = (Partitions::new(&walks(), &[GroupId(1)].into()).cover_in_turn(), Cell::new(0));
         let call = || {
             calls.set(calls.get() + 1);
             ready(Ok((calls.get(), if calls.get() < 3 { Extent::new(Range::of_bucket(BucketId(1)), None) } else { Extent::WHOLE })))

@@ -190,7 +190,7 @@ mod tests {
                 .into_iter()
                 .collect();
             let (cluster, mut movers) = (cluster(|live| live.head.redefined = redefined), BlobMoverState::default());
-            for &partition in &cluster.bootstrap.partitions[silent..] {
+            for &partition in &cluster.bootstrap.partitions.without_children()[silent..] {
                 movers.hear(MoverReport { partition, generation, pending_bytes: 0, urgent_bytes: 0, moved_bytes: 0, problem: None });
             }
             movers.progress(&cluster, &table, UseSummary { changed: 7, generation: 7, emptying: 1 }, MoverPermit::default()).is_done()

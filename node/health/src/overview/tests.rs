@@ -631,7 +631,7 @@ fn the_last_node_of_an_older_release_may_stop() {
 fn drives_that_take_no_shards_add_no_room_and_a_moved_node_is_not_well_before_its_check() {
     use control::{Bootstrap, Holds, LiveMap, Membership};
     let (mut overview, scheme) = (well(6), "rs(4,2)".parse().unwrap());
-    let founding = Bootstrap { map: map(6), partitions: Vec::new(), scheme, best_effort: true, region: String::new() };
+    let founding = Bootstrap { map: map(6), partitions: Default::default(), scheme, best_effort: true, region: String::new() };
     let (mut live, room) = (LiveMap::founded(&founding, &[], &[]), overview.available_bytes().unwrap());
     live.nodes.get_mut(&NodeId(1)).unwrap().unfenced = Some(2);
     live.drives.get_mut(&DriveId(10)).unwrap().state = Membership::Draining;

@@ -37,7 +37,7 @@ mod tests {
     fn founding() -> Bootstrap {
         Bootstrap {
             map: ClusterMap { cluster: ClusterId(5), version: 1, nodes: Vec::new() },
-            partitions: vec![GroupId(1)],
+            partitions: [GroupId(1)].into(),
             scheme: Scheme::ReedSolomon { k: 4, m: 2 },
             best_effort: true,
             region: "eu".into(),

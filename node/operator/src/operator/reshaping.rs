@@ -346,7 +346,7 @@ mod tests {
         let (map, scheme) =
             (ClusterMap { cluster: ClusterId(1), version: 1, nodes: (1..=4).map(node).collect() }, "rs(2,1)".parse().unwrap());
         let map = LiveMap::founded(
-            &control::Bootstrap { map, partitions: Vec::new(), scheme, best_effort: true, region: String::new() },
+            &control::Bootstrap { map, partitions: Default::default(), scheme, best_effort: true, region: String::new() },
             &[],
             &[],
         );

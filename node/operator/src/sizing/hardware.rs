@@ -126,7 +126,7 @@ impl SurvivedLosses {
     pub(super) fn of(map: &ClusterMap, scheme: Scheme) -> Option<SurvivedLosses> {
         let found = Some(durability(map, scheme)).filter(|found| found.fits)?;
         let region = node_local::config::default_region();
-        let cluster = Bootstrap { map: map.clone(), partitions: vec![GroupId(1)], scheme, best_effort: false, region };
+        let cluster = Bootstrap { map: map.clone(), partitions: [GroupId(1)].into(), scheme, best_effort: false, region };
         let Tolerance { reads, writes } = Tolerance::at_bootstrap(&cluster, StandIns::Any);
         let layout = Layout::new(map.clone(), scheme, Some(StandIns::Any), BTreeMap::new());
         let without_one = |kind: Domain| layout.scheme_without(node_health::tolerance::domains(map, kind).values().next()?).ok();

@@ -14,7 +14,7 @@ use node_local::notes::map_note::MAP;
 use node_local::notes::{fence_note, table_note};
 use node_local::raft_groups::{self, machine};
 use protocol::layout::SlotAddress;
-use protocol::{ClusterId, DriveId, GroupId, NodeId, ROOT, ReplicaId};
+use protocol::{ClusterId, DriveId, GroupId, Lineages, NodeId, ROOT, ReplicaId};
 use runtime::disk::{self, Disk, Lane, read_only};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(super) struct StoppedDrives {
     /// Read-only.
     pub disks: Vec<Arc<dyn Disk>>,
     /// The founding partitions; empty if no note has them.
-    pub founding: Vec<GroupId>,
+    pub founding: Lineages,
     /// The first voters of those, and of the root group.
     pub founders: Vec<GroupSpec>,
     pub table: PartitionTable,

@@ -61,7 +61,7 @@ impl<'a> RestoreRequest<'a> {
     pub fn of_what_is_left(view: &ClusterView, backup: Option<&'a Backup>) -> RestoreRequest<'a> {
         let empty = match backup {
             Some(backup) => backup.unreadable_groups().into_iter().collect(),
-            None => view.partitions.iter().copied().chain([ROOT]).collect(),
+            None => view.partitions.without_children().iter().copied().chain([ROOT]).collect(),
         };
         RestoreRequest { backup, empty, absent: AbsentPolicy::Any, apply: false }
     }

@@ -494,7 +494,7 @@ mod tests {
         let survivors = vec![Survivor { place: place.unwrap(), members, whole_to }];
         let node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms: NOW_MS, survivors, ..NodeSurvey::default() };
         let mut survey = ClusterSurvey::new(crate::tests::note(), [(NodeId(1), node)].into());
-        (survey.note.founding.partitions, survey.table) = (vec![PARENT], [row(CHILD, PARENT, "m", state)].into_iter().collect());
+        (survey.note.founding.partitions, survey.table) = ([PARENT].into(), [row(CHILD, PARENT, "m", state)].into_iter().collect());
         survey
     }
 

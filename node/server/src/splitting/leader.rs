@@ -361,7 +361,7 @@ impl PartitionLeader {
     async fn prune(&self, facts: &PartitionFacts<'_>) -> Result<(), RoundFailure> {
         let (partition, SplitState { ownership, complete, .. }) = (self.partition, facts.state);
         if *complete != ownership.range {
-            let owners = Partitions::new(&self.walks, &[facts.table.lineage(partition)]).within(complete.clone());
+            let owners = Partitions::new(&self.walks, &[facts.table.lineage(partition)].into()).within(complete.clone());
             owners.try_cover(|visit: Visit| async move { visit.walks.restore_mark(visit.partition, now() + REPLY_TIMEOUT).await }).await?;
         }
         self.note(|findings| findings.failure = None);

@@ -234,7 +234,7 @@ fn a_forgotten_child_cannot_take_the_keys_that_its_recovered_parent_serves() {
 fn a_backup_finds_a_child_by_the_range_in_its_parents_file() {
     block_on(async {
         let node = OnlyNode::start().await;
-        let (groups, bucket) = (node.host.client(), BucketRef { id: BUCKET, partitions: vec![PARENT] });
+        let (groups, bucket) = (node.host.client(), BucketRef { id: BUCKET, partitions: [PARENT].into() });
         metadata::Client::new(groups.clone(), WriterId(1)).open_bucket(&bucket, 1, soon()).await.unwrap();
         // The root group never hears the outcome, so the backup's table is from before the handover.
         let hash = node.fork().await;

@@ -91,7 +91,7 @@ impl BucketRows {
         let Some(row) = self.rows.get_mut(&name) else {
             let (id, partitions) = match said {
                 Err(Error::TooManyBuckets { limit }) if count >= *limit => return Some(Err(Error::TooManyBuckets { limit: *limit })),
-                Ok(Reply::Bucket(bucket)) => (bucket.id.0, bucket.partitions.clone()),
+                Ok(Reply::Bucket(bucket)) => (bucket.id.0, bucket.partitions.without_children().to_vec()),
                 _ => (0, Vec::new()),
             };
             let is_sound = partitions.len()
@@ -106,7 +106,7 @@ impl BucketRows {
                 created_ms,
                 state: BucketState::Creating,
                 attempt: ids.next_attempt(said),
-                partitions: if is_sound { partitions } else { Vec::new() },
+                partitions: if is_sound { partitions.into() } else { Default::default() },
                 versioning: if access.lock.is_some() { Versioning::Enabled } else { Versioning::Unversioned },
                 setting: None,
             };

@@ -36,7 +36,7 @@ impl GroupRows {
     /// The groups of a new cluster. Their voters are taken from `rows`, if they are spread well.
     pub fn founded(founded: &Bootstrap, rows: &MemoryRows) -> Result<GroupRows, String> {
         let mut groups = GroupRows::default();
-        for group in [ROOT].iter().chain(&founded.partitions).copied() {
+        for group in [ROOT].iter().chain(founded.partitions.without_children()).copied() {
             let Ok(Reply::Groups(page)) = ask(rows, &Query::Groups { from: group, max: 1 }) else {
                 return Err("no groups are shown".into());
             };

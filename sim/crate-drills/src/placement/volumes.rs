@@ -35,7 +35,7 @@ pub fn run(random: &mut ChaCha12Rng) -> Verdict {
     let places = map.nodes.iter().flat_map(|node| node.drives.iter().map(|drive| SlotPlace { node: node.id, drive: drive.id })).collect();
     let (mut model, mut rows) = (VolumeModel { places, ..VolumeModel::default() }, MemoryRows::default());
     rows.set_version(Root.version());
-    let founding = Bootstrap { map, partitions: vec![GroupId(1)], scheme: SCHEME, best_effort: true, region: "us-east-1".to_owned() };
+    let founding = Bootstrap { map, partitions: [GroupId(1)].into(), scheme: SCHEME, best_effort: true, region: "us-east-1".to_owned() };
     apply(&mut rows, &Command::Bootstrap(founding)).ok_or("the cluster is not founded")?;
     for command in [Command::EnterFifthLevel, Command::SeedMap { mark: 1 }] {
         apply(&mut rows, &command).ok_or("the map is not stored")?;

@@ -125,7 +125,7 @@ impl Bench {
         let reads = ReadAges { unnamed: Duration::from_millis(READING_MS), ..ReadAges::default() };
         let reading = move || ReadReport { reads: reads.clone(), gateway_age: Duration::MAX };
         let keeper =
-            SlotRepairer::new(NODE, control.clone(), storage.clone(), servers[0].clone(), walks.clone(), PARTITIONS.to_vec(), reading);
+            SlotRepairer::new(NODE, control.clone(), storage.clone(), servers[0].clone(), walks.clone(), PARTITIONS.into(), reading);
 
         let mut others: Vec<File> = (0..scheme.total() as u8).map(|index| (DriveId(u64::from(index) + 1), SlotIndex(index))).collect();
         let volume = VolumeId(random.random_range(2..=12));

@@ -157,7 +157,7 @@ impl Bench {
 
     fn auditor(&self) -> Auditor {
         let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
-        Auditor { node: NODE, control, storage, walks, partitions: PARTITIONS.to_vec(), round: secs(NEVER), after: secs(DAY) }
+        Auditor { node: NODE, control, storage, walks, partitions: PARTITIONS.into(), round: secs(NEVER), after: secs(DAY) }
     }
 
     fn start_job(&self, node: &Node, disk: &Arc<dyn Disk>) -> (Task<()>, Arc<Losses>) {

@@ -64,7 +64,7 @@ impl Bench {
     /// Starts the auditor. Both times are in seconds.
     pub fn audit(&mut self, round: u64, after: u64) {
         let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
-        let (partitions, round, after) = (PARTITIONS.to_vec(), secs(round), secs(after));
+        let (partitions, round, after) = (PARTITIONS.into(), secs(round), secs(after));
         self.tasks.push(Auditor { node: NODE, control, storage, walks, partitions, round, after }.run(Default::default()));
     }
 

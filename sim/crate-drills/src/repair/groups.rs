@@ -169,7 +169,7 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
         }),
         Query::Bootstrap => RootReply::Bootstrap(Some(Bootstrap {
             map: ClusterMap { cluster: ClusterId(1), version: 1, nodes: Vec::new() },
-            partitions: state.partitions.clone(),
+            partitions: state.partitions.clone().into(),
             scheme: Scheme::Replicas { n: 1 },
             best_effort: true,
             region: String::new(),
@@ -214,7 +214,7 @@ fn bucket(id: u64) -> Bucket {
         created_ms: 0,
         state: BucketState::Live,
         attempt: 1,
-        partitions: Vec::new(),
+        partitions: Default::default(),
         versioning: Versioning::Unversioned,
         setting: None,
     }

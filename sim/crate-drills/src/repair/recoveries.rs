@@ -31,7 +31,7 @@ impl Bench {
         }
         let away = self.lose_own(false);
         let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
-        let (inventory, mut named) = (repair::Inventory { control, storage, walks, partitions: PARTITIONS.to_vec() }, Vec::new());
+        let (inventory, mut named) = (repair::Inventory { control, storage, walks, partitions: PARTITIONS.into() }, Vec::new());
         let silent = done("the search", inventory.find_missing_shards(|entry| named.push(entry.blobs[0].blob)).await)?;
         same("the blobs of the named objects, and the silent drives", (named, silent), (vec![short], BTreeSet::from([away])))
     }

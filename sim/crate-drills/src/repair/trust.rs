@@ -91,7 +91,7 @@ impl Bench {
     pub async fn sees_through_a_jump(&self) -> Verdict {
         for revision in [1 << 40, 1 << 41] {
             self.state().revision = revision;
-            done("a query", self.walks.named(PARTITIONS[0], Vec::new(), now() + secs(5)).await)?;
+            done("a query", metadata::Partitions::new(&self.walks, &[PARTITIONS[0]].into()).references(&[], secs(5)).await)?;
         }
         same("whether the partition has gone back", self.walks.has_gone_back(&PARTITIONS), true)
     }

@@ -169,7 +169,7 @@ impl BackupTrial {
         let buckets = repeated("listing buckets", || operator.buckets(PATIENCE)).await?;
         let bucket = buckets.iter().find(|bucket| bucket.name == BUCKET).ok_or("the bucket is gone")?;
         for (key, latest) in &self.latest {
-            let partition = bucket.partitions[(protocol::Home::of(bucket.id, key).key_hash % bucket.partitions.len() as u64) as usize];
+            let partition = bucket.partitions.of_hash(protocol::Home::of(bucket.id, key).key_hash).expect("a bucket has partitions");
             let right = if lost.is_none_or(|group| group == partition) { self.saved[key].clone() } else { vec![*latest] };
             let (_, bytes) = served(&format!("after the restore, key {key}"), || client.get(BUCKET, key)).await?;
             demand(right.iter().any(|content| content.bytes() == bytes), || format!("key {key} of partition {partition} has other bytes"))?;

@@ -100,7 +100,7 @@ impl Store {
         time::sleep(LASTING).await;
         let operator = self.cluster.operator();
         let table = operator.control().partition_table_now(time::now() + PATIENCE).await.map_err(|error| error.to_string())?;
-        let all = table.partitions(&[GroupId(1)]);
+        let all = table.partitions(&[GroupId(1)].into());
         let pairs = all.iter().flat_map(|one| all.iter().map(|other| [*one, *other])).filter(|pair| pair[0] < pair[1]);
         let pair = pairs.max_by_key(|pair| shared_drives(&self.cluster, *pair)).ok_or("no two partitions are active")?;
         let keys = pair.map(|partition| format!("{}0", table.low(partition).map_or("", |low| low.key.as_str())));

@@ -381,7 +381,7 @@ impl MirrorTrial<'_> {
         for _ in 0..40 {
             self.put_small().await?;
         }
-        let (operator, parent) = (self.store.cluster.operator(), self.store.cluster.bootstrap.partitions[0]);
+        let (operator, parent) = (self.store.cluster.operator(), self.store.cluster.bootstrap.partitions.without_children()[0]);
         done("the split", operator.split_partition(parent, |_| {}, now() + PATIENCE).await).map(drop)
     }
 

@@ -150,7 +150,7 @@ async fn reach(
         }
         _ => control.begin_delete_bucket(name, soon()).await?,
     };
-    let (half, all) = (BucketRef { id, partitions: partitions[..1].to_vec() }, BucketRef { id, partitions });
+    let (half, all) = (BucketRef { id, partitions: [partitions.without_children()[0]].into() }, BucketRef { id, partitions });
     if matches!(stage, CreationOpened | CreationHalfRemoved) {
         metadata.open_bucket(&all, attempt, soon()).await?;
     }

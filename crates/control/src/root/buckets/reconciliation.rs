@@ -55,7 +55,7 @@ pub(crate) fn reconcile(rows: &mut RowsMut<'_>, counters: &mut Counters, found: 
         None => enter(rows, counters, &found, holder).map(|(bucket, remark)| (bucket, Some(remark)))?,
     };
     // Gateways end an abandoned deletion by opening the bucket everywhere, as no partition has removed it.
-    let is_open = !bucket.partitions.iter().any(|partition| found.not_open_in.contains(partition));
+    let is_open = !found.not_open_in.iter().any(|lineage| bucket.partitions.contains(lineage));
     bucket.state = if is_open { BucketState::Live } else { BucketState::Deleting };
     if found.attempt > bucket.attempt {
         remark.get_or_insert_with(|| {

@@ -61,7 +61,10 @@ fn the_later_incarnation_gets_the_name_and_the_higher_attempt_the_setting() {
     let suspended = |attempt| FoundBucket { versioning: Versioning::Suspended, ..found(1, attempt) };
     assert_eq!(take(suspended(4), "photos").unwrap().versioning, Versioning::Enabled);
     assert_eq!(take(suspended(6), "photos").unwrap().versioning, Versioning::Suspended);
-    assert_eq!(take(FoundBucket { not_open_in: first.partitions, ..found(1, 6) }, "photos").unwrap().state, BucketState::Deleting);
+    assert_eq!(
+        take(FoundBucket { not_open_in: first.partitions.without_children().to_vec(), ..found(1, 6) }, "photos").unwrap().state,
+        BucketState::Deleting
+    );
     assert_eq!(take(found(2, 7), "photos").unwrap().id, BucketId(2));
     assert_eq!(take(found(1, 6), "restored-1-1").unwrap().id, BucketId(1));
     assert!(take(FoundBucket { is_deleted: true, ..found(1, 6) }, "photos").is_some());

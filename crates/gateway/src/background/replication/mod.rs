@@ -135,8 +135,8 @@ mod tests {
             (ActiveChild::new(GroupId(1), GroupId(group), Position::new(BucketId(bucket), "m")), Child::new(GroupId(group), Vec::new()))
         };
         follow_table(&groups, vec![child(3, 7), child(4, 8)]);
-        let (walks, bucket) = (Walks::new(groups), BucketRef { id: BucketId(7), partitions: vec![GroupId(1)] });
-        let all = Partitions::new(&walks, &[GroupId(1), GroupId(2)]);
+        let (walks, bucket) = (Walks::new(groups), BucketRef { id: BucketId(7), partitions: [GroupId(1)].into() });
+        let all = Partitions::new(&walks, &[GroupId(1), GroupId(2)].into());
         let woken = [1, 2, 3, 4, 5].map(|group| may_hold(&walks, &all, GroupId(group), std::iter::once(bucket.clone())));
         assert_eq!(woken, [true, false, true, false, true]);
     }

@@ -27,7 +27,7 @@ impl Link {
     /// Ends the pause after a fault, and retries failed tasks.
     async fn resume(&mut self) {
         let (partition, status) = self.until(|status| status.pending.versions + status.failed.versions > 0).await;
-        let bucket = metadata::BucketRef { id: status.bucket, partitions: vec![partition] };
+        let bucket = metadata::BucketRef { id: status.bucket, partitions: [partition].into() };
         self.walks.set_link_paused(&bucket, &status.remote, false, soon()).await.unwrap();
     }
 

@@ -110,7 +110,7 @@ impl Cluster {
             }
         }
         let cluster =
-            Cluster { host, rpc, machine, bucket: BucketRef { id: BUCKET, partitions: vec![PARENT] }, walks, _listening, _folder };
+            Cluster { host, rpc, machine, bucket: BucketRef { id: BUCKET, partitions: [PARENT].into() }, walks, _listening, _folder };
         let client = cluster.client(99);
         client.open_bucket(&cluster.bucket, 1, soon()).await.unwrap();
         client.set_versioning(&cluster.bucket, 1, Versioning::Enabled, soon()).await.unwrap();
@@ -194,7 +194,7 @@ fn clients_that_know_only_the_founder_reach_every_key_and_every_partition() {
         assert_eq!(cold().walks().version_states(bucket, "r", &versions, soon()).await, Ok(vec![VersionState::Pending; 12]));
         assert_eq!(cold().walks().enqueue_versions(bucket, "r", &versions, false, soon()).await, Ok(12));
 
-        let (blobs, all): (Vec<_>, _) = ((1..=12).map(blob_id).collect(), Partitions::new(&cold().walks(), &[PARENT]));
+        let (blobs, all): (Vec<_>, _) = ((1..=12).map(blob_id).collect(), Partitions::new(&cold().walks(), &[PARENT].into()));
         assert_eq!(all.references(&blobs, Duration::from_secs(60)).await.map(|named| named.len()), Ok(12));
         let usage = cold().walks().usage_of_buckets(std::slice::from_ref(bucket), soon()).await.remove(0).unwrap();
         assert_eq!((usage.versions.objects, usage.uploads, usage.is_partial), (12, 2, false));
@@ -253,7 +253,7 @@ fn an_audit_that_began_before_a_split_finds_the_blobs_that_the_parent_has_pruned
         let cluster = Cluster::start().await;
         let client = cluster.client(1);
         cluster.put(&client, "z", Body::Blobs(vec![blob(1, 9)])).await.unwrap();
-        let listed = Partitions::new(&client.walks(), &[PARENT]);
+        let listed = Partitions::new(&client.walks(), &[PARENT].into());
         cluster.finish(PARENT, GroupId(2), cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await).await;
         cluster.prune(PARENT).await;
         assert_eq!(listed.references(&[blob_id(1)], Duration::from_secs(60)).await.map(|named| named.len()), Ok(1));
@@ -269,7 +269,7 @@ fn an_empty_replica_does_not_pass_for_a_child() {
         cluster.walks.set_range(PARENT, 0, Ownership::new(Range::new(None, Some(at("m"))), Some(child(2))), soon()).await.unwrap();
         cluster.prune(PARENT).await;
         assert!(matches!(client.get(&cluster.bucket, "z", soon()).await, Err(Error::Unavailable(_))));
-        let named = Partitions::new(&client.walks(), &[PARENT]).references(&[blob_id(1)], Duration::from_secs(60)).await;
+        let named = Partitions::new(&client.walks(), &[PARENT].into()).references(&[blob_id(1)], Duration::from_secs(60)).await;
         assert_matches!(named, Err(Error::Unavailable(_)));
     });
 }
@@ -294,7 +294,7 @@ fn with_the_table_a_child_is_reached_without_its_predecessor() {
         // All clients of a host get it.
         follow_table(&cluster.host.client(), table(&[(2, "m")]));
         for walks in [cluster.walks.clone(), Walks::new(cluster.host.client())] {
-            assert_eq!(Partitions::new(&walks, &[PARENT]).known(), [PARENT, GroupId(2)]);
+            assert_eq!(Partitions::new(&walks, &[PARENT].into()).known(), [PARENT, GroupId(2)]);
         }
     });
 }
@@ -318,7 +318,7 @@ fn jobs_can_tell_that_a_partition_is_unpruned_and_that_a_child_has_recovered_row
     runtime::process::block_on(async {
         let cluster = Cluster::start().await;
         let (walks, child, wait) = (&cluster.walks, GroupId(2), Duration::from_secs(60));
-        let all = Partitions::new(walks, &[PARENT]);
+        let all = Partitions::new(walks, &[PARENT].into());
         assert_eq!((all.are_pruned(wait).await, walks.last_recovery(PARENT, soon()).await), (Ok(true), Ok(None)));
         cluster.finish(PARENT, child, cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await).await;
         let mark = vec![(vec![crate::format::keys::RECOVERY], wire::encode(&(5_u64, WriterId(0))))];

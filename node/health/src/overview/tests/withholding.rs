@@ -229,7 +229,7 @@ fn link(seen: &mut Overview) -> &mut LinkSummary {
 
 fn leave_no_target(seen: &mut Overview) {
     let scheme = root(seen).layout.class;
-    let founding = control::Bootstrap { map: map(6), partitions: Vec::new(), scheme, best_effort: true, region: String::new() };
+    let founding = control::Bootstrap { map: map(6), partitions: Default::default(), scheme, best_effort: true, region: String::new() };
     let mut live = control::LiveMap::founded(&founding, &[], &[]);
     live.head.classes.insert(ClassName::Glacier, live.class(ClassName::Standard));
     root(seen).layout = Availability::default().layout(&seen.map, scheme, &seen.nodes, &[]).writing_to(&live);

@@ -122,7 +122,7 @@ struct Machine {
 impl World {
     fn new() -> World {
         let mut other = founding(4);
-        other.partitions.pop();
+        other.partitions = (1..=3).map(protocol::GroupId).collect();
         World { files: [founding(4), founding(3), other], nodes: (0..4).map(|_| Machine::default()).collect() }
     }
 

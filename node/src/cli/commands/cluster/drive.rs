@@ -317,7 +317,7 @@ mod tests {
         let address = ([127, 0, 0, 1], 1).into();
         let node = protocol::Node { id: NodeId(1), zone: "a".into(), rack: "r".into(), address, drives: drives.into() };
         let (map, scheme) = (ClusterMap { cluster, version: 1, nodes: vec![node] }, Scheme::Replicas { n: 1 });
-        let founding = Bootstrap { map, partitions: Vec::new(), scheme, best_effort: true, region: "r".into() };
+        let founding = Bootstrap { map, partitions: Default::default(), scheme, best_effort: true, region: "r".into() };
         let mut note = MapNote { map: LiveMap::founded(&founding, &[], &[]), founding };
         let mut left_after_removing = |drive: DriveId| {
             note.map.drives.get_mut(&drive).unwrap().state = Membership::Removed;

@@ -8,7 +8,9 @@ use super::host::{GROUPS, MemoryGroups, soon};
 use super::model::must;
 use crate::metadata::partition::{event_rules, kind, record};
 use crate::{Verdict, demand, same};
-use metadata::{BucketRef, Client, Completion, Deletion, Error, Extra, ListQuery, LockChange, NamedPart, Part, Protection, Terms, Wait};
+use metadata::{
+    BucketRef, Client, Completion, Deletion, Error, Extra, ListQuery, LockChange, NamedPart, Part, Partitions, Protection, Terms, Wait,
+};
 use protocol::record::{Headers, run};
 use protocol::{Body, BucketId, DriveId, GroupId, Lifecycle, NodeId, Record, UploadId, Versioning, WriterId};
 use runtime::time::{self, Instant};
@@ -57,7 +59,7 @@ struct Caller {
 
 pub async fn run(draw: &mut Draw) -> Verdict {
     let host = MemoryGroups::new();
-    let caller = Caller { client: host.client(1), host, bucket: BucketRef { id: BucketId(1), partitions: vec![GROUP] } };
+    let caller = Caller { client: host.client(1), host, bucket: BucketRef { id: BucketId(1), partitions: [GROUP].into() } };
     must("opening a bucket", caller.client.open_bucket(&caller.bucket, 1, soon()).await)?;
     must("enabling versioning", caller.client.set_versioning(&caller.bucket, 1, Versioning::Enabled, soon()).await)?;
     for case in CASES {
@@ -118,7 +120,7 @@ impl Caller {
 
     /// Nothing about a whole bucket succeeds without one of its partitions, except that any other can show it not to be empty.
     async fn one_partition_fails(&self, draw: &mut Draw) -> Verdict {
-        let (client, bucket) = (&self.client, &BucketRef { id: BucketId(2), partitions: GROUPS.to_vec() });
+        let (client, bucket) = (&self.client, &BucketRef { id: BucketId(2), partitions: GROUPS.into() });
         must("opening a bucket", client.open_bucket(bucket, 1, soon()).await)?;
         let home = (protocol::key_hash(bucket.id, "key") % 3) as usize;
         let (failing, is_empty) = (GROUPS[(home + draw.one(&[1, 2])) % 3], draw.chance(0.5));
@@ -133,7 +135,7 @@ impl Caller {
             name(&client.list_versions(bucket, metadata::VersionQuery { max: 9, ..Default::default() }, after(300)).await),
             name(&client.list_uploads(bucket, metadata::UploadQuery { max: 9, ..Default::default() }, after(300)).await),
             name(&client.usage(failing, bucket.id, after(300)).await),
-            name(&client.walks().named(failing, Vec::new(), after(300)).await),
+            name(&Partitions::new(&client.walks(), &[failing].into()).references(&[], Duration::from_millis(300)).await),
         ];
         same(&format!("reads under {fault:?}"), reads.each_ref().map(String::as_str), [of_reads; 5])?;
         let commands = [
@@ -210,7 +212,7 @@ impl Caller {
 
     /// Keys are spread by hash. So a page takes one round of queries, in which each partition reads little more than its share.
     async fn shares_a_page(&self, max: u32, partitions: usize) -> Verdict {
-        let (client, bucket) = (&self.client, &BucketRef { id: BucketId(3), partitions: GROUPS[..partitions].to_vec() });
+        let (client, bucket) = (&self.client, &BucketRef { id: BucketId(3), partitions: GROUPS[..partitions].to_vec().into() });
         must("opening a bucket", client.open_bucket(bucket, 1, soon()).await)?;
         for nth in 0..3 * max {
             must("a write", client.put(bucket, &nth.to_string(), record(), Default::default(), soon()).await.result)?;
@@ -223,7 +225,7 @@ impl Caller {
     }
 
     async fn unsound(&self) -> Verdict {
-        let (client, nowhere) = (&self.client, &BucketRef { id: BucketId(1), partitions: Vec::new() });
+        let (client, nowhere) = (&self.client, &BucketRef { id: BucketId(1), partitions: Default::default() });
         let large = Record { bytes: 2 << 20, body: Body::Inline(run::Bytes(vec![0; 2 << 20].into())), ..record() };
         let answers = [
             name(&client.put(&self.bucket, "key", large, Default::default(), soon()).await.result),
@@ -246,7 +248,7 @@ impl Caller {
                 same("a write", self.put(&self.client, soon().into()).await.as_str(), DONE)?;
             }
             for group in GROUPS {
-                must("a question", walks.named(group, Vec::new(), soon()).await)?;
+                must("a question", Partitions::new(&walks, &[group].into()).references(&[], Duration::from_secs(60)).await)?;
             }
             same("which partitions are as founded", GROUPS.map(|group| walks.is_as_founded(group)), [is_trusted, true, true])?;
         }

@@ -18,7 +18,7 @@ const SETTLED_WRITER: WriterId = WriterId(2);
 impl Model {
     pub async fn make_garbage(&mut self) -> Verdict {
         for number in 0..STEPS {
-            let (key, group) = (self.draw.key(), self.draw.one(&self.bucket.at.partitions));
+            let (key, group) = (self.draw.key(), self.draw.one(self.bucket.at.partitions.without_children()));
             match self.draw.below(24) {
                 0..4 => self.put(&key).await?,
                 4..7 => self.delete(&key).await?,
@@ -30,12 +30,12 @@ impl Model {
                 16 => self.rebind(group).await?,
                 _ => self.put_part().await?,
             }
-            for group in self.bucket.at.partitions.clone() {
+            for &group in self.bucket.at.partitions.clone().without_children() {
                 let (blobs, revision) = (self.referenced(group), self.host.revision(group));
                 self.referenced_at.extend(blobs.into_iter().map(|blob| (blob, revision)));
             }
         }
-        for group in self.bucket.at.partitions.clone() {
+        for &group in self.bucket.at.partitions.clone().without_children() {
             self.walk_stored(group).await?;
         }
         self.remove_buckets().await

@@ -184,7 +184,7 @@ impl Model {
 
     async fn count(&self) -> Verdict {
         let bucket = &self.bucket;
-        for group in bucket.at.partitions.clone() {
+        for &group in bucket.at.partitions.clone().without_children() {
             let here = bucket.keys.iter().filter(|(key, _)| bucket.group(key) == group).flat_map(|(_, versions)| versions);
             let sizes: Vec<u64> = here.filter_map(|stored| Some(stored.record()?.bytes)).collect();
             let uploads = bucket.uploads.keys().filter(|(key, _)| bucket.group(key) == group).count() as u64;

@@ -80,7 +80,7 @@ async fn step(model: &mut Model, number: usize) -> Verdict {
     if model.draw.chance(0.05) {
         model.change_buckets();
     }
-    let (key, group) = (model.draw.key(), model.draw.one(&model.bucket.at.partitions));
+    let (key, group) = (model.draw.key(), model.draw.one(model.bucket.at.partitions.without_children()));
     match model.draw.below(100) {
         0..18 => model.put(&key).await?,
         18 => model.offer_doubtful_blobs(&key).await?,
@@ -130,7 +130,7 @@ async fn crowd(model: &mut Model) -> Verdict {
         _ => return Ok(()),
     }
     model.list_all().await?;
-    for group in model.bucket.at.partitions.clone() {
+    for &group in model.bucket.at.partitions.clone().without_children() {
         model.walk_stored(group).await?;
         model.rewrap(group).await?;
         model.mark(group).await?;

@@ -260,7 +260,7 @@ impl Bucket {
     pub fn new(id: u64, partitions: Vec<GroupId>, draw: &mut Draw) -> Bucket {
         let (versioned_from, locked_from) = (draw.one(&[0, 0, 0, 400, 1200, usize::MAX]), draw.one(&[0, 0, 600, 1200, usize::MAX]));
         let (versioning, protection, event_rules, lifecycle, keys, uploads) = Default::default();
-        let at = BucketRef { id: BucketId(id), partitions };
+        let at = BucketRef { id: BucketId(id), partitions: partitions.into() };
         Bucket {
             at,
             fence: Fence::Open,
@@ -277,7 +277,7 @@ impl Bucket {
     }
 
     pub fn group(&self, key: &str) -> GroupId {
-        self.at.partitions[(key_hash(self.at.id, key) % self.at.partitions.len() as u64) as usize]
+        self.at.partitions.without_children()[(key_hash(self.at.id, key) % self.at.partitions.len() as u64) as usize]
     }
 
     pub fn is_versioned(&self) -> bool {

@@ -98,7 +98,7 @@ impl Model {
             self.remove_bucket().await?;
             self.change_buckets();
         }
-        for group in self.bucket.at.partitions.clone() {
+        for &group in self.bucket.at.partitions.clone().without_children() {
             self.collect(group).await?;
             while self.events.iter().any(|((of, _), events)| *of == group && !events.is_empty()) {
                 self.deliver(group).await?;
@@ -132,7 +132,15 @@ impl Model {
         same("whether a bucket is empty", self.client.close_bucket(&at, attempt, soon()).await, Ok(is_empty))?;
         let step = self
             .walks
-            .expire(crate::deletion_token(), at.partitions[0], at.id, Cursor::default(), Vec::new(), self.draw.now_ms, soon())
+            .expire(
+                crate::deletion_token(),
+                at.partitions.without_children()[0],
+                at.id,
+                Cursor::default(),
+                Vec::new(),
+                self.draw.now_ms,
+                soon(),
+            )
             .await;
         same("a step of a walk in a closed bucket", step, Err(Error::Closed))?;
         self.read("a").await?;
@@ -162,7 +170,15 @@ impl Model {
             client.list_versions(&at, metadata::VersionQuery { max: 1, ..Default::default() }, soon()).await.err(),
             client.list_uploads(&at, metadata::UploadQuery { max: 1, ..Default::default() }, soon()).await.err(),
             self.walks
-                .expire(crate::deletion_token(), at.partitions[0], at.id, Cursor::default(), Vec::new(), self.draw.now_ms, soon())
+                .expire(
+                    crate::deletion_token(),
+                    at.partitions.without_children()[0],
+                    at.id,
+                    Cursor::default(),
+                    Vec::new(),
+                    self.draw.now_ms,
+                    soon(),
+                )
                 .await
                 .err(),
         ];

@@ -4,10 +4,13 @@ use super::host::soon;
 use super::model::{Model, must};
 use crate::{Verdict, demand, same};
 use metadata::events::{Backlog, QueueSize};
-use metadata::{Error, Rebind, Rewrap, StoredPosition, blobs_of, keys};
+use metadata::{Error, Partitions, Rebind, Rewrap, StoredPosition, blobs_of, keys};
 use protocol::encryption::{Envelope, Form, WrappedKey};
 use protocol::{BlobId, BlobRef, Body, BucketId, ClassName, GroupId, Home, Version, wire};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const QUESTION_WAIT: Duration = Duration::from_secs(60);
 
 /// More pages than any walk here needs.
 const PAGES_MAX: usize = 5000;
@@ -148,7 +151,9 @@ impl Model {
         let here =
             |homes: &BTreeMap<BlobId, (GroupId, _)>| homes.iter().filter(|(_, (of, _))| *of == group).map(|(blob, _)| *blob).collect();
         let asked: Vec<BlobId> = here(&self.homes);
-        same("the blobs that a partition names", self.walks.named(group, asked.clone(), soon()).await.as_ref(), Ok(&asked))?;
+        let partition = Partitions::new(&self.walks, &[group].into());
+        let named = partition.references(&asked, QUESTION_WAIT).await;
+        same("the blobs that a partition names", named.map(Vec::from_iter).as_ref(), Ok(&asked))?;
         for _ in 0..PAGES_MAX {
             let max = self.draw.one(&[1, 3, 1000]);
             let entries = must("reading garbage", self.walks.garbage(group, None, max, soon()).await)?;
@@ -156,7 +161,8 @@ impl Model {
             if entries.is_empty() {
                 let referenced = Vec::from_iter(referenced);
                 same("the blobs that are left when no garbage is", &here(&self.homes), &referenced)?;
-                return same("the blobs that a partition names then", self.client.named(group, asked, soon()).await, Ok(referenced));
+                let named = partition.references(&asked, QUESTION_WAIT).await;
+                return same("the blobs that a partition names then", named.map(Vec::from_iter), Ok(referenced));
             }
             if let [first, second, ..] = &entries[..] {
                 let behind = must("reading garbage", self.walks.garbage(group, Some(first.id), 1, soon()).await)?;

@@ -15,7 +15,7 @@ const SCHEME: Scheme = Scheme::Replicas { n: 1 };
 pub fn run(random: &mut ChaCha12Rng) -> Verdict {
     let (map, mut rows) = (spread::map(1, 1, 1, 1), MemoryRows::default());
     let to = SlotPlace { node: map.nodes[0].id, drive: map.nodes[0].drives[0].id };
-    let founding = Bootstrap { map, partitions: vec![GroupId(1)], scheme: SCHEME, best_effort: true, region: "us-east-1".to_owned() };
+    let founding = Bootstrap { map, partitions: [GroupId(1)].into(), scheme: SCHEME, best_effort: true, region: "us-east-1".to_owned() };
     for beyond in [0, 1] {
         let partitions = Bootstrap { partitions: (1..=8192 + beyond).map(GroupId).collect(), ..founding.clone() };
         let slots = Bootstrap { scheme: Scheme::Replicas { n: 1 + beyond as u8 }, ..founding.clone() };

@@ -129,7 +129,7 @@ impl Stage {
         map.nodes.iter_mut().for_each(|node| node.address = address(node.id));
         let groups: Vec<GroupId> = (0..=partitions.max(1)).map(GroupId).collect();
         let (region, mut specs) = ("us-east-1".to_owned(), place_replicas(&map, &groups));
-        let bootstrap = Bootstrap { map: map.clone(), partitions: groups[1..].to_vec(), scheme: SCHEME, best_effort: true, region };
+        let bootstrap = Bootstrap { map: map.clone(), partitions: groups[1..].to_vec().into(), scheme: SCHEME, best_effort: true, region };
         let voter = |nth| ReplicaPlace { replica: ReplicaId(nth + 1), node: NodeId(FIRST_VOTER + nth), drive: DriveId(nth + 1) };
         if root_voters > 0 {
             specs[0] = GroupSpec { group: ROOT, voters: (0..root_voters).map(voter).collect() };

@@ -83,7 +83,7 @@ fn edits(founded: &Bootstrap) -> Result<(), String> {
         ("a zone", |file| file.map.nodes[0].zone.push('x')),
         ("a rack", |file| file.map.nodes[0].rack.push('x')),
         ("a missing drive", |file| _ = file.map.nodes[0].drives.pop()),
-        ("a partition", |file| file.partitions.push(GroupId(99))),
+        ("a partition", |file| add_partition(file, GroupId(99))),
         ("the scheme", |file| file.scheme = "rs(4,2)".parse().expect("it is a scheme")),
         ("best effort", |file| file.best_effort = false),
         ("the region", |file| file.region.push('x')),
@@ -99,9 +99,9 @@ fn edits(founded: &Bootstrap) -> Result<(), String> {
         return Err("another order and address of nodes is taken for another cluster".into());
     }
     let unsound: [Edit; 8] = [
-        ("no partition", |file| file.partitions.clear()),
-        ("a partition twice", |file| file.partitions.push(GroupId(1))),
-        ("the root group as a partition", |file| file.partitions.push(protocol::ROOT)),
+        ("no partition", |file| file.partitions = Default::default()),
+        ("a partition twice", |file| add_partition(file, GroupId(1))),
+        ("the root group as a partition", |file| add_partition(file, protocol::ROOT)),
         ("a node twice", |file| file.map.nodes.push(protocol::Node { drives: Vec::new(), ..file.map.nodes[0].clone() })),
         ("a drive twice", |file| file.map.nodes.push(protocol::Node { id: NodeId(999), ..file.map.nodes[0].clone() })),
         ("no region", |file| file.region.clear()),
@@ -242,4 +242,8 @@ fn report(random: &mut ChaCha12Rng, row: &control::Group, voter: ReplicaPlace) -
     let last = if random.random() { known.max(row.last) } else { known };
     voters.truncate(if random.random_ratio(1, 20) { 0 } else { 32 });
     Members { group: row.group, version: (era << 32) + 5, voters, outgoing: Vec::new(), learners, parting, last, machine: 1 }
+}
+
+fn add_partition(file: &mut Bootstrap, partition: GroupId) {
+    file.partitions = file.partitions.without_children().iter().copied().chain([partition]).collect();
 }

@@ -136,7 +136,7 @@ impl CopyTrial {
     async fn restore_from_nothing(&mut self) -> Verdict {
         wipe(&self.store.cluster.machines, None).await?;
         let operator = self.store.cluster.following_operator();
-        let empty = operator.founded().partitions.iter().copied().chain([ROOT]).collect();
+        let empty = operator.founded().partitions.without_children().iter().copied().chain([ROOT]).collect();
         let preview = RestoreRequest { empty, ..RestoreRequest::default() };
         repeated("the plan of a restore from nothing", || async {
             let mut lines = Vec::new();
@@ -160,7 +160,7 @@ impl CopyTrial {
         let observer = observer.ok_or("each drive with a copy has a voter of every group")?;
         drives.iter().filter(|drive| drive.label() != observer.label()).for_each(|drive| drive.fail_for_good("it died"));
         sleep(4 * PAUSE).await;
-        let empty = operator.founded().partitions.iter().copied().chain([ROOT]).collect();
+        let empty = operator.founded().partitions.without_children().iter().copied().chain([ROOT]).collect();
         let request = RestoreRequest { empty, absent: AbsentPolicy::Any, apply: true, backup: None };
         side::probe(COPY_LEFT_OUT_PROBE);
         repeated("the restore", || operator.restore(request.clone(), progress)).await?;

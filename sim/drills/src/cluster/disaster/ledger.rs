@@ -74,7 +74,7 @@ impl Ledger {
     pub async fn new(store: &Store) -> Result<Ledger, String> {
         let bucket = done("listing buckets", store.cluster.operator().buckets(PATIENCE).await)?.remove(0);
         let history = |key: String| {
-            let partition = bucket.partitions[(Home::of(bucket.id, &key).key_hash % bucket.partitions.len() as u64) as usize];
+            let partition = bucket.partitions.of_hash(Home::of(bucket.id, &key).key_hash).expect("a bucket has partitions");
             let absent =
                 Write { phase: Phase::Before, acknowledged_ms: 0, content: None, blobs: Vec::new(), is_held: true, seems_held: true };
             (key, KeyHistory { partition, former: Vec::new(), writes: vec![absent], held_on: BTreeMap::new() })

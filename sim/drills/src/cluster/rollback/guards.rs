@@ -92,7 +92,7 @@ async fn child_inherits_a_missed_restore(store: &mut Store) -> Verdict {
         store.put(&format!("a-{nth}"), 10).await?;
     }
     let operator = store.cluster.operator();
-    let parent = store.cluster.bootstrap.partitions[0];
+    let parent = store.cluster.bootstrap.partitions.without_children()[0];
     let child = done("the split", operator.split_partition(parent, |_| {}, soon()).await)?.child.ok_or("it has no child")?;
     for is_confirmed in [false, true] {
         let record = |_: &Directory, edit: &mut Edit| {
@@ -117,7 +117,7 @@ async fn doubt_stops_jobs(store: &Store, version: &str) -> Verdict {
     let backups = node_backup::Store::folder(SimDrive::new("backups", 1 << 30).mount());
     let is_taken = operator.create_backup(&backups, BackupRequest { hold: HOUR * 24, keep: None }, |_| ()).await.is_ok();
     demand(!is_taken, || "a backup is taken under a doubt".to_owned())?;
-    let why = distrust(store, Purpose::Replication(store.cluster.bootstrap.partitions[0])).await;
+    let why = distrust(store, Purpose::Replication(store.cluster.bootstrap.partitions.without_children()[0])).await;
     demand(why.is_some(), || "replication goes on under a doubt".to_owned())?;
     let client = store.cluster.client(0);
     let delete = Request::object("DELETE", LOCKED, "key").query("versionId", version);

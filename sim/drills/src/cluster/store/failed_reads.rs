@@ -32,7 +32,10 @@ impl Store {
                 self.put(&format!("a-{nth}"), 10).await?;
             }
             let operator = self.cluster.operator();
-            done("the split", operator.split_partition(self.cluster.bootstrap.partitions[0], |_| {}, now() + PATIENCE).await)?;
+            done(
+                "the split",
+                operator.split_partition(self.cluster.bootstrap.partitions.without_children()[0], |_| {}, now() + PATIENCE).await,
+            )?;
         }
         self.offline_drives_start_no_search(&objects[0]).await?;
         self.short_object_is_copied(&objects[0]).await?;

@@ -31,7 +31,7 @@ impl Store {
         let id = id_of(&victim).ok_or("the drive has no superblock")?;
         victim.set_gone(Some("pulled"));
         let lost = self.spoil_some(&objects, victim.label());
-        let (operator, partition) = (self.cluster.operator(), self.cluster.bootstrap.partitions[0]);
+        let (operator, partition) = (self.cluster.operator(), self.cluster.bootstrap.partitions.without_children()[0]);
         done("giving up the drive", operator.control().lose_drive(id, now() + PATIENCE).await)?;
         let delay = Duration::from_secs(self.random.random_range(0..50));
         let split = async {

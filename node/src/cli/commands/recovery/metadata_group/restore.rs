@@ -41,7 +41,7 @@ pub async fn run(Flags { store, backup, copy, source, empty, allow_absent, mode 
         Some([]) if backup.is_some() || copy => {
             return Err("with --backup or --copy, --empty must name the groups that do without it, as in --empty=3".into());
         }
-        Some([]) => operator.founded().partitions.iter().copied().chain([ROOT]).collect(),
+        Some([]) => operator.founded().partitions.without_children().iter().copied().chain([ROOT]).collect(),
         named => named.unwrap_or_default().iter().copied().map(GroupId).collect(),
     };
     let backup = match backup {
