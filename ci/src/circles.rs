@@ -29,7 +29,7 @@ const EXCEPTIONS: [Exception; 3] = [
     ("crates/metadata/src", "format machine", "the stored commands embed twenty types that lie with their rules in the state machine"),
     (
         "node/local/src",
-        "discovery drives map_follower notes report settings state_folder table_follower",
+        "discovery drives map_follower notes report state_folder table_follower",
         "`drives` and `notes` each hold both what the followers build on, and jobs that need the followers",
     ),
 ];
