@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Once;
 
 /// The remotes of the stored links.
-const REMOTES: [&str; 4] = ["127.0.0.1:59893", "127.0.0.1:59917", "127.0.0.1:36233", "127.0.0.1:50467"];
+const REMOTES: [&str; 5] = ["127.0.0.1:59893", "127.0.0.1:59917", "127.0.0.1:36233", "127.0.0.1:50467", "127.0.0.1:38675"];
 
 /// A store verifies even a paused link. Until this process ends, that reaches a silent port of the tests, and no other program.
 /// Of several test processes, the one with the lock listens, and the others wait in the background to take over.
