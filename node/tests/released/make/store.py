@@ -122,10 +122,13 @@ class Store:
         self.process.kill()
         self.process.wait()
         pack(self.data, folder / "one-process-killed.tar.zst")
+        self.write_answers(folder / answers)
+        shutil.rmtree(self.data)
+
+    def write_answers(self, file: Path) -> None:
         lists = {name: ",\n".join(map(json.dumps, self.want.pop(name))) for name in ("commands", "cases")}
         text = json.dumps(self.want)[:-1] + "".join(f', "{name}": [\n{rows}\n]' for name, rows in lists.items())
-        (folder / answers).write_text(text + "}\n")
-        shutil.rmtree(self.data)
+        file.write_text(text + "}\n")
 
 
 def sign_in(store: Store) -> None:
