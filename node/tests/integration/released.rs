@@ -6,18 +6,19 @@ mod features;
 mod help;
 mod level_10;
 mod people;
+mod raft_logs;
 mod rights;
+mod rise;
 mod status;
+mod stored_zones;
 mod upgrade;
 pub mod want;
 
-use crate::accounts::becomes;
 use crate::export::Exported;
 use crate::server::Up;
-use crate::three_zones::Zones;
 use crate::watched::{status_of, until};
 use answers::ExpectedAnswers;
-use jepsen_like::s3::{Content, Credentials, Request};
+use jepsen_like::s3::Content;
 use node_local::config;
 use rights::ExpectedRights;
 use runtime::process::block_on;
@@ -26,6 +27,11 @@ use want::ExpectedContent;
 
 /// The folders of the release from which users upgrade. The long tests read all others only in `slow`.
 const LAST_RELEASE: [&str; 2] = ["be7d72d", "level-10"];
+/// With these, and with the stores that single tests name, the default tier raises a store of each earlier level.
+const EARLIER_ACCESS: [&str; 4] = ["level-3", "level-4", "level-5", "level-7"];
+/// The same for three zones. The first release has level 1.
+const EARLIER_ZONES: &str = "32541a8";
+const STORE: &str = "one-process-killed.tar.zst";
 
 /// The folder of each release that has the file `name`. At least one must, so that a wrong name cannot switch a check off.
 fn releases(name: &str) -> Vec<PathBuf> {
@@ -44,9 +50,20 @@ fn of_last_release(name: &str) -> Vec<PathBuf> {
     folders
 }
 
+fn release_named(name: &str) -> PathBuf {
+    releases(STORE).into_iter().find(|release| release.ends_with(name)).unwrap()
+}
+
 /// The text of a file that only some releases have.
 fn optional(release: &Path, name: &str) -> Option<String> {
     releases(name).iter().any(|other| other == release).then(|| std::fs::read_to_string(release.join(name)).unwrap())
+}
+
+/// Starts a stored `data` folder, which must have the base level by the time it serves.
+fn start_risen(data: &Path) -> Up {
+    let up = Up::start(data);
+    status::assert_has_risen(|| status_of(data, &["--json"]).stdout);
+    up
 }
 
 /// A store from another date may be well only once the clocks are accepted.
@@ -95,12 +112,12 @@ fn read_back_one_process(folders: Vec<PathBuf>) {
     for release in folders {
         features::hold_remote(&release);
         let folder = tempfile::tempdir().unwrap();
-        archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
+        archive::unpack(&release.join(STORE), folder.path());
         let data = folder.path().join("data");
         let want = ExpectedContent::read(&release.join("want.json"));
         want.assert_exported(&export(&crate::server::folders(&data)[2..], folder.path(), &[]));
         lose_identity_and_adopt(&data, &folder.path().join("secret"));
-        let up = Up::start(&data);
+        let up = start_risen(&data);
         assert!(!up.printed.contains("REFUSED") && !up.printed.contains("WITHOUT METADATA"), "{}", up.printed);
         let new = Content::new(1, 300_000);
         block_on(async {
@@ -109,7 +126,6 @@ fn read_back_one_process(folders: Vec<PathBuf>) {
             up.client().put("empty", "new", new).await.unwrap();
         });
         if let Some(text) = optional(&release, "access.json") {
-            until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", control::level::LEVEL)));
             let rights = serde_json::from_str::<ExpectedRights>(&text).unwrap();
             rights.assert_kept(&up.client());
             if release.ends_with("c25eb23") {
@@ -159,14 +175,19 @@ fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
     check_access(of_last_release("want-access.json"));
 }
 
+#[test]
+fn stores_of_earlier_levels_rise_and_give_the_same_answers() {
+    check_access(EARLIER_ACCESS.map(release_named).into());
+}
+
 fn check_access(folders: Vec<PathBuf>) {
     for release in folders {
         let folder = tempfile::tempdir().unwrap();
-        archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
+        archive::unpack(&release.join(STORE), folder.path());
         let want = ExpectedAnswers::read(&release.join("want-access.json"));
         let data = folder.path().join("data");
         want.assert_exported(&export(std::slice::from_ref(&data), folder.path(), &[]));
-        let up = Up::start(&data);
+        let up = start_risen(&data);
         accept_clocks(&data);
         want.assert_reports(&data);
         block_on(async { nothing_wrong(&release, &want.check(&up.client()).await) });
@@ -178,15 +199,12 @@ fn check_access(folders: Vec<PathBuf>) {
 fn a_damaged_store_remembers_what_it_has_lost_and_serves_the_rest() {
     for release in releases("want-damaged.json") {
         let folder = tempfile::tempdir().unwrap();
-        archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
+        archive::unpack(&release.join(STORE), folder.path());
         let (want, data) = (ExpectedAnswers::read(&release.join("want-damaged.json")), folder.path().join("data"));
-        let up = Up::start(&data);
+        let up = start_risen(&data);
         want.assert_reports(&data);
         block_on(async { nothing_wrong(&release, &want.check(&up.client()).await) });
-        // The level of a mirror waits for the end of its pause.
-        if !release.ends_with("level-9-mirror") {
-            status::assert_no_doubt(|| status_of(&data, &["--json"]).stdout);
-        }
+        status::assert_no_doubt(|| status_of(&data, &["--json"]).stdout);
     }
 }
 
@@ -206,7 +224,7 @@ fn restore_each(folders: Vec<PathBuf>, source: &str) {
         features::hold_remote(&release);
         let mut machines = crate::machines::Machines::new();
         let unpack = |name| archive::unpack(&release.join(name), &machines.path("a1", ""));
-        let made_s = unpack("one-process-killed.tar.zst").max(unpack("backups.tar.zst"));
+        let made_s = unpack(STORE).max(unpack("backups.tar.zst"));
         // No backup is restored before its date.
         machines.shift_clocks(made_s.saturating_sub(runtime::time::wall_ms() / 1000).div_ceil(86_400) as i64);
         machines.run("a1", "rm -r /data/drive-*/raft");
@@ -216,7 +234,7 @@ fn restore_each(folders: Vec<PathBuf>, source: &str) {
         machines.until("a1", "keepstone policy confirm --data /data --apply", "");
         machines.stop("a1", "TERM");
         machines.refuses("a1", "keepstone export /data --to /exported", "restore is not confirmed");
-        let up = Up::start(&machines.path("a1", "data"));
+        let up = start_risen(&machines.path("a1", "data"));
         let wrong = if release.join("want.json").exists() {
             block_on(ExpectedContent::read(&release.join("want.json")).check(&up.client()))
         } else {
@@ -227,75 +245,13 @@ fn restore_each(folders: Vec<PathBuf>, source: &str) {
 }
 
 #[test]
-fn what_three_zones_stored_is_read_back() {
-    read_back_three_zones(of_last_release("want-zones.json"));
+fn what_three_zones_stored_is_read_back_while_one_zone_and_then_another_is_absent() {
+    of_last_release("want-zones.json").iter().for_each(|release| stored_zones::read_back(release));
 }
 
-fn read_back_three_zones(folders: Vec<PathBuf>) {
-    for release in folders {
-        features::hold_remote(&release);
-        let folder = tempfile::tempdir().unwrap();
-        archive::unpack(&release.join("three-zones-stopped.tar.zst"), folder.path());
-        let zones = Zones::new(folder.path());
-        for entry in std::fs::read_dir(&zones.data).unwrap().map(Result::unwrap) {
-            if entry.path().extension().is_some_and(|extension| extension == "toml") {
-                let text = std::fs::read_to_string(entry.path()).unwrap();
-                let moved = (1..=6).fold(text, |text, node| {
-                    text.replace(&format!(":{}\"", 7440 + node), &format!(":{}\"", zones.rpc_port + node))
-                        .replace(&format!(":{}\"", 9440 + node), &format!(":{}\"", zones.s3_port + node))
-                });
-                let mut config: toml::Table = toml::from_str(&moved).unwrap();
-                if config.contains_key("s3") {
-                    // No test may take a fixed metrics port, the default included.
-                    config.extend(toml::from_str::<toml::Table>("[metrics]\nlisten = \"127.0.0.1:0\"").unwrap());
-                }
-                std::fs::write(entry.path(), toml::to_string(&config).unwrap()).unwrap();
-            }
-        }
-        let want = ExpectedContent::read(&release.join("want-zones.json"));
-        let two_zones = Vec::from_iter((3..=6).map(|node| zones.data.join(format!("node-{node}"))));
-        let secret = ["store.secret", "cluster.secret"].map(|name| zones.data.join(name)).into_iter().find(|file| file.exists()).unwrap();
-        want.assert_exported(&export(&two_zones, folder.path(), &["--store-secret-file", secret.to_str().unwrap()]));
-        zones.script(&["up"]);
-        block_on(async {
-            let clients = zones.clients();
-            nothing_wrong(&release, &want.check(&clients[0]).await);
-            nothing_wrong(&release, &want.complete_uploads(&clients[4]).await);
-        });
-        status::assert_no_doubt(|| zones.try_keepstone(1, &["status", "--json"]).stdout);
-        if let Some(text) = optional(&release, "access-zones.json") {
-            serde_json::from_str::<ExpectedRights>(&text).unwrap().assert_kept(&zones.clients()[2]);
-        }
-        if let Some(text) = optional(&release, "features-zones.json") {
-            features::assert_kept(&text.parse().unwrap(), &zones.clients()[3], |noun| zones.keepstone(1, &[noun, "list"]).stdout);
-        }
-        if let Some(text) = optional(&release, "people-zones.json") {
-            people::assert_kept(&text.parse().unwrap(), &zones.clients()[1], &zones.keepstone(1, &["operator", "list"]).stdout);
-        }
-        if let Some(text) = optional(&release, "zones-identity.toml") {
-            assert_root_until_restricted(&zones, &config::parse(Path::new("zones-identity.toml"), &text).unwrap());
-        }
-    }
-}
-
-fn assert_root_until_restricted(zones: &Zones, identity: &config::Credentials) {
-    let made = zones.clients()[2].with_credentials(Credentials::new(&identity.access_key, &identity.secret_key));
-    assert_eq!(block_on(made.get("plain", "sizes/1")).unwrap().1.len(), 1);
-    // This waits for level 2, at which the identity of that time may still do everything, until it is restricted.
-    zones.keepstone(1, &["account", "create", "later"]);
-    assert!(
-        zones
-            .keepstone(1, &["access-key", "list"])
-            .stdout
-            .lines()
-            .any(|row| row.starts_with(&identity.access_key) && row.contains("(root)"))
-    );
-    let put = Request::object("PUT", "plain", "later").source("x".to_string());
-    becomes(&made, &Request::bucket("PUT", "later"), 200);
-    becomes(&made, &put, 200);
-    zones.keepstone(1, &["access-key", "restrict", &identity.access_key, "--policy", "read-only"]);
-    becomes(&made, &put, 403);
-    becomes(&made, &Request::object("GET", "plain", "later"), 200);
+#[test]
+fn three_zones_of_the_first_release_rise_while_one_zone_is_absent() {
+    stored_zones::read_back(&release_named(EARLIER_ZONES));
 }
 
 #[test]
@@ -323,11 +279,12 @@ fn every_key_of_the_configuration_is_still_taken() {
 
 #[test]
 fn a_machine_joins_what_one_process_stored() {
-    let release = releases("want.json").into_iter().find(|release| release.ends_with("c25eb23")).unwrap();
+    let release = release_named("c25eb23");
     let mut machines = crate::machines::Machines::new();
-    archive::unpack(&release.join("one-process-killed.tar.zst"), &machines.path("a1", ""));
+    archive::unpack(&release.join(STORE), &machines.path("a1", ""));
     let up = format!("keepstone up --data /data --access-key {} --secret-key {}", crate::server::ACCESS_KEY, crate::server::SECRET_KEY);
     machines.serve("a1", &up);
+    status::assert_has_risen(|| status_of(&machines.path("a1", "data"), &["--json"]).stdout);
     machines.refuses("a1", "keepstone node invite --data /data", "--rpc");
     machines.stop("a1", "KILL");
     machines.serve("a1", &format!("{up} --rpc a1.example.com:7100 --zone a"));
@@ -362,12 +319,16 @@ mod slow {
 
     #[test]
     fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
-        check_access(of_other_releases("want-access.json"));
+        let mut folders = of_other_releases("want-access.json");
+        folders.retain(|folder| !EARLIER_ACCESS.iter().any(|name| folder.ends_with(name)));
+        check_access(folders);
     }
 
     #[test]
-    fn what_three_zones_stored_is_read_back() {
-        read_back_three_zones(of_other_releases("want-zones.json"));
+    fn what_three_zones_stored_is_read_back_while_one_zone_and_then_another_is_absent() {
+        for release in of_other_releases("want-zones.json").iter().filter(|release| !release.ends_with(EARLIER_ZONES)) {
+            stored_zones::read_back(release);
+        }
     }
 
     #[test]

@@ -95,13 +95,25 @@ impl Zones {
 
     /// SIGKILL to one node. Waits until it has let go of its files and ports.
     pub fn kill(&self, node: u16) {
-        let file = self.data.join(format!("node-{node}.pid"));
-        let Ok(pid) = std::fs::read_to_string(&file) else { return };
-        // Another process may get the number later.
-        let _ = std::fs::remove_file(file);
-        let _ = Command::new("kill").arg("-9").arg(pid.trim()).status();
+        self.kill_together(&[node]);
+    }
+
+    /// The same for several nodes at one moment.
+    pub fn kill_together(&self, nodes: &[u16]) {
+        let mut pids = Vec::new();
+        for node in nodes {
+            let file = self.data.join(format!("node-{node}.pid"));
+            let Ok(pid) = std::fs::read_to_string(&file) else { continue };
+            // Another process may get the number later.
+            let _ = std::fs::remove_file(file);
+            pids.push(pid.trim().to_owned());
+        }
+        if pids.is_empty() {
+            return;
+        }
+        let _ = Command::new("kill").arg("-9").args(&pids).status();
         let end = Instant::now() + Duration::from_secs(40);
-        while has_threads(pid.trim()) && Instant::now() < end {
+        while pids.iter().any(|pid| has_threads(pid)) && Instant::now() < end {
             std::thread::sleep(Duration::from_millis(10));
         }
     }

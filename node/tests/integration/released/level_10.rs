@@ -1,7 +1,7 @@
 //! The stores of level 10 that need more than a start and requests: an engine for their keys, a date, or a command.
 
 use super::answers::ExpectedAnswers;
-use super::{archive, export, nothing_wrong, releases};
+use super::{STORE, archive, export, nothing_wrong, release_named, releases};
 use crate::accounts::Commands;
 use crate::machines::{Machines, eventually};
 use crate::server::Up;
@@ -12,13 +12,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-
-const STORE: &str = "one-process-killed.tar.zst";
-
-fn release_named(name: &str) -> PathBuf {
-    releases(STORE).into_iter().find(|release| release.ends_with(name)).unwrap()
-}
+use std::path::Path;
 
 /// Waits until all these checks have this result.
 fn await_checks(data: &Path, codes: &[&str], result: &str) {

@@ -18,6 +18,18 @@ pub fn missing(released: &Value, today: &Value) -> Vec<String> {
     }
 }
 
+/// Panics unless the first level that the status names is the base level, or a later one. Call it once the store serves S3.
+/// `ask` gives the output of `status --json`.
+pub fn assert_has_risen(ask: impl Fn() -> String) {
+    crate::machines::eventually(|| {
+        let status: Value = serde_json::from_str(&ask()).map_err(|error| error.to_string())?;
+        // The status has no level while the root group does not answer.
+        let level = status["level"].as_u64().ok_or_else(|| status.to_string())?;
+        assert!(level >= u64::from(control::level::BASE_LEVEL), "the store serves below the base level: {status}");
+        Ok(())
+    });
+}
+
 /// Waits until the store has the highest level and has compared its notes. An upgrade loses nothing, so no doubt may stand then.
 /// `ask` gives the output of `status --json`.
 pub fn assert_no_doubt(ask: impl Fn() -> String) {

@@ -1,4 +1,4 @@
-//! Upgrades from a release of level 2 or later, going back, and growth afterwards.
+//! Upgrades from the binary of an earlier release, going back to it, and the growth of stores after their upgrade.
 
 mod slow {
     use crate::accounts::Commands;
@@ -6,11 +6,12 @@ mod slow {
     use crate::released::answers::ExpectedAnswers;
     use crate::released::rights::ExpectedRights;
     use crate::released::want::ExpectedContent;
-    use crate::released::{archive, nothing_wrong, optional, releases};
+    use crate::released::{STORE, archive, nothing_wrong, optional, release_named, start_risen};
     use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
     use crate::splits;
-    use crate::watched::{status_of, until};
+    use crate::watched::status_of;
     use crate::webhook::Webhook;
+    use control::level::{BASE_LEVEL, HOLD_VARIABLE, LEVEL};
     use jepsen_like::s3::{Client, Content, Credentials, Error, List, ListKind, Request, Tamper};
     use runtime::process::block_on;
     use std::io::Write;
@@ -24,15 +25,10 @@ mod slow {
     const FOUNDERS: [&str; 3] = ["a1", "b1", "c1"];
     /// More nodes than a group has voters.
     const SIX: [&str; 6] = ["a1", "b1", "c1", "a2", "b2", "c2"];
-    /// Today's binary, holding the level of release 0.3.0.
-    const HELD: &str = "env KEEPSTONE_HOLD_LEVEL=9 keepstone";
-    const MAY_GO_BACK: &str = "going back to a release of level 9 is possible while the level is held";
-    /// Several tries of the root leader to raise the level.
-    const SEVERAL_TRIES: Duration = Duration::from_secs(6);
     const CONFIG: &str = "--config /etc/keepstone/node.toml";
     const BUCKET: &str = "ledger";
     const SURVIVES_A_ZONE: &str = "survive the loss of any one zone";
-    /// Only today's nodes can set its events. Its key is noted in a table that the earlier release must ignore.
+    /// Today's binary applies it while all nodes but one run the earlier release.
     const DECLARATION: &str = "[[webhook]]\nname = 'hook'\nurl = 'URL'\n\
         [[bucket]]\nname = 'declared'\nevents = [{ webhook = 'hook', on = ['s3:ObjectCreated:*'] }]\n\
         [[key]]\naccess_key = 'app-key'\nroot = true\nsecret_key_variable = 'APP_SECRET'\n";
@@ -154,25 +150,18 @@ mod slow {
         machines.serve(name, &format!("keepstone node join {flags} /disks/1 /disks/2"));
     }
 
-    /// `None` if none is named: the upgrade of `what` is then skipped.
+    /// `None` if none is named, or if it cannot run beside today's binary: the upgrade of `what` is then skipped.
     fn earlier_binary(what: &str) -> Option<String> {
-        let binary = std::env::var(BINARY_VARIABLE).ok();
+        let has_base_level = |binary: &String| {
+            let version = std::process::Command::new(binary).arg("--version").output().unwrap().stdout;
+            String::from_utf8_lossy(&version).contains(&format!("level {BASE_LEVEL})"))
+        };
+        let binary = std::env::var(BINARY_VARIABLE).ok().filter(has_base_level);
         if binary.is_none() {
-            _ = writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {what}: {BINARY_VARIABLE} names no earlier binary");
+            let reason = format!("{BINARY_VARIABLE} names no earlier binary of level {BASE_LEVEL}");
+            _ = writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {what}: {reason}");
         }
         binary
-    }
-
-    /// The same and its level, if a cluster can go back to it: it has today's level, or level 9, which can be held.
-    fn binary_to_go_back_to(what: &str) -> Option<(String, u64)> {
-        let binary = earlier_binary(what)?;
-        let version = std::process::Command::new(&binary).arg("--version").output().unwrap().stdout;
-        let has_level = |level: &u64| String::from_utf8_lossy(&version).contains(&format!("level {level})"));
-        let level = [9, 10].into_iter().find(has_level);
-        if level.is_none() {
-            _ = writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {what}: {BINARY_VARIABLE} names no binary of level 9 or 10");
-        }
-        Some((binary, level?))
     }
 
     /// The load goes on while the ledger lives.
@@ -200,22 +189,12 @@ mod slow {
         let old = earlier_binary(scheme)?;
         let mut machines = found(&old, &FOUNDERS, drives, scheme);
         let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
-        let level = format!("\nlevel {}\n", control::level::LEVEL);
-        let version = machines.run("a1", &format!("{old} --version"));
-        // `None` below level 8, which brought splits.
-        let old_level = (8..=control::level::LEVEL).find(|level| version.contains(&format!("level {level}")));
+        let level = format!("\nlevel {LEVEL}\n");
         for (name, id) in FOUNDERS.iter().zip(1..) {
             await_pairs(&ledger, 9);
             machines.until(name, &format!("{old} status {CONFIG}"), "all is well");
             machines.until(name, "keepstone status", "all is well");
-            machines.until(
-                name,
-                "keepstone status",
-                if old_level < Some(control::level::LEVEL) { "runs an older release" } else { &level },
-            );
-            if old_level.is_none() {
-                machines.refuses(name, "keepstone partition split 1 --wait 10s", "runs an older release");
-            }
+            machines.until(name, "keepstone status", &level);
             machines.until(name, &format!("keepstone node ok-to-stop {id}"), "ok to stop");
             machines.stop(name, "TERM");
             await_pairs(&ledger, 4);
@@ -258,10 +237,10 @@ mod slow {
 
     #[test]
     fn three_nodes_go_back_from_a_rolling_upgrade() {
-        let Some((old, old_level)) = binary_to_go_back_to("three nodes") else { return };
+        let Some(old) = earlier_binary("three nodes") else { return };
         let mut machines = found(&old, &FOUNDERS, 3, "rs(3,3)");
         let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
-        for binary in [if old_level == 9 { HELD } else { "keepstone" }, &old] {
+        for binary in ["keepstone", old.as_str()] {
             (1..=3).for_each(|id| restart(&mut machines, &ledger, id, binary));
             machines.until("a1", &format!("{binary} status {CONFIG}"), "all is well");
             assert_kept(&machines.client("b1"), &ledger);
@@ -271,64 +250,70 @@ mod slow {
 
     #[test]
     fn six_nodes_go_back_from_a_rolling_upgrade() {
-        let Some((old, old_level)) = binary_to_go_back_to("six nodes") else { return };
-        let must_hold = old_level == 9;
+        let Some(old) = earlier_binary("six nodes") else { return };
         let mut machines = found(&old, &SIX, 1, "replicas(3)");
         let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
         let webhook = Webhook::start(200);
         std::fs::write(machines.path("a1", "etc/keepstone/store.toml"), DECLARATION.replace("URL", &webhook.url)).unwrap();
         let apply = format!("env APP_SECRET=a-long-enough-secret keepstone apply /etc/keepstone/store.toml {CONFIG}");
         machines.until("a1", "keepstone status", "all is well");
-        if must_hold {
-            machines.refuses("a1", &apply, "upgrade one first");
-        }
-        restart(&mut machines, &ledger, 6, if must_hold { HELD } else { "keepstone" });
-        // The refusal has made none of them, and the one new node is found.
+        restart(&mut machines, &ledger, 6, "keepstone");
         machines.until("a1", &format!("{apply} --dry-run"), "this makes 4 changes");
         machines.run("a1", &apply);
         (1..=5).for_each(|id| restart(&mut machines, &ledger, id, "keepstone"));
         machines.run("a1", "keepstone partition split 1 --wait 3m");
-
-        if must_hold {
-            // While node 6 is down, no running node has the variable.
-            machines.until("a1", "keepstone node ok-to-stop 6", "ok to stop");
-            machines.stop("c2", "KILL");
-            std::thread::sleep(SEVERAL_TRIES);
-            machines.serve("c2", &format!("{HELD} node"));
-            for line in ["KEEPSTONE_HOLD_LEVEL holds it on node 6", MAY_GO_BACK, "stopping deletions"] {
-                machines.until("a1", "keepstone status", line);
-            }
-        }
 
         (1..=6).for_each(|id| restart(&mut machines, &ledger, id, &old));
         machines.until("a1", &format!("{old} status {CONFIG}"), "all is well");
         assert_kept(&machines.client("c2"), &ledger);
 
         (1..=6).for_each(|id| restart(&mut machines, &ledger, id, "keepstone"));
-        machines.until("a1", "keepstone status", &format!("\nlevel {}\n", control::level::LEVEL));
+        machines.until("a1", "keepstone status", &format!("\nlevel {LEVEL}\n"));
         assert_kept(&machines.client("a1"), &ledger);
     }
 
     #[test]
+    fn a_rolling_upgrade_is_refused_beside_nodes_that_hold_level_9_and_goes_on_once_they_have_stopped() {
+        let Some(old) = earlier_binary("nodes that hold level 9") else { return };
+        // The quotes keep `Machines` from moving the path onto a machine.
+        let held = format!("env {HOLD_VARIABLE}=9 '{old}'");
+        let mut machines = found(&held, &FOUNDERS, 1, "replicas(3)");
+        let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
+        await_pairs(&ledger, 9);
+        machines.until("a1", &format!("{old} status {CONFIG}"), "\nlevel 9\n");
+        machines.stop("a1", "TERM");
+        machines.start("a1", "keepstone node");
+        machines.logs("a1", "holds level 9 on node 2, node 3.");
+        machines.stop("a1", "KILL");
+
+        machines.serve("a1", &format!("{held} node {CONFIG}"));
+        machines.until("a1", &format!("{old} status {CONFIG}"), "going back to a release of level 9 is possible");
+        await_pairs(&ledger, 9);
+
+        FOUNDERS.iter().for_each(|name| machines.stop(name, "TERM"));
+        FOUNDERS.iter().for_each(|name| machines.start(name, "keepstone node"));
+        machines.until("a1", "keepstone status", &format!("\nlevel {LEVEL}\n"));
+        await_pairs(&ledger, 9);
+        assert_kept(&machines.client("b1"), &ledger);
+    }
+
+    #[test]
     fn one_node_goes_back_from_a_rolling_upgrade_even_after_a_restore() {
-        let Some((old, old_level)) = binary_to_go_back_to("one node") else { return };
-        let highest = format!("\nlevel {}\n", control::level::LEVEL);
-        let old_status = format!("\nlevel {old_level}\n");
-        let earlier = (old.as_str(), old_status.as_str());
-        let upgraded = ("keepstone", highest.as_str());
-        let trial = if old_level == 9 { (HELD, MAY_GO_BACK) } else { upgraded };
+        let Some(old) = earlier_binary("one node") else { return };
+        let status = format!("\nlevel {LEVEL}\n");
+        let earlier = old.as_str();
+        let upgraded = "keepstone";
         // The second store is founded by today's binary, and loses its metadata.
-        for (lives, is_restored) in [(vec![earlier, trial, earlier, upgraded], false), (vec![trial, earlier], true)] {
+        for (lives, is_restored) in [(vec![earlier, upgraded, earlier, upgraded], false), (vec![upgraded, earlier], true)] {
             let mut machines = Machines::new();
             let port = machines.port("a1") + 1;
             let mut ledger = Arc::<Mutex<Ledger>>::default();
-            for ((binary, status), life) in lives.into_iter().zip(0_u64..) {
+            for (binary, life) in lives.into_iter().zip(0_u64..) {
                 // `Machines` adds the ports only to a line that begins with today's binary.
-                let ports = if binary == "keepstone" { String::new() } else { format!("--listen {port} --metrics off") };
+                let ports = if binary == upgraded { String::new() } else { format!("--listen {port} --metrics off") };
                 let up = format!("{binary} up --data /data --access-key {ACCESS_KEY} --secret-key {SECRET_KEY} {ports}");
                 machines.serve("a1", &up);
-                std::thread::sleep(SEVERAL_TRIES);
-                machines.until("a1", &format!("{binary} status --data /data"), status);
+                machines.until("a1", &format!("{binary} status --data /data"), &status);
                 let client = Client::new(([127, 0, 0, 1], port).into(), Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1");
                 // A restore would lose what a load writes after the backup, so only the first store has one.
                 match (life, is_restored) {
@@ -341,7 +326,7 @@ mod slow {
                     ledger.lock().unwrap().acknowledged.push(number);
                 }
                 assert_kept(&client, &ledger);
-                if binary == trial.0 {
+                if binary == upgraded {
                     machines.until("a1", "keepstone backup copy --data /data", "");
                     machines.run("a1", "keepstone backup create /backups --data /data");
                     machines.run("a1", "keepstone encryption-key export --data /data > store-secret");
@@ -349,7 +334,7 @@ mod slow {
                     machines.run("a1", &format!("{old} backup verify /backups --store-secret-file store-secret"));
                     if is_restored {
                         lose_metadata_and_restore(&mut machines, &up);
-                        machines.until("a1", "keepstone status --data /data", status);
+                        machines.until("a1", "keepstone status --data /data", &status);
                     }
                 }
                 if !is_restored {
@@ -374,10 +359,10 @@ mod slow {
     /// Starts today's binary on what `release` stored, and splits these `partitions`. `check` must pass before, after, and after a kill.
     fn split_stored(release: &Path, partitions: &[u64], prepare: impl Fn(&Client), check: impl Fn(&Client)) {
         let folder = crate::machines::roomy_folder();
-        archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
+        archive::unpack(&release.join(STORE), folder.path());
         let data = folder.path().join("data");
-        let (up, commands) = (Up::start(&data), Commands(&data));
-        until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", control::level::LEVEL)));
+        let up = start_risen(&data);
+        let commands = Commands(&data);
         prepare(&up.client());
         check(&up.client());
         partitions.iter().for_each(|partition| _ = commands.ok(&format!("partition split {partition} --wait 3m")));
@@ -391,7 +376,7 @@ mod slow {
 
     #[test]
     fn a_store_of_level_7_splits_after_its_upgrade() {
-        let release = releases("want-access.json").into_iter().find(|release| release.ends_with("level-7")).unwrap();
+        let release = release_named("level-7");
         let want = ExpectedAnswers::read(&release.join("want-access.json"));
         // It has too few keys for that.
         let fill = |client: &Client| splits::fill(client, "tiers", 64);
@@ -403,7 +388,7 @@ mod slow {
 
     #[test]
     fn the_versions_and_uploads_of_an_early_release_are_divided_by_splits() {
-        let release = releases("want.json").into_iter().find(|release| release.ends_with("c25eb23")).unwrap();
+        let release = release_named("c25eb23");
         let want = ExpectedContent::read(&release.join("want.json"));
         // One key has nearly all bytes of partition 2.
         split_stored(&release, &[1, 3, 4], |_| (), |client| nothing_wrong(&release, &block_on(want.check(client))));
@@ -411,9 +396,9 @@ mod slow {
 
     #[test]
     fn what_one_process_stored_spreads_over_three_zones_and_is_read_without_that_process() {
-        let release = releases("want.json").into_iter().find(|release| release.ends_with("c25eb23")).unwrap();
+        let release = release_named("c25eb23");
         let mut machines = Machines::new();
-        archive::unpack(&release.join("one-process-killed.tar.zst"), &machines.path("a1", ""));
+        archive::unpack(&release.join(STORE), &machines.path("a1", ""));
         let keys = format!("--access-key {ACCESS_KEY} --secret-key {SECRET_KEY}");
         machines.serve("a1", &format!("keepstone up --data /data {keys} --rpc a1.example.com:7100 --zone a"));
         machines.run("a1", "keepstone node invite --data /data --uses 2 > invitation");

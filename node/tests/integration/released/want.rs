@@ -79,6 +79,13 @@ impl ExpectedContent {
         self.objects.iter().map(|object| object.bytes as u64).sum()
     }
 
+    /// Delete one object that has no versions, and expect it no longer.
+    pub async fn delete_object(&mut self, client: &Client, bucket: &str, key: &str) {
+        client.delete(bucket, key).await.unwrap();
+        self.objects.retain(|object| object.bucket != bucket || object.key != key);
+        self.buckets.get_mut(bucket).unwrap().versions.retain(|(listed, ..)| listed != key);
+    }
+
     /// Read back everything but the uploads; says what is wrong.
     pub async fn check(&self, client: &Client) -> Vec<String> {
         let mut wrong = Wrong::default();
