@@ -65,7 +65,7 @@ pub const LEVEL_10: u32 = 10;
 
 /// What changes the root group's state.
 ///
-/// Closed: callers match on it, and Raft logs store its encoding. Add commands to [`RootCommand`](crate::root_messages::RootCommand).
+/// Raft logs store its encoding, so it is closed. Add commands to [`RootCommand`](crate::root_messages::RootCommand).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// Bootstrap the cluster. Accepted once; repeating it changes nothing.
@@ -266,7 +266,7 @@ impl Command {
 
 /// A read of the root group's state.
 ///
-/// Closed: callers match on it, and older releases decode it. Add queries to [`RootQuery`](crate::root_messages::RootQuery).
+/// Older releases decode it, so it is closed. Add queries to [`RootQuery`](crate::root_messages::RootQuery).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Query {
     Bootstrap,

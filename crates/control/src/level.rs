@@ -36,7 +36,7 @@ pub const AWAY: Duration = Duration::from_hours(1);
 /// The longest wait for the nodes, and again for the groups.
 const ASK: Duration = Duration::from_secs(1);
 
-/// Why the level does not rise. The more lasting reason is the lesser. Closed: a node that holds the level counts as older,
+/// Why the level does not rise. The more lasting reason is the lesser. A node that holds the level counts as older,
 /// and [`UpgradeStatus`] tells the two apart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
 pub enum Obstacle {

@@ -386,15 +386,6 @@ where
     run_in(disk, Lane::Metadata, work).await
 }
 
-/// As [`run_if_awaited`], in the lane of [`run_metadata`].
-pub async fn run_metadata_if_awaited<T, F>(disk: &Arc<dyn Disk>, work: F) -> T
-where
-    T: Send + 'static,
-    F: FnOnce() -> T + Send + 'static,
-{
-    run_job(|job| disk.submit(Lane::Metadata, job), IfAbandoned::Skip, work).await
-}
-
 /// What becomes of a job whose caller has given up before its turn.
 #[derive(PartialEq)]
 enum IfAbandoned {

@@ -179,11 +179,6 @@ impl Server {
         Ok(self.drives.drive(drive)?.begin_filling(at, epoch, scheme).await?.expecting(bytes).await?)
     }
 
-    /// As [`begin_filling`](Self::begin_filling), for a slot of the drive that `drive` replaces. See [`drive::Filling::inherited`].
-    pub async fn begin_inheriting(&self, drive: DriveId, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<drive::Filling, Error> {
-        Ok(self.drives.drive(drive)?.begin_filling(at, epoch, scheme).await?.inherited())
-    }
-
     /// [`Drive::resume_filling`] on a drive of this node, paced. The caller reserves the room.
     #[runtime::boxed]
     pub async fn resume_filling(&self, drive: DriveId, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<drive::Filling, Error> {
@@ -375,7 +370,7 @@ impl Drives {
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
         let epoch = Epoch(request.epoch);
         run_until_deadline(request, slot.disk(), slot.fence(epoch)).await?;
-        let drive::Positions { records, intact, next, .. } = run_until_deadline(request, slot.disk(), slot.positions(epoch, after)).await?;
+        let drive::Positions { records, intact, next } = run_until_deadline(request, slot.disk(), slot.positions(epoch, after)).await?;
         Ok(Positions { records, intact, next })
     }
 

@@ -43,12 +43,7 @@ const EVERY_S_MAX: u64 = 3600;
 fn summarise(drive: DriveId, manifest: &Manifest, current_ms: u64) -> DriveCopy {
     let by_size = (manifest.bytes() >> 20).saturating_mul(EVERY_S_MIN).clamp(EVERY_S_MIN, EVERY_S_MAX);
     let by_time = manifest.completed_ms.saturating_sub(manifest.started_ms) * DRIVES_MAX as u64 * u64::from(TIME_PARTS) / 1000;
-    let mut copy = DriveCopy::default();
-    copy.drive = drive.0;
-    copy.current_ms = current_ms;
-    copy.every_s = by_size.max(by_time);
-    copy.bytes = manifest.bytes();
-    copy
+    DriveCopy { drive: drive.0, current_ms, every_s: by_size.max(by_time), bytes: manifest.bytes(), ..DriveCopy::default() }
 }
 
 /// `copy` with its age at `now_ms`. A date in the future counts as old, because a restore refuses it.

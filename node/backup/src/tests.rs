@@ -63,9 +63,8 @@ fn the_bytes_stay_as_documented() {
 
 /// The rows of a partition that has given the keys above `m` to group 2, and has not pruned them.
 fn narrowed() -> SplitState {
-    let mut state = SplitState::default();
-    state.ownership = Ownership::new(Range::new(None, Some(Position::new(BucketId(7), "m"))), Some(Child::new(GroupId(2), Vec::new())));
-    state
+    let ownership = Ownership::new(Range::new(None, Some(Position::new(BucketId(7), "m"))), Some(Child::new(GroupId(2), Vec::new())));
+    SplitState { ownership, ..SplitState::default() }
 }
 
 #[test]

@@ -152,7 +152,7 @@ impl CauseKind {
         match rpc::HandshakeReason::decode(why) {
             Some(rpc::HandshakeReason::OlderPeer) => Self::OlderRelease,
             Some(rpc::HandshakeReason::VersionRefused) => Self::OlderCommand,
-            _ => Self::NodeSilent,
+            None => Self::NodeSilent,
         }
     }
 }

@@ -175,7 +175,7 @@ impl Usage {
             sum += usage;
             cold += amounts;
         }
-        let WeighedUsage { counts: sum, metadata_bytes, .. } = sum;
+        let WeighedUsage { counts: sum, metadata_bytes } = sum;
         let tiers = sum.breakdown.classes.get(&ClassName::IntelligentTiering).map(|all| {
             let frequent = all.saturating_sub(cold.infrequent).saturating_sub(cold.archive_instant);
             [("FREQUENT", frequent), ("INFREQUENT", cold.infrequent), ("ARCHIVE_INSTANT", cold.archive_instant)]

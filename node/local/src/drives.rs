@@ -541,12 +541,7 @@ pub async fn read_replaced(mounted: &[MountedDrive]) -> BTreeSet<DriveId> {
 }
 
 /// Refuses drives that the bootstrap record does not list, and reports listed drives of `node` that no folder holds.
-pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<MountedDrive>, refused: &mut Vec<RefusedDrive>) {
-    let replaced: BTreeSet<DriveId> = mounted.iter().flat_map(|drive| text_notes::replaced_by(&drive.disk)).collect();
-    judge_founding_drives(founding, node, &replaced, mounted, refused);
-}
-
-/// As [`judge_by`] without I/O, given the [`replaced`](read_replaced) drives.
+/// `replaced` comes from [`read_replaced`].
 pub fn judge_founding_drives(
     founding: &Bootstrap,
     node: NodeId,

@@ -573,7 +573,7 @@ impl Reporter {
 
 fn comparisons(repairer: &repair::SlotRepairer) -> Vec<DriveComparison> {
     let sent = |(drive, progress): (DriveId, repair::ComparisonProgress)| {
-        let repair::ComparisonProgress { slots_left, is_doubted, lacking_slots, obstacle, .. } = progress;
+        let repair::ComparisonProgress { slots_left, is_doubted, lacking_slots, obstacle } = progress;
         DriveComparison { drive: drive.0, slots_left, is_doubted, lacking_slots, obstacle }
     };
     repairer.comparisons().into_iter().map(sent).collect()

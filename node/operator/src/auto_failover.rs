@@ -19,7 +19,7 @@ pub fn attach(roles: &mut Roles) {
     roles.adopt(runtime::task::spawn(job.clone().keep(move || answer(job.clone(), view.clone(), alarm.clone()))));
 }
 
-async fn answer(job: Job, view: ClusterView, FailoverAlarm { mut due, takes_writes, newer_drive, .. }: FailoverAlarm) {
+async fn answer(job: Job, view: ClusterView, FailoverAlarm { mut due, takes_writes, newer_drive }: FailoverAlarm) {
     let (kind, mut pauses) = (if takes_writes { FailoverKind::Checked } else { FailoverKind::ForReads }, PAUSES);
     loop {
         let note = due.wait_for(Option::is_some).await.ok().and_then(|note| note.clone());

@@ -244,7 +244,9 @@ fn unanswered(url: &Url, error: &str) -> String {
         Some(runtime::fetch::Reason::Refused) => {
             "Start the node, or name another. By default its admin port is 127.0.0.1:9280, which only its machine reaches: see `[admin] listen`"
         }
-        _ => "Check the address, and whether the port serves http or https. If the request has arrived, the command may have taken effect",
+        None => {
+            "Check the address, and whether the port serves http or https. If the request has arrived, the command may have taken effect"
+        }
     };
     format!("no answer from {url}: {error}. {advice}")
 }

@@ -116,8 +116,7 @@ mod tests {
     #[test]
     fn an_overload_may_cost_slow_down_and_neither_throughput_nor_a_suspicion() {
         let service = |served| LoadOutcome { served, given_up: 5, took: Duration::from_secs(1), ..LoadOutcome::default() };
-        let mut load = Load::default();
-        load.keeps_percent = Some(80);
+        let mut load = Load { keeps_percent: Some(80), ..Load::default() };
         let count = |load: &Load, served, suspicions| {
             service(served).judge(2, load, Some(&service(100)), &Reactions { suspicions, ..Reactions::default() }).len()
         };

@@ -83,7 +83,7 @@ pub(super) async fn make(world: Arc<World>, chores: Chores, shelf: Arc<Shelf>, s
 
 impl Procedures {
     /// The level is that of the older release until the last node is upgraded, and then rises.
-    async fn upgrade(&mut self, Upgrade { at, from_level, .. }: Upgrade) -> Result<(), String> {
+    async fn upgrade(&mut self, Upgrade { at, from_level }: Upgrade) -> Result<(), String> {
         let world = self.world.clone();
         let _spared = SparedFaults::from(&world, TAKE_A_DRIVE);
         self.await_level(from_level).await?;
@@ -125,7 +125,7 @@ impl Procedures {
 
     /// Without a backup or copy by `until`, nothing is lost. With `awaits_split`, the loss comes in the middle of a split, if there is one soon.
     async fn restore(&mut self, chore: Restore, shelf: Arc<Shelf>, awaits_split: bool, until: Instant) -> Result<(), String> {
-        let (world, Restore { at, lost, from_copy, .. }) = (self.world.clone(), chore);
+        let (world, Restore { at, lost, from_copy }) = (self.world.clone(), chore);
         sleep_until(world.start + at).await;
         while if from_copy { !self.has_copy().await } else { shelf.kept().is_empty() } {
             if now() >= until {

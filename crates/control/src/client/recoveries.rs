@@ -42,13 +42,6 @@ impl Client {
         Ok(recoveries.is_empty() || self.confirmed_recoveries(deadline).await?.unconfirmed(recoveries).is_empty())
     }
 
-    /// The groups with a [diverged replica](crate::DivergedReplica) that is not confirmed, by the cached directory. Like recovered groups,
-    /// they may have lost commands.
-    #[runtime::boxed]
-    pub async fn diverged_groups(&self, deadline: Instant) -> Result<Vec<GroupId>, Error> {
-        Ok(crate::DivergedReplica::unconfirmed(&*self.directory(deadline).await?).iter().map(|row| row.group).collect())
-    }
-
     /// The groups whose recovery is not confirmed, as far as the root leader has heard. A leader of an older release answers
     /// [`Error::Malformed`].
     #[runtime::boxed]

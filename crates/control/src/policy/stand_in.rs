@@ -20,8 +20,6 @@ const COPIES_MAX: u8 = 3;
 const BYPASS_DRIVES_MIN: usize = 3;
 
 /// Which schemes may stand in for the class during an outage. The greater value is the stricter.
-///
-/// Closed: callers match on it. Add options to [`StandInRules`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StandIns {

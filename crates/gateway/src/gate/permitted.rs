@@ -47,9 +47,6 @@ pub const EVERYWHERE: &[PermittedField] = &[
     (remote::replica::HEADER, Rule::Any),
 ];
 
-/// Headers that clients commonly send with every request. The gate ignores them wherever S3 does, like any other.
-pub const ELSEWHERE: &[PermittedField] = &[PRIVATE, STORAGE_CLASS, CHECKSUM_MODE, TRAILING_OFFER, BYPASS, ATTRIBUTES[0]];
-
 /// Checksum algorithms, as their headers spell them.
 pub const ALGORITHMS: &[&str] = &["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"];
 
@@ -60,7 +57,6 @@ pub const CLASSES: &[&str] =
 pub(super) const READ_CONDITIONS: &[&str] = &["if-match", "if-none-match", "if-modified-since", "if-unmodified-since"];
 pub(super) const WRITE_CONDITIONS: &[&str] = &["if-match", "if-none-match"];
 
-const PRIVATE: PermittedField = ("x-amz-acl", Rule::Values(&["private", "bucket-owner-full-control"]));
 pub(super) const ACL: PermittedField = ("x-amz-acl", Rule::Any);
 /// Permitted wherever a row has `x-amz-acl`.
 pub const GRANTS: &[PermittedField] = &[

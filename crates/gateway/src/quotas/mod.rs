@@ -275,7 +275,7 @@ impl Quotas {
         }
         let mut sum = Load::default();
         for usage in self.walks.weighed_usage(&buckets, patience.deadline(ledger)).await {
-            let WeighedUsage { counts, metadata_bytes, .. } = usage.ok()?;
+            let WeighedUsage { counts, metadata_bytes } = usage.ok()?;
             // Complete always passes, so an upload counts as its object from the start.
             let objects = counts.versions.objects + counts.uploads;
             sum += Load { bytes: counts.bytes(), metadata_bytes, objects, markers: counts.breakdown.delete_markers };

@@ -20,7 +20,7 @@ use crate::{
 
 /// A change to a partition. The comments name the reply.
 ///
-/// Closed: callers match on it, and Raft logs store its encoding. Add commands to [`PartitionCommand`](crate::PartitionCommand).
+/// Raft logs store its encoding, so it is closed. Add commands to [`PartitionCommand`](crate::PartitionCommand).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// Open a bucket's incarnation for the keys of `share`. `()`
@@ -209,7 +209,7 @@ pub fn decode(encoded: &[u8]) -> Option<(Terms, Command)> {
 
 /// A read of a partition. The comments name the reply.
 ///
-/// Closed: callers match on it, and older releases decode it. Add queries to [`PartitionQuery`](crate::PartitionQuery).
+/// Older releases decode it, so it is closed. Add queries to [`PartitionQuery`](crate::PartitionQuery).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Query {
     /// The current version, or the one that is named. [`crate::FoundVersion`]

@@ -105,7 +105,7 @@ pub async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
     let source = call.source.to_string();
     call.state.logins.admit(call.source, wall_ms())?;
     let log_failure = |fault: &Fault| audit::log(audit::UNKNOWN, &source, "login", &format!("failed with {}", fault.0.as_u16()));
-    let SignedOnUser { name, subject, voucher, scope, roles, claim_names, .. } = identify(call).await.inspect_err(log_failure)?;
+    let SignedOnUser { name, subject, voucher, scope, roles, claim_names } = identify(call).await.inspect_err(log_failure)?;
     let (author, mut sessions) = (session::signed_on_author(call.text("sign_on"), &name, &subject), Vec::new());
     if let Some(scope) = scope {
         let login = Credential::Login(Login { name: name.clone(), scope, voucher, subject: Some(subject) });

@@ -324,12 +324,7 @@ mod tests {
 
     /// The rest after a round that has left copies with these intervals, each 10 s old.
     fn rest_s(intervals_s: &[u64], spent_s: u64, wasted_s: u64) -> u64 {
-        let copy = |every_s: &u64| {
-            let mut copy = DriveCopy::default();
-            copy.every_s = *every_s;
-            copy.age_s = 10;
-            copy
-        };
+        let copy = |every_s: &u64| DriveCopy { every_s: *every_s, age_s: 10, ..DriveCopy::default() };
         rest_after(&Ok(intervals_s.iter().map(copy).collect()), Duration::from_secs(spent_s), Duration::from_secs(wasted_s)).as_secs()
     }
 

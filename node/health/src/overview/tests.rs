@@ -593,9 +593,7 @@ fn backing<'a>(seen: &'a mut Overview, place: usize, disk: &str) -> &'a mut Driv
     let drive = &mut report(seen, 2).drives[place];
     let id = *drive.device.insert(drive.drive);
     let backings = report(seen, 2).facts.backings.get_or_insert_default();
-    let mut backing = DriveBacking::default();
-    backing.disks = vec![disk.to_owned()];
-    backing.is_complete = true;
+    let backing = DriveBacking { disks: vec![disk.to_owned()], is_complete: true, ..DriveBacking::default() };
     backings.entry(id).or_insert(backing)
 }
 

@@ -52,18 +52,6 @@ impl Operator {
         Ok(SettingsGateway { operator: self, node, support, wait })
     }
 
-    /// S3's document of the setting `subresource`, such as `cors`; `None` if it is not set. Each query may take `wait`.
-    #[runtime::boxed]
-    pub async fn bucket_setting(&self, name: &str, subresource: &str, wait: Duration) -> Result<Option<String>, Error> {
-        self.settings_gateway(wait).await?.fetch(name, subresource).await
-    }
-
-    /// Replaces that document. Fails as [`Self::remove_bucket`] does.
-    #[runtime::boxed]
-    pub async fn put_bucket_setting(&self, name: &str, subresource: &str, document: &str, wait: Duration) -> Result<(), Error> {
-        self.settings_gateway(wait).await?.change(name, subresource, Some(document), false).await
-    }
-
     /// `None` if `node` does not serve S3.
     async fn fetch_support(&self, node: NodeId, deadline: Instant) -> Option<SettingSupport> {
         self.s3_port(node, deadline).await.ok()?;

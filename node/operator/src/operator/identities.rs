@@ -43,12 +43,7 @@ pub struct IdentityList(pub Vec<Identity>);
 impl Operator {
     /// Creates an identity with the label `name` for `owner`. Each call to the root group may take `wait`. During an upgrade to level 2,
     /// only the default owner is accepted. After [`Error::Unknown`] the identity may exist, though its secret key was not returned.
-    #[runtime::boxed]
-    pub async fn create_identity_for(&self, name: &str, owner: RequestedOwner, wait: Duration) -> Result<IssuedKeys, super::Error> {
-        self.create_described_identity(name, "", owner, wait).await
-    }
-
-    /// As [`Self::create_identity_for`], with a [description](Self::describe_identity). If that is refused, no key is created.
+    /// If the [description](Self::describe_identity) is refused, no key is created.
     #[runtime::boxed]
     pub async fn create_described_identity(
         &self,

@@ -44,8 +44,7 @@ impl Stores {
         let meters = LoadMeters::default();
         let machine = fed(settings.machine, changes.clone(), meters.clone());
         let noted = table_note::read_all(mounted).await;
-        let mut memory = consensus::HostMemory::default();
-        memory.children = child_groups(&noted);
+        let mut memory = consensus::HostMemory { children: child_groups(&noted), ..consensus::HostMemory::default() };
         let gate = level_gate.clone();
         memory.version_limit = Some(Box::new(move |group| gate.version_limit(group)));
         if level_gate.has_base() {

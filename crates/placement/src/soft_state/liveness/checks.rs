@@ -60,11 +60,11 @@ impl Liveness {
     pub(crate) fn reachability(&self, leader: NodeId) -> Reachability {
         let running = || self.nodes.iter().filter(|(_, seen)| seen.silence < 2 * CONFIRMED_AFTER);
         let links = running().flat_map(|(to, seen)| seen.reach.broken_links().map(|(from, why)| (from, *to, why.to_owned())));
-        let mut found = Reachability::default();
-        found.leader = Some(leader);
-        found.cut_off = running().filter_map(|(node, seen)| Some((*node, seen.reach.cut_off()?.1.to_owned()))).collect();
-        found.unheard = self.nodes.iter().filter(|(_, seen)| seen.silence >= SUSPECT_AFTER).map(|(node, _)| *node).collect();
-        found.broken_links = links.take(LINKS_MAX).collect();
-        found
+        Reachability {
+            leader: Some(leader),
+            cut_off: running().filter_map(|(node, seen)| Some((*node, seen.reach.cut_off()?.1.to_owned()))).collect(),
+            unheard: self.nodes.iter().filter(|(_, seen)| seen.silence >= SUSPECT_AFTER).map(|(node, _)| *node).collect(),
+            broken_links: links.take(LINKS_MAX).collect(),
+        }
     }
 }

@@ -37,10 +37,7 @@ fn account(change: impl FnOnce(&mut FullStore)) -> SpaceAccount {
 }
 
 fn add_copy(store: &mut FullStore, bytes: u64) {
-    let mut copy = DriveCopy::default();
-    copy.drive = 1;
-    copy.bytes = bytes;
-    copy.every_s = 600;
+    let copy = DriveCopy { drive: 1, bytes, every_s: 600, ..DriveCopy::default() };
     store.facts.metadata_copies = Some([(1, Some(copy))].into());
 }
 

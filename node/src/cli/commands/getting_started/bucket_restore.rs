@@ -64,7 +64,6 @@ pub async fn run(RestoreFlags { name, time, prefix, keep_new, mode, json, store 
                 outln!("{}", summary(&totals, apply));
             }
         }
-        _ => {}
     };
     if json {
         out!("{{\"keys\":[");
@@ -105,7 +104,7 @@ fn line(RestoredKey { key, action, version_id, failure, .. }: &RestoredKey) -> S
     }
 }
 
-fn summary(RestoreTotals { unchanged, undeleted, reverted, hidden, failed, copied_bytes, .. }: &RestoreTotals, applied: bool) -> String {
+fn summary(RestoreTotals { unchanged, undeleted, reverted, hidden, failed, copied_bytes }: &RestoreTotals, applied: bool) -> String {
     let bytes = size(*copied_bytes);
     let changes = match applied {
         true => format!("{undeleted} undeleted, {reverted} reverted, {hidden} hidden, {bytes} copied"),

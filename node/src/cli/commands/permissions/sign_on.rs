@@ -78,12 +78,15 @@ pub async fn run(command: SignOnCommand) -> Result<(), Failure> {
 }
 
 async fn put(flags: SignOnFlags) -> Result<(), Failure> {
-    let mut settings = SignOnSettings::default();
-    settings.client_secret = flags.client_secret_file.map(|file| files::read_secret_line(&file)).transpose()?;
-    (settings.issuer, settings.client_id, settings.consoles) = (flags.issuer, flags.client_id, flags.console_url);
-    settings.scopes = flags.request_scopes.into_iter().filter(|scope| !scope.is_empty() && scope != "openid").collect();
-    settings.operators = [flags.admin_claim, flags.view_claim].concat();
-    settings.session_names = flags.session_names.map(|rule| if rule == "sub" { SessionNames::Sub } else { SessionNames::UserName });
+    let settings = SignOnSettings {
+        issuer: flags.issuer,
+        client_id: flags.client_id,
+        client_secret: flags.client_secret_file.map(|file| files::read_secret_line(&file)).transpose()?,
+        consoles: flags.console_url,
+        scopes: flags.request_scopes.into_iter().filter(|scope| !scope.is_empty() && scope != "openid").collect(),
+        operators: [flags.admin_claim, flags.view_claim].concat(),
+        session_names: flags.session_names.map(|rule| if rule == "sub" { SessionNames::Sub } else { SessionNames::UserName }),
+    };
     let (operator, account) = flags.store.connect_to_account(flags.account.as_deref()).await?;
     let stored = operator.put_sign_on(account, &flags.name, settings, now() + ANSWER_WAIT).await?;
     outln!("{}", stored.redirect_urls.join("\n"));

@@ -83,7 +83,7 @@ impl Listed for UserInAccount {
     const NONE: &'static str = "There are no users. `keepstone user create NAME` creates one.";
 
     fn cells(&self) -> Vec<String> {
-        let UserInAccount { row: UserRow { account, name, id, policies, keys, .. }, account_name } = self;
+        let UserInAccount { row: UserRow { account, name, id, policies, keys }, account_name } = self;
         vec![account.clone(), id.clone(), account_name.clone(), name.clone(), policies.join(", "), keys.join(" ")]
     }
 }
