@@ -49,21 +49,21 @@ impl Lookup {
     }
 
     /// The answer of `client`, as text. A view that says that it is outdated counts as an error.
-    pub async fn ask(self, client: &Client) -> Result<String, Error> {
+    pub async fn ask(self, control: &Client) -> Result<String, Error> {
         let deadline = time::now() + CALL;
         let answer = match self {
-            Lookup::Directory => client.directory(deadline).await.map(|all| {
+            Lookup::Directory => control.directory(deadline).await.map(|all| {
                 let (owners, rights) = ((all.all::<Account>(), all.all::<User>(), all.all::<KeyOwner>()), all.all::<StoredPolicy>());
                 format!("{:?}", (owners, rights, all.all::<Role>(), all.all::<KeyMark>()))
             }),
-            Lookup::Identity(key) => client.identity(key, deadline).await.map(|identity| format!("{identity:?}")),
-            Lookup::Caller(key) => client.caller(key, deadline).await.map(|caller| format!("{caller:?}")),
-            Lookup::View(name) => client.bucket_view(name, deadline).await.and_then(|view| match view.outdated {
+            Lookup::Identity(key) => control.identity(key, deadline).await.map(|identity| format!("{identity:?}")),
+            Lookup::Caller(key) => control.caller(key, deadline).await.map(|caller| format!("{caller:?}")),
+            Lookup::View(name) => control.bucket_view(name, deadline).await.and_then(|view| match view.outdated {
                 true => Err(Error::Unavailable("the view is outdated".to_owned())),
                 false => Ok(format!("{:?}", (view.bucket, view.access))),
             }),
-            Lookup::Bucket(name) => client.bucket(name, deadline).await.map(|bucket| format!("{bucket:?}")),
-            Lookup::Volume(volume) => client.volume(volume, deadline).await.map(|volume| format!("{volume:?}")),
+            Lookup::Bucket(name) => control.bucket(name, deadline).await.map(|bucket| format!("{bucket:?}")),
+            Lookup::Volume(volume) => control.volume(volume, deadline).await.map(|volume| format!("{volume:?}")),
         };
         if matches!(answer, Err(Error::NoSuchBucket | Error::NoSuchVolume)) { Ok("absent".to_owned()) } else { answer }
     }
@@ -89,10 +89,10 @@ impl Truth {
     }
 
     /// Reads everything through a client with empty caches.
-    pub async fn read(&mut self, client: &Client) -> Result<(), Error> {
+    pub async fn read(&mut self, control: &Client) -> Result<(), Error> {
         let since = std::mem::replace(&mut self.read, time::now());
         for lookup in Lookup::all() {
-            let (text, values) = (lookup.ask(client).await?, self.values.entry(lookup).or_default());
+            let (text, values) = (lookup.ask(control).await?, self.values.entry(lookup).or_default());
             if values.last().is_none_or(|last| last.text != text) {
                 values.last_mut().into_iter().for_each(|last| last.until = Some(time::now()));
                 values.push(Value { text, since, until: None });

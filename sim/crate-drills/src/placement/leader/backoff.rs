@@ -28,9 +28,9 @@ pub async fn works_fail(stage: &mut Stage) -> Verdict {
     let first = stage.work_begins("with a damaged slot", volume.id, NOTICED_S).await?;
     let copy = LastCopy { at: address(&volume, 2), drive: stage.place(2, 1).drive, epoch: Epoch(volume.epoch.0 + 1) };
     stage.reports().last_copies.push(copy);
-    done(stage.client.lose_drive(volume.slots[0].drive, soon()).await)?;
+    done(stage.control.lose_drive(volume.slots[0].drive, soon()).await)?;
     wait(6.0 + BETWEEN_PASSES_S).await;
-    done(stage.client.filled(&first, soon()).await)?;
+    done(stage.control.filled(&first, soon()).await)?;
 
     let mut work = stage.work_begins("after a finished work", volume.id, NOTICED_S).await?;
     same("the slot of the first work, where a last copy waits", slot(&work), 2)?;
@@ -42,7 +42,7 @@ pub async fn works_fail(stage: &mut Stage) -> Verdict {
     same("the slots of three works in a row", slots, [0, 1, 2].into())?;
 
     stage.fail(&work, false).await?;
-    done(stage.client.lose_drive(stage.place(4, 3).drive, soon()).await)?;
+    done(stage.control.lose_drive(stage.place(4, 3).drive, soon()).await)?;
     work = stage.work_begins("in a backoff, after another drive went", volume.id, NOTICED_S).await?;
     stage.fail(&work, false).await?;
     stage.reports().closed.clear();
@@ -63,9 +63,9 @@ pub async fn works_fail(stage: &mut Stage) -> Verdict {
         same(&format!("whether {work:?} has the best target after {backoff_s} s"), to == best, is_best)?;
     }
     let seen = Epoch(work.epoch.0 + 3);
-    done(stage.client.not_filled(&work, FillFailure { why: FAILURE.to_owned(), target: false, seen }, soon()).await)?;
+    done(stage.control.not_filled(&work, FillFailure { why: FAILURE.to_owned(), target: false, seen }, soon()).await)?;
     same("the epoch after a slot was found ahead", stage.volume(volume.id).await?.epoch, seen)?;
-    same("the end of an abandoned work", stage.client.filled(&work, soon()).await, Err(Error::StaleAttempt))
+    same("the end of an abandoned work", stage.control.filled(&work, soon()).await, Err(Error::StaleAttempt))
 }
 
 /// Fails a work, and returns the next one.
@@ -74,9 +74,9 @@ async fn retried(stage: &Stage, work: &Work, target: bool, backoff_s: f64) -> Re
     stage.fail(work, target).await?;
     wait(backoff_s - 0.5).await;
     same(&format!("the work in a backoff of {backoff_s} s"), stage.work(work.volume).await?, None)?;
-    same("the blocked volumes", done(stage.client.waits(soon()).await)?, [(work.volume, FAILURE.to_owned())].into())?;
+    same("the blocked volumes", done(stage.control.waits(soon()).await)?, [(work.volume, FAILURE.to_owned())].into())?;
     let next = stage.work_begins(&format!("after a backoff of {backoff_s} s"), work.volume, NOTICED_S).await?;
-    same("the blocked volumes, once work has begun", done(stage.client.waits(soon()).await)?.len(), 0)?;
+    same("the blocked volumes, once work has begun", done(stage.control.waits(soon()).await)?.len(), 0)?;
     Ok(next)
 }
 
@@ -97,23 +97,23 @@ pub async fn walks_go_on(stage: &mut Stage) -> Verdict {
     let (lost, unreadable) = (stage.place(0, 0).drive, ids[3]);
     stage.reports().closed.extend([1, 2, 3].map(|node| stage.place(node, 1).drive));
     stage.settle().await?;
-    done(stage.client.lose_drive(lost, soon()).await)?;
+    done(stage.control.lose_drive(lost, soon()).await)?;
     wait(NOTICED_S).await;
-    let mut works = done(stage.client.all_works(soon()).await)?;
+    let mut works = done(stage.control.all_works(soon()).await)?;
     works.sort_by_key(|work| work.attempt);
     same("the volumes with work, fewest spare slots first", works.iter().map(|work| work.volume).collect(), vec![ids[2], ids[1], ids[0]])?;
     for work in &works {
-        done(stage.client.filled(work, soon()).await)?;
+        done(stage.control.filled(work, soon()).await)?;
     }
     wait(WALKED_S).await;
-    same("the slots left", done(stage.client.left_on(lost, soon()).await)?, Some(1))?;
+    same("the slots left", done(stage.control.left_on(lost, soon()).await)?, Some(1))?;
     same("the work on a volume with too few slots", stage.work(unreadable).await?, None)?;
 
     stage.reports().fill_drives();
     stage.settle().await?;
     stage.reports().closed.clear();
     wait(WALKED_S).await;
-    same("the volumes without a target", done(stage.client.waits(soon()).await)?.into_keys().collect(), vec![unreadable])?;
+    same("the volumes without a target", done(stage.control.waits(soon()).await)?.into_keys().collect(), vec![unreadable])?;
     stage.reports().free_bytes.clear();
     let mut work = stage.work_begins("with room again", unreadable, WALKED_S).await?;
 
@@ -131,7 +131,7 @@ pub async fn walks_go_on(stage: &mut Stage) -> Verdict {
     work = stage.work_begins("after its target left", unreadable, 10.0 + WALKED_S).await?;
     let Plan::Move { to: next, .. } = work.plan;
     demand(next != to, || format!("{work:?} has the target that is away"))?;
-    done(stage.client.lose_drive(next.drive, soon()).await)?;
+    done(stage.control.lose_drive(next.drive, soon()).await)?;
     wait(NOTICED_S).await;
     let now = stage.work(unreadable).await?;
     demand(now.is_some_and(|now| now.plan != work.plan), || format!("the target of {work:?} is lost, and the work is {now:?}"))
@@ -148,9 +148,9 @@ pub async fn volumes_crowd(stage: &Stage) -> Verdict {
     stage.reports().last_copies.push(LastCopy { at: address(&returning, 4), drive: source, epoch: returning.epoch });
     stage.work_begins("behind many outdated last copies", returning.id, 2.0 * NOTICED_S).await?;
     for drive in lost {
-        done(stage.client.lose_drive(drive, soon()).await)?;
+        done(stage.control.lose_drive(drive, soon()).await)?;
     }
     stage.work_begins("behind many volumes that wait", moving.id, WALKED_S).await?;
     wait(NOTICED_S).await;
-    same("the slots left", done(stage.client.left_on(lost[0], soon()).await)?, Some(CROWD))
+    same("the slots left", done(stage.control.left_on(lost[0], soon()).await)?, Some(CROWD))
 }

@@ -28,15 +28,15 @@ async fn slots_are_damaged(stage: &mut Stage) -> Verdict {
 
     // Writers must keep other volumes, so only one is sealed every 5 s.
     wait(4.8).await;
-    let open = done(stage.client.health(soon()).await)?.volumes_open;
+    let open = done(stage.control.health(soon()).await)?.volumes_open;
     demand(open >= 2, || format!("{open} of three damaged volumes are open after 5 s"))?;
     wait(20.0).await;
-    let works = done(stage.client.all_works(soon()).await)?;
+    let works = done(stage.control.all_works(soon()).await)?;
     same("the number of rebuilds onto one drive", works.len(), 2)?;
     // The report that the leader has of a rebuilt slot is outdated, even if no later one comes.
     stage.reports().without_keeper.insert(to.node);
     wait(0.5).await;
-    done(stage.client.filled(&works[0], soon()).await)?;
+    done(stage.control.filled(&works[0], soon()).await)?;
     stage.fail(&works[1], false).await?;
     wait(10.0 + NOTICED_S).await;
     for volume in volumes.iter().chain([&stray]) {
@@ -47,8 +47,8 @@ async fn slots_are_damaged(stage: &mut Stage) -> Verdict {
     stage.reports().damaged.clear();
     stage.reports().without_keeper.clear();
     stage.settle().await?;
-    for work in done(stage.client.all_works(soon()).await)? {
-        done(stage.client.filled(&work, soon()).await)?;
+    for work in done(stage.control.all_works(soon()).await)? {
+        done(stage.control.filled(&work, soon()).await)?;
     }
     Ok(())
 }
@@ -56,7 +56,7 @@ async fn slots_are_damaged(stage: &mut Stage) -> Verdict {
 async fn last_copies_are_found(stage: &mut Stage) -> Verdict {
     // Slot 0 lies on the first node. That and the second are a zone.
     let (near, far, lost, tight) = (stage.place(1, 2), stage.place(4, 2), stage.place(0, 3), stage.place(1, 3));
-    done(stage.client.lose_drive(lost.drive, soon()).await)?;
+    done(stage.control.lose_drive(lost.drive, soon()).await)?;
     stage.reports().free_bytes.insert(tight.drive, ROOM_FOR_MOVES - 1);
     let open = stage.create(SCHEME, stage.layout([0; 6]), false, VolumeState::Open).await?;
     stage.settle().await?;
@@ -83,12 +83,12 @@ async fn last_copies_are_found(stage: &mut Stage) -> Verdict {
     }
     // Each is tried again after failures, whichever kind of work has the turn.
     for backoff_s in [10.0, 20.0] {
-        for work in done(stage.client.all_works(soon()).await)? {
+        for work in done(stage.control.all_works(soon()).await)? {
             stage.fail(&work, false).await?;
         }
         wait(backoff_s + NOTICED_S).await;
         for (volume, places) in &cases {
-            let told = done(stage.client.last_copies(volume.id, soon()).await)?;
+            let told = done(stage.control.last_copies(volume.id, soon()).await)?;
             same("the last copies", told, places.iter().map(|place| (SlotIndex(0), *place)).collect())?;
             let Plan::Move { slot, to, at_risk } =
                 stage.work_begins(&format!("with last copies at {places:?}"), volume.id, 0.0).await?.plan;
@@ -108,7 +108,7 @@ async fn last_copies_are_found(stage: &mut Stage) -> Verdict {
     for (seconds, count) in [(11.0, 1), (5.0, 0)] {
         wait(seconds).await;
         for (volume, _) in [&cases[0], &cases[2]] {
-            same("the number of last copies at a silent node", done(stage.client.last_copies(volume.id, soon()).await)?.len(), count)?;
+            same("the number of last copies at a silent node", done(stage.control.last_copies(volume.id, soon()).await)?.len(), count)?;
         }
     }
     Ok(())

@@ -52,10 +52,10 @@ pub async fn run(stage: &mut Stage) -> Verdict {
     let (mut model, gateway) = (DirectoryModel::default(), stage.watcher.clone());
     // An identity from before level 2 is a root of the first account.
     model.accounts.insert(AccountId::FIRST, Account::first());
-    model.identities.insert(KEYS[0].to_owned(), done(stage.client.create_identity(KEYS[0], "old", [0; 16], soon()).await)?);
+    model.identities.insert(KEYS[0].to_owned(), done(stage.control.create_identity(KEYS[0], "old", [0; 16], soon()).await)?);
     model.owners.insert(KEYS[0].to_owned(), KeyOwner::FIRST_ROOT);
     model.is_seen_by(&gateway).await.map_err(|text| format!("at level 1, {text}"))?;
-    let early = stage.client.create_account("early", None, soon()).await;
+    let early = stage.control.create_account("early", None, soon()).await;
     demand(matches!(early, Err(Error::Unavailable(_))), || {
         format!("while silent nodes keep the level down, a new account gets {early:?}")
     })?;
@@ -66,7 +66,7 @@ pub async fn run(stage: &mut Stage) -> Verdict {
             model.is_at_third_level = true;
         }
         let (arguments, mut next) = (model.draw(&mut stage.random), model.clone());
-        let (what, is_allowed, outcome) = next.command(&stage.client, &arguments).await?;
+        let (what, is_allowed, outcome) = next.command(&stage.control, &arguments).await?;
         let of = |text| format!("{what} with {arguments:?}: {text}");
         let is_refused = matches!(outcome, Err(Error::Refused(_) | Error::Malformed(_) | Error::NoSuchIdentity));
         demand(if is_allowed { outcome.is_ok() } else { is_refused }, || of(format!("allowed: {is_allowed}, and it gets {outcome:?}")))?;
@@ -113,18 +113,18 @@ impl DirectoryModel {
     }
 
     /// Makes one command, and follows it as if it were allowed. Returns its name, whether it is allowed, and its outcome.
-    async fn command(&mut self, client: &Client, arguments: &Arguments) -> Result<(&'static str, bool, Result<(), Error>), String> {
+    async fn command(&mut self, control: &Client, arguments: &Arguments) -> Result<(&'static str, bool, Result<(), Error>), String> {
         let Arguments { kind, account, name, email, key, label, salt, policy, policies, duration_s, flags } = arguments;
         let (id, row, exists) = (*account, User::row_name(*account, name), self.accounts.contains_key(account));
         let named = |id| Account { id, name: name.clone(), email: email.clone(), ..Account::first() };
         Ok(match kind {
             0 => {
-                let outcome = client.create_account(name, email.as_deref(), soon()).await;
+                let outcome = control.create_account(name, email.as_deref(), soon()).await;
                 let id = outcome.as_ref().map_or(AccountId(0), |account| account.id);
                 ("account create", !self.accounts.contains_key(&id) && self.put_account(named(id)), outcome.map(drop))
             }
             1 => {
-                let outcome = client.change_account(id, |account| *account = named(AccountId(5)), soon()).await;
+                let outcome = control.change_account(id, |account| *account = named(AccountId(5)), soon()).await;
                 ("account set", exists && self.put_account(named(id)), outcome.map(drop))
             }
             2 | 3 => {
@@ -132,17 +132,17 @@ impl DirectoryModel {
                     || self.roles.keys().any(|role| role.starts_with(&id.to_string()));
                 let is_allowed = self.accounts.remove(&id).is_some() && id != AccountId::FIRST && !has_rows && self.bucket != Some(id);
                 self.users.retain(|row, _| !row.starts_with(&id.to_string()));
-                ("account remove", is_allowed, client.remove_account(id, soon()).await)
+                ("account remove", is_allowed, control.remove_account(id, soon()).await)
             }
             4 => match self.bucket.take() {
                 Some(_) => {
-                    let attempt = done(client.begin_delete_bucket("owned", soon()).await)?.attempt;
-                    ("deleting a bucket", true, client.finish_delete_bucket("owned", attempt, true, soon()).await)
+                    let attempt = done(control.begin_delete_bucket("owned", soon()).await)?.attempt;
+                    ("deleting a bucket", true, control.finish_delete_bucket("owned", attempt, true, soon()).await)
                 }
                 None => {
-                    let begun = client.begin_bucket("owned", id, 1, BucketAccess::default(), soon()).await;
+                    let begun = control.begin_bucket("owned", id, 1, BucketAccess::default(), soon()).await;
                     if let Ok(begun) = &begun {
-                        done(client.finish_create_bucket("owned", begun.attempt, soon()).await)?;
+                        done(control.finish_create_bucket("owned", begun.attempt, soon()).await)?;
                     }
                     self.bucket = Some(id);
                     ("creating a bucket", exists, begun.map(drop))
@@ -151,9 +151,9 @@ impl DirectoryModel {
             5..9 => {
                 let (user, policies) = ((flags[0] || flags[1]).then(|| name.clone()), flags[0].then(|| policies.clone()));
                 let holder = user.clone().map_or(Holder::Root(id), |name| Holder::User { account: id, name, policies: policies.clone() });
-                let outcome = client.issue_key(key, label, *salt, &holder, soon()).await;
+                let outcome = control.issue_key(key, label, *salt, &holder, soon()).await;
                 if outcome.is_ok() {
-                    same("a repeated key", &client.issue_key(key, label, *salt, &holder, soon()).await, &outcome)?;
+                    same("a repeated key", &control.issue_key(key, label, *salt, &holder, soon()).await, &outcome)?;
                 }
                 let created_ms = outcome.as_ref().map_or(0, |identity| identity.created_ms);
                 let identity =
@@ -168,7 +168,7 @@ impl DirectoryModel {
             }
             9 | 10 => {
                 let user = flags[0].then(|| name.clone());
-                let outcome = client.restrict_key(key, user.as_deref(), policies, soon()).await;
+                let outcome = control.restrict_key(key, user.as_deref(), policies, soon()).await;
                 let is_allowed = self.take_away(key).is_some_and(|former| {
                     let user = user.or(former.user).or(Some(key.clone()));
                     self.give(key, KeyOwner { account: former.account, user }, Some(policies.clone()))
@@ -178,22 +178,22 @@ impl DirectoryModel {
             11 | 12 => {
                 self.identities.remove(key);
                 self.marks.remove(key);
-                ("identity remove", self.take_away(key).is_some(), client.remove_identity(key, soon()).await)
+                ("identity remove", self.take_away(key).is_some(), control.remove_identity(key, soon()).await)
             }
             13 if flags[0] => {
                 let known = self.identities.get_mut(key).map(|known| (known.generation, known.salt) = (known.generation + 1, *salt));
                 // A repeated command changes nothing.
-                _ = client.rotate_identity(key, *salt, soon()).await;
-                ("identity rotate", known.is_some(), client.rotate_identity(key, *salt, soon()).await.map(drop))
+                _ = control.rotate_identity(key, *salt, soon()).await;
+                ("identity rotate", known.is_some(), control.rotate_identity(key, *salt, soon()).await.map(drop))
             }
             13 => {
                 let known = self.identities.get_mut(key).map(|known| known.enabled = flags[1]);
-                ("identity enable or disable", known.is_some(), client.set_identity_enabled(key, flags[1], soon()).await.map(drop))
+                ("identity enable or disable", known.is_some(), control.set_identity_enabled(key, flags[1], soon()).await.map(drop))
             }
             14 => {
                 let is_own = flags[0] && !KEYS.contains(&key.as_str());
-                let outcome = client.end_key_sessions(key, is_own, soon()).await;
-                let mark = done(client.directory_now(soon()).await)?.key_mark(key);
+                let outcome = control.end_key_sessions(key, is_own, soon()).await;
+                let mark = done(control.directory_now(soon()).await)?.key_mark(key);
                 let former = self.marks.insert(key.clone(), KeyMark(mark)).map(|former| former.0).unwrap_or_default();
                 demand(outcome.is_err() || mark != former, || format!("the sessions of {key} do not end"))?;
                 ("identity end-sessions", is_own || self.owners.contains_key(key), outcome)
@@ -202,7 +202,7 @@ impl DirectoryModel {
                 // Users are few, so this takes one that exists.
                 let known = self.owners.get(key).and_then(|owner| Some((owner.account, owner.user.clone()?)));
                 let (id, name) = known.unwrap_or((id, name.clone()));
-                let (row, outcome) = (User::row_name(id, &name), client.set_attached(id, &name, policy, flags[0], soon()).await);
+                let (row, outcome) = (User::row_name(id, &name), control.set_attached(id, &name, policy, flags[0], soon()).await);
                 let is_allowed = self.users.remove(&row).is_some_and(|user| {
                     let mut names = BTreeSet::from_iter(user.policies);
                     let had = if flags[0] { names.insert(policy.clone()) } else { names.remove(policy) };
@@ -214,7 +214,7 @@ impl DirectoryModel {
                 let statement = format!(r#"{{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::drill/{}"}}"#, salt[0]);
                 let is_sound = flags[0] || flags[1];
                 let text = if is_sound { format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#) } else { TRUST.to_owned() };
-                let outcome = client.put_policy(policy, &text, soon()).await;
+                let outcome = control.put_policy(policy, &text, soon()).await;
                 self.policies.insert(policy.clone(), StoredPolicy { text });
                 ("policy put", is_sound && ["p", "q"].contains(&policy.as_str()), outcome)
             }
@@ -225,25 +225,25 @@ impl DirectoryModel {
                 }
                 let mut lists = self.users.values().map(|user| &user.policies).chain(self.roles.values().map(|role| &role.policies));
                 let is_used = lists.any(|names| names.contains(policy));
-                ("policy remove", self.policies.remove(policy).is_some() && !is_used, client.remove_policy(policy, soon()).await)
+                ("policy remove", self.policies.remove(policy).is_some() && !is_used, control.remove_policy(policy, soon()).await)
             }
             20 | 21 => {
                 let trust = if flags[0] || flags[1] { TRUST } else { "{}" }.to_owned();
                 let role = Role { trust, policies: policies.clone(), duration_s_max: *duration_s, mark: SessionMark::default() };
-                let outcome = client.put_role(id, name, &role, soon()).await;
+                let outcome = control.put_role(id, name, &role, soon()).await;
                 let is_sound = is_name(name) && role.trust == TRUST && (900..=43_200).contains(duration_s) && self.are_attachable(policies);
                 // A role that exists keeps its sessions. A new one revives none.
-                let drawn = done(client.directory_now(soon()).await)?.get::<Role>(&row).map(|role| role.mark);
+                let drawn = done(control.directory_now(soon()).await)?.get::<Role>(&row).map(|role| role.mark);
                 demand(drawn != Some(role.mark), || "a role gets no mark of its own".to_owned())?;
                 let mark = self.roles.get(&row).map(|role| role.mark).or(drawn).unwrap_or_default();
                 self.roles.insert(row, Role { policies: sorted(policies), mark, ..role });
                 ("role put", exists && is_sound, outcome)
             }
-            22 => ("user remove", self.users.remove(&row).is_some() && !self.has_key(&row), client.remove_user(id, name, soon()).await),
-            23 => ("role remove", self.roles.remove(&row).is_some(), client.remove_role(id, name, soon()).await),
+            22 => ("user remove", self.users.remove(&row).is_some() && !self.has_key(&row), control.remove_user(id, name, soon()).await),
+            23 => ("role remove", self.roles.remove(&row).is_some(), control.remove_role(id, name, soon()).await),
             _ => {
-                let outcome = client.end_role_sessions(id, name, soon()).await;
-                let directory = done(client.directory_now(soon()).await)?;
+                let outcome = control.end_role_sessions(id, name, soon()).await;
+                let directory = done(control.directory_now(soon()).await)?;
                 if let Some((role, now)) = self.roles.get_mut(&row).zip(directory.get::<Role>(&row)) {
                     let former = std::mem::replace(&mut role.mark, now.mark);
                     demand(directory.role_caller(id, name, former, "old").is_none(), || format!("the sessions of {row} do not end"))?;

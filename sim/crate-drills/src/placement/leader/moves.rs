@@ -97,7 +97,7 @@ pub async fn lost_drives_do_not_count(stage: &mut Stage) -> Verdict {
     for node in 1..6 {
         let drive = stage.place(node, 1).drive;
         stage.reports().closed.insert(drive);
-        done(stage.client.lose_drive(drive, soon()).await)?;
+        done(stage.control.lose_drive(drive, soon()).await)?;
     }
     stage.reports().closed.insert(volume.slots[0].drive);
     stage.work_begins("beside lost drives", volume.id, AFTER_S as f64 + WALKED_S).await.map(drop)
@@ -107,12 +107,12 @@ pub async fn lost_drives_do_not_count(stage: &mut Stage) -> Verdict {
 async fn leave(stage: &mut Stage, drives: &Drives, cause: Cause, victim: SlotPlace, after_s: u64) -> Verdict {
     let before = stage.volumes().await?;
     match cause {
-        Cause::Lost => return done(stage.client.lose_drive(victim.drive, soon()).await),
+        Cause::Lost => return done(stage.control.lose_drive(victim.drive, soon()).await),
         Cause::NodeSilent => stage.silence(victim.node),
         Cause::Closed | Cause::DomainClosed => stage.reports().closed = drives.gone.clone(),
     }
     wait(after_s as f64 - 2.5).await;
-    same("the works before the delay is over", done(stage.client.all_works(soon()).await)?, Vec::new())?;
+    same("the works before the delay is over", done(stage.control.all_works(soon()).await)?, Vec::new())?;
     for (before, now) in before.iter().zip(stage.volumes().await?) {
         let state = if cause != Cause::NodeSilent && drives.is_hit(before) { VolumeState::Sealed } else { before.state };
         same(&format!("the state of {before:?}"), now.state, state)?;
@@ -123,7 +123,7 @@ async fn leave(stage: &mut Stage, drives: &Drives, cause: Cause, victim: SlotPla
 
 /// No work has ended yet. A volume may wait only if all its best targets are busy, or work for a more urgent volume.
 async fn all_have_begun(stage: &Stage, drives: &Drives) -> Verdict {
-    let (works, volumes) = (done(stage.client.all_works(soon()).await)?, stage.volumes().await?);
+    let (works, volumes) = (done(stage.control.all_works(soon()).await)?, stage.volumes().await?);
     let missing = |volume: &Volume| volume.slots.iter().filter(|place| drives.gone.contains(&place.drive)).count();
     for volume in volumes.iter().filter(|volume| works.iter().all(|work| work.volume != volume.id)) {
         let Some(slot) = volume.slots.iter().position(|place| drives.gone.contains(&place.drive)) else { continue };
@@ -135,7 +135,7 @@ async fn all_have_begun(stage: &Stage, drives: &Drives) -> Verdict {
     }
     for place in &drives.all {
         let left = volumes.iter().filter(|volume| volume.slots.contains(place)).count() as u64;
-        let told = done(stage.client.left_on(place.drive, soon()).await)?;
+        let told = done(stage.control.left_on(place.drive, soon()).await)?;
         same(&format!("the slots left on {place:?}"), told, drives.gone.contains(&place.drive).then_some(left))?;
     }
     for node in works.iter().map(|work| target(work).node).collect::<BTreeSet<_>>() {
@@ -151,10 +151,10 @@ async fn carry_out(stage: &mut Stage, drives: &Drives, at_once: bool, is_due: im
     let (mut judged, mut idle_s) = (BTreeSet::new(), 0.0);
     for round in 0..100 {
         wait(ROUND_S).await;
-        let works = done(stage.client.all_works(soon()).await)?;
+        let works = done(stage.control.all_works(soon()).await)?;
         let volumes: BTreeMap<_, _> = stage.volumes().await?.into_iter().map(|volume| (volume.id, volume)).collect();
         let at_risk = volumes.values().filter(|volume| volume.at_risk).count() as u64;
-        same("the volumes at risk", done(stage.client.health(soon()).await)?.volumes_at_risk, at_risk)?;
+        same("the volumes at risk", done(stage.control.health(soon()).await)?.volumes_at_risk, at_risk)?;
         let due = volumes.values().find(|volume| is_due(volume));
         if due.is_none() && works.is_empty() {
             return Ok(());
@@ -168,10 +168,10 @@ async fn carry_out(stage: &mut Stage, drives: &Drives, at_once: bool, is_due: im
                 drives.judge(volume, work, at_once || round > 0).map_err(|text| format!("{work:?} on {volume:?}: {text}"))?;
             }
             if stage.random.random_ratio(4, 5) {
-                done(stage.client.filled(work, soon()).await)?;
+                done(stage.control.filled(work, soon()).await)?;
                 if matches!(work.plan, Plan::Move { at_risk: true, .. }) {
                     let at_risk = stage.volumes().await?.iter().filter(|volume| volume.at_risk).count() as u64;
-                    same("the volumes at risk after a fill", done(stage.client.health(soon()).await)?.volumes_at_risk, at_risk)?;
+                    same("the volumes at risk after a fill", done(stage.control.health(soon()).await)?.volumes_at_risk, at_risk)?;
                 }
             }
         }

@@ -60,18 +60,18 @@ impl Reports {
 }
 
 /// Reports until it is dropped. A report that fails is made again with the next.
-pub async fn play(node: NodeId, client: Client, reports: Arc<Mutex<Reports>>) {
+pub async fn play(node: NodeId, control: Client, reports: Arc<Mutex<Reports>>) {
     let shared = reports.clone();
-    let _heartbeats = client.heartbeat(move || lock(&shared).heartbeat(node));
+    let _heartbeats = control.heartbeat(move || lock(&shared).heartbeat(node));
     let mut had_copies = false;
     loop {
         let next = time::now() + REPORT_EVERY;
-        _ = report(node, &client, &reports, &mut had_copies).await;
+        _ = report(node, &control, &reports, &mut had_copies).await;
         time::sleep_until(next).await;
     }
 }
 
-async fn report(node: NodeId, client: &Client, reports: &Mutex<Reports>, had_copies: &mut bool) -> Result<(), Error> {
+async fn report(node: NodeId, control: &Client, reports: &Mutex<Reports>, had_copies: &mut bool) -> Result<(), Error> {
     let deadline = time::now() + REPORT_EVERY;
     let (keeper, room, copies) = {
         let all = lock(reports);
@@ -81,13 +81,13 @@ async fn report(node: NodeId, client: &Client, reports: &Mutex<Reports>, had_cop
         (keeper, all.tells_room.then(|| all.room_of(node)), copies)
     };
     if let Some((damaged, reading)) = keeper {
-        client.works(node, &damaged, reading, deadline).await?;
+        control.works(node, &damaged, reading, deadline).await?;
     }
     if let Some(room) = room {
-        client.tell_room(room, deadline).await?;
+        control.tell_room(room, deadline).await?;
     }
     if std::mem::replace(had_copies, !copies.is_empty()) || *had_copies {
-        client.tell_last_copies(copies, deadline).await?;
+        control.tell_last_copies(copies, deadline).await?;
     }
     Ok(())
 }

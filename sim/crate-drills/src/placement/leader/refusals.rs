@@ -18,7 +18,7 @@ pub async fn run(stage: &mut Stage) -> Verdict {
     creations_fail(stage).await?;
     seals_fail(stage).await?;
     if stage.random.random() { reopenings_fail(stage).await } else { works_fail(stage).await }?;
-    same("whether time is held while no voter's clock is heard", done(stage.client.health(soon()).await)?.cluster_time_held, true)?;
+    same("whether time is held while no voter's clock is heard", done(stage.control.health(soon()).await)?.cluster_time_held, true)?;
     reports_are_checked(stage).await
 }
 
@@ -53,12 +53,12 @@ async fn creations_fail(stage: &Stage) -> Verdict {
 
 /// A report is not crowded out by repeated ones, nor held back for long by an earlier one. Its seal is retried.
 async fn seals_fail(stage: &Stage) -> Verdict {
-    let (client, id) = (stage.new_client(WRITER), VolumeId(1));
+    let (control, id) = (stage.new_client(WRITER), VolumeId(1));
     stage.refuse("SealVolume", unavailable());
-    client.report_slot_at(id, Some(Epoch(9)), SlotIndex(0), "it broke");
+    control.report_slot_at(id, Some(Epoch(9)), SlotIndex(0), "it broke");
     wait(0.6).await;
-    (0..300).for_each(|nth| client.report_slot(VolumeId(1000 + nth % 60), SlotIndex(0), "it broke"));
-    client.report_slot_at(id, Some(Epoch(1)), SlotIndex(0), "it broke");
+    (0..300).for_each(|nth| control.report_slot(VolumeId(1000 + nth % 60), SlotIndex(0), "it broke"));
+    control.report_slot_at(id, Some(Epoch(1)), SlotIndex(0), "it broke");
     wait(3.0).await;
     let offered = stage.offer(WRITER, &[]).await?;
     demand(offered.id != id, || format!("a writer gets {offered:?}, which is to be sealed"))?;
@@ -70,9 +70,9 @@ async fn seals_fail(stage: &Stage) -> Verdict {
 
 /// A volume that the root group does not reopen keeps no writer waiting, and is tried again later.
 async fn reopenings_fail(stage: &mut Stage) -> Verdict {
-    let (id, client) = (VolumeId(1), stage.client.clone());
+    let (id, control) = (VolumeId(1), stage.control.clone());
     for volume in stage.volumes().await? {
-        done(client.seal_volume(volume.id, volume.epoch, soon()).await)?;
+        done(control.seal_volume(volume.id, volume.epoch, soon()).await)?;
     }
     stage.give_room(&stage.volume(id).await?, 2);
     stage.settle().await?;
@@ -100,7 +100,7 @@ async fn works_fail(stage: &mut Stage) -> Verdict {
     let kind = *kinds.choose(&mut stage.random).expect("there are some");
     let (error, is_applied) = (if stage.random.random() { unavailable() } else { Error::Refused(String::new()) }, stage.random.random());
     stage.rig(kind, Some(error), is_applied);
-    done(stage.client.lose_drive(volume.slots[0].drive, soon()).await)?;
+    done(stage.control.lose_drive(volume.slots[0].drive, soon()).await)?;
     wait(5.0).await;
     stage.unrig();
     let work = stage.work_begins(&format!("after {kind} failed"), volume.id, 20.0).await?;
@@ -108,30 +108,30 @@ async fn works_fail(stage: &mut Stage) -> Verdict {
     let Plan::Move { to, .. } = work.plan;
     for (command, is_filled) in [("FinishWork", true), ("AbandonWork", false)] {
         stage.refuse(command, Error::Refused(String::new()));
-        let outcome = if is_filled { done(stage.client.filled(&work, soon()).await) } else { stage.fail(&work, true).await };
-        let works = done(stage.client.works(to.node, &[], Duration::ZERO, soon()).await)?;
+        let outcome = if is_filled { done(stage.control.filled(&work, soon()).await) } else { stage.fail(&work, true).await };
+        let works = done(stage.control.works(to.node, &[], Duration::ZERO, soon()).await)?;
         demand(outcome.is_err() && works.contains(&work), || format!("a refused {command} gives {outcome:?}, and leaves {works:?}"))?;
     }
     stage.unrig();
-    done(stage.client.filled(&work, soon()).await)
+    done(stage.control.filled(&work, soon()).await)
 }
 
 /// A node speaks only for itself, and of its last copies only so many are kept.
 async fn reports_are_checked(stage: &mut Stage) -> Verdict {
-    let (client, drive, node) = (stage.new_client(WRITER), stage.place(0, 3).drive, stage.place(1, 0).node);
+    let (control, drive, node) = (stage.new_client(WRITER), stage.place(0, 3).drive, stage.place(1, 0).node);
     let mut copy = LastCopy { at: address(&stage.volume(VolumeId(1)).await?, 0), drive, epoch: Epoch(0) };
     let copies = (1001..=1300).map(|id| {
         copy.at.volume = VolumeId(id);
         copy
     });
-    done(client.tell_last_copies(copies.collect(), soon()).await)?;
+    done(control.tell_last_copies(copies.collect(), soon()).await)?;
     for (id, count) in [(1256, 1), (1257, 0)] {
-        same(&format!("the last copies of volume {id}"), done(client.last_copies(VolumeId(id), soon()).await)?.len(), count)?;
+        same(&format!("the last copies of volume {id}"), done(control.last_copies(VolumeId(id), soon()).await)?.len(), count)?;
     }
     stage.silence(node);
     let (drives, to_be_replaced, refounded) = Default::default();
     let heartbeat = Heartbeat { node, incarnation: 1, drives, clock_ms: 0, to_be_replaced, refounded };
-    let _heartbeats = client.heartbeat(move || heartbeat.clone());
+    let _heartbeats = control.heartbeat(move || heartbeat.clone());
     wait(0.5).await;
-    same("the closed drives after a heartbeat in another node's name", done(client.health(soon()).await)?.closed_drives, Vec::new())
+    same("the closed drives after a heartbeat in another node's name", done(control.health(soon()).await)?.closed_drives, Vec::new())
 }

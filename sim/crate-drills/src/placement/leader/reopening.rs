@@ -16,7 +16,7 @@ pub async fn run(stage: &mut Stage) -> Verdict {
     emptiest_go_first(stage).await?;
     stage.reports().roomy.clear();
     for volume in stage.volumes().await? {
-        done(stage.client.seal_volume(volume.id, volume.epoch, soon()).await)?;
+        done(stage.control.seal_volume(volume.id, volume.epoch, soon()).await)?;
     }
     failures_back_off(stage).await
 }
@@ -63,7 +63,7 @@ async fn emptiest_go_first(stage: &mut Stage) -> Verdict {
             &offered,
             &Volume { state: VolumeState::Building, epoch: Epoch(volume.epoch.0 + 1), ..volume.clone() },
         )?;
-        let late = stage.client.volume_reopened(volume.id, Epoch(volume.epoch.0 - 1), soon()).await;
+        let late = stage.control.volume_reopened(volume.id, Epoch(volume.epoch.0 - 1), soon()).await;
         demand(matches!(late, Err(Error::Refused(_))), || format!("a report of an earlier reopening gets {late:?}"))?;
         stage.open(&offered).await?;
     }
@@ -73,12 +73,12 @@ async fn emptiest_go_first(stage: &mut Stage) -> Verdict {
 
 /// One volume has room, and fails again and again. Fewer than four are open throughout.
 async fn failures_back_off(stage: &mut Stage) -> Verdict {
-    let (id, client) = (stage.sealed([0; 6]).await?.id, stage.new_client(WRITER));
+    let (id, control) = (stage.sealed([0; 6]).await?.id, stage.new_client(WRITER));
     stage.give_room(&stage.volume(id).await?, 2);
     stage.settle().await?;
     for (reason, backoff_s) in [("it broke", 1.0), ("it broke", 2.0), ("it broke", 4.0), ("it broke", 8.0), (DRIVE_AWAY, 0.0)] {
         let volume = offered(stage, id, true, &format!("before a backoff of {backoff_s} s")).await?;
-        client.report_slot_at(id, Some(volume.epoch), SlotIndex(0), reason);
+        control.report_slot_at(id, Some(volume.epoch), SlotIndex(0), reason);
         if backoff_s > 2.0 {
             wait(backoff_s - 0.5).await;
             offered(stage, id, false, &format!("in a backoff of {backoff_s} s")).await?;
@@ -91,7 +91,7 @@ async fn failures_back_off(stage: &mut Stage) -> Verdict {
     let volume = offered(stage, id, true, "after its drive was away").await?;
     stage.reports().tells_room = false;
     wait(1.0).await;
-    client.report_slot_at(id, Some(volume.epoch), SlotIndex(0), FULL);
+    control.report_slot_at(id, Some(volume.epoch), SlotIndex(0), FULL);
     wait(4.5).await;
     offered(stage, id, false, "after a slot was full").await?;
     stage.reports().tells_room = true;

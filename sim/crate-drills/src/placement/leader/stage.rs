@@ -55,7 +55,7 @@ pub struct Stage {
     pub map: ClusterMap,
     pub random: ChaCha12Rng,
     /// The operator's.
-    pub client: Client,
+    pub control: Client,
     /// That of a gateway which only watches.
     pub watcher: Client,
     pub hosts: BTreeMap<NodeId, Arc<Host>>,
@@ -177,13 +177,13 @@ impl Stage {
             hosts.insert(node, host);
         }
 
-        let [client, watcher] = [(); 2].map(|()| Client::new(lines[&OPERATOR].0.clone(), lines[&OPERATOR].1.clone()));
+        let [control, watcher] = [(); 2].map(|()| Client::new(lines[&OPERATOR].0.clone(), lines[&OPERATOR].1.clone()));
         tasks.push(watcher.watch());
         let drives = map.nodes.iter().flat_map(|node| node.drives.iter().map(|drive| SlotPlace { node: node.id, drive: drive.id }));
         let reports = Arc::new(Mutex::new(Reports { drives: drives.collect(), ..Reports::default() }));
         let (changes, playing) = (all_changes, BTreeMap::new());
-        let mut stage = Stage { map, random, client, watcher, hosts, services, changes, rig, lines, reports, playing, _tasks: tasks };
-        same("the stored cluster", done(stage.client.founding(time::now() + Duration::from_secs(30)).await)?, bootstrap)?;
+        let mut stage = Stage { map, random, control, watcher, hosts, services, changes, rig, lines, reports, playing, _tasks: tasks };
+        same("the stored cluster", done(stage.control.founding(time::now() + Duration::from_secs(30)).await)?, bootstrap)?;
         stage.wake_all();
         let deadline = soon();
         while !stage.groups().members(ROOT, soon()).await.is_ok_and(|view| view.members.machine == Root.version()) {
@@ -225,7 +225,7 @@ impl Stage {
     /// Waits until the leader has all reports, and knows the volumes that were made behind its back.
     pub async fn settle(&self) -> Verdict {
         wait(2.5).await;
-        done(self.client.health(soon()).await).map(drop)
+        done(self.control.health(soon()).await).map(drop)
     }
 
     /// A client at `node`, with empty caches.
@@ -277,7 +277,7 @@ impl Stage {
     }
 
     pub async fn volume(&self, id: VolumeId) -> Result<Volume, String> {
-        let volume = done(self.client.volume_and_work(id, soon()).await)?.0;
+        let volume = done(self.control.volume_and_work(id, soon()).await)?.0;
         self.is_pushed(&volume).await.map(|()| volume)
     }
 
@@ -294,7 +294,7 @@ impl Stage {
     pub async fn volumes(&self) -> Result<Vec<Volume>, String> {
         let mut all: Vec<Volume> = Vec::new();
         loop {
-            let page = done(self.client.volumes(all.last().map_or(VolumeId(0), |last| last.id), soon()).await)?;
+            let page = done(self.control.volumes(all.last().map_or(VolumeId(0), |last| last.id), soon()).await)?;
             if page.is_empty() {
                 return Ok(all);
             }
@@ -307,7 +307,7 @@ impl Stage {
     }
 
     pub async fn work(&self, id: VolumeId) -> Result<Option<Work>, String> {
-        Ok(done(self.client.volume_and_work(id, soon()).await)?.1)
+        Ok(done(self.control.volume_and_work(id, soon()).await)?.1)
     }
 
     /// Demands that work on a volume begins within `seconds`.
@@ -324,7 +324,7 @@ impl Stage {
 
     /// Reports a failure, for which the target is to blame or not.
     pub async fn fail(&self, work: &Work, target: bool) -> Verdict {
-        done(self.client.not_filled(work, FillFailure { why: FAILURE.to_owned(), target, seen: Epoch(0) }, soon()).await)
+        done(self.control.not_filled(work, FillFailure { why: FAILURE.to_owned(), target, seen: Epoch(0) }, soon()).await)
     }
 
     /// All slots of a volume have room. The fullest has `used_bytes`.
@@ -343,8 +343,8 @@ impl Stage {
     pub async fn open(&self, volume: &Volume) -> Verdict {
         let open = match (volume.state, volume.epoch) {
             (VolumeState::Open, _) => return Ok(()),
-            (_, Epoch(1)) => self.client.volume_built(volume.id, soon()).await,
-            (_, epoch) => self.client.volume_reopened(volume.id, epoch, soon()).await,
+            (_, Epoch(1)) => self.control.volume_built(volume.id, soon()).await,
+            (_, epoch) => self.control.volume_reopened(volume.id, epoch, soon()).await,
         };
         same("an opened volume", &*done(open)?, &Volume { state: VolumeState::Open, ..volume.clone() })
     }

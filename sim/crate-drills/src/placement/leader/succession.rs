@@ -33,10 +33,10 @@ pub async fn leaders_change(stage: &mut Stage) -> Verdict {
     };
     let ((volume, ()), ()) = try_join(try_join(stage.offer(writer, &[]), tell_room(stage, writer)), keeps_work).await?;
     same("the volume that a new leader offers", volume.id, roomy.id)?;
-    same("the closed drives", done(stage.client.health(soon()).await)?.closed_drives, vec![(closed, "pulled".to_owned())])?;
+    same("the closed drives", done(stage.control.health(soon()).await)?.closed_drives, vec![(closed, "pulled".to_owned())])?;
     wait(6.0).await;
-    same("the age of reads at a new leader", done(stage.client.reading(soon()).await)?, None)?;
-    done(stage.client.seal_volume(volume.id, volume.epoch, soon()).await)?;
+    same("the age of reads at a new leader", done(stage.control.reading(soon()).await)?, None)?;
+    done(stage.control.seal_volume(volume.id, volume.epoch, soon()).await)?;
 
     // The first leader has forgotten its reports, and does not wait for new ones for long.
     hand_over(stage).await?;
@@ -75,34 +75,34 @@ async fn reads_are_counted(stage: &mut Stage, node: NodeId) -> Verdict {
     for (reported, told) in [(DAY * 2, DAY..=DAY), (age, age..=age + slack)] {
         stage.reports().reading.insert(node, reported);
         stage.settle().await?;
-        let reading = done(stage.client.reading(soon()).await)?;
+        let reading = done(stage.control.reading(soon()).await)?;
         demand(reading.is_some_and(|reading| told.contains(&reading)), || format!("a read of {reported:?} is told as {reading:?}"))?;
     }
     stage.reports().without_keeper.insert(node);
     wait(1.0).await;
-    let client = stage.new_client(node);
-    for deferral in [Some(client.defer_deletions()), None] {
-        done(client.works(node, &[], age, soon()).await)?;
-        same("whether a deferral reaches other nodes", done(stage.client.reading(soon()).await)?.is_none(), deferral.is_some())?;
+    let control = stage.new_client(node);
+    for deferral in [Some(control.defer_deletions()), None] {
+        done(control.works(node, &[], age, soon()).await)?;
+        same("whether a deferral reaches other nodes", done(stage.control.reading(soon()).await)?.is_none(), deferral.is_some())?;
     }
-    same("the keys that a node holds which names none", are_held(&client, age).await?, [true, true])?;
+    same("the keys that a node holds which names none", are_held(&control, age).await?, [true, true])?;
     let report = ReadReport { reads: ReadAges::new([(Some(HOMES[0]), age)], 1), ..ReadReport::default() };
-    done(client.tell_reads(report, soon()).await)?;
-    same("the keys that a node holds which names one", are_held(&client, age).await?, [true, false])?;
+    done(control.tell_reads(report, soon()).await)?;
+    same("the keys that a node holds which names one", are_held(&control, age).await?, [true, false])?;
     wait(10.0).await;
-    let reading = done(stage.client.reading(soon()).await)?;
+    let reading = done(stage.control.reading(soon()).await)?;
     demand(reading >= Some(age + Duration::from_secs(9)), || format!("a read of {age:?} is told as {reading:?}, 10 s later"))?;
     wait(6.0).await;
-    same("the age of reads while a live node does not report", done(stage.client.reading(soon()).await)?, None)?;
+    same("the age of reads while a live node does not report", done(stage.control.reading(soon()).await)?, None)?;
     stage.silence(node);
     wait(17.0).await;
-    same("the keys that a silent node holds", are_held(&stage.client, age).await?, [true, true])?;
-    same("the age of reads with a silent node", done(stage.client.reading(soon()).await)?, Some(HOUR))
+    same("the keys that a silent node holds", are_held(&stage.control, age).await?, [true, true])?;
+    same("the age of reads with a silent node", done(stage.control.reading(soon()).await)?, Some(HOUR))
 }
 
 /// For each of [`HOMES`], whether a read of this `age` holds its garbage.
-async fn are_held(client: &control::Client, age: Duration) -> Result<[bool; 2], String> {
-    let holds = done(client.garbage_holds(soon()).await)?;
+async fn are_held(control: &control::Client, age: Duration) -> Result<[bool; 2], String> {
+    let holds = done(control.garbage_holds(soon()).await)?;
     Ok(HOMES.map(|home| holds.reads.of(home) >= age))
 }
 
@@ -124,9 +124,9 @@ pub async fn drives_are_replaced(stage: &mut Stage) -> Verdict {
     stage.reports().drives.push(new);
     let work = stage.work_begins("with a new drive", volume.id, 16.0).await?;
     same("the plan", work.plan, Plan::Move { slot: SlotIndex(0), to: new, at_risk: false })?;
-    done(stage.client.filled(&work, soon()).await)?;
+    done(stage.control.filled(&work, soon()).await)?;
 
-    done(stage.client.lose_drive(lost.drive, soon()).await)?;
+    done(stage.control.lose_drive(lost.drive, soon()).await)?;
     replaced(stage, lost, false).await?;
     // A node that starts again is silent for a while too. Only it knows whether its drive is there.
     stage.silence(silent[0].node);
@@ -140,21 +140,21 @@ pub async fn drives_are_replaced(stage: &mut Stage) -> Verdict {
     replaced(stage, silent[1], false).await?;
     same(
         "the lost drives",
-        done(stage.client.lost_drives(soon()).await)?,
+        done(stage.control.lost_drives(soon()).await)?,
         [old, lost, silent[0], silent[1]].map(|place| place.drive).into(),
     )
 }
 
 async fn is_kept(stage: &Stage, drive: DriveId, by_its_node: bool) -> Verdict {
-    let outcome = stage.client.replace_drive(drive, by_its_node, time::now() + Duration::from_millis(500)).await;
-    let is_lost = done(stage.client.lost_drives(soon()).await)?.contains(&drive);
+    let outcome = stage.control.replace_drive(drive, by_its_node, time::now() + Duration::from_millis(500)).await;
+    let is_lost = done(stage.control.lost_drives(soon()).await)?.contains(&drive);
     demand(matches!(outcome, Err(Error::Unavailable(_))) && !is_lost, || format!("drive {drive} may serve; replacing it gives {outcome:?}"))
 }
 
 /// The place of the new drive. A second request gets the same.
 async fn replaced(stage: &Stage, old: SlotPlace, by_its_node: bool) -> Result<SlotPlace, String> {
-    let new = done(stage.client.replace_drive(old.drive, by_its_node, time::now() + Duration::from_secs(3)).await)?;
+    let new = done(stage.control.replace_drive(old.drive, by_its_node, time::now() + Duration::from_secs(3)).await)?;
     same("the node of a new drive, and what it replaces", (new.node, new.replaces), (old.node, old.drive))?;
-    same("a repeated replacement", &done(stage.client.replace_drive(old.drive, false, soon()).await)?, &new)?;
+    same("a repeated replacement", &done(stage.control.replace_drive(old.drive, false, soon()).await)?, &new)?;
     Ok(SlotPlace { node: new.node, drive: new.drive.id })
 }

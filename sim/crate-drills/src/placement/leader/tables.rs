@@ -28,7 +28,7 @@ impl Row for LaterNote {
 
 pub async fn run(stage: &Stage) -> Verdict {
     rows_are_edited(stage).await?;
-    keys_are_rotated(&stage.client).await?;
+    keys_are_rotated(&stage.control).await?;
     permissions_are_confirmed(stage).await
 }
 
@@ -39,7 +39,7 @@ async fn rows_are_edited(stage: &Stage) -> Verdict {
         Ok(())
     };
     done(try_join_all([0, 1, 2, 0].map(|nth| clients[nth].edit(soon(), append))).await)?;
-    let count = done(stage.client.directory_now(soon()).await)?.get::<Note>("count");
+    let count = done(stage.control.directory_now(soon()).await)?.get::<Note>("count");
     same("what four edits at once leave", count.map(|note| note.0.len()), Some(4))?;
 
     // What an edit puts and removes, the bytes of the row, and whether it is allowed.
@@ -58,7 +58,7 @@ async fn rows_are_edited(stage: &Stage) -> Verdict {
             edit.remove::<Note>(remove);
             Ok(())
         };
-        judge(&format!("a row {put:.9} of {bytes} bytes"), stage.client.edit(soon(), change).await, is_allowed)?;
+        judge(&format!("a row {put:.9} of {bytes} bytes"), stage.control.edit(soon(), change).await, is_allowed)?;
     }
     let overwrite = |directory: &Directory, edit: &mut Edit| {
         edit.put("third", &LaterNote(String::new(), String::new()));
@@ -68,7 +68,7 @@ async fn rows_are_edited(stage: &Stage) -> Verdict {
 }
 
 /// Every key of the ring is wrapped under the store secret of the recorded fingerprint.
-async fn keys_are_rotated(client: &Client) -> Verdict {
+async fn keys_are_rotated(control: &Client) -> Verdict {
     let [lost, held, other] = [1, 2, 3].map(|byte| Fingerprint([byte; 8]));
     let key = |name: &str, fingerprint, generation| MasterKey {
         name: name.to_owned(),
@@ -76,27 +76,27 @@ async fn keys_are_rotated(client: &Client) -> Verdict {
         wrapped: WrappedKey { encrypted: [generation; 32], ..WrappedKey::default() },
     };
     for generation in [1, 2] {
-        same("a key that is created", client.create_ring_key(&key("a", lost, generation), soon()).await, Ok(key("a", lost, 1)))?;
+        same("a key that is created", control.create_ring_key(&key("a", lost, generation), soon()).await, Ok(key("a", lost, 1)))?;
     }
-    judge("a second key", client.create_ring_key(&key("b", lost, 1), soon()).await, true)?;
-    judge("a key with a bad name", client.create_ring_key(&key("a/b", lost, 1), soon()).await, false)?;
-    judge("a key under another secret", client.create_ring_key(&key("c", held, 1), soon()).await, false)?;
-    judge("the recorded fingerprint", client.record_fingerprint(lost, soon()).await, true)?;
-    judge("another fingerprint", client.record_fingerprint(held, soon()).await, false)?;
+    judge("a second key", control.create_ring_key(&key("b", lost, 1), soon()).await, true)?;
+    judge("a key with a bad name", control.create_ring_key(&key("a/b", lost, 1), soon()).await, false)?;
+    judge("a key under another secret", control.create_ring_key(&key("c", held, 1), soon()).await, false)?;
+    judge("the recorded fingerprint", control.record_fingerprint(lost, soon()).await, true)?;
+    judge("another fingerprint", control.record_fingerprint(held, soon()).await, false)?;
     for (next, is_allowed) in [(key("a", lost, 3), true), (key("a", lost, 3), true), (key("a", held, 4), false), (key("c", lost, 4), false)]
     {
-        judge(&format!("a rotation to {next:?}"), client.rotate_ring_key(&next, soon()).await, is_allowed)?;
+        judge(&format!("a rotation to {next:?}"), control.rotate_ring_key(&next, soon()).await, is_allowed)?;
     }
-    ring_is(client, lost, [(key("a", lost, 3), 1), (key("b", lost, 1), 0)]).await?;
+    ring_is(control, lost, [(key("a", lost, 3), 1), (key("b", lost, 1), 0)]).await?;
     for (named, generation, is_allowed) in [(other, 5, false), (lost, 6, true), (lost, 7, true)] {
-        let outcome = client.adopt_store_secret(named, held, |name| key(name, held, generation), soon()).await;
+        let outcome = control.adopt_store_secret(named, held, |name| key(name, held, generation), soon()).await;
         judge(&format!("adopting a secret in the place of {named}"), outcome, is_allowed)?;
     }
-    ring_is(client, held, [(key("a", held, 6), 2), (key("b", held, 6), 1)]).await
+    ring_is(control, held, [(key("a", held, 6), 2), (key("b", held, 6), 1)]).await
 }
 
-async fn ring_is(client: &Client, fingerprint: Fingerprint, keys: [(MasterKey, u64); 2]) -> Verdict {
-    let directory = done(client.directory_now(soon()).await)?;
+async fn ring_is(control: &Client, fingerprint: Fingerprint, keys: [(MasterKey, u64); 2]) -> Verdict {
+    let directory = done(control.directory_now(soon()).await)?;
     let ring = directory.all::<RingKey>().into_iter().map(|(_, key)| (key.current.clone(), key.rotations)).collect();
     same("the fingerprint and the ring", (directory.fingerprint(), ring), (Some(fingerprint), keys.to_vec()))
 }
@@ -106,10 +106,10 @@ async fn permissions_are_confirmed(stage: &Stage) -> Verdict {
     let (key, gateway) = ("KEYOFTHERECOVERY", &stage.watcher);
     // This client has not heard of level 2 yet.
     done(stage.new_client(NodeId(3)).create_identity(key, "", [0; 16], soon()).await)?;
-    let attempt = done(stage.client.begin_create_bucket("seen", "keepstone", 1, soon()).await)?.attempt;
-    done(stage.client.finish_create_bucket("seen", attempt, soon()).await)?;
+    let attempt = done(stage.control.begin_create_bucket("seen", "keepstone", 1, soon()).await)?.attempt;
+    done(stage.control.finish_create_bucket("seen", attempt, soon()).await)?;
     for (step, is_trusted) in [true, false, true].into_iter().enumerate() {
-        if is_trusted { done(stage.client.confirm_permissions(soon()).await) } else { stage.recover().await }?;
+        if is_trusted { done(stage.control.confirm_permissions(soon()).await) } else { stage.recover().await }?;
         wait(1.0).await;
         let has_caller = gateway.caller(key, soon()).await.is_ok_and(|caller| caller.is_some());
         let view = done(gateway.bucket_view("seen", soon()).await)?;

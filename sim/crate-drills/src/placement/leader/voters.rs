@@ -46,7 +46,7 @@ pub async fn run(stage: &mut Stage) -> Verdict {
 
 /// The recovery has lost the command that began a replacement. Each group is asked for its members, and the learner goes.
 async fn root_is_recovered(stage: &Stage) -> Verdict {
-    let before = done(stage.client.groups(soon()).await)?;
+    let before = done(stage.control.groups(soon()).await)?;
     let (row, places) = (&before[0], stage.reports().drives.clone());
     let free = places.iter().find(|place| row.drives().all(|drive| drive != place.drive)).ok_or("no drive is free")?;
     let learner = ReplicaPlace { replica: ReplicaId(row.last.0 + 1), node: free.node, drive: free.drive };
@@ -61,7 +61,7 @@ async fn root_is_recovered(stage: &Stage) -> Verdict {
 }
 
 async fn replace(stage: &mut Stage, cause: Cause) -> Verdict {
-    let before = done(stage.client.groups(soon()).await)?;
+    let before = done(stage.control.groups(soon()).await)?;
     let row = &before[stage.random.random_range(0..before.len())];
     let is_alone = |voter: &&ReplicaPlace| on_node(row, voter.node) == 1;
     let voter = *row.voters.iter().find(is_alone).ok_or_else(|| format!("the zones of {row:?} are uneven"))?;
@@ -76,15 +76,15 @@ async fn replace(stage: &mut Stage, cause: Cause) -> Verdict {
             // Only the replica's own node is believed.
             stage.reports().beyond_repair.push((NodeId(voter.node.0 % 3 + 1), row.group, voter.replica));
             wait(6.0).await;
-            same("the groups after a report by another node", &done(stage.client.groups(soon()).await)?, &before)?;
+            same("the groups after a report by another node", &done(stage.control.groups(soon()).await)?, &before)?;
             stage.reports().beyond_repair.push(beyond_repair);
         }
         Cause::LogDamaged => _ = stage.reports().without_replicas.insert(voter.drive),
-        Cause::Lost => done(stage.client.lose_drive(voter.drive, soon()).await)?,
+        Cause::Lost => done(stage.control.lose_drive(voter.drive, soon()).await)?,
         Cause::Closed => {
             stage.reports().closed.insert(voter.drive);
             wait(57.0).await;
-            same("the groups within a minute", &done(stage.client.groups(soon()).await)?, &before)?;
+            same("the groups within a minute", &done(stage.control.groups(soon()).await)?, &before)?;
         }
         Cause::ZoneWasFull => {
             stage.reports().closed.extend(&spare);
@@ -124,7 +124,7 @@ pub async fn root_voters_leave(stage: &mut Stage) -> Verdict {
     let _watch = stage.new_client(gateway).watch();
     stage.settle().await?;
     for group in [0, 1] {
-        let (row, is_leader) = (done(stage.client.groups(soon()).await)?.remove(group), stage.random.random_ratio(2, 3));
+        let (row, is_leader) = (done(stage.control.groups(soon()).await)?.remove(group), stage.random.random_ratio(2, 3));
         let leads = |voter: &&ReplicaPlace| stage.hosts[&voter.node].leads(row.group).is_some() == is_leader;
         let voter = *row.voters.iter().find(leads).unwrap_or(&row.voters[0]);
         stage.reports().beyond_repair.push((voter.node, row.group, voter.replica));
@@ -138,9 +138,9 @@ pub async fn root_voters_leave(stage: &mut Stage) -> Verdict {
     }
     hand_over(stage).await?;
     wait(17.0).await;
-    let health = done(stage.client.health(soon()).await)?;
+    let health = done(stage.control.health(soon()).await)?;
     same("the suspected nodes, and whether time is held", (health.suspected_nodes, health.cluster_time_held), (Vec::new(), false))?;
-    let told = done(stage.client.cluster_time_ms(soon()).await)?;
+    let told = done(stage.control.cluster_time_ms(soon()).await)?;
     demand((told..told + 14_000).contains(&time::wall_ms()), || format!("cluster time is {told} at {}", time::wall_ms()))
 }
 
@@ -157,7 +157,7 @@ async fn until(stage: &Stage, seconds: u64, holds: impl Fn(&Group) -> bool) -> R
     let deadline = time::now() + Duration::from_secs(seconds);
     loop {
         wait(1.0).await;
-        let groups = done(stage.client.groups(soon()).await)?;
+        let groups = done(stage.control.groups(soon()).await)?;
         let Some(late) = groups.iter().find(|row| !holds(row)) else { return Ok(groups) };
         demand(time::now() < deadline, || format!("after {seconds} s, a group is still {late:?}"))?;
     }

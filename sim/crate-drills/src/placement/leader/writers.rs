@@ -59,14 +59,14 @@ pub async fn run(stage: &mut Stage) -> Verdict {
     nothing_can_be_placed(stage).await?;
 
     // While no leader answers, a gateway goes on with the volumes that it has, except those that failed it.
-    let client = stage.new_client(WRITER);
-    let failed = done(client.volume_for_writing(&[], soon()).await)?;
+    let control = stage.new_client(WRITER);
+    let failed = done(control.volume_for_writing(&[], soon()).await)?;
     stage.services.clear();
-    client.report_slot(failed.id, SlotIndex(0), "it broke");
+    control.report_slot(failed.id, SlotIndex(0), "it broke");
     wait(2.0).await;
     for _ in 0..OPEN_MIN {
         let begun = time::now();
-        let volume = done(client.volume_for_writing(&[], soon()).await)?;
+        let volume = done(control.volume_for_writing(&[], soon()).await)?;
         let took = time::since(begun);
         demand(volume.id != failed.id && took < Duration::from_secs(1), || format!("without a leader, {volume:?} comes after {took:?}"))?;
     }
@@ -81,19 +81,19 @@ async fn first_volumes(stage: &Stage) -> Verdict {
     // Late requests may create no slot of a volume up to this id.
     let (volume, drive) = (&volumes[2], volumes[2].slots[4].drive);
     let lacking = address(volume, 4);
-    same("the volumes that a drive has", done(stage.client.built_up_to(drive, |at| at != lacking, soon()).await)?, volumes[1].id)?;
+    same("the volumes that a drive has", done(stage.control.built_up_to(drive, |at| at != lacking, soon()).await)?, volumes[1].id)?;
     stage.open(volume).await?;
-    same("the volumes that a drive has had", done(stage.client.built_up_to(drive, |at| at != lacking, soon()).await)?, volumes[3].id)?;
+    same("the volumes that a drive has had", done(stage.control.built_up_to(drive, |at| at != lacking, soon()).await)?, volumes[3].id)?;
     // Their first builders have died. Later writers finish them.
     for _ in 0..20 * OPEN_MIN {
         stage.open(&stage.offer(WRITER, &[]).await?).await?;
     }
-    let (client, mut ids) = (stage.new_client(WRITER), BTreeSet::new());
+    let (control, mut ids) = (stage.new_client(WRITER), BTreeSet::new());
     for _ in 0..OPEN_MIN {
-        ids.insert(done(client.volume_for_writing(&[], soon()).await)?.id);
+        ids.insert(done(control.volume_for_writing(&[], soon()).await)?.id);
     }
     same("the volumes that one gateway uses", ids, volumes.iter().map(|volume| volume.id).collect())?;
-    let other = done(client.volume_for_writing(&[drive], soon()).await)?;
+    let other = done(control.volume_for_writing(&[drive], soon()).await)?;
     demand(!has(&other, drive), || format!("a gateway that avoids drive {drive} uses {other:?}"))?;
     stage.open(&other).await
 }
@@ -108,7 +108,7 @@ async fn zones_are_avoided(stage: &Stage) -> Verdict {
         demand(is_right && avoid.iter().all(|drive| !has(&volume, *drive)), || format!("without {zones} zones a writer gets {volume:?}"))?;
         stage.open(&volume).await?;
         offers(stage, &[]).await?;
-        done(stage.client.seal_volume(volume.id, volume.epoch, soon()).await)?;
+        done(stage.control.seal_volume(volume.id, volume.epoch, soon()).await)?;
     }
     Ok(())
 }
@@ -121,10 +121,10 @@ async fn meet(stage: &mut Stage, event: Event, is_new: bool, seals: bool, withho
         stage.settle().await?;
     }
     let slot = SlotIndex(stage.random.random_range(0..6));
-    let (place, client) = (volume.slots[usize::from(slot.0)], stage.new_client(WRITER));
-    let report = |epoch, reason| client.report_slot_at(volume.id, Some(epoch), slot, reason);
+    let (place, control) = (volume.slots[usize::from(slot.0)], stage.new_client(WRITER));
+    let report = |epoch, reason| control.report_slot_at(volume.id, Some(epoch), slot, reason);
     match event {
-        Event::SlotFails => client.report_slot(volume.id, slot, "it broke"),
+        Event::SlotFails => control.report_slot(volume.id, slot, "it broke"),
         Event::SlotFailedAtOtherEpoch => report(Epoch(volume.epoch.0 + 1), "it broke"),
         Event::DriveIsAway => report(volume.epoch, DRIVE_AWAY),
         Event::SlotIsFull => report(volume.epoch, FULL),
@@ -133,7 +133,7 @@ async fn meet(stage: &mut Stage, event: Event, is_new: bool, seals: bool, withho
             report(volume.epoch, FULL);
         }
         Event::DriveCloses => _ = stage.reports().closed.insert(place.drive),
-        Event::DriveIsLost => done(stage.client.lose_drive(place.drive, soon()).await)?,
+        Event::DriveIsLost => done(stage.control.lose_drive(place.drive, soon()).await)?,
         Event::DriveIsSlow => {}
         Event::NodeIsSilent => {
             stage.silence(place.node);
@@ -142,7 +142,7 @@ async fn meet(stage: &mut Stage, event: Event, is_new: bool, seals: bool, withho
         Event::NodeIsUnreachable => {
             stage.silence(place.node);
             wait(0.5).await;
-            client.report_unreachable(place.node);
+            control.report_unreachable(place.node);
         }
     }
     wait(4.5).await;
@@ -150,7 +150,7 @@ async fn meet(stage: &mut Stage, event: Event, is_new: bool, seals: bool, withho
     let now = volumes.iter().find(|known| known.id == volume.id).ok_or("a volume has vanished")?;
     same("whether the volume is sealed", now.state == VolumeState::Sealed, seals)?;
     let count = |state| volumes.iter().filter(|volume| volume.state == state).count() as u64;
-    let Health { suspected_nodes, closed_drives, volumes_open, volumes_sealed, .. } = done(stage.client.health(soon()).await)?;
+    let Health { suspected_nodes, closed_drives, volumes_open, volumes_sealed, .. } = done(stage.control.health(soon()).await)?;
     same("the open and the sealed volumes", (volumes_open, volumes_sealed), (count(VolumeState::Open), count(VolumeState::Sealed)))?;
     let is_suspected = matches!(event, Event::NodeIsSilent | Event::NodeIsUnreachable);
     same("the suspected nodes", suspected_nodes, Vec::from_iter(is_suspected.then_some(place.node)))?;
@@ -174,7 +174,7 @@ async fn meet(stage: &mut Stage, event: Event, is_new: bool, seals: bool, withho
 /// What writers get in a whole turn. All of it has the configured scheme, and is not at risk.
 async fn offers(stage: &Stage, avoid: &[DriveId]) -> Result<Vec<Volume>, String> {
     let mut offered = Vec::new();
-    for _ in 0..done(stage.client.health(soon()).await)?.volumes_open as usize + OPEN_MIN {
+    for _ in 0..done(stage.control.health(soon()).await)?.volumes_open as usize + OPEN_MIN {
         let volume = stage.offer(WRITER, avoid).await?;
         demand(volume.scheme == SCHEME && !volume.at_risk, || format!("a writer gets {volume:?}, and better drives are there"))?;
         stage.open(&volume).await?;

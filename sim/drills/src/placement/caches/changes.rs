@@ -22,7 +22,7 @@ const OBJECT_BYTES: usize = 20_000;
 pub struct Changer<'a> {
     store: &'a mut Store,
     line: (Rpc, Groups),
-    client: Client,
+    control: Client,
     truth: Truth,
     /// Makes each value a new one.
     count: u32,
@@ -31,8 +31,8 @@ pub struct Changer<'a> {
 impl<'a> Changer<'a> {
     pub async fn new(store: &'a mut Store) -> Result<Changer<'a>, String> {
         let line = store.cluster.root_clients()();
-        let client = Client::new(line.0.clone(), line.1.clone());
-        let mut changer = Changer { store, line, client, truth: Truth::empty(), count: 0 };
+        let control = Client::new(line.0.clone(), line.1.clone());
+        let mut changer = Changer { store, line, control, truth: Truth::empty(), count: 0 };
         changer.put_policy().await.map_err(|error| error.to_string())?;
         changer.read().await.map_err(|error| error.to_string())?;
         Ok(changer)
@@ -71,68 +71,68 @@ impl<'a> Changer<'a> {
     }
 
     async fn change_key(&mut self, key: &str) -> Result<(), Error> {
-        let (client, random) = (&self.client, &mut self.store.random);
-        let Some(identity) = client.identities(soon()).await?.into_iter().find(|identity| identity.access_key == key) else {
-            return client.create_identity(key, "drill", random.random(), soon()).await.map(drop);
+        let (control, random) = (&self.control, &mut self.store.random);
+        let Some(identity) = control.identities(soon()).await?.into_iter().find(|identity| identity.access_key == key) else {
+            return control.create_identity(key, "drill", random.random(), soon()).await.map(drop);
         };
         match random.random_range(0..6) {
-            0 | 1 => client.rotate_identity(key, random.random(), soon()).await.map(drop),
-            2 => client.set_identity_enabled(key, !identity.enabled, soon()).await.map(drop),
-            3 => client.restrict_key(key, None, &[POLICY.to_owned()][..random.random_range(0..=1)], soon()).await,
-            4 => client.end_key_sessions(key, false, soon()).await,
-            _ => client.remove_identity(key, soon()).await,
+            0 | 1 => control.rotate_identity(key, random.random(), soon()).await.map(drop),
+            2 => control.set_identity_enabled(key, !identity.enabled, soon()).await.map(drop),
+            3 => control.restrict_key(key, None, &[POLICY.to_owned()][..random.random_range(0..=1)], soon()).await,
+            4 => control.end_key_sessions(key, false, soon()).await,
+            _ => control.remove_identity(key, soon()).await,
         }
     }
 
     /// No partition hears of these buckets.
     async fn change_bucket(&mut self, name: &str) -> Result<(), Error> {
-        let client = self.client.clone();
-        let bucket = match client.bucket_now(name, soon()).await {
+        let control = self.control.clone();
+        let bucket = match control.bucket_now(name, soon()).await {
             Err(Error::NoSuchBucket) => {
-                let begun = client.begin_create_bucket(name, "drill", self.count.into(), soon()).await?;
-                return client.finish_create_bucket(name, begun.attempt, soon()).await;
+                let begun = control.begin_create_bucket(name, "drill", self.count.into(), soon()).await?;
+                return control.finish_create_bucket(name, begun.attempt, soon()).await;
             }
             found => found?,
         };
         match self.store.random.random_range(0..4) {
             0 => {
-                let begun = client.begin_delete_bucket(name, soon()).await?;
+                let begun = control.begin_delete_bucket(name, soon()).await?;
                 self.read().await?;
-                client.finish_delete_bucket(name, begun.attempt, self.store.random.random(), soon()).await
+                control.finish_delete_bucket(name, begun.attempt, self.store.random.random(), soon()).await
             }
             1 => {
                 let versioning = if self.store.random.random() { Versioning::Enabled } else { Versioning::Suspended };
-                let begun = client.begin_set_versioning(name, Some(versioning), soon()).await?;
+                let begun = control.begin_set_versioning(name, Some(versioning), soon()).await?;
                 self.read().await?;
-                client.finish_set_versioning(name, begun.attempt, soon()).await
+                control.finish_set_versioning(name, begun.attempt, soon()).await
             }
             _ => {
                 let cors = AccessPart::Cors(Some(self.count.to_be_bytes().to_vec()));
-                client.set_bucket_access(name, bucket.id, cors, soon()).await.map(drop)
+                control.set_bucket_access(name, bucket.id, cors, soon()).await.map(drop)
             }
         }
     }
 
     async fn put_policy(&self) -> Result<(), Error> {
         let statement = format!(r#"{{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::drill/{}"}}"#, self.count);
-        self.client.put_policy(POLICY, &format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#), soon()).await
+        self.control.put_policy(POLICY, &format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#), soon()).await
     }
 
     async fn change_owners(&mut self) -> Result<(), Error> {
         if self.store.random.random() {
             let email = format!("{}@store.test", self.count);
-            return self.client.change_account(AccountId::FIRST, |account| account.email = Some(email.clone()), soon()).await.map(drop);
+            return self.control.change_account(AccountId::FIRST, |account| account.email = Some(email.clone()), soon()).await.map(drop);
         }
         let role = Role { trust: TRUST.to_owned(), policies: Vec::new(), duration_s_max: 900 + self.count, mark: SessionMark::default() };
-        self.client.put_role(AccountId::FIRST, "drill", &role, soon()).await
+        self.control.put_role(AccountId::FIRST, "drill", &role, soon()).await
     }
 
     async fn seal(&mut self) -> Result<(), Error> {
-        match self.client.refresh_volume(*VOLUMES.choose(&mut self.store.random).expect("there are some"), soon()).await {
+        match self.control.refresh_volume(*VOLUMES.choose(&mut self.store.random).expect("there are some"), soon()).await {
             Err(Error::NoSuchVolume) => Ok(()),
             volume => {
                 let volume = volume?;
-                self.client.seal_volume(volume.id, volume.epoch, soon()).await.map(drop)
+                self.control.seal_volume(volume.id, volume.epoch, soon()).await.map(drop)
             }
         }
     }

@@ -74,7 +74,7 @@ pub async fn run(
     mut random: ChaCha12Rng,
 ) -> Observations {
     let (rpc, groups) = connect();
-    let (mut client, mut watch) = (Client::new(rpc.clone(), groups.clone()), None);
+    let (mut control, mut watch) = (Client::new(rpc.clone(), groups.clone()), None);
     let mut seen = Observations::default();
     for _ in 0..PHASES {
         let (phase, _) = *WEIGHTS.choose_weighted(&mut random, |(_, weight)| *weight).expect("there are some");
@@ -82,18 +82,18 @@ pub async fn run(
         let is_cut_off = matches!(phase, Phase::CutOff | Phase::LongCutOff);
         let _calls = disturb(&machine, is_cut_off, ChaCha12Rng::from_seed(random.random()));
         match phase {
-            Phase::Watching => _ = watch.get_or_insert_with(|| client.watch()),
+            Phase::Watching => _ = watch.get_or_insert_with(|| control.watch()),
             Phase::Unwatched => watch = None,
             Phase::Restarted => {
-                client = Client::new(rpc.clone(), groups.clone());
-                watch = Some(client.watch());
+                control = Client::new(rpc.clone(), groups.clone());
+                watch = Some(control.watch());
             }
             Phase::CutOff | Phase::LongCutOff => {}
         }
         let begun = time::now();
         let end = begun + Duration::from_millis(random.random_range(if phase == Phase::LongCutOff { 30_000..45_000 } else { 500..9_000 }));
         let askers =
-            (0..ASKERS).map(|_| task::spawn(keep_asking(client.clone(), waiting.clone(), end, ChaCha12Rng::from_seed(random.random()))));
+            (0..ASKERS).map(|_| task::spawn(keep_asking(control.clone(), waiting.clone(), end, ChaCha12Rng::from_seed(random.random()))));
         seen.sightings.extend(join_all(askers.collect::<Vec<_>>()).await.into_iter().flatten());
         seen.cuts.extend(is_cut_off.then(|| begun..time::now()));
     }
@@ -108,11 +108,11 @@ fn disturb(machine: &Machine, is_cut_off: bool, mut random: ChaCha12Rng) -> Inte
     })
 }
 
-async fn keep_asking(client: Client, waiting: Waiting, end: Instant, mut random: ChaCha12Rng) -> Vec<Sighting> {
+async fn keep_asking(control: Client, waiting: Waiting, end: Instant, mut random: ChaCha12Rng) -> Vec<Sighting> {
     let (lookups, mut sightings) = (Lookup::all(), Vec::new());
     while time::now() < end {
         let (lookup, begun) = (*lookups.choose(&mut random).expect("there are some"), time::now());
-        let mut asking = pin!(lookup.ask(&client));
+        let mut asking = pin!(lookup.ask(&control));
         let answer = match time::timeout(READ, &mut asking).await {
             Ok(answer) => answer,
             Err(_) => {
