@@ -101,6 +101,10 @@ struct MachineState {
     upgraded: bool,
     /// Its next lives run the release of this earlier level.
     older_level: Option<u32>,
+    /// The hold of its next lives, if they run this release.
+    hold: Option<u32>,
+    /// Why its last life ended at its start, if something objected to the rise to the base level.
+    refused_rise: Option<String>,
     /// Its next lives do this instead of running a node.
     errand: Option<OfflineTask>,
     /// What its next lives find in their configuration.
@@ -357,14 +361,25 @@ impl Cluster {
         seat.older_level.is_some() || (is_any_upgraded && !seat.upgraded)
     }
 
-    /// A node holds this level from its next life on.
-    pub fn hold_level(&self, index: usize, level: u32) {
+    /// From its next life on, a node plays an [earlier release](releases) that keeps the store at `level`. For level 9 that is 0.5.0
+    /// with a hold, and for level 10 it is 0.5.0 without one.
+    pub fn play_release(&self, index: usize, level: u32) {
         lock(&self.seats[index]).older_level = Some(level);
     }
 
     /// A node of an earlier release runs this one from its next life on, and holds no level.
     pub fn install_this_release(&self, index: usize) {
         lock(&self.seats[index]).older_level = None;
+    }
+
+    /// A node of this release has this hold from its next life on.
+    pub fn set_hold(&self, index: usize, hold: Option<u32>) {
+        lock(&self.seats[index]).hold = hold;
+    }
+
+    /// Why the last start of a node was refused, if that was for an objection to the rise to the base level.
+    pub fn refused_rise(&self, index: usize) -> Option<String> {
+        lock(&self.seats[index]).refused_rise.clone()
     }
 
     /// The operator has made good what nodes have refused so far.
@@ -490,8 +505,10 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         if seat.upgraded {
             settings.machine = next::machine;
         }
-        settings.hold_level = seat.older_level.filter(|level| control::level::HOLD_LEVELS.contains(level));
-        settings.machine = seat.older_level.filter(|_| settings.hold_level.is_none()).map_or(settings.machine, releases::machines);
+        let held_level = seat.older_level.filter(|level| control::level::HOLD_LEVELS.contains(level));
+        settings.machine = seat.older_level.filter(|_| held_level.is_none()).map_or(settings.machine, releases::machines);
+        settings.hold_level = held_level.or(seat.hold);
+        settings.has_base_level = seat.older_level.is_none();
         let mount = |(ordinal, drive): (usize, &SimDrive)| match seat.shown.get(&ordinal) {
             Some(other) => Ok(other.mount_again()),
             None if Canary::LyingDrive.is_on() && id == NodeId(1) => Ok(Arc::new(LyingDisk(drive.mount())) as Arc<dyn Disk>),
@@ -527,6 +544,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
     };
     lock(&seat).starts += 1;
     lock(&seat).found_no_drive = false;
+    lock(&seat).refused_rise = None;
     let section = node_local::config::AdminSection { listen: node_local::config::MetricsAddress::Nowhere, plain: false, public_url: None };
     let admin = node_admin::Settings::new(&section, &settings.gateway, None, None).filter(|_| lock(&seat).has_admin_service);
     settings.state_opener = membership::state_opener(&seat);
@@ -563,6 +581,10 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
             lock(&seat).found_no_drive = true;
         }
         Err(node_server::start::Error::Founding(why)) if why == node_server::start::founding::removed(id) => {}
+        Err(node_server::start::Error::Rise(why)) => {
+            tracing::error!(why, "a node ends, as it must not raise the level");
+            lock(&seat).refused_rise = Some(why);
+        }
         Err(error) => panic!("node {id} does not start: {error}"),
     }
 }

@@ -1,5 +1,6 @@
 //! Simulates earlier releases. Their state machines are those of this one, but know only the command versions of an older level.
-//! A level that can be held needs none: its nodes run this release with a hold.
+//! A level that can be held needs none: its nodes run this code with a hold. No earlier release has a
+//! [base level](control::level::BASE_LEVEL), so such a node serves at any level, and raises it only by the ordinary poll.
 
 use consensus::{Rows, RowsMut, StateMachine};
 use control::level::command_version;

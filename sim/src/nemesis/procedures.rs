@@ -82,7 +82,8 @@ pub(super) async fn make(world: Arc<World>, chores: Chores, shelf: Arc<Shelf>, s
 }
 
 impl Procedures {
-    /// The level is that of the older release until the last node is upgraded, and then rises.
+    /// The nodes go to 0.5.0 one by one. The level is that of the older release until the last node is upgraded, and then rises.
+    /// Each node runs this release from its next start after that.
     async fn upgrade(&mut self, Upgrade { at, from_level }: Upgrade) -> Result<(), String> {
         let world = self.world.clone();
         let _spared = SparedFaults::from(&world, TAKE_A_DRIVE);
@@ -108,12 +109,13 @@ impl Procedures {
                 return Err(format!("group {group} has raised its command version, and node {} holds level {from_level}", node + 1));
             }
             world.stop(node).await;
-            world.cluster.install_this_release(node);
+            world.cluster.play_release(node, LEVEL);
             world.machine(node).set_unknown_methods(&[]);
             world.bring_up(node);
             self.idle(8).await;
         }
         self.await_level(LEVEL).await?;
+        (0..world.shape.nodes()).for_each(|node| world.cluster.install_this_release(node));
         world.count("upgrades");
         Ok(())
     }

@@ -114,6 +114,8 @@ pub enum Drill {
     FullDisk,
     /// Objects are deleted while a snapshot of the file system keeps their space
     Pinned,
+    /// A store of an earlier level is started with this release
+    Rise,
 }
 
 impl Drill {
@@ -122,7 +124,8 @@ impl Drill {
         use Drill::*;
         match self {
             S3 | Rights | SecondUpgrade | SlotAges | GarbageHolds | NewerCopy | FullDisk | Pinned => 1,
-            Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit | Unwritable | HiddenQuota | NoSpace | BadBlock => 2,
+            Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit | Unwritable | HiddenQuota | NoSpace | BadBlock
+            | Rise => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
             Disaster | Rollback | Group | Costs | Repair | Shapes | Handover | SmallLife => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,

@@ -8,6 +8,7 @@
 
 mod automatic;
 mod going_back;
+mod rising;
 mod shared_disk;
 pub mod two_sites;
 
@@ -65,6 +66,8 @@ struct MirrorTrial<'a> {
     children: usize,
     /// The state folder lies on the disk of the first drive.
     shares_a_disk: bool,
+    /// The store was founded at level 9.
+    begins_old: bool,
 }
 
 /// With `is_automatic`, the node [fails over by itself](automatic).
@@ -79,10 +82,14 @@ pub async fn run(is_automatic: bool, seed: u64, mut random: ChaCha12Rng) -> Verd
         cluster.give_state_folder(0);
         let rules = MirrorRules { auto_failover: is_automatic, single_copy_writes: is_automatic && seed % 4 == 3 };
         cluster.set_mirror_rules(0, rules);
+        let begins_old = is_automatic && seed % 4 == 2;
+        if begins_old {
+            cluster.play_release(0, control::level::LEVEL_9);
+        }
         let (keys, client) = (Mutex::default(), cluster.client(0).with_timeout(PAUSE * 2));
         let writing = write(client, &keys, ChaCha12Rng::seed_from_u64(random.random()));
         let mut store = Store { cluster, random };
-        let mut trial = MirrorTrial { store: &mut store, keys: &keys, absent: None, children: 0, shares_a_disk: false };
+        let mut trial = MirrorTrial { store: &mut store, keys: &keys, absent: None, children: 0, shares_a_disk: false, begins_old };
         let verdict = runtime::select! {
             verdict = trial.go_through(rules) => verdict,
             never = writing => match never {},
@@ -130,6 +137,9 @@ impl MirrorTrial<'_> {
     async fn go_through(&mut self, rules: MirrorRules) -> Verdict {
         create_buckets(self.store.client(), vec![BUCKET.to_owned()], now() + PATIENCE).await?;
         self.until_mirrored().await?;
+        if self.begins_old {
+            self.rise_while_paused().await.map_err(|text| format!("the rise of a paused mirror: {text}"))?;
+        }
         if rules.auto_failover && self.store.random.random_bool(0.4) {
             self.store.await_level().await?;
             self.split().await?;

@@ -18,6 +18,7 @@ pub mod mirror;
 pub mod moves;
 pub mod no_space;
 pub mod pinned;
+pub mod rise;
 pub mod rollback;
 pub mod shapes;
 mod shards;

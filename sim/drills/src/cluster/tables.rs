@@ -100,7 +100,8 @@ impl Bench {
         }
     }
 
-    /// Asks for [`rights::levels`] around an upgrade, in which each node loses power in turn. Returns the findings before it, and the asker after it.
+    /// Asks for [`rights::levels`] around an upgrade to 0.5.0, in which each node loses power in turn. Returns the findings before it,
+    /// and the asker after it.
     async fn upgrade(&mut self) -> Result<(Vec<Violation>, Asker), String> {
         self.await_level(LEVEL_8).await?;
         self.cluster.machines.iter().for_each(|machine| machine.set_unknown_methods(&[methods::LEVEL]));
@@ -108,12 +109,13 @@ impl Bench {
         let users = rights::levels::before(&mut asker).await;
         for (index, machine) in self.cluster.machines.iter().enumerate() {
             machine.cut_power(&mut self.random);
-            self.cluster.install_this_release(index);
+            self.cluster.play_release(index, LEVEL);
             machine.set_unknown_methods(&[]);
             machine.restart();
             self.await_service().await;
         }
         self.await_level(LEVEL).await?;
+        self.cluster.members().for_each(|index| self.cluster.install_this_release(index));
         // The connections of the first are broken.
         let mut later = self.asker();
         if let Some(users) = users {

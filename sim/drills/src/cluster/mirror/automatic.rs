@@ -223,7 +223,8 @@ impl MirrorTrial<'_> {
         // Commands, and gateways on other machines, do not pass this node's gateway.
         let (rpc, groups) = self.store.cluster.root_clients()();
         let control = control::Client::new(rpc, groups.clone());
-        let (writer, bucket) = (done("a writer id", control.open_writer(now() + PATIENCE).await)?, control.all_buckets(now() + PATIENCE).await);
+        let (writer, bucket) =
+            (done("a writer id", control.open_writer(now() + PATIENCE).await)?, control.all_buckets(now() + PATIENCE).await);
         let control::Bucket { id, partitions, .. } = done("listing buckets", bucket)?.remove(0);
         let opened =
             metadata::Client::new(groups, writer).open_bucket(&metadata::BucketRef { id, partitions }, 1, now() + PAUSE * 10).await;

@@ -38,7 +38,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let (keys, client) = (Mutex::default(), cluster.client(random.random_range(0..WITNESS)).with_timeout(PAUSE * 2));
         let writing = write(client, &keys, ChaCha12Rng::seed_from_u64(random.random()));
         let mut store = Store { cluster, random };
-        let mut trial = MirrorTrial { store: &mut store, keys: &keys, absent: None, children: 0, shares_a_disk: false };
+        let mut trial = MirrorTrial { store: &mut store, keys: &keys, absent: None, children: 0, shares_a_disk: false, begins_old: false };
         let verdict = runtime::select! {
             verdict = trial.grow_and_lose_machines(drives, single_copy) => verdict,
             never = writing => match never {},

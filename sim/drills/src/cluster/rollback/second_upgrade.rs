@@ -1,5 +1,5 @@
 //! The drill of a second upgrade. A store at level 9 is upgraded, and its drives then return to their snapshots. The state folders
-//! stay, with their notes of level 10. The level is held again.
+//! stay, with their notes of level 10. Release 0.5.0 holds the level again.
 //!
 //! - The status is not well, and deletions wait, until an operator accepts a plan. No restart ends that, nor a plan without its digest.
 //! - The plan has the date of the note, also after restarts, and says if a change of rights was lost.
@@ -39,7 +39,7 @@ pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
 }
 
 async fn go_through(store: &mut Store) -> Verdict {
-    store.cluster.members().for_each(|index| store.cluster.hold_level(index, OLD_LEVEL));
+    store.cluster.members().for_each(|index| store.cluster.play_release(index, OLD_LEVEL));
     let operator = store.cluster.following_operator();
     done("the old level", operator.control().require_level_of(OLD_LEVEL, soon()).await)?;
     create_buckets(store.cluster.client(0), vec![BUCKET.to_owned()], soon()).await?;
@@ -80,7 +80,7 @@ async fn go_through(store: &mut Store) -> Verdict {
 async fn go_back(store: &Store, drives: &[SimDrive], snapshots: &[SimDrive]) {
     store.cluster.machines.iter().for_each(Machine::kill);
     drives.iter().zip(snapshots).for_each(|(drive, snapshot)| drive.bring_back(snapshot));
-    store.cluster.members().for_each(|index| store.cluster.hold_level(index, OLD_LEVEL));
+    store.cluster.members().for_each(|index| store.cluster.play_release(index, OLD_LEVEL));
     sleep(NOTED * 3).await;
     store.cluster.machines.iter().for_each(Machine::restart);
     sleep(NOTED * 2).await;

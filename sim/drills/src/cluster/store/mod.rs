@@ -133,6 +133,10 @@ impl Store {
             _ => {}
         }
         let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
+        if matches!(trial, Trial::NodeIsOlder | Trial::ObjectsAreLostBelowLevel9 | Trial::ReadsFindLossesBelowLevel9) {
+            // Only up to 0.5.0 does a node serve beside an older one.
+            cluster.members().for_each(|index| cluster.play_release(index, control::level::LEVEL));
+        }
         if trial == Trial::NodeIsOlder {
             cluster.machines[older::OLDER].set_unknown_methods(&older::LATER_METHODS);
         } else if matches!(trial, Trial::ObjectsAreLostBelowLevel9 | Trial::ReadsFindLossesBelowLevel9) {
