@@ -102,7 +102,7 @@ pub struct Settings {
     /// Keeps the cluster from rising above this level, one of [`control::level::HOLD_LEVELS`]. By default the level rises by itself.
     /// A hold below the base level stops the start of a store that has not reached it.
     pub hold_level: Option<u32>,
-    /// The store rises to the [base level](control::level::BASE_LEVEL) before it serves. True, except in tests that play an earlier release.
+    /// The store rises to the [base level](control::level::BASE_LEVEL) before it serves. Only tests that play an earlier release lack it.
     pub has_base_level: bool,
     /// Opens [the state folder](Settings::state) again after its disk was replaced. By default that takes a restart.
     pub state_opener: Option<StateOpener>,
