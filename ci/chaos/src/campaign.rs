@@ -20,7 +20,7 @@ const CANARY_CHECK: &str = "read-back";
 const CANARY_TRIES: u32 = 3;
 
 #[derive(clap::Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// `swarm` draws one from the seed. Default: all files that run on processes, in an order that the seed draws
     #[arg(value_name = "SCENARIO")]
     scenarios: Vec<String>,
@@ -60,7 +60,7 @@ pub struct Arguments {
 }
 
 /// Make the runs. One that fails a check does not stop the others; an error does.
-pub fn run(arguments: &Arguments) -> Result<ExitCode> {
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode> {
     if isolation::is_skipped(arguments.or_skip)? {
         return Ok(ExitCode::SUCCESS);
     }

@@ -9,8 +9,8 @@ mod setting;
 #[cfg(test)]
 mod tests;
 
-pub use crate::isolation::Error;
-pub use setting::Clock;
+pub(crate) use crate::isolation::Error;
+pub(crate) use setting::Clock;
 
 use crate::isolation::run_tool;
 use setting::Setting;
@@ -24,7 +24,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Names the file of a process's clock. Without it the library ends the process before `main`, with a message that has this name.
-pub const FILE_VARIABLE: &str = "CHAOS_CLOCK_FILE";
+pub(crate) const FILE_VARIABLE: &str = "CHAOS_CLOCK_FILE";
 
 /// The clocks of a cluster. Threads may share it. A method that is given a node beyond the last panics.
 pub struct Clocks {

@@ -2,14 +2,14 @@
 //!
 //! Nodes and drives are counted from 0 here, and from 1 in files and messages. All methods block, and threads may share a cluster.
 
-pub mod files;
+pub(crate) mod files;
 mod margin;
 mod members;
-pub mod process;
-pub mod repair;
+pub(crate) mod process;
+pub(crate) mod repair;
 
-pub use members::Member;
-pub use process::ProcessOutput;
+pub(crate) use members::Member;
+pub(crate) use process::ProcessOutput;
 
 use crate::clock::{self, Clocks};
 use crate::drives::{CutEffect, Drive};

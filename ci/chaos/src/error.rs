@@ -3,10 +3,10 @@
 use std::path::Path;
 
 /// It is only ever printed.
-pub type Error = Box<dyn std::error::Error + Send + Sync>;
-pub type Result<T> = std::result::Result<T, Error>;
+pub(crate) type Error = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 /// Names the file that an operation failed on.
-pub fn at(path: &Path) -> impl Fn(std::io::Error) -> Error {
+pub(crate) fn at(path: &Path) -> impl Fn(std::io::Error) -> Error {
     move |error| format!("{}: {error}", path.display()).into()
 }

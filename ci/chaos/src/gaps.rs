@@ -7,7 +7,7 @@ use jepsen_like::scenario::{Expect, Knobs, Scenario, Timing};
 use std::time::Duration;
 
 /// One line for each kind of gap that `scenario` and its `timing` have.
-pub fn of(scenario: &Scenario, timing: &Timing) -> Vec<String> {
+pub(crate) fn of(scenario: &Scenario, timing: &Timing) -> Vec<String> {
     let rounded = scenario.knobs.rebuild_after.filter(|after| *after != Duration::from_secs(60 * minutes(*after)));
     let rounded = rounded.map(|after| format!("rounded up: rebuild_after, to {} min", minutes(after)));
     [knobs(&scenario.knobs), rounded, expectations(&scenario.expect, timing)].into_iter().flatten().collect()

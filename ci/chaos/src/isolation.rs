@@ -19,12 +19,12 @@ mod system;
 #[cfg(test)]
 mod tests;
 
-pub use error::Error;
-pub use namespace::Namespace;
-pub use needs::lacks;
+pub(crate) use error::Error;
+pub(crate) use namespace::Namespace;
+pub(crate) use needs::lacks;
 #[cfg(test)]
 pub use needs::{report_skipped, skipped};
-pub use system::{poll, run_tool};
+pub(crate) use system::{poll, run_tool};
 
 use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
@@ -37,13 +37,13 @@ const SCRATCH_VARIABLE: &str = "KEEPSTONE_CHAOS_SCRATCH";
 
 /// Proof that this process is an isolated run.
 #[derive(Debug)]
-pub struct Isolation {
+pub(crate) struct Isolation {
     scratch: PathBuf,
 }
 
 impl Isolation {
     /// An empty folder in memory (tmpfs), for drives and mount points. It vanishes with the run, so reports belong elsewhere.
-    pub fn scratch(&self) -> &Path {
+    pub(crate) fn scratch(&self) -> &Path {
         &self.scratch
     }
 }
@@ -53,7 +53,7 @@ impl Isolation {
 /// The calling process exits with the run's code, or 128 plus its signal. All code before this call runs three times: call it before
 /// printing or drawing anything. The run has a loopback device, no route out and no standard input. When interrupted it is killed
 /// without notice. A child of the run that calls this gets namespaces of its own. After an error, [`lacks`] names what is missing.
-pub fn enter() -> Result<Isolation, Error> {
+pub(crate) fn enter() -> Result<Isolation, Error> {
     if process::id() == 1 && std::env::var_os(INIT_VARIABLE).is_some() {
         process::exit(init::supervise(this_program()?.env_remove(INIT_VARIABLE))?);
     }
@@ -80,7 +80,7 @@ fn this_program() -> Result<Command, Error> {
 }
 
 /// Whether this machine lacks something that runs need. That is an error, unless the command `may_skip` them.
-pub fn is_skipped(may_skip: bool) -> crate::error::Result<bool> {
+pub(crate) fn is_skipped(may_skip: bool) -> crate::error::Result<bool> {
     let lacks = lacks().join(", ");
     match (lacks.is_empty(), may_skip) {
         (true, _) => Ok(false),

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// What a run on processes is made of.
-pub type Plan = jepsen_like::plan::Plan<Knobs>;
+pub(crate) type Plan = jepsen_like::plan::Plan<Knobs>;
 
 /// The slowest pace.
-pub const PACE_MAX: u64 = 100;
+pub(crate) const PACE_MAX: u64 = 100;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -73,6 +73,6 @@ impl WorldKnobs for Knobs {
 }
 
 /// Rounded up to what a node's file can say.
-pub fn minutes(time: Duration) -> u64 {
+pub(crate) fn minutes(time: Duration) -> u64 {
     time.as_secs().div_ceil(60).max(1)
 }

@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 
 /// The checkout that holds the scenarios: `KEEPSTONE_CHECKOUT`, or else the workspace of this build. `cargo ci fuzz` sets the variable,
 /// because it runs from a copy.
-pub fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     let built_in = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate lies two folders below the root");
     std::env::var_os("KEEPSTONE_CHECKOUT").map_or_else(|| built_in.to_owned(), PathBuf::from)
 }
 
 /// The plan that `seed` draws for the scenario `name`. For the swarm it draws the scenario too. Refuses one that does not run on processes.
-pub fn draw(name: &str, seed: u64) -> Result<Plan> {
+pub(crate) fn draw(name: &str, seed: u64) -> Result<Plan> {
     if name == swarm::NAME {
         return fit(Plan::draw(name, &swarm::scenario_on(RunsOn::Processes, seed), seed)?);
     }
@@ -30,7 +30,7 @@ fn text(name: &str) -> Result<String> {
 }
 
 /// A saved plan, which may have been edited.
-pub fn load(path: &Path) -> Result<Plan> {
+pub(crate) fn load(path: &Path) -> Result<Plan> {
     fit(Plan::load(path).map_err(|error| format!("{error}. Only plans of `cargo ci chaos` run on processes"))?)
 }
 
@@ -46,12 +46,12 @@ fn fit(plan: Plan) -> Result<Plan> {
 }
 
 /// The scenarios that are run when none is named.
-pub fn usual() -> Result<Vec<String>> {
+pub(crate) fn usual() -> Result<Vec<String>> {
     Ok(all()?.into_iter().filter(|(_, scenario)| scenario.sweep == Sweep::Always).map(|(name, _)| name).collect())
 }
 
 /// Print each scenario with its gaps.
-pub fn list() -> Result<()> {
+pub(crate) fn list() -> Result<()> {
     for (name, scenario) in all()? {
         println!("{name}");
         gaps::of(&scenario, &Timing::parse(&name, &text(&name)?)?).iter().for_each(|gap| println!("  {gap}"));

@@ -3,7 +3,7 @@
 use jepsen_like::check::Violation;
 
 /// The key, upload or bucket on which a checker gave up, if that is all that `violation` says.
-pub fn subject(violation: &Violation) -> Option<&str> {
+pub(crate) fn subject(violation: &Violation) -> Option<&str> {
     match violation {
         Violation::Undecided { key, .. } => Some(key),
         Violation::Model { object, explanation } if explanation.starts_with("undecided") => Some(object),

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// Ask `holds` at once and after each `pause`, until it is true or `limit` has passed. Returns its last answer.
-pub fn until(limit: Duration, pause: Duration, mut holds: impl FnMut() -> bool) -> bool {
+pub(crate) fn until(limit: Duration, pause: Duration, mut holds: impl FnMut() -> bool) -> bool {
     let begun = Instant::now();
     while !holds() {
         if begun.elapsed() >= limit {
@@ -15,6 +15,6 @@ pub fn until(limit: Duration, pause: Duration, mut holds: impl FnMut() -> bool) 
 }
 
 /// Sleep until `moment`, if that is still to come.
-pub fn for_moment(moment: Instant) {
+pub(crate) fn for_moment(moment: Instant) {
     std::thread::sleep(moment.saturating_duration_since(Instant::now()));
 }

@@ -19,7 +19,7 @@ const PAGE_BYTES_MAX: u64 = 4 << 20;
 
 /// What a node last said of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sight {
+pub(crate) struct Sight {
     /// The term of each group that it has a replica of.
     terms: BTreeMap<u64, u64>,
     leads: BTreeSet<u64>,
@@ -29,14 +29,14 @@ pub struct Sight {
     pub in_trouble: bool,
 }
 
-pub struct Watch<'a> {
+pub(crate) struct Watch<'a> {
     cluster: &'a Cluster,
     sights: Mutex<BTreeMap<usize, Sight>>,
     over: AtomicBool,
 }
 
 /// Watch `cluster` while `work` runs. The timeline's times count from `start`.
-pub fn during<T>(cluster: &Cluster, start: Instant, work: impl FnOnce(&Watch) -> T) -> (T, Timeline) {
+pub(crate) fn during<T>(cluster: &Cluster, start: Instant, work: impl FnOnce(&Watch) -> T) -> (T, Timeline) {
     /// Also if `work` panics: the scope would wait for ever.
     struct Ends<'a>(&'a AtomicBool);
     impl Drop for Ends<'_> {
@@ -59,13 +59,13 @@ pub fn during<T>(cluster: &Cluster, start: Instant, work: impl FnOnce(&Watch) ->
 
 impl Watch<'_> {
     /// `None` if the node is down, paused or silent.
-    pub fn sight(&self, node: usize) -> Option<Sight> {
+    pub(crate) fn sight(&self, node: usize) -> Option<Sight> {
         let runs = self.cluster.is_running(node) && !self.cluster.is_paused(node);
         self.sights().get(&node).filter(|_| runs).cloned()
     }
 
     /// Each known group, with the highest term in which a node claims to lead it, and that node.
-    pub fn leaders(&self) -> BTreeMap<u64, Option<(u64, usize)>> {
+    pub(crate) fn leaders(&self) -> BTreeMap<u64, Option<(u64, usize)>> {
         let mut leaders = BTreeMap::from_iter((0..=u64::from(self.cluster.setup.knobs.partitions)).map(|group| (group, None)));
         for (node, sight) in self.cluster.nodes().filter_map(|node| Some((node, self.sight(node)?))) {
             for (group, term) in sight.terms.iter().filter(|(group, _)| sight.leads.contains(group)) {

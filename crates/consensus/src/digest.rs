@@ -38,7 +38,7 @@ struct RegisteredState {
 
 impl States {
     /// The state that replica `key` has from now on.
-    pub fn show(&self, key: Key, drive: DriveId, disk: &Arc<dyn Disk>, state: &Arc<State>) {
+    pub(crate) fn show(&self, key: Key, drive: DriveId, disk: &Arc<dyn Disk>, state: &Arc<State>) {
         let free_pages = Arc::downgrade(&state.free_pages);
         let unwritten = Arc::downgrade(&state.unwritten);
         let shown = RegisteredState { drive, disk: disk.clone(), state: Arc::downgrade(state), free_pages, unwritten };
@@ -46,12 +46,12 @@ impl States {
     }
 
     /// Let go of the disk of `drive`.
-    pub fn forget(&self, drive: DriveId) {
+    pub(crate) fn forget(&self, drive: DriveId) {
         self.0.lock().expect("no holder panics").retain(|_, registered| registered.drive != drive);
     }
 
     /// See [`Host::free_page_bytes`](crate::Host::free_page_bytes).
-    pub fn free_page_bytes(&self) -> BTreeMap<DriveId, FreePageBytes> {
+    pub(crate) fn free_page_bytes(&self) -> BTreeMap<DriveId, FreePageBytes> {
         let mut sums = BTreeMap::new();
         for registered in self.0.lock().expect("no holder panics").values() {
             if let Some(pages) = registered.free_pages.upgrade() {
@@ -62,7 +62,7 @@ impl States {
     }
 
     /// See [`Host::unwritten_bytes`](crate::Host::unwritten_bytes).
-    pub fn unwritten_bytes(&self, drive: DriveId, device: Option<u64>) -> u64 {
+    pub(crate) fn unwritten_bytes(&self, drive: DriveId, device: Option<u64>) -> u64 {
         let states = self.0.lock().expect("no holder panics");
         let is_on_device = |registered: &RegisteredState| device.is_some() && registered.disk.device() == device;
         let sharing = states.values().filter(|registered| registered.drive == drive || is_on_device(registered));
@@ -70,13 +70,13 @@ impl States {
     }
 
     /// What `measure` says of the state of `key`, on a thread of its drive. `None` if it is closed or cannot be read.
-    pub async fn measure(&self, key: Key, measure: fn(&State) -> Result<u64, Error>) -> Option<u64> {
+    pub(crate) async fn measure(&self, key: Key, measure: fn(&State) -> Result<u64, Error>) -> Option<u64> {
         let RegisteredState { disk, state, .. } = self.0.lock().expect("no holder panics").get(&key).cloned()?;
         disk::run(&disk, move || state.upgrade().and_then(|state| catching(|| measure(&state)).ok())).await
     }
 
     /// Compares `noted` with what replica `key` has applied. `None` if its state is closed.
-    pub async fn check_milestones(&self, key: Key, mut noted: Vec<Milestone>) -> Option<MilestoneCheck> {
+    pub(crate) async fn check_milestones(&self, key: Key, mut noted: Vec<Milestone>) -> Option<MilestoneCheck> {
         let RegisteredState { disk, state, .. } = self.0.lock().expect("no holder panics").get(&key).cloned()?;
         let check = move || {
             let state = state.upgrade()?;
@@ -92,7 +92,7 @@ impl States {
     }
 
     /// Read all rows of every replica that runs here: work for idle times.
-    pub async fn digests(&self) -> Vec<RowsDigest> {
+    pub(crate) async fn digests(&self) -> Vec<RowsDigest> {
         let states = self.0.lock().expect("no holder panics").clone();
         let mut digests = Vec::new();
         for (key, RegisteredState { drive, disk, state, .. }) in states {

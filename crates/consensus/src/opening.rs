@@ -84,7 +84,7 @@ enum ReplicaOutcome {
 }
 
 impl DriveOpener {
-    pub fn open(mut self) -> Result<OpenedDrive, Error> {
+    pub(crate) fn open(mut self) -> Result<OpenedDrive, Error> {
         self.disk.create_folder(FOLDER)?;
         // A killed process may have left renames that are not durable. That matters most for a manifest: on its evidence the log is reset
         // and the previous state is removed.
@@ -344,19 +344,19 @@ impl LeftOutReplica {
 
 impl OpenedDrive {
     /// The replicas that get a route to this drive. Stopped ones are included: they serve their intact entries.
-    pub fn keys(&self) -> Vec<Key> {
+    pub(crate) fn keys(&self) -> Vec<Key> {
         let stopped = self.stopped.iter().filter(|(_, named, _)| *named).map(|(key, ..)| *key);
         self.replicas.iter().map(|replica| replica.key).chain(stopped).collect()
     }
 
     /// All that the drive has or had.
-    pub fn known(&self) -> Vec<Key> {
+    pub(crate) fn known(&self) -> Vec<Key> {
         let here = self.replicas.iter().map(|replica| replica.key).chain(self.stopped.iter().map(|(key, ..)| *key));
         here.chain(self.gone.iter().copied()).collect()
     }
 
     /// The logs of the replicas that would run.
-    pub fn logs(&self) -> impl Iterator<Item = FoundLog> {
+    pub(crate) fn logs(&self) -> impl Iterator<Item = FoundLog> {
         self.replicas.iter().map(|SoundReplica { key, state, log, .. }| {
             let members_at = |index: u64| {
                 let Meta { mut members, applied, .. } = state.meta();
@@ -373,7 +373,7 @@ impl OpenedDrive {
     }
 
     /// Leave out those of `keys` that are here, as replicas that have to be replaced.
-    pub fn stop_those(&mut self, keys: &BTreeSet<Key>, reason: &str) {
+    pub(crate) fn stop_those(&mut self, keys: &BTreeSet<Key>, reason: &str) {
         for (_, _, left) in self.stopped.iter_mut().filter(|(key, ..)| keys.contains(key)) {
             (left.to_be_replaced, left.reason) = (true, format!("{reason} ({})", left.reason));
         }
@@ -387,7 +387,7 @@ impl OpenedDrive {
         }
     }
 
-    pub fn into_driver(self, shared: Arc<Switchboard>, drive: DriveId, receiver: Receiver<Input>) -> Driver {
+    pub(crate) fn into_driver(self, shared: Arc<Switchboard>, drive: DriveId, receiver: Receiver<Input>) -> Driver {
         let mut replicas = Vec::new();
         let mut stopped = BTreeMap::new();
         for (key, named, left) in self.stopped {

@@ -170,11 +170,11 @@ impl Directory {
 }
 
 impl LoadedRow {
-    pub fn new(stored: StoredRow) -> Arc<LoadedRow> {
+    pub(crate) fn new(stored: StoredRow) -> Arc<LoadedRow> {
         Arc::new(LoadedRow { stored, decoded: OnceLock::new(), compiled: OnceLock::new(), inline: OnceLock::new() })
     }
 
-    pub fn decode<R: Row>(&self) -> Option<Arc<R>> {
+    pub(crate) fn decode<R: Row>(&self) -> Option<Arc<R>> {
         let decoded = self.decoded.get_or_init(|| match wire::decode::<R>(&self.stored.value.0) {
             Ok(row) => Some(Arc::new(row)),
             Err(error) => {

@@ -32,14 +32,14 @@ pub(crate) struct BatchClaim {
 
 impl BatchClaim {
     /// Blocks on the drive.
-    pub fn begin(claims: &Arc<SpaceClaims>, disk: &dyn Disk) -> disk::Result<BatchClaim> {
+    pub(crate) fn begin(claims: &Arc<SpaceClaims>, disk: &dyn Disk) -> disk::Result<BatchClaim> {
         // In the other order, a claim that ends in between would be in neither figure.
         let ended_before = claims.ended.load(Ordering::SeqCst);
         Ok(BatchClaim { claims: claims.clone(), space: disk.space()?, ended_before, bytes: 0 })
     }
 
     /// Claims the space for a shard of a blob of `blob_bytes`. False if the drive has no room for it.
-    pub fn add(&mut self, shard_bytes: usize, blob_bytes: u32) -> bool {
+    pub(crate) fn add(&mut self, shard_bytes: usize, blob_bytes: u32) -> bool {
         let takes = if u64::from(blob_bytes) > SMALL_OBJECT_BYTES_MAX { takes_large_shard } else { takes_small_shard };
         let bytes = shard_bytes as u64 + SHARD_OVERHEAD_BYTES_MAX;
         let metadata_bytes = self.claims.unwritten_metadata_bytes.load(Ordering::Relaxed);

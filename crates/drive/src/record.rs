@@ -222,7 +222,7 @@ fn header_bytes(scheme: Scheme, shard_bytes: usize) -> usize {
 }
 
 /// Bytes of a shard's header without padding, including the checksum.
-pub fn header_fields_bytes(scheme: Scheme, shard_bytes: usize) -> usize {
+pub(crate) fn header_fields_bytes(scheme: Scheme, shard_bytes: usize) -> usize {
     FIXED_BYTES + 8 * scheme.total() + 4 * block_count(shard_bytes) + 4
 }
 

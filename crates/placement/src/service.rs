@@ -171,7 +171,7 @@ pub(crate) struct State {
 
 impl State {
     /// Drives that get no new slots, and why.
-    pub fn unusable(&self, map: &ClusterMap) -> BTreeMap<DriveId, Exclusion> {
+    pub(crate) fn unusable(&self, map: &ClusterMap) -> BTreeMap<DriveId, Exclusion> {
         let mut unusable = self.liveness.unusable(map);
         let lost = self.lost.iter().map(|drive| (*drive, Exclusion::Drive("it was declared lost: put a new one in its place".into())));
         unusable.extend(lost);
@@ -185,7 +185,7 @@ impl State {
     }
 
     /// The drives of a node, as they are stored.
-    pub fn drives_of(&self, node: NodeId) -> Result<BTreeSet<DriveId>, Error> {
+    pub(crate) fn drives_of(&self, node: NodeId) -> Result<BTreeSet<DriveId>, Error> {
         let founded = self.founded.as_ref().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
         Ok(founded.bootstrap.map.node(node).iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect())
     }
@@ -320,12 +320,12 @@ async fn work(root_leader: Arc<RootLeader>) {
 
 impl RootLeader {
     /// Refuse with a leader hint, unless this node leads.
-    pub fn refuse_unless_leading(&self) -> Result<(), Refusal> {
+    pub(crate) fn refuse_unless_leading(&self) -> Result<(), Refusal> {
         if self.lead().is_some() { Ok(()) } else { Err(Refusal::NotLeader { hint: self.hint() }) }
     }
 
     /// Refresh the list of unsealed volumes before the next decision.
-    pub fn look_again(&self) {
+    pub(crate) fn look_again(&self) {
         self.state().refreshed.expire();
     }
 
@@ -408,7 +408,7 @@ impl RootLeader {
     }
 
     /// Call `choose` with the soft state, the current map, and the drives whose slots must move.
-    pub fn with_gone<T>(&self, choose: impl FnOnce(&mut State, &ClusterMap, &BTreeSet<DriveId>) -> T) -> Result<T, Error> {
+    pub(crate) fn with_gone<T>(&self, choose: impl FnOnce(&mut State, &ClusterMap, &BTreeSet<DriveId>) -> T) -> Result<T, Error> {
         let mut state = self.state();
         let founded = state.founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
         let gone = state.gone(&founded, self.rebuild_after);
@@ -416,12 +416,12 @@ impl RootLeader {
     }
 
     /// Replicas that their nodes report as beyond repair.
-    pub fn spent(&self) -> SpentReplicas {
+    pub(crate) fn spent(&self) -> SpentReplicas {
         self.state().liveness.spent()
     }
 
     /// Drives whose replicas must move, because they have long been closed or silent.
-    pub fn out_of_reach(&self) -> BTreeSet<DriveId> {
+    pub(crate) fn out_of_reach(&self) -> BTreeSet<DriveId> {
         let state = self.state();
         let Some(founded) = &state.founded else { return BTreeSet::new() };
         let after = if self.rebuild_after.drive < CLOSED_MAX { CLOSED_MAX.into() } else { self.rebuild_after };
@@ -429,27 +429,27 @@ impl RootLeader {
     }
 
     /// Recovered groups: the highest recovery number, and the node that reported it.
-    pub fn refounded(&self) -> BTreeMap<GroupId, (u64, NodeId)> {
+    pub(crate) fn refounded(&self) -> BTreeMap<GroupId, (u64, NodeId)> {
         self.state().liveness.refounded()
     }
 
     /// Whether the node is suspected.
-    pub fn is_silent(&self, node: NodeId) -> bool {
+    pub(crate) fn is_silent(&self, node: NodeId) -> bool {
         self.state().liveness.suspected().contains_key(&node)
     }
 
     /// The version of the root group's commands, as its replica here has it.
-    pub fn version(&self) -> Option<u32> {
+    pub(crate) fn version(&self) -> Option<u32> {
         self.host.status_of(ROOT).into_iter().filter_map(|one| Some(one.members?.machine)).max()
     }
 
     /// The term in which this node leads the root group, as its replica has it.
-    pub fn term(&self) -> Option<u64> {
+    pub(crate) fn term(&self) -> Option<u64> {
         self.host.leads(ROOT)
     }
 
     /// Call `choose` with the current map and the drives that get no new replicas.
-    pub fn with_unusable<T>(&self, choose: impl FnOnce(&ClusterMap, &BTreeSet<DriveId>) -> T) -> Result<T, Error> {
+    pub(crate) fn with_unusable<T>(&self, choose: impl FnOnce(&ClusterMap, &BTreeSet<DriveId>) -> T) -> Result<T, Error> {
         let state = self.state();
         let founded = state.founded.as_ref().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
         let map = &founded.for_replicas;
@@ -458,7 +458,7 @@ impl RootLeader {
     }
 
     /// Whether the drive gets no new replicas.
-    pub fn is_barred(&self, drive: DriveId) -> bool {
+    pub(crate) fn is_barred(&self, drive: DriveId) -> bool {
         self.with_unusable(|_, unusable| unusable.contains(&drive)).unwrap_or(false)
     }
 
@@ -469,21 +469,21 @@ impl RootLeader {
         }
     }
 
-    pub async fn propose(&self, command: Command, deadline: Instant) -> Result<(u64, Reply), Error> {
+    pub(crate) async fn propose(&self, command: Command, deadline: Instant) -> Result<(u64, Reply), Error> {
         // Without a session: a command of the leader that is applied late changes nothing or enters a spare volume.
         let answer = self.groups.propose(ROOT, None, Bytes::from(wire::encode(&command)), deadline).await;
         decoded(&answer.map_err(error_of)?)
     }
 
-    pub async fn propose_root(&self, command: RootCommand, deadline: Instant) -> Result<(u64, RootReply), Error> {
+    pub(crate) async fn propose_root(&self, command: RootCommand, deadline: Instant) -> Result<(u64, RootReply), Error> {
         decoded(&self.groups.propose(ROOT, None, command.encode().into(), deadline).await.map_err(error_of)?)
     }
 
-    pub async fn read(&self, query: Query, deadline: Instant) -> Result<(u64, Reply), Error> {
+    pub(crate) async fn read(&self, query: Query, deadline: Instant) -> Result<(u64, Reply), Error> {
         decoded(&self.groups.read(ROOT, Bytes::from(wire::encode(&query)), deadline).await.map_err(error_of)?)
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
     }
 }

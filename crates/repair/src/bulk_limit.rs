@@ -46,7 +46,7 @@ pub(crate) struct VolumeTally {
 
 impl VolumeTally {
     /// The tally of a volume that has so many `blobs`, with these `orphans` among them.
-    pub fn of(blobs: u64, orphans: &[FoundOrphan], counted: &CountedOrphans) -> VolumeTally {
+    pub(crate) fn of(blobs: u64, orphans: &[FoundOrphan], counted: &CountedOrphans) -> VolumeTally {
         let mut tally = VolumeTally { blobs, ..VolumeTally::default() };
         orphans.iter().for_each(|orphan| tally.add_orphan(orphan.blob, orphan.bytes, orphan.home, counted));
         tally
@@ -70,7 +70,7 @@ pub(crate) struct BulkLimit(pub BTreeMap<VolumeId, VolumeTally>);
 
 impl BulkLimit {
     /// The limit that the orphans exceed, beyond those that are `counted` and a `permitted` number of others.
-    pub fn exceeded(&self, counted: &CountedOrphans, permitted: u64) -> Option<Excess> {
+    pub(crate) fn exceeded(&self, counted: &CountedOrphans, permitted: u64) -> Option<Excess> {
         let (blobs, orphans) = self.0.values().fold((0, 0), |(blobs, orphans), tally| (blobs + tally.blobs, orphans + tally.orphans));
         let homes: BTreeSet<_> = self.0.values().flat_map(|tally| &tally.homes).collect();
         let uncounted = self.0.values().flat_map(|tally| &tally.uncounted).filter(|(blob, _)| !counted.covers(*blob));

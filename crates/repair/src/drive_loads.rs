@@ -18,12 +18,12 @@ pub(crate) struct FillLoad<'a> {
 
 impl DriveLoads {
     /// Put those first whose drives have the fewest fills. Ties keep their order.
-    pub fn sort<T>(&self, sources: &mut [T], drive_of: impl Fn(&T) -> DriveId) {
+    pub(crate) fn sort<T>(&self, sources: &mut [T], drive_of: impl Fn(&T) -> DriveId) {
         let used = self.used();
         sources.sort_by_cached_key(|source| used.iter().filter(|drive| **drive == drive_of(source)).count());
     }
 
-    pub fn add(&self, drives: Vec<DriveId>) -> FillLoad<'_> {
+    pub(crate) fn add(&self, drives: Vec<DriveId>) -> FillLoad<'_> {
         self.used().extend_from_slice(&drives);
         FillLoad { loads: self, drives }
     }

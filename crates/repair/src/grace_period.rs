@@ -69,12 +69,12 @@ impl GracePeriod {
 
 impl RevisionSamples {
     /// Whether the partition has gone back, if it is at `revision` now.
-    pub fn are_ahead_of(&self, revision: Revision) -> bool {
+    pub(crate) fn are_ahead_of(&self, revision: Revision) -> bool {
         self.taken.back().is_some_and(|last| last.revision > revision)
     }
 
     /// Adds `sample`, and drops those that `grace` has made needless.
-    pub fn add(&mut self, sample: RevisionSample, grace: &GracePeriod) {
+    pub(crate) fn add(&mut self, sample: RevisionSample, grace: &GracePeriod) {
         let shortest = grace.length(grace.holds.reads.unnamed);
         let longest = grace.length(grace.holds.reads.oldest());
         // A silent node stretches the grace period to an hour. The samples are spaced in proportion, so that they stay few.
@@ -98,14 +98,14 @@ impl RevisionSamples {
     }
 
     /// The revision up to which the garbage of most keys is due. That of no key is due any further.
-    pub fn due(&self, grace: &GracePeriod) -> Option<Revision> {
+    pub(crate) fn due(&self, grace: &GracePeriod) -> Option<Revision> {
         let waited = self.newest_older_than(grace.length(grace.holds.reads.unnamed), grace);
         let skipped = self.start.filter(|start| grace.is_skipped(start));
         waited.into_iter().chain(skipped).map(|sample| sample.revision).max()
     }
 
     /// The revision up to which the garbage of this key is due.
-    pub fn due_for(&self, home: Home, grace: &GracePeriod) -> Option<Revision> {
+    pub(crate) fn due_for(&self, home: Home, grace: &GracePeriod) -> Option<Revision> {
         if !grace.holds.reads.named.contains_key(&home) {
             return self.due(grace);
         }

@@ -192,7 +192,7 @@ pub(crate) struct BucketNames(BTreeMap<BucketId, String>);
 
 impl BucketNames {
     /// Its number if it has no name any more.
-    pub async fn fetch(&mut self, control: &control::Client, id: BucketId, deadline: Instant) -> String {
+    pub(crate) async fn fetch(&mut self, control: &control::Client, id: BucketId, deadline: Instant) -> String {
         let mut after = String::new();
         while !self.0.contains_key(&id)
             && let Ok(page) = control.list_buckets(&after, BUCKETS, deadline).await
@@ -205,7 +205,7 @@ impl BucketNames {
     }
 
     /// `None` if the partition has recorded no loss.
-    pub async fn describe(
+    pub(crate) async fn describe(
         &mut self,
         control: &control::Client,
         partition: GroupId,

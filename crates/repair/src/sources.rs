@@ -74,7 +74,7 @@ pub(crate) struct Holder {
 
 impl Sources {
     /// Fence all reachable slots of `volume`, and the possible stray slots `left_behind`.
-    pub async fn open(storage: storage::Client, volume: &Volume, left_behind: Vec<(SlotIndex, SlotPlace)>) -> Sources {
+    pub(crate) async fn open(storage: storage::Client, volume: &Volume, left_behind: Vec<(SlotIndex, SlotPlace)>) -> Sources {
         let mut sources = Sources::new(&storage, volume, left_behind);
         sources.read_on().await;
         sources
@@ -104,14 +104,14 @@ impl Sources {
     }
 
     /// The number of slots that take no more shards: fenced in the layout or as a stray slot, or without a file in the layout.
-    pub fn answered(&self) -> usize {
+    pub(crate) fn answered(&self) -> usize {
         let is_absent = |source: &Source| !source.is_former && matches!(source.failed, Some(storage::Error::NotFound));
         let answered = self.all.iter().filter(|source| source.failed.is_none() || is_absent(source));
         answered.map(|source| source.slot).collect::<BTreeSet<_>>().len()
     }
 
     /// Estimate the size of a slot from the source that lists the most bytes.
-    pub async fn slot_bytes(&self, shard_bytes: impl Fn(&ShardHeader) -> usize) -> u64 {
+    pub(crate) async fn slot_bytes(&self, shard_bytes: impl Fn(&ShardHeader) -> usize) -> u64 {
         let listed = |source: &Source| {
             let by_headers = source.page.iter().map(|listed| (shard_bytes(&listed.header) + SECTOR_BYTES) as u64);
             by_headers.chain(source.positions.iter().map(|(_, record)| record.end.saturating_sub(record.start))).sum::<u64>()
@@ -133,7 +133,7 @@ impl Sources {
     }
 
     /// The greatest epoch at which a slot was found.
-    pub fn epoch_seen(&self) -> Epoch {
+    pub(crate) fn epoch_seen(&self) -> Epoch {
         let seen = |source: &Source| match source.failed {
             Some(storage::Error::StaleEpoch { slot } | storage::Error::Sealed { slot }) => Some(slot),
             _ => None,
@@ -143,7 +143,7 @@ impl Sources {
 
     /// Whether the lists covered every acknowledged blob. One intact list is enough. So are more lists than there is parity: any restorable
     /// blob is in one of them.
-    pub fn are_complete(&self) -> bool {
+    pub(crate) fn are_complete(&self) -> bool {
         let whole: Vec<&Source> = self.layout().filter(|source| source.at_end).collect();
         // A volume sealed before it was built has no files, and no blob in it was ever acknowledged.
         let absent = self.layout().filter(|source| matches!(source.failed, Some(storage::Error::NotFound))).count();
@@ -151,28 +151,28 @@ impl Sources {
     }
 
     /// Whether nothing more is to be had from the slots of the layout but `slot`: those that are silent are on drives `lost` for good.
-    pub fn all_answered_but(&self, slot: SlotIndex, lost: &[DriveId]) -> bool {
+    pub(crate) fn all_answered_but(&self, slot: SlotIndex, lost: &[DriveId]) -> bool {
         self.layout().all(|source| !source.is_silent() || source.slot == slot || lost.contains(&source.place.drive))
     }
 
     /// Whether the layout's file of `slot` gave all of its list, and knows of nothing missing.
-    pub fn has_whole_list(&self, slot: SlotIndex) -> bool {
+    pub(crate) fn has_whole_list(&self, slot: SlotIndex) -> bool {
         self.layout().any(|source| source.slot == slot && source.at_end && source.intact)
     }
 
     /// Drives of the layout that did not give the whole list of their slot, and may give more later.
-    pub fn silent_drives(&self) -> Vec<DriveId> {
+    pub(crate) fn silent_drives(&self) -> Vec<DriveId> {
         self.layout().filter(|source| source.is_silent()).map(|source| source.place.drive).collect()
     }
 
     /// Why slots gave no list, for people.
-    pub fn failures(&self) -> String {
+    pub(crate) fn failures(&self) -> String {
         let failed = self.layout().filter_map(|source| Some(format!("slot {}: {}", source.slot, source.failed.as_ref()?)));
         failed.collect::<Vec<_>>().join("; ")
     }
 
     /// The next blob of any list; `None` at the end of all.
-    pub async fn next(&mut self) -> Option<ListedBlob> {
+    pub(crate) async fn next(&mut self) -> Option<ListedBlob> {
         if self.file_order.is_some() {
             self.read_batch().await;
         } else {

@@ -17,11 +17,11 @@ pub(crate) struct Uptime {
 }
 
 impl Uptime {
-    pub fn new(now: Instant, since_boot: Duration) -> Uptime {
+    pub(crate) fn new(now: Instant, since_boot: Duration) -> Uptime {
         Uptime { began: now, began_since_boot: since_boot }
     }
 
-    pub fn read(&mut self, now: Instant, since_boot: Duration) -> Duration {
+    pub(crate) fn read(&mut self, now: Instant, since_boot: Duration) -> Duration {
         let running = now.saturating_duration_since(self.began);
         if since_boot.saturating_sub(self.began_since_boot) < running + SUSPENSION_MIN {
             return running;

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 /// A function with what it has seen so far.
 #[derive(Clone, Copy)]
-pub enum Aggregate {
+pub(crate) enum Aggregate {
     Count(i64),
     Sum(Option<Number>),
     /// The sum and the count.
@@ -18,7 +18,7 @@ pub enum Aggregate {
 
 impl Aggregate {
     /// The function of this upper-case name.
-    pub fn named(name: &str) -> Option<Aggregate> {
+    pub(crate) fn named(name: &str) -> Option<Aggregate> {
         Some(match name {
             "COUNT" => Aggregate::Count(0),
             "SUM" => Aggregate::Sum(None),
@@ -29,7 +29,7 @@ impl Aggregate {
         })
     }
 
-    pub fn add(&mut self, value: Value<'_>) -> Result<()> {
+    pub(crate) fn add(&mut self, value: Value<'_>) -> Result<()> {
         match self {
             Aggregate::Count(count) => *count += i64::from(!value.is_null()),
             Aggregate::Sum(sum) => {
@@ -55,7 +55,7 @@ impl Aggregate {
         Ok(())
     }
 
-    pub fn result(self) -> Result<Value<'static>> {
+    pub(crate) fn result(self) -> Result<Value<'static>> {
         Ok(match self {
             Aggregate::Count(count) => count.into(),
             Aggregate::Sum(None) | Aggregate::Average(_, 0) => Value::Null,

@@ -13,7 +13,7 @@ use memchr::{memchr_iter, memchr3};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-pub struct CsvReader {
+pub(crate) struct CsvReader {
     syntax: CsvSyntax,
     /// `None` until the start of the file was seen.
     line_ends: Option<LineEnds>,
@@ -38,7 +38,7 @@ pub struct CsvReader {
 }
 
 impl CsvReader {
-    pub fn new(syntax: CsvSyntax, header: Header, comment: Option<char>, query: &Query, is_ranged: bool) -> Result<CsvReader> {
+    pub(crate) fn new(syntax: CsvSyntax, header: Header, comment: Option<char>, query: &Query, is_ranged: bool) -> Result<CsvReader> {
         let column = |path: &Vec<Step>| match &path[..] {
             [Step::Member(name)] => Ok(name.clone()),
             [Step::Member(name), ..] => fail!(InvalidTableAlias, "{} is not the alias in FROM, and CSV has no paths.", shown(&name.text)),
@@ -68,17 +68,17 @@ impl CsvReader {
         Ok(reader)
     }
 
-    pub fn awaits_header(&self) -> bool {
+    pub(crate) fn awaits_header(&self) -> bool {
         self.header != Header::None
     }
 
     /// Whether [`Self::learn_line_ends`] must come before any row is read.
-    pub fn awaits_line_ends(&self) -> bool {
+    pub(crate) fn awaits_line_ends(&self) -> bool {
         self.line_ends.is_none()
     }
 
     /// Look at the start of the file. `is_all`: no more of it will be shown. Returns whether it was enough.
-    pub fn learn_line_ends(&mut self, start: &[u8], is_all: bool) -> bool {
+    pub(crate) fn learn_line_ends(&mut self, start: &[u8], is_all: bool) -> bool {
         self.line_ends = LineEnds::of(start, is_all, &self.syntax, self.comment.as_deref());
         if matches!(self.line_ends, Some(LineEnds::LineFeeds | LineEnds::Any)) {
             self.row_ends = *b"\r\n";
@@ -87,13 +87,13 @@ impl CsvReader {
     }
 
     /// The length of the shortest record delimiter.
-    pub fn delimiter_bytes(&self) -> usize {
+    pub(crate) fn delimiter_bytes(&self) -> usize {
         if self.line_ends == Some(LineEnds::AsRequested) { self.syntax.record_delimiter.len() } else { 1 }
     }
 
     /// Take one row. `is_last`: nothing follows `input`.
     #[inline]
-    pub fn read<'a>(&'a mut self, input: &'a [u8], is_last: bool) -> Result<Reading<'a>> {
+    pub(crate) fn read<'a>(&'a mut self, input: &'a [u8], is_last: bool) -> Result<Reading<'a>> {
         if self.comment.as_ref().is_some_and(|comment| begins(input, comment)) {
             return Ok(self.line_end(input, is_last).map(|end| (end, None)));
         }
@@ -127,7 +127,7 @@ impl CsvReader {
     }
 
     /// The end of the first record delimiter, whatever the quotes.
-    pub fn line_end(&self, input: &[u8], is_last: bool) -> Option<usize> {
+    pub(crate) fn line_end(&self, input: &[u8], is_last: bool) -> Option<usize> {
         let mut candidates = memchr::memchr2_iter(self.row_ends[0], self.row_ends[1], input).chain([input.len()]);
         candidates.find_map(|at| self.delimiter_at(input, at, is_last)).map(|delimiter| delimiter.end)
     }

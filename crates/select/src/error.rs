@@ -7,7 +7,7 @@ use std::fmt::Display;
 #[error("{}", .0.1)]
 pub struct Error(Box<(&'static str, String)>);
 
-pub type Result<T> = std::result::Result<T, Error>;
+pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
     #[cold]
@@ -34,7 +34,7 @@ macro_rules! fail {
 pub(crate) use fail;
 
 /// The user's text as a message repeats it: short, quoted and without control characters.
-pub fn shown(text: &str) -> String {
+pub(crate) fn shown(text: &str) -> String {
     let start = &text[..text.floor_char_boundary(80)];
     format!("{start:?}{}", if start.len() < text.len() { "..." } else { "" })
 }

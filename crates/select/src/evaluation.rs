@@ -14,7 +14,7 @@ use rust_decimal::RoundingStrategy;
 use std::cell::Cell;
 use std::cmp::Ordering;
 
-pub struct Evaluation<'a> {
+pub(crate) struct Evaluation<'a> {
     pub record: Record<'a>,
     pub query: &'a Query,
     /// The results of the aggregates, once the input has ended.
@@ -36,12 +36,12 @@ macro_rules! known {
 
 impl<'a> Evaluation<'a> {
     /// As [`Self::value`], but a JSON number that is only passed on keeps all its digits.
-    pub fn item(&self, expression: &'a Expression) -> Result<Value<'a>> {
+    pub(crate) fn item(&self, expression: &'a Expression) -> Result<Value<'a>> {
         if let Operator::Column(column) = expression.operator { self.column(column) } else { self.value(expression) }
     }
 
     #[inline]
-    pub fn value(&self, expression: &'a Expression) -> Result<Value<'a>> {
+    pub(crate) fn value(&self, expression: &'a Expression) -> Result<Value<'a>> {
         Ok(match &expression.operator {
             Operator::Constant(value) => *value,
             Operator::Text(text) => Value::Text(text),
@@ -52,7 +52,7 @@ impl<'a> Evaluation<'a> {
 
     /// The value of a condition. A field of JSON that is neither `true` nor `false` is NULL, as it is equal to neither.
     #[inline]
-    pub fn truth(&self, condition: &'a Expression) -> Result<Option<bool>> {
+    pub(crate) fn truth(&self, condition: &'a Expression) -> Result<Option<bool>> {
         match self.value(condition)? {
             Value::Bool(truth) => Ok(Some(truth)),
             _ if self.is_json_field(condition) => Ok(None),

@@ -11,7 +11,7 @@ use std::io::{self, BufRead, ErrorKind, Read};
 const STEP_BYTES: u64 = 256 << 10;
 
 #[derive(Default)]
-pub struct Input {
+pub(crate) struct Input {
     decoder: Option<Decoder>,
     text: Vec<u8>,
     taken: usize,
@@ -36,7 +36,7 @@ struct Compressed {
 }
 
 impl Input {
-    pub fn new(compression: Compression) -> Input {
+    pub(crate) fn new(compression: Compression) -> Input {
         let decoder = match compression {
             Compression::None => None,
             Compression::Gzip => Some(Decoder::Gzip(Box::new(MultiGzDecoder::new(Compressed::default())))),
@@ -45,7 +45,7 @@ impl Input {
         Input { decoder, ..Input::default() }
     }
 
-    pub fn feed(&mut self, bytes: &[u8]) {
+    pub(crate) fn feed(&mut self, bytes: &[u8]) {
         self.fed_bytes += bytes.len() as u64;
         if let Some(decoder) = &mut self.decoder {
             return decoder.source().bytes.extend(bytes);
@@ -55,7 +55,7 @@ impl Input {
         self.text_bytes = self.fed_bytes;
     }
 
-    pub fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         match &mut self.decoder {
             Some(decoder) => decoder.source().is_complete = true,
             None => self.is_complete = true,
@@ -63,31 +63,31 @@ impl Input {
     }
 
     /// The place in the object of the next byte to feed.
-    pub fn position(&self) -> u64 {
+    pub(crate) fn position(&self) -> u64 {
         if self.decoder.is_some() { self.fed_bytes } else { self.offset + self.rest().len() as u64 }
     }
 
     #[inline]
-    pub fn rest(&self) -> &[u8] {
+    pub(crate) fn rest(&self) -> &[u8] {
         &self.text[self.taken..]
     }
 
     /// Pass so many bytes. Without compression they need not have been fed.
     #[inline]
-    pub fn skip(&mut self, bytes: u64) {
+    pub(crate) fn skip(&mut self, bytes: u64) {
         self.taken += bytes.min(self.rest().len() as u64) as usize;
         self.offset += bytes;
     }
 
     /// End the last line, unless it is ended. Returns whether that added a byte.
-    pub fn end_line(&mut self) -> bool {
+    pub(crate) fn end_line(&mut self) -> bool {
         let is_open = self.rest().last().is_some_and(|last| *last != b'\n');
         self.text.extend(is_open.then_some(b'\n'));
         is_open
     }
 
     /// Make [`Self::rest`] longer or complete. False if that needs more bytes of the object.
-    pub fn decompress(&mut self) -> Result<bool> {
+    pub(crate) fn decompress(&mut self) -> Result<bool> {
         let Some(decoder) = &mut self.decoder else { return Ok(false) };
         self.text.drain(..std::mem::take(&mut self.taken));
         let before = self.text.len();

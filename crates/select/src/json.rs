@@ -7,7 +7,7 @@ use std::ops::Range;
 
 /// Why the end of a value was not found.
 #[derive(Debug)]
-pub enum Stop {
+pub(crate) enum Stop {
     /// The input ends too early.
     Incomplete,
     /// At this index, that was expected.
@@ -17,7 +17,7 @@ pub enum Stop {
 
 /// Where a member of an object or an element of an array lies.
 #[derive(Clone, Default)]
-pub struct Member {
+pub(crate) struct Member {
     /// Without its quotes. Empty in an array.
     key: Range<usize>,
     has_escapes: bool,
@@ -26,20 +26,20 @@ pub struct Member {
 
 impl Member {
     #[inline]
-    pub fn key<'a>(&self, text: &'a str, arena: &'a Bump) -> &'a str {
+    pub(crate) fn key<'a>(&self, text: &'a str, arena: &'a Bump) -> &'a str {
         if self.has_escapes { unescape(&text[self.key.clone()], arena) } else { &text[self.key.clone()] }
     }
 }
 
 /// What comes next in an object or an array.
-pub enum Entry {
+pub(crate) enum Entry {
     /// Only the start of its value is known.
     Member(Member),
     /// The container ends before this index.
     End(usize),
 }
 
-pub fn is_space(byte: u8) -> bool {
+pub(crate) fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | b'\n')
 }
 
@@ -63,7 +63,7 @@ fn expect(input: &[u8], at: usize, wanted: u8, name: &'static str) -> Result<usi
 }
 
 #[inline]
-pub fn entry(input: &[u8], at: usize, is_object: bool, is_first: bool) -> Result<Entry, Stop> {
+pub(crate) fn entry(input: &[u8], at: usize, is_object: bool, is_first: bool) -> Result<Entry, Stop> {
     let (mut at, mut member) = (token(input, at)?, Member::default());
     if input[at] == if is_object { b'}' } else { b']' } {
         return Ok(Entry::End(at + 1));
@@ -81,7 +81,7 @@ pub fn entry(input: &[u8], at: usize, is_object: bool, is_first: bool) -> Result
 }
 
 /// The end of the value that begins at `start`, within `depth` containers. Its own members are added to `members`.
-pub fn value_end(input: &[u8], start: usize, depth: usize, mut members: Option<&mut Vec<Member>>) -> Result<usize, Stop> {
+pub(crate) fn value_end(input: &[u8], start: usize, depth: usize, mut members: Option<&mut Vec<Member>>) -> Result<usize, Stop> {
     let word = |word: &'static str| word.bytes().try_fold(start, |at, wanted| expect(input, at, wanted, word));
     let is_object = match byte(input, start)? {
         b'"' => return Ok(string_end(input, start + 1)?.0),
@@ -162,7 +162,7 @@ fn number_end(input: &[u8], start: usize) -> Result<usize, Stop> {
 }
 
 /// Those of a valid object or array.
-pub fn members(text: &str) -> impl Iterator<Item = Member> {
+pub(crate) fn members(text: &str) -> impl Iterator<Item = Member> {
     let mut at = 1;
     std::iter::from_fn(move || {
         let Entry::Member(member) = entry(text.as_bytes(), at, text.starts_with('{'), at == 1).expect("it is valid") else { return None };
@@ -172,7 +172,7 @@ pub fn members(text: &str) -> impl Iterator<Item = Member> {
 }
 
 /// The meaning of a valid value.
-pub fn decode<'a>(text: &'a str, arena: &'a Bump) -> Value<'a> {
+pub(crate) fn decode<'a>(text: &'a str, arena: &'a Bump) -> Value<'a> {
     match text.as_bytes()[0] {
         b'"' => Value::Text(unescape(&text[1..text.len() - 1], arena)),
         b't' => Value::Bool(true),
@@ -198,7 +198,7 @@ fn unescape<'a>(mut text: &'a str, arena: &'a Bump) -> &'a str {
 }
 
 /// Append a valid value without the white space between its tokens.
-pub fn compact(text: &str, out: &mut Vec<u8>) {
+pub(crate) fn compact(text: &str, out: &mut Vec<u8>) {
     let mut rest = text.as_bytes();
     while let Some(&first) = rest.first() {
         let end = if first == b'"' { string_end(rest, 1).expect("it is valid").0 } else { 1 };

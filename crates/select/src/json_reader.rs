@@ -11,7 +11,7 @@ use crate::query::{Query, Step};
 use crate::record::{Reading, Record, ambiguous, not_one_line, utf8};
 use bumpalo::Bump;
 
-pub struct JsonReader {
+pub(crate) struct JsonReader {
     path: Vec<Step>,
     /// The elements of a root array are the records. S3 has no such thing, so a query that reads arrays is spared it.
     splits_arrays: bool,
@@ -32,7 +32,7 @@ struct Container {
 }
 
 impl JsonReader {
-    pub fn new(query: &Query, is_document: bool, is_ranged: bool) -> JsonReader {
+    pub(crate) fn new(query: &Query, is_document: bool, is_ranged: bool) -> JsonReader {
         let path = query.source.clone();
         let names_fields = query.columns.iter().any(|column| matches!(column.first(), Some(Step::Member(_))));
         let expects_objects = path.is_empty() && !query.reads_arrays();
@@ -41,12 +41,12 @@ impl JsonReader {
         JsonReader { splits_arrays, refuses_arrays, path, is_ranged, open: Vec::new(), members: Vec::new(), columns }
     }
 
-    pub fn is_within_a_value(&self) -> bool {
+    pub(crate) fn is_within_a_value(&self) -> bool {
         !self.open.is_empty()
     }
 
     /// Take white space up to the end of its line, or one entry, or a closing bracket. `input` is not empty.
-    pub fn read<'a>(&'a mut self, input: &'a [u8], arena: &Bump) -> Result<Reading<'a>> {
+    pub(crate) fn read<'a>(&'a mut self, input: &'a [u8], arena: &Bump) -> Result<Reading<'a>> {
         let needs_one_line = self.is_ranged && (self.is_within_a_value() || !json::is_space(input[0]));
         let spaces = input.iter().take_while(|byte| json::is_space(**byte) && **byte != b'\n').count();
         let reading = match spaces + usize::from(input.get(spaces) == Some(&b'\n')) {

@@ -6,7 +6,7 @@
 use crate::request::CsvSyntax;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum LineEnds {
+pub(crate) enum LineEnds {
     /// The request's delimiter alone.
     AsRequested,
     /// LF or CRLF.
@@ -17,7 +17,7 @@ pub enum LineEnds {
 
 impl LineEnds {
     /// Of a file that begins with `start`. `None`: more of it is needed, which cannot be if `is_all`.
-    pub fn of(start: &[u8], is_all: bool, syntax: &CsvSyntax, comment: Option<&str>) -> Option<LineEnds> {
+    pub(crate) fn of(start: &[u8], is_all: bool, syntax: &CsvSyntax, comment: Option<&str>) -> Option<LineEnds> {
         let wants_return = syntax.record_delimiter.len() == 2;
         let separator = syntax.field_delimiter.as_bytes();
         let (mut at, mut line_start, mut field_start, mut has_line_feed) = (0, 0, 0, false);

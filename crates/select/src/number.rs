@@ -6,14 +6,14 @@ use std::cmp::Ordering;
 use std::fmt;
 
 #[derive(Clone, Copy, Debug)]
-pub enum Number {
+pub(crate) enum Number {
     Integer(i64),
     Decimal(Decimal),
     Float(f64),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Arithmetic {
+pub(crate) enum Arithmetic {
     Add,
     Subtract,
     Multiply,
@@ -24,7 +24,7 @@ pub enum Arithmetic {
 impl Number {
     /// Exact, unless the text has an exponent or more digits than a decimal holds.
     #[inline]
-    pub fn parse(text: &str) -> Option<Number> {
+    pub(crate) fn parse(text: &str) -> Option<Number> {
         let digits = text.trim_prefix('-').as_bytes();
         if digits.is_empty() || digits.len() > 18 {
             return Number::parse_any(text);
@@ -49,7 +49,7 @@ impl Number {
     }
 
     /// The nearest float.
-    pub fn float(self) -> f64 {
+    pub(crate) fn float(self) -> f64 {
         match self {
             Number::Integer(integer) => integer as f64,
             // Both operands are exact, so the quotient is rounded once.
@@ -62,12 +62,12 @@ impl Number {
     }
 
     /// `None` if it is out of range.
-    pub fn decimal(self) -> Option<Decimal> {
+    pub(crate) fn decimal(self) -> Option<Decimal> {
         self.exact().or_else(|| Decimal::try_from(self.float()).ok())
     }
 
     /// Rounded towards zero. `None` if it is out of range.
-    pub fn integer(self) -> Option<i64> {
+    pub(crate) fn integer(self) -> Option<i64> {
         match self {
             Number::Integer(integer) => Some(integer),
             Number::Decimal(decimal) => i64::try_from(decimal.trunc().mantissa()).ok(),
@@ -84,7 +84,7 @@ impl Number {
     }
 
     #[inline]
-    pub fn compare(self, other: Number) -> Ordering {
+    pub(crate) fn compare(self, other: Number) -> Ordering {
         if let (Number::Integer(left), Number::Integer(right)) = (self, other) {
             return left.cmp(&right);
         }
@@ -94,11 +94,11 @@ impl Number {
         }
     }
 
-    pub fn is_zero(self) -> bool {
+    pub(crate) fn is_zero(self) -> bool {
         self.compare(Number::Integer(0)).is_eq()
     }
 
-    pub fn apply(self, operator: Arithmetic, other: Number) -> Result<Number> {
+    pub(crate) fn apply(self, operator: Arithmetic, other: Number) -> Result<Number> {
         use Arithmetic::*;
         macro_rules! checked {
             ($left:ident, $right:ident) => {

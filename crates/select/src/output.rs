@@ -9,7 +9,7 @@ use std::io::Write;
 
 const WRITTEN: &str = "memory takes what is written";
 
-pub struct Output {
+pub(crate) struct Output {
     format: OutputFormat,
     /// The bytes for which a field of CSV is quoted.
     is_special: [bool; 256],
@@ -23,7 +23,7 @@ pub struct Output {
 }
 
 impl Output {
-    pub fn new(format: OutputFormat) -> Output {
+    pub(crate) fn new(format: OutputFormat) -> Output {
         let mut is_special = [false; 256];
         if let OutputFormat::Csv { syntax, .. } = &format {
             let delimiters = [syntax.field_delimiter.as_bytes()[0], syntax.record_delimiter.as_bytes()[0], b'\r', b'\n'];
@@ -33,7 +33,7 @@ impl Output {
     }
 
     /// Add a field to the present record. Without a name it is called by its position.
-    pub fn field(&mut self, name: Option<&str>, value: Value<'_>) -> Result<()> {
+    pub(crate) fn field(&mut self, name: Option<&str>, value: Value<'_>) -> Result<()> {
         self.fields += 1;
         let out = &mut self.bytes;
         match &self.format {
@@ -75,7 +75,7 @@ impl Output {
         Ok(())
     }
 
-    pub fn end_record(&mut self) {
+    pub(crate) fn end_record(&mut self) {
         let delimiter = match &self.format {
             OutputFormat::Csv { syntax, .. } => &syntax.record_delimiter,
             OutputFormat::Json { record_delimiter } => {
@@ -88,12 +88,12 @@ impl Output {
         self.ends.push(self.start);
     }
 
-    pub fn waiting_bytes(&self) -> usize {
+    pub(crate) fn waiting_bytes(&self) -> usize {
         self.start
     }
 
     /// The whole records so far.
-    pub fn take(&mut self) -> Vec<u8> {
+    pub(crate) fn take(&mut self) -> Vec<u8> {
         let records = self.bytes[..std::mem::take(&mut self.start)].to_vec();
         self.bytes.clear();
         self.ends.clear();
@@ -101,7 +101,7 @@ impl Output {
     }
 
     /// The same in pieces of at most `bytes_max`. Each ends with a record, or else with a character.
-    pub fn take_pieces(&mut self, bytes_max: usize) -> Vec<Vec<u8>> {
+    pub(crate) fn take_pieces(&mut self, bytes_max: usize) -> Vec<Vec<u8>> {
         assert!(bytes_max >= 4, "a piece has room for any character");
         let (mut pieces, mut start) = (Vec::new(), 0);
         while start < self.start {

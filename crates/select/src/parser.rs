@@ -41,7 +41,7 @@ struct Parser {
     now: Timestamp,
 }
 
-pub fn parse(sql: &str, is_csv: bool, now: Timestamp) -> Result<Query> {
+pub(crate) fn parse(sql: &str, is_csv: bool, now: Timestamp) -> Result<Query> {
     if sql.len() > SQL_BYTES_MAX {
         fail!(ExpressionTooLong, "The SQL has {} bytes. The limit is {SQL_BYTES_MAX}.", sql.len());
     }

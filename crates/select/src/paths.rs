@@ -10,7 +10,7 @@ use bumpalo::Bump;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-pub struct Paths {
+pub(crate) struct Paths {
     /// The first is the record itself.
     nodes: Vec<Node>,
     /// For each column, the node of each step before its first wildcard.
@@ -34,7 +34,7 @@ struct Node {
 }
 
 #[derive(Clone)]
-pub enum Place {
+pub(crate) enum Place {
     Absent,
     /// These bytes of the record.
     At(Range<usize>),
@@ -47,7 +47,7 @@ fn length_bit(name: &str) -> u64 {
 }
 
 impl Paths {
-    pub fn new(columns: &[Vec<Step>]) -> Paths {
+    pub(crate) fn new(columns: &[Vec<Step>]) -> Paths {
         let mut nodes = vec![Node::default()];
         let mut add = |at: &mut usize, step: &Step| {
             let (new, node) = (nodes.len(), &mut nodes[*at]);
@@ -73,7 +73,7 @@ impl Paths {
 
     /// Look into a new record: a valid value, and its members.
     #[inline]
-    pub fn locate(&mut self, text: &str, members: &[Member], arena: &Bump) -> Result<()> {
+    pub(crate) fn locate(&mut self, text: &str, members: &[Member], arena: &Bump) -> Result<()> {
         self.places.fill(Place::Absent);
         self.steps = 0;
         self.visit(0, text, 0, &mut members.iter().cloned(), arena)
@@ -81,12 +81,12 @@ impl Paths {
 
     /// What the steps of a column lead to in the present record, up to its first wildcard.
     #[inline]
-    pub fn places(&self, column: usize) -> impl ExactSizeIterator<Item = &Place> {
+    pub(crate) fn places(&self, column: usize) -> impl ExactSizeIterator<Item = &Place> {
         self.columns[column].iter().map(|node| &self.places[*node])
     }
 
     /// The work of the last [`Paths::locate`].
-    pub fn steps(&self) -> usize {
+    pub(crate) fn steps(&self) -> usize {
         self.steps
     }
 

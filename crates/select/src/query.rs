@@ -15,7 +15,7 @@ use std::cmp::Ordering;
 const OPERATOR_STEPS: usize = 8;
 
 #[derive(Default)]
-pub struct Query {
+pub(crate) struct Query {
     /// With their names in JSON output. Empty for `*`.
     pub items: Vec<(String, Expression)>,
     /// The path from each root value of a JSON object to its records.
@@ -31,12 +31,12 @@ pub struct Query {
 
 impl Query {
     /// The work for one record that does not depend on the record.
-    pub fn steps(&self) -> usize {
+    pub(crate) fn steps(&self) -> usize {
         self.expressions().map(Expression::steps).sum::<usize>() + self.columns.iter().map(Vec::len).sum::<usize>()
     }
 
     /// Whether it takes a record for an array: it names an element of one, or searches it.
-    pub fn reads_arrays(&self) -> bool {
+    pub(crate) fn reads_arrays(&self) -> bool {
         let is_record = |operand: &Expression| matches!(operand.operator, Operator::Column(column) if self.columns[column].is_empty());
         let searches = |expression: &Expression| matches!(expression.operator, Operator::InPath) && is_record(&expression.operands[1]);
         self.columns.iter().any(|path| matches!(path.first(), Some(Step::Index(_) | Step::AllElements)))
@@ -50,7 +50,7 @@ impl Query {
 }
 
 #[derive(Clone)]
-pub enum Step {
+pub(crate) enum Step {
     Member(Name),
     Index(usize),
     AllMembers,
@@ -58,7 +58,7 @@ pub enum Step {
 }
 
 #[derive(Clone)]
-pub struct Name {
+pub(crate) struct Name {
     pub text: String,
     /// Then case matters.
     pub is_quoted: bool,
@@ -66,18 +66,18 @@ pub struct Name {
 
 impl Name {
     #[inline]
-    pub fn matches(&self, name: &str) -> bool {
+    pub(crate) fn matches(&self, name: &str) -> bool {
         if self.is_quoted { self.text == name } else { self.text.eq_ignore_ascii_case(name) }
     }
 }
 
-pub struct Expression {
+pub(crate) struct Expression {
     pub operator: Operator,
     pub operands: Vec<Expression>,
     height: usize,
 }
 
-pub enum Operator {
+pub(crate) enum Operator {
     Constant(Value<'static>),
     Text(String),
     /// An index into [`Query::columns`].
@@ -111,7 +111,7 @@ pub enum Operator {
 
 /// These take up to three operands, and give NULL if one is NULL.
 #[derive(Clone, Copy)]
-pub enum Function {
+pub(crate) enum Function {
     Concatenate,
     Like,
     Length,
@@ -126,7 +126,7 @@ pub enum Function {
 }
 
 #[derive(Clone, Copy)]
-pub enum Type {
+pub(crate) enum Type {
     Bool,
     Integer,
     Float,
@@ -137,18 +137,18 @@ pub enum Type {
 }
 
 impl Expression {
-    pub fn new(operator: Operator, operands: impl IntoIterator<Item = Expression>) -> Result<Expression> {
+    pub(crate) fn new(operator: Operator, operands: impl IntoIterator<Item = Expression>) -> Result<Expression> {
         let operands: Vec<Expression> = operands.into_iter().collect();
         let height = 1 + operands.iter().map(|operand| operand.height).max().unwrap_or(0);
         check_depth(height)?;
         Ok(Expression { operator, operands, height })
     }
 
-    pub fn constant(value: Value<'static>) -> Expression {
+    pub(crate) fn constant(value: Value<'static>) -> Expression {
         Expression { operator: Operator::Constant(value), operands: Vec::new(), height: 1 }
     }
 
-    pub fn contains(&self, is_wanted: fn(&Operator) -> bool) -> bool {
+    pub(crate) fn contains(&self, is_wanted: fn(&Operator) -> bool) -> bool {
         self.has_part(&|part| is_wanted(&part.operator))
     }
 
@@ -162,7 +162,7 @@ impl Expression {
     }
 }
 
-pub fn check_depth(depth: usize) -> Result<()> {
+pub(crate) fn check_depth(depth: usize) -> Result<()> {
     if depth > DEPTH_MAX {
         fail!(UnsupportedSqlStructure, "An expression or path is nested or chained more than {DEPTH_MAX} levels deep. Simplify it.");
     }

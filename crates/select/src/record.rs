@@ -9,7 +9,7 @@ use bumpalo::Bump;
 use std::ops::Range;
 
 #[derive(Clone, Copy)]
-pub enum Record<'a> {
+pub(crate) enum Record<'a> {
     /// `fields` are ranges of `text`. `positions` has the index of the field for each column of the query.
     Csv { text: &'a str, fields: &'a [Range<usize>], positions: &'a [usize], names: &'a [String] },
     /// A valid value, its members if it is an object or an array, and where the query's columns lie in it.
@@ -19,12 +19,12 @@ pub enum Record<'a> {
 }
 
 /// What a reader made of the start of its input: the bytes that it took, and the record among them. `None`: it needs more input.
-pub type Reading<'a> = Option<(usize, Option<Record<'a>>)>;
+pub(crate) type Reading<'a> = Option<(usize, Option<Record<'a>>)>;
 
 impl<'a> Record<'a> {
     /// The query's column with this index and path, and the steps of work that it stands for.
     #[inline]
-    pub fn column(&self, column: usize, path: &[Step], arena: &'a Bump) -> Result<(Value<'a>, usize)> {
+    pub(crate) fn column(&self, column: usize, path: &[Step], arena: &'a Bump) -> Result<(Value<'a>, usize)> {
         match *self {
             Record::Csv { text, fields, positions, .. } => {
                 Ok(fields.get(positions[column]).map_or((Value::Missing, 0), |field| (Value::Text(&text[field.clone()]), field.len())))
@@ -35,7 +35,7 @@ impl<'a> Record<'a> {
 
     /// The JSON that a column's path leads to before its first wildcard, and the rest of the path.
     #[inline]
-    pub fn json<'p>(&self, column: usize, path: &'p [Step]) -> Result<Option<(&'a str, &'p [Step])>> {
+    pub(crate) fn json<'p>(&self, column: usize, path: &'p [Step]) -> Result<Option<(&'a str, &'p [Step])>> {
         let Record::Json { text, paths, .. } = *self else { return Ok(None) };
         let (mut found, places) = (text, paths.places(column));
         let rest = &path[places.len()..];
@@ -50,12 +50,12 @@ impl<'a> Record<'a> {
     }
 
     /// The steps of work that finding its columns took.
-    pub fn steps(&self) -> usize {
+    pub(crate) fn steps(&self) -> usize {
         if let Record::Json { paths, .. } = self { paths.steps() } else { 0 }
     }
 
     /// Visit what `*` stands for: each field, with its name if it has one.
-    pub fn each_field(&self, arena: &'a Bump, mut visit: impl FnMut(Option<&str>, Value<'_>) -> Result<()>) -> Result<()> {
+    pub(crate) fn each_field(&self, arena: &'a Bump, mut visit: impl FnMut(Option<&str>, Value<'_>) -> Result<()>) -> Result<()> {
         match *self {
             Record::Csv { text, fields, names, .. } => (0..fields.len().max(names.len())).try_for_each(|index| {
                 let name = names.get(index).map(String::as_str).filter(|name| !name.is_empty());
@@ -71,7 +71,7 @@ impl<'a> Record<'a> {
 }
 
 /// The member or element of a valid value that `step` names.
-pub fn find(text: &str, step: &Step, arena: &Bump) -> Result<Option<Member>> {
+pub(crate) fn find(text: &str, step: &Step, arena: &Bump) -> Result<Option<Member>> {
     let mut members = json::members(text);
     Ok(match step {
         Step::Index(index) if text.starts_with('[') => members.nth(*index),
@@ -81,21 +81,21 @@ pub fn find(text: &str, step: &Step, arena: &Bump) -> Result<Option<Member>> {
 }
 
 /// The one field that `name` matches, if any.
-pub fn only<T>(mut matches: impl Iterator<Item = T>, name: &str) -> Result<Option<T>> {
+pub(crate) fn only<T>(mut matches: impl Iterator<Item = T>, name: &str) -> Result<Option<T>> {
     let first = matches.next();
     if first.is_some() && matches.next().is_some() { Err(ambiguous(name)) } else { Ok(first) }
 }
 
-pub fn ambiguous(name: &str) -> Error {
+pub(crate) fn ambiguous(name: &str) -> Error {
     Error::new("AmbiguousFieldName", format!("Several fields match {}. A name in double quotes must also match in case.", shown(name)))
 }
 
 #[inline]
-pub fn utf8(bytes: &[u8]) -> Result<&str> {
+pub(crate) fn utf8(bytes: &[u8]) -> Result<&str> {
     let Ok(text) = std::str::from_utf8(bytes) else { fail!(InvalidTextEncoding, "The text is not UTF-8. Save the file as UTF-8.") };
     Ok(text)
 }
 
-pub fn not_one_line() -> Error {
+pub(crate) fn not_one_line() -> Error {
     Error::new("UnsupportedScanRangeInput", "A record has several lines, so ranges cannot find its start. Query without ScanRange.")
 }

@@ -3,7 +3,7 @@
 use crate::error::{Result, fail, shown};
 
 /// Whether `text` matches. The time is at most the product of the lengths. `charge` gets the steps of each failed attempt.
-pub fn like(text: &str, pattern: &str, escape: Option<&str>, charge: impl Fn(usize) -> Result<()>) -> Result<bool> {
+pub(crate) fn like(text: &str, pattern: &str, escape: Option<&str>, charge: impl Fn(usize) -> Result<()>) -> Result<bool> {
     let escape = escape.map(|escape| escape_of(pattern, escape)).transpose()?;
     let (mut text, mut pattern) = (text.chars(), pattern.chars());
     // Only the last `%` ever needs to take more.
@@ -41,7 +41,7 @@ fn escape_of(pattern: &str, escape: &str) -> Result<char> {
 }
 
 /// Those of the `length` characters from position `start` on that exist. The first has position 1.
-pub fn substring(text: &str, start: i64, length: Option<i64>) -> Result<&str> {
+pub(crate) fn substring(text: &str, start: i64, length: Option<i64>) -> Result<&str> {
     if length.is_some_and(i64::is_negative) {
         fail!(EvaluatorInvalidArguments, "The length of a SUBSTRING cannot be negative.");
     }

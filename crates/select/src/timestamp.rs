@@ -5,14 +5,14 @@ use std::fmt::{self, Write};
 use time::{Date, Duration, Month, OffsetDateTime, UtcOffset};
 
 #[derive(Clone, Copy, Debug)]
-pub struct Timestamp {
+pub(crate) struct Timestamp {
     pub at: OffsetDateTime,
     precision: DatePart,
 }
 
 /// From coarse to fine, and then those that only `EXTRACT` takes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum DatePart {
+pub(crate) enum DatePart {
     Year,
     Month,
     Day,
@@ -48,13 +48,13 @@ fn parse_offset(mut rest: &[u8]) -> Option<UtcOffset> {
 }
 
 impl Timestamp {
-    pub fn from_ms(ms: u64) -> Timestamp {
+    pub(crate) fn from_ms(ms: u64) -> Timestamp {
         let since = Duration::milliseconds(i64::try_from(ms).unwrap_or(i64::MAX));
         Timestamp { at: OffsetDateTime::UNIX_EPOCH.saturating_add(since), precision: DatePart::Second }
     }
 
     /// From `2007T` to `2007-02-23T12:14:33.079-08:00`. A space may stand before the time. Without an offset it is UTC.
-    pub fn parse(text: &str) -> Option<Timestamp> {
+    pub(crate) fn parse(text: &str) -> Option<Timestamp> {
         let (year, rest) = text.split_at_checked(4)?;
         let year = year.parse().ok().filter(|number| *number > 0 && !year.starts_with('+'))?;
         let rest = &mut rest.as_bytes();
@@ -75,7 +75,7 @@ impl Timestamp {
         Some(Timestamp { at, precision: second.map_or(DatePart::Minute, |_| DatePart::Second) })
     }
 
-    pub fn extract(self, part: DatePart) -> i64 {
+    pub(crate) fn extract(self, part: DatePart) -> i64 {
         match part {
             DatePart::Year => self.at.year().into(),
             DatePart::Month => u8::from(self.at.month()).into(),
@@ -89,7 +89,7 @@ impl Timestamp {
     }
 
     /// `count` parts later. A day that the month lacks becomes its last. `None` if it is out of range.
-    pub fn plus(self, part: DatePart, count: i64) -> Option<Timestamp> {
+    pub(crate) fn plus(self, part: DatePart, count: i64) -> Option<Timestamp> {
         let units = count.checked_mul(part.units())?;
         let at = if part <= DatePart::Month {
             let months = u32::try_from(months(self.at).checked_add(units)?).ok()?;
@@ -102,7 +102,7 @@ impl Timestamp {
     }
 
     /// The whole parts that pass until `end`. `None` if that is out of range at this one's offset.
-    pub fn until(self, part: DatePart, end: Timestamp) -> Option<i64> {
+    pub(crate) fn until(self, part: DatePart, end: Timestamp) -> Option<i64> {
         if part > DatePart::Month {
             return Some((end.at - self.at).whole_seconds() / part.units());
         }
@@ -113,7 +113,7 @@ impl Timestamp {
     }
 
     /// Write it by a pattern of `TO_STRING`.
-    pub fn format(self, mut pattern: &str, out: &mut dyn Write) -> Result<()> {
+    pub(crate) fn format(self, mut pattern: &str, out: &mut dyn Write) -> Result<()> {
         const CODE: &str = "EvaluatorInvalidTimestampFormatPattern";
         let mut is_quoted = false;
         while let Some(first) = pattern.chars().next() {

@@ -10,7 +10,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 #[derive(Clone, Copy, Debug)]
-pub enum Value<'a> {
+pub(crate) enum Value<'a> {
     /// The record has no such field.
     Missing,
     Null,
@@ -23,25 +23,25 @@ pub enum Value<'a> {
 }
 
 impl Value<'_> {
-    pub fn is_null(self) -> bool {
+    pub(crate) fn is_null(self) -> bool {
         matches!(self, Value::Missing | Value::Null)
     }
 
     #[inline]
-    pub fn number(self) -> Result<Option<Number>> {
+    pub(crate) fn number(self) -> Result<Option<Number>> {
         if let Value::Number(number) = self { Ok(Some(number)) } else { self.parsed("a number like -1234.5", Number::parse) }
     }
 
-    pub fn integer(self) -> Result<Option<i64>> {
+    pub(crate) fn integer(self) -> Result<Option<i64>> {
         self.number()?.map(|number| number.integer().ok_or_else(|| self.is_not("an integer of 64 bits"))).transpose()
     }
 
-    pub fn timestamp(self) -> Result<Option<Timestamp>> {
+    pub(crate) fn timestamp(self) -> Result<Option<Timestamp>> {
         if let Value::Timestamp(at) = self { Ok(Some(at)) } else { self.parsed("a timestamp like 2024-01-31T12:00Z", Timestamp::parse) }
     }
 
     #[inline]
-    pub fn truth(self) -> Result<Option<bool>> {
+    pub(crate) fn truth(self) -> Result<Option<bool>> {
         let parse = |text: &str| ["false", "true", "0", "1"].iter().position(|word| text.eq_ignore_ascii_case(word)).map(|at| at % 2 == 1);
         if let Value::Bool(truth) = self { Ok(Some(truth)) } else { self.parsed("true or false", parse) }
     }
@@ -59,13 +59,13 @@ impl Value<'_> {
     }
 
     #[cold]
-    pub fn is_not(self, kind: &str) -> Error {
+    pub(crate) fn is_not(self, kind: &str) -> Error {
         Error::new("CastFailed", format!("The value {} is not {kind}.", shown(&self.to_string())))
     }
 
     /// `None` if either is NULL. Text is ordered by code points.
     #[inline]
-    pub fn compare(self, other: Value<'_>) -> Result<Option<Ordering>> {
+    pub(crate) fn compare(self, other: Value<'_>) -> Result<Option<Ordering>> {
         use Value::*;
         Ok(match (self, other) {
             (Missing | Null, _) | (_, Missing | Null) => None,
@@ -78,14 +78,14 @@ impl Value<'_> {
     }
 
     /// The bytes that it borrows.
-    pub fn bytes(self) -> usize {
+    pub(crate) fn bytes(self) -> usize {
         if let Value::Text(text) | Value::Json(text) = self { text.len() } else { 0 }
     }
 }
 
 /// How values of different types compare.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub enum Typing {
+pub(crate) enum Typing {
     /// For CSV: as [`Value::compare`] has it.
     #[default]
     Converting,
@@ -94,7 +94,7 @@ pub enum Typing {
 }
 
 #[derive(Clone, Copy)]
-pub enum Comparison {
+pub(crate) enum Comparison {
     /// One is NULL, or both are objects or arrays.
     Unknown,
     Ordered(Ordering),
@@ -104,7 +104,7 @@ pub enum Comparison {
 
 impl Typing {
     #[inline]
-    pub fn compare(self, left: Value<'_>, right: Value<'_>) -> Result<Comparison> {
+    pub(crate) fn compare(self, left: Value<'_>, right: Value<'_>) -> Result<Comparison> {
         use Value::*;
         Ok(match (left, right) {
             _ if self == Typing::Converting => left.compare(right)?.map_or(Comparison::Unknown, Comparison::Ordered),
@@ -120,7 +120,7 @@ impl Typing {
 impl Comparison {
     /// The truth of an operator that accepts these orders.
     #[inline]
-    pub fn holds(self, accepts: fn(Ordering) -> bool) -> Option<bool> {
+    pub(crate) fn holds(self, accepts: fn(Ordering) -> bool) -> Option<bool> {
         match self {
             Comparison::Unknown => None,
             Comparison::Ordered(order) => Some(accepts(order)),

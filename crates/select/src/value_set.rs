@@ -7,7 +7,7 @@ use crate::number::Number;
 use crate::value::{Comparison, Typing, Value};
 use std::cmp::Ordering;
 
-pub struct ValueSet {
+pub(crate) struct ValueSet {
     typing: Typing,
     texts: Vec<String>,
     others: Groups,
@@ -29,7 +29,7 @@ struct ConvertedTexts {
 
 impl ValueSet {
     /// `constants` hold no JSON.
-    pub fn new(constants: &[Value<'_>], typing: Typing) -> ValueSet {
+    pub(crate) fn new(constants: &[Value<'_>], typing: Typing) -> ValueSet {
         let (mut texts, mut others, mut converted) = (Vec::new(), Groups::default(), <[ConvertedTexts; 3]>::default());
         for constant in constants {
             let Value::Text(text) = *constant else {
@@ -51,7 +51,7 @@ impl ValueSet {
     }
 
     /// The truth of `subject IN` the set.
-    pub fn contains(&self, subject: Value<'_>) -> Result<Option<bool>> {
+    pub(crate) fn contains(&self, subject: Value<'_>) -> Result<Option<bool>> {
         let converted = match subject {
             Value::Missing | Value::Null => return Ok(None),
             Value::Text(text) if self.texts.binary_search_by(|other| other.as_str().cmp(text)).is_ok() => return Ok(Some(true)),

@@ -19,24 +19,24 @@ impl Default for LatencyHistogram {
 }
 
 impl LatencyHistogram {
-    pub fn note(&mut self, took: Duration) {
+    pub(crate) fn note(&mut self, took: Duration) {
         self.counts[step(took)] += 1.0;
         self.sum += 1.0;
     }
 
     /// Multiply all counts by `by`, which is below 1.
-    pub fn fade(&mut self, by: f32) {
+    pub(crate) fn fade(&mut self, by: f32) {
         self.counts.iter_mut().for_each(|count| *count *= by);
         self.sum = self.counts.iter().sum();
     }
 
     /// The sum of the decayed counts.
-    pub fn count(&self) -> f32 {
+    pub(crate) fn count(&self) -> f32 {
         self.sum
     }
 
     /// The time in microseconds that a `share` of the requests took longer than.
-    pub fn exceeded_by(&self, share: f32) -> f32 {
+    pub(crate) fn exceeded_by(&self, share: f32) -> f32 {
         let mut left = self.sum * share;
         for (step, count) in self.counts.iter().enumerate().rev() {
             if *count > 0.0 && *count >= left {

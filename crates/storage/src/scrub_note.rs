@@ -26,7 +26,7 @@ pub(crate) struct ScrubNote {
 
 impl ScrubNote {
     /// A note that cannot be read may have hidden damage, so it asks for a scrub.
-    pub async fn read(disk: &Arc<dyn Disk>) -> ScrubNote {
+    pub(crate) async fn read(disk: &Arc<dyn Disk>) -> ScrubNote {
         match NOTE.read(disk).await {
             Reading::Present(note) => note,
             Reading::Absent => ScrubNote::default(),
@@ -35,7 +35,7 @@ impl ScrubNote {
     }
 
     /// Durable on return.
-    pub async fn write(self, disk: &Arc<dyn Disk>) -> disk::Result<()> {
+    pub(crate) async fn write(self, disk: &Arc<dyn Disk>) -> disk::Result<()> {
         let opened = disk.clone();
         disk::run(disk, move || opened.verify().and_then(|()| NOTE.keep_blocking(&opened, &self))).await
     }

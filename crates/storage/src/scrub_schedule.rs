@@ -45,7 +45,7 @@ pub(crate) struct ScrubSchedule<'a> {
 
 impl<'a> ScrubSchedule<'a> {
     /// If the note is missing or damaged, the drive counts as first seen now.
-    pub async fn read(id: DriveId, drive: &'a Drive, round: Duration, server: &'a Server) -> ScrubSchedule<'a> {
+    pub(crate) async fn read(id: DriveId, drive: &'a Drive, round: Duration, server: &'a Server) -> ScrubSchedule<'a> {
         let stored = NOTE.read(drive.disk()).await.intact();
         let dates = stored.unwrap_or(ScrubDates { first_seen_ms: wall_ms(), incomplete_ms: 0 });
         let earlier_end_ms = ScrubNote::read(drive.disk()).await.ended_ms;
@@ -58,12 +58,12 @@ impl<'a> ScrubSchedule<'a> {
     }
 
     /// Whether the scrub must go on without pauses.
-    pub fn is_overdue(&self) -> bool {
+    pub(crate) fn is_overdue(&self) -> bool {
         self.dates.is_overdue(self.ended_ms(), self.round_ms, wall_ms())
     }
 
     /// Tells the node's status whether the drive has had no complete scrub for [`LATE_ROUNDS`].
-    pub fn report_lateness(&mut self) {
+    pub(crate) fn report_lateness(&mut self) {
         let age_ms = wall_ms().saturating_sub(self.ended_ms().unwrap_or(self.dates.first_seen_ms));
         if age_ms / LATE_ROUNDS <= self.round_ms || self.drive.usage().shards == 0 {
             self.late = None;
@@ -75,7 +75,7 @@ impl<'a> ScrubSchedule<'a> {
     }
 
     /// The scrub has read the drive's last slot. The round `is_complete` if it has skipped none.
-    pub async fn end_round(&mut self, is_complete: bool) {
+    pub(crate) async fn end_round(&mut self, is_complete: bool) {
         if is_complete {
             self.server.full_scrubs().note_round_ended(self.id);
         } else if self.is_overdue() {

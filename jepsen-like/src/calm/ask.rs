@@ -93,16 +93,16 @@ struct StableReply {
 
 impl Answer {
     /// A header's value; empty if it is missing.
-    pub fn header(&self, name: &str) -> &str {
+    pub(super) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
 
     /// The body as XML; an empty element if it is none.
-    pub fn xml(&self) -> Element {
+    pub(super) fn xml(&self) -> Element {
         Element::parse(&self.body).unwrap_or_default()
     }
 
-    pub fn is_good(&self) -> bool {
+    pub(super) fn is_good(&self) -> bool {
         (200..300).contains(&self.status) && self.code.is_empty()
     }
 
@@ -321,7 +321,7 @@ impl Answer {
     }
 
     /// That the right answer did not come within `patience`, for people.
-    pub fn late(&self, patience: Duration) -> String {
+    pub(super) fn late(&self, patience: Duration) -> String {
         format!("{} is answered {} after {} s yet", self.asked, self.end(), patience.as_secs())
     }
 

@@ -28,22 +28,22 @@ pub(super) struct Object {
 }
 
 impl Object {
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.contents.iter().map(|content| content.length).sum()
     }
 
-    pub fn with(mut self, name: &str, value: &str) -> Object {
+    pub(super) fn with(mut self, name: &str, value: &str) -> Object {
         self.headers.insert(name.to_owned(), value.to_owned());
         self
     }
 
-    pub fn tagged(mut self, tags: &[(&str, &str)]) -> Object {
+    pub(super) fn tagged(mut self, tags: &[(&str, &str)]) -> Object {
         self.tags = tags.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         self
     }
 
     /// A request for it, by the id of its version if it has one.
-    pub fn request(&self, method: &str) -> Request {
+    pub(super) fn request(&self, method: &str) -> Request {
         let request = Request::object(method, &self.bucket, &self.key);
         match &self.version {
             Some(id) => request.query("versionId", id),
@@ -52,7 +52,7 @@ impl Object {
     }
 
     /// `headers` and tags on a request that makes it.
-    pub fn dress(&self, mut request: Request) -> Request {
+    pub(super) fn dress(&self, mut request: Request) -> Request {
         for (name, value) in &self.headers {
             request = request.header(name, value);
         }
@@ -60,12 +60,12 @@ impl Object {
     }
 
     /// Bytes `from..from + length` of it.
-    pub fn slice(&self, from: u64, length: u64) -> Vec<Content> {
+    pub(super) fn slice(&self, from: u64, length: u64) -> Vec<Content> {
         slice(&self.contents, from, length)
     }
 
     /// The value of this checksum over all its bytes.
-    pub fn checksum(&self, kind: Checksum) -> String {
+    pub(super) fn checksum(&self, kind: Checksum) -> String {
         let mut sum = kind.start();
         self.contents.iter().for_each(|content| Source::from(*content).walk(|piece| sum.update(piece)));
         sum.finish()

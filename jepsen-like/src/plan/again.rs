@@ -20,7 +20,7 @@ const FAULTS: [Fault; 4] = [Fault::PowerCut, Fault::PowerCut, Fault::PowerCutMid
 const ALL_IN: u32 = 4;
 
 /// The moment of a fault that follows `first` with a gap within `range`: short ones are as common as long ones.
-pub fn after(first: &PlannedFault, range: &RangeInclusive<Duration>, random: &mut ChaCha12Rng) -> Moment {
+pub(super) fn after(first: &PlannedFault, range: &RangeInclusive<Duration>, random: &mut ChaCha12Rng) -> Moment {
     let share: f64 = random.random();
     let gap = *range.start() + range.end().saturating_sub(*range.start()).mul_f64(share.powi(4));
     Moment::After {
@@ -32,7 +32,7 @@ pub fn after(first: &PlannedFault, range: &RangeInclusive<Duration>, random: &mu
 }
 
 /// What `first` strikes, as `fault` strikes it, as far as it is known before the run.
-pub fn same(fault: Fault, first: &PlannedFault, shape: &Shape, random: &mut ChaCha12Rng) -> Aim {
+pub(super) fn same(fault: Fault, first: &PlannedFault, shape: &Shape, random: &mut ChaCha12Rng) -> Aim {
     let places: Vec<DriveAddress> = match &first.aim {
         Aim::Nodes(_) | Aim::Groups(_) | Aim::Drives(_) => first.aim.places(shape).expect("known by their numbers"),
         _ => return Aim::TheSame,
@@ -46,7 +46,7 @@ pub fn same(fault: Fault, first: &PlannedFault, shape: &Shape, random: &mut ChaC
 }
 
 /// Another death after `first`, if that is one and is drawn to be followed. Its number is `apart` from that of the first.
-pub fn strike(first: &PlannedFault, shape: &Shape, apart: u64, random: &mut ChaCha12Rng) -> Option<PlannedFault> {
+pub(super) fn strike(first: &PlannedFault, shape: &Shape, apart: u64, random: &mut ChaCha12Rng) -> Option<PlannedFault> {
     let is_death = matches!(first.fault, Fault::Kill | Fault::KillSilently | Fault::PowerCut | Fault::PowerCutMidWrite);
     if !is_death || !random.random_ratio(1, ONE_IN) {
         return None;

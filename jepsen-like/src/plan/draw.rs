@@ -24,7 +24,7 @@ const LASTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_
 const NUMBERS: u64 = 1_000_000;
 
 /// The faults that `seed` draws, in the order of their times.
-pub fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<PlannedFault>, Error> {
+pub(crate) fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<PlannedFault>, Error> {
     let mut drawn = Vec::new();
     let mut before: Vec<PlannedFault> = Vec::new();
     let some_again: bool = stream_for(seed, "plan again", 0, 0).random();

@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const SETTLED_WITHIN: Duration = Duration::from_secs(400);
 
 /// Those of each worker that were acknowledged.
-pub struct ClassedVersions([Vec<ClassedVersion>; WORKERS]);
+pub(super) struct ClassedVersions([Vec<ClassedVersion>; WORKERS]);
 
 struct ClassedVersion {
     key: String,
@@ -43,7 +43,7 @@ struct ClassedVersion {
 }
 
 impl ClassedVersions {
-    pub async fn begin(trial: &Trial) -> Result<ClassedVersions, Error> {
+    pub(super) async fn begin(trial: &Trial) -> Result<ClassedVersions, Error> {
         trial.insist(&Request::bucket("PUT", BUCKET)).await?;
         for (setting, document) in [("versioning", VERSIONING), ("lifecycle", RULES)] {
             trial.insist(&with_body(Request::bucket("PUT", BUCKET).query(setting, ""), document.to_owned())).await?;
@@ -51,7 +51,7 @@ impl ClassedVersions {
         Ok(ClassedVersions(Default::default()))
     }
 
-    pub async fn work(&mut self, trial: &Trial, until: Instant) {
+    pub(super) async fn work(&mut self, trial: &Trial, until: Instant) {
         let working = self.0.iter_mut().enumerate().map(|(worker, versions)| async move {
             let mut random = trial.random("classes", worker);
             for step in (0..).take_while(|_| time::now() < until) {
@@ -72,7 +72,7 @@ impl ClassedVersions {
         futures::future::join_all(working).await;
     }
 
-    pub async fn end(&mut self, trial: &Trial) -> Result<(), Error> {
+    pub(super) async fn end(&mut self, trial: &Trial) -> Result<(), Error> {
         for version in self.0.iter().flatten().filter(|version| version.may_be_hidden) {
             trial.insist(&Request::object("DELETE", BUCKET, &version.key)).await?;
         }

@@ -26,7 +26,7 @@ const WORKERS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Those of each worker.
-pub struct Objects([Vec<Object>; WORKERS]);
+pub(super) struct Objects([Vec<Object>; WORKERS]);
 
 struct Object {
     key: String,
@@ -47,13 +47,13 @@ enum Form {
 const FORMS: [Form; 5] = [Form::ByDefault, Form::Named("AES256"), Form::Named("aws:kms"), Form::Customer(1), Form::Customer(2)];
 
 impl Objects {
-    pub async fn begin(trial: &Trial) -> Result<Objects, Error> {
+    pub(super) async fn begin(trial: &Trial) -> Result<Objects, Error> {
         trial.insist(&Request::bucket("PUT", BUCKET)).await?;
         trial.insist(&with_body(Request::bucket("PUT", BUCKET).query("encryption", ""), DEFAULT.to_owned())).await?;
         Ok(Objects(Default::default()))
     }
 
-    pub async fn work(&mut self, trial: &Trial, until: Instant) {
+    pub(super) async fn work(&mut self, trial: &Trial, until: Instant) {
         let working = self.0.iter_mut().enumerate().map(|(worker, objects)| async move {
             let mut random = trial.random("encryption", worker);
             while time::now() < until {
@@ -78,7 +78,7 @@ impl Objects {
         futures::future::join_all(working).await;
     }
 
-    pub async fn end(&mut self, trial: &Trial) -> Result<(), Error> {
+    pub(super) async fn end(&mut self, trial: &Trial) -> Result<(), Error> {
         for object in self.0.iter_mut().flatten() {
             let answer = trial.insist(&object.form.opening(object.request("GET"), SSE)).await;
             object.judge(trial, 0..object.body.len(), answer)?;

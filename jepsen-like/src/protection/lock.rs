@@ -20,7 +20,7 @@ const TIME_KNOWN_WITHIN: Duration = Duration::from_secs(5);
 const FREE_WITHIN: Duration = Duration::from_mins(5);
 
 /// Those of each worker. So the requests about one version never overlap, unless an answer is lost.
-pub struct Versions([Vec<Version>; WORKERS]);
+pub(super) struct Versions([Vec<Version>; WORKERS]);
 
 /// A version with the weakest lock that it can have.
 #[derive(Debug)]
@@ -37,13 +37,13 @@ struct Version {
 }
 
 impl Versions {
-    pub async fn begin(trial: &Trial) -> Result<Versions, Error> {
+    pub(super) async fn begin(trial: &Trial) -> Result<Versions, Error> {
         trial.insist(&Request::bucket("PUT", BUCKET).header("x-amz-bucket-object-lock-enabled", "true")).await?;
         trial.insist(&with_body(Request::bucket("PUT", BUCKET).query("lifecycle", ""), RULES.to_owned())).await?;
         Ok(Versions(Default::default()))
     }
 
-    pub async fn work(&mut self, trial: &Trial, until: Instant) {
+    pub(super) async fn work(&mut self, trial: &Trial, until: Instant) {
         let working = self.0.iter_mut().enumerate().map(|(worker, versions)| async move {
             let mut random = trial.random("locks", worker);
             while time::now() < until {
@@ -63,7 +63,7 @@ impl Versions {
         futures::future::join_all(working).await;
     }
 
-    pub async fn end(&mut self, trial: &Trial) -> Result<(), Error> {
+    pub(super) async fn end(&mut self, trial: &Trial) -> Result<(), Error> {
         self.0.iter_mut().for_each(|versions| versions.retain_mut(|version| version.outlasts_restore(trial)));
         let versions: Vec<&Version> = self.0.iter().flatten().collect();
         for version in &versions {

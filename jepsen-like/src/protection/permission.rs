@@ -18,7 +18,7 @@ const STALE_MAX: Duration = Duration::from_secs(31);
 const CALM_STALE_MAX: Duration = Duration::from_millis(5100);
 const ASK_PAUSE: Duration = Duration::from_millis(600);
 
-pub struct Buckets(Vec<Bucket>);
+pub(super) struct Buckets(Vec<Bucket>);
 
 struct Bucket {
     name: String,
@@ -27,7 +27,7 @@ struct Bucket {
 }
 
 impl Buckets {
-    pub async fn begin(trial: &Trial) -> Result<Buckets, Error> {
+    pub(super) async fn begin(trial: &Trial) -> Result<Buckets, Error> {
         let mut buckets = Vec::new();
         for number in 0..BUCKETS {
             let bucket = Bucket { name: format!("permitted-{number}"), made: time::now(), policies: Mutex::default() };
@@ -40,7 +40,7 @@ impl Buckets {
         Ok(Buckets(buckets))
     }
 
-    pub async fn work(&self, trial: &Trial, until: Instant) {
+    pub(super) async fn work(&self, trial: &Trial, until: Instant) {
         let working = self.0.iter().enumerate().map(|(number, bucket)| async move {
             let changing = async {
                 let mut random = trial.random("policies", number);
@@ -67,7 +67,7 @@ impl Buckets {
     }
 
     /// One more change, which every gateway must obey within the shorter bound.
-    pub async fn end(&self, trial: &Trial) -> Result<(), Error> {
+    pub(super) async fn end(&self, trial: &Trial) -> Result<(), Error> {
         let mut random = trial.random("last policies", 0);
         for bucket in &self.0 {
             bucket.change(trial, &mut random).await;

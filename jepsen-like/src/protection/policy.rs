@@ -6,17 +6,17 @@ use serde_json::json;
 use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Caller {
+pub(super) enum Caller {
     Anonymous,
     Member,
     Neighbour,
 }
 
-pub const CALLERS: [Caller; 3] = [Caller::Anonymous, Caller::Member, Caller::Neighbour];
+pub(super) const CALLERS: [Caller; 3] = [Caller::Anonymous, Caller::Member, Caller::Neighbour];
 
 /// What a caller asks for. Objects lie under `a/` and `b/`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ask {
+pub(super) enum Ask {
     Locate,
     List,
     ReadA,
@@ -26,7 +26,7 @@ pub enum Ask {
     Miss,
 }
 
-pub const ASKS: [Ask; 6] = [Ask::Locate, Ask::List, Ask::ReadA, Ask::ReadB, Ask::WriteB, Ask::Miss];
+pub(super) const ASKS: [Ask; 6] = [Ask::Locate, Ask::List, Ask::ReadA, Ask::ReadB, Ask::WriteB, Ask::Miss];
 
 /// An action, the resource behind the bucket's ARN, and what the two cover.
 type Scope = (&'static str, &'static str, &'static [Ask]);
@@ -50,10 +50,10 @@ struct Statement {
 
 /// Without statements, the bucket has no policy.
 #[derive(Clone, Debug, Default)]
-pub struct Policy(Vec<Statement>);
+pub(super) struct Policy(Vec<Statement>);
 
 impl Policy {
-    pub fn draw(random: &mut ChaCha12Rng) -> Policy {
+    pub(super) fn draw(random: &mut ChaCha12Rng) -> Policy {
         let count = random.random_range(0..8);
         let statement = |_| Statement {
             allows: random.random_bool(0.7),
@@ -63,7 +63,7 @@ impl Policy {
         Policy((0..count).map(statement).collect())
     }
 
-    pub fn document(&self, bucket: &str, neighbour_account: &str) -> Option<String> {
+    pub(super) fn document(&self, bucket: &str, neighbour_account: &str) -> Option<String> {
         let statements = self.0.iter().map(|Statement { allows, everybody, scope }| {
             let principal = if *everybody { json!("*") } else { json!({ "AWS": format!("arn:aws:iam::{neighbour_account}:root") }) };
             let (effect, resource) = (if *allows { "Allow" } else { "Deny" }, format!("arn:aws:s3:::{bucket}{}", scope.1));
@@ -81,7 +81,7 @@ impl Policy {
 }
 
 /// The policies that one client set, one after another. Each has the time of its acknowledgement, if there was one.
-pub struct Succession(Vec<(Policy, Option<Duration>)>);
+pub(super) struct Succession(Vec<(Policy, Option<Duration>)>);
 
 impl Default for Succession {
     fn default() -> Succession {
@@ -90,17 +90,17 @@ impl Default for Succession {
 }
 
 impl Succession {
-    pub fn sent(&mut self, policy: Policy) {
+    pub(super) fn sent(&mut self, policy: Policy) {
         self.0.push((policy, None));
     }
 
     /// The one that was sent last is set.
-    pub fn acknowledged(&mut self, at: Duration) {
+    pub(super) fn acknowledged(&mut self, at: Duration) {
         self.0.last_mut().expect("never empty").1 = Some(at);
     }
 
     /// Whether a policy that may have held at `since` or later gives this verdict.
-    pub fn explains(&self, since: Duration, caller: Caller, ask: Ask, allowed: bool) -> bool {
+    pub(super) fn explains(&self, since: Duration, caller: Caller, ask: Ask, allowed: bool) -> bool {
         if ask == Ask::Miss {
             // Two decisions, which a change may come between.
             let [read, list] = [Ask::ReadA, Ask::List].map(|ask| self.explains(since, caller, ask, allowed));

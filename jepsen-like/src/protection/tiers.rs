@@ -27,7 +27,7 @@ const READ_GAP_MS_MAX: u64 = 45_000;
 const MOVED_WITHIN: Duration = Duration::from_secs(180);
 
 /// All are written before the first fault.
-pub struct TieredVersions(Vec<TieredVersion>);
+pub(super) struct TieredVersions(Vec<TieredVersion>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Habit {
@@ -55,7 +55,7 @@ struct TieredVersion {
 }
 
 impl TieredVersions {
-    pub async fn begin(trial: &Trial) -> Result<TieredVersions, Error> {
+    pub(super) async fn begin(trial: &Trial) -> Result<TieredVersions, Error> {
         use Habit::{Busy, Copied, Idle, Locked, LockedLate, Small, Waking};
         trial.insist(&Request::bucket("PUT", BUCKET).header("x-amz-bucket-object-lock-enabled", "true")).await?;
         // Ages need a beginning.
@@ -71,7 +71,7 @@ impl TieredVersions {
         Ok(TieredVersions(versions))
     }
 
-    pub async fn work(&mut self, trial: &Trial, until: Instant) {
+    pub(super) async fn work(&mut self, trial: &Trial, until: Instant) {
         let working = self.0.iter_mut().enumerate().map(|(index, version)| async move {
             let mut random = trial.random("visits of tiers", index);
             while time::now() < until {
@@ -85,7 +85,7 @@ impl TieredVersions {
         join_all(working).await;
     }
 
-    pub async fn end(&mut self, trial: &Trial) -> Result<(), Error> {
+    pub(super) async fn end(&mut self, trial: &Trial) -> Result<(), Error> {
         let ending: Vec<_> = self.0.iter().map(|version| version.end(trial)).collect();
         try_join_all(ending).await.map(drop)
     }

@@ -122,7 +122,7 @@ pub(super) struct Chunking {
 
 impl Chunking {
     /// Bytes on the wire for a payload of `length`.
-    pub fn wire_bytes(&self, length: u64) -> u64 {
+    pub(super) fn wire_bytes(&self, length: u64) -> u64 {
         let signature = if self.signer.is_some() { ";chunk-signature=".len() as u64 + 64 } else { 0 };
         let chunk = |bytes: u64| format!("{bytes:x}").len() as u64 + signature + 2 + bytes + 2;
         let full = length / self.chunk_bytes as u64;
@@ -172,7 +172,7 @@ pub(super) struct Manner {
 pub struct BrokenOff(u64);
 
 /// A request's body.
-pub struct Outgoing {
+pub(super) struct Outgoing {
     pieces: Pieces,
     framing: Framing,
     manner: Manner,

@@ -7,13 +7,13 @@ use hmac::{Hmac, KeyInit, Mac};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
-pub const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
-pub const STREAMING: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
-pub const STREAMING_TRAILER: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER";
-pub const STREAMING_UNSIGNED_TRAILER: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
+pub(super) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
+pub(super) const STREAMING: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
+pub(super) const STREAMING_TRAILER: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER";
+pub(super) const STREAMING_UNSIGNED_TRAILER: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
 
 /// SHA-256 of nothing.
-pub const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+pub(super) const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 /// Query parameters that SigV2 signs, sorted.
 const V2_SUBRESOURCES: [&str; 25] = [
@@ -64,7 +64,7 @@ impl std::fmt::Debug for Credentials {
 }
 
 /// What is signed: a request as it goes over the wire, before its `authorization`.
-pub struct Signable<'a> {
+pub(super) struct Signable<'a> {
     pub method: &'a str,
     /// Percent-encoded, starting with a slash.
     pub path: &'a str,
@@ -76,7 +76,7 @@ pub struct Signable<'a> {
 
 /// Key, date and scope of one SigV4 signature.
 #[derive(Clone)]
-pub struct Signer {
+pub(super) struct Signer {
     key: [u8; 32],
     access_key: String,
     date: String,
@@ -85,7 +85,7 @@ pub struct Signer {
 
 impl Signer {
     /// A signer for one request at `at_ms` milliseconds since 1970.
-    pub fn new(credentials: &Credentials, region: &str, service: &str, at_ms: u64) -> Signer {
+    pub(super) fn new(credentials: &Credentials, region: &str, service: &str, at_ms: u64) -> Signer {
         let date = amz_date(at_ms);
         let day = &date[..8];
         let mut key = hmac_sha256(format!("AWS4{}", credentials.secret_key).as_bytes(), day.as_bytes());
@@ -97,12 +97,12 @@ impl Signer {
     }
 
     /// `x-amz-date`: like `20130524T000000Z`.
-    pub fn date(&self) -> &str {
+    pub(super) fn date(&self) -> &str {
         &self.date
     }
 
     /// The `authorization` header, and the bare signature (the seed of chunk signatures).
-    pub fn authorization(&self, request: &Signable<'_>, payload_hash: &str) -> (String, String) {
+    pub(super) fn authorization(&self, request: &Signable<'_>, payload_hash: &str) -> (String, String) {
         let (canonical, signed) = canonical_request(request, payload_hash);
         let signature = self.sign("AWS4-HMAC-SHA256", &hex_sha256(canonical.as_bytes()));
         let header = format!("AWS4-HMAC-SHA256 Credential={}/{},SignedHeaders={signed},Signature={signature}", self.access_key, self.scope);
@@ -110,7 +110,7 @@ impl Signer {
     }
 
     /// The query that makes `request` valid for `expires_s` seconds, its own parameters included, in order.
-    pub fn presigned_query(&self, request: &Signable<'_>, expires_s: u64) -> Vec<(String, String)> {
+    pub(super) fn presigned_query(&self, request: &Signable<'_>, expires_s: u64) -> Vec<(String, String)> {
         let signed = canonical_headers(request.headers).1;
         let mut query = request.query.to_vec();
         for (name, value) in [
@@ -130,12 +130,12 @@ impl Signer {
     }
 
     /// Signature of a chunk that follows the one signed `previous`.
-    pub fn chunk(&self, previous: &str, data: &[u8]) -> String {
+    pub(super) fn chunk(&self, previous: &str, data: &[u8]) -> String {
         self.sign("AWS4-HMAC-SHA256-PAYLOAD", &format!("{previous}\n{EMPTY_SHA256}\n{}", hex_sha256(data)))
     }
 
     /// Signature of the trailing headers: `lines` is `name:value\n` of each.
-    pub fn trailer(&self, previous: &str, lines: &str) -> String {
+    pub(super) fn trailer(&self, previous: &str, lines: &str) -> String {
         self.sign("AWS4-HMAC-SHA256-TRAILER", &format!("{previous}\n{}", hex_sha256(lines.as_bytes())))
     }
 
@@ -146,7 +146,7 @@ impl Signer {
 }
 
 /// The SigV2 query parameters that make `request` valid until `expires_at_s` (seconds since 1970), without its own.
-pub fn presigned_v2_query(credentials: &Credentials, request: &Signable<'_>, expires_at_s: u64) -> Vec<(String, String)> {
+pub(super) fn presigned_v2_query(credentials: &Credentials, request: &Signable<'_>, expires_at_s: u64) -> Vec<(String, String)> {
     let signature = v2_signature(credentials, request, &expires_at_s.to_string());
     vec![
         ("AWSAccessKeyId".to_owned(), credentials.access_key.clone()),
@@ -156,7 +156,7 @@ pub fn presigned_v2_query(credentials: &Credentials, request: &Signable<'_>, exp
 }
 
 /// The SigV2 `authorization` header; `date` is the value of the `date` header.
-pub fn authorization_v2(credentials: &Credentials, request: &Signable<'_>, date: &str) -> String {
+pub(super) fn authorization_v2(credentials: &Credentials, request: &Signable<'_>, date: &str) -> String {
     format!("AWS {}:{}", credentials.access_key, v2_signature(credentials, request, date))
 }
 
@@ -222,7 +222,7 @@ fn canonical_headers(headers: &[(String, String)]) -> (String, String) {
 }
 
 /// Encoded and sorted, as it is signed. Any server reads it, so it is sent in this form too.
-pub fn canonical_query(query: &[(String, String)]) -> String {
+pub(super) fn canonical_query(query: &[(String, String)]) -> String {
     let mut pairs: Vec<(String, String)> = query.iter().map(|(name, value)| (encode(name), encode(value))).collect();
     pairs.sort();
     pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&")
@@ -232,17 +232,17 @@ const ENCODED: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_'
 const ENCODED_BUT_SLASH: AsciiSet = ENCODED.remove(b'/');
 
 /// Percent-encode all but unreserved characters.
-pub fn encode(text: &str) -> String {
+pub(super) fn encode(text: &str) -> String {
     utf8_percent_encode(text, &ENCODED).to_string()
 }
 
 /// Percent-encode a key for a path: slashes stay.
-pub fn encode_path(text: &str) -> String {
+pub(super) fn encode_path(text: &str) -> String {
     utf8_percent_encode(text, &ENCODED_BUT_SLASH).to_string()
 }
 
 /// `20130524T000000Z` for milliseconds since 1970.
-pub fn amz_date(at_ms: u64) -> String {
+pub(super) fn amz_date(at_ms: u64) -> String {
     let at = civil(at_ms);
     format!("{:04}{:02}{:02}T{:02}{:02}{:02}Z", at.year(), u8::from(at.month()), at.day(), at.hour(), at.minute(), at.second())
 }
@@ -253,7 +253,7 @@ pub fn iso_date(at_ms: u64) -> String {
 }
 
 /// `Tue, 27 Mar 2007 19:36:42 +0000`, as SigV2 signs it.
-pub fn rfc2822_date(at_ms: u64) -> String {
+pub(super) fn rfc2822_date(at_ms: u64) -> String {
     civil(at_ms).format(&time::format_description::well_known::Rfc2822).expect("a date of four-digit years formats")
 }
 
@@ -263,7 +263,7 @@ fn civil(at_ms: u64) -> time::OffsetDateTime {
 }
 
 /// Lower-case hex of SHA-256.
-pub fn hex_sha256(bytes: &[u8]) -> String {
+pub(super) fn hex_sha256(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 

@@ -102,7 +102,7 @@ pub fn escape(text: &str) -> String {
 }
 
 /// Body of DeleteObjects.
-pub fn delete_objects(keys: &[String], quiet: bool) -> String {
+pub(super) fn delete_objects(keys: &[String], quiet: bool) -> String {
     let mut body = String::from("<Delete xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
     for key in keys {
         body.push_str(&format!("<Object><Key>{}</Key></Object>", escape(key)));

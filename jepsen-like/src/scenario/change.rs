@@ -103,7 +103,7 @@ pub(super) struct ChangeTable {
 
 impl ChangeTable {
     /// Its changes, each with its offset in the file. An error has one too.
-    pub fn changes(&self) -> impl Iterator<Item = Result<(usize, Change), (usize, String)>> {
+    pub(super) fn changes(&self) -> impl Iterator<Item = Result<(usize, Change), (usize, String)>> {
         self.commands.iter().map(|command| {
             let (offset, text) = (command.span().start, command.get_ref().clone());
             let kind = ChangeKind::from_text(&text).ok_or_else(|| (offset, format!("`{text}` is none of: {FORMS}")))?;

@@ -142,12 +142,12 @@ fn spanned_scheme<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<S
 
 impl ClusterTable {
     /// All nodes. Call it only if the table is sound.
-    pub fn nodes(&self) -> usize {
+    pub(super) fn nodes(&self) -> usize {
         self.zones.get_ref() * self.nodes_per_zone.get_ref()
     }
 
     /// Where and why it makes no sense.
-    pub fn unsound(&self) -> Option<(usize, String)> {
+    pub(super) fn unsound(&self) -> Option<(usize, String)> {
         let sizes = [("zones", &self.zones), ("nodes_per_zone", &self.nodes_per_zone), ("drives_per_node", &self.drives_per_node)];
         for (name, size) in sizes {
             if !(1..=100).contains(size.get_ref()) {
@@ -203,7 +203,7 @@ pub(super) struct KnobsTable {
 
 impl KnobsTable {
     /// A knob that is set, and that starts work which only the simulator has.
-    pub fn simulated_only(&self) -> Option<&'static str> {
+    pub(super) fn simulated_only(&self) -> Option<&'static str> {
         let knobs = [
             ("day", self.day.is_some()),
             ("identities", self.identities),
@@ -216,7 +216,7 @@ impl KnobsTable {
     }
 
     /// Where and why it makes no sense.
-    pub fn unsound(&self) -> Option<(usize, String)> {
+    pub(super) fn unsound(&self) -> Option<(usize, String)> {
         if let Some(partitions) = &self.partitions
             && !(1..=1000).contains(partitions.get_ref())
         {

@@ -204,7 +204,7 @@ pub(super) struct ExpectTable {
 
 impl ExpectTable {
     /// Where and why it makes no sense. `beyond`: some fault is beyond the budget.
-    pub fn unsound(&self, beyond: bool) -> Option<(usize, String)> {
+    pub(super) fn unsound(&self, beyond: bool) -> Option<(usize, String)> {
         let acknowledged = self.acknowledged.as_ref()?;
         let reason = match (acknowledged.get_ref(), beyond) {
             (Acknowledged::NeverLost, true) => "faults beyond the budget may lose what was acknowledged: \"lost as the ledger says\"",

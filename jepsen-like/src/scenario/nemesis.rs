@@ -103,22 +103,22 @@ pub(super) fn numbers(tables: &[NemesisTable]) -> Result<Vec<u64>, (usize, Strin
 }
 
 impl NemesisTable {
-    pub fn is_beyond_budget(&self) -> bool {
+    pub(super) fn is_beyond_budget(&self) -> bool {
         self.budget == Budget::Beyond
     }
 
     /// Whether it strikes after the one before it in the file.
-    pub fn follows(&self) -> bool {
+    pub(super) fn follows(&self) -> bool {
         self.after.is_some()
     }
 
     /// Where its fault stands.
-    pub fn at(&self) -> usize {
+    pub(super) fn at(&self) -> usize {
         self.fault.span().start
     }
 
     /// The error says where and why it cannot strike `cluster`.
-    pub fn check_hardware(&self, cluster: &Cluster, changes_hardware: bool, is_attended: bool) -> Result<(), (usize, String)> {
+    pub(super) fn check_hardware(&self, cluster: &Cluster, changes_hardware: bool, is_attended: bool) -> Result<(), (usize, String)> {
         match (self.fault.get_ref(), self.target.get_ref()) {
             (fault, _) if changes_hardware && fault.needs_the_founders() && (!is_attended || *fault == Fault::GroupsRecovered) => {
                 Err((self.at(), format!("{}: cannot be combined with changes of nodes or drives", fault.name())))
@@ -129,7 +129,7 @@ impl NemesisTable {
     }
 
     /// Where and why it makes no sense.
-    pub fn unsound(&self, runs_on: &[RunsOn]) -> Option<(usize, String)> {
+    pub(super) fn unsound(&self, runs_on: &[RunsOn]) -> Option<(usize, String)> {
         let (fault, target) = (*self.fault.get_ref(), *self.target.get_ref());
         let name = fault.name();
         let at_fault = self.fault.span().start;

@@ -84,7 +84,7 @@ pub(super) struct WorkloadTable {
 
 impl WorkloadTable {
     /// Where and why it makes no sense.
-    pub fn unsound(&self) -> Option<(usize, String)> {
+    pub(super) fn unsound(&self) -> Option<(usize, String)> {
         let refuse = |reason: String| Some((self.kind.span().start, format!("{}: {reason}", self.kind.get_ref().name())));
         if !(1..=CLIENTS_MAX).contains(&self.clients) || !(1..=KEYS_MAX).contains(&self.keys) {
             return refuse(format!("1 to {CLIENTS_MAX} clients, and 1 to {KEYS_MAX} keys"));

@@ -43,7 +43,7 @@ enum Step {
 
 impl Changes {
     /// Late hardware comes in, and up to `steps_max` further steps follow.
-    pub fn draw(layout: &Layout, seconds: u64, steps_max: u64, random: &mut ChaCha12Rng) -> Changes {
+    pub(super) fn draw(layout: &Layout, seconds: u64, steps_max: u64, random: &mut ChaCha12Rng) -> Changes {
         let (cluster, count) = (&layout.cluster, one(random, &[0, 0, 0, 0, 1, 1, 2, 3]).min(steps_max));
         let mut changes = Changes {
             tables: Vec::new(),
@@ -78,7 +78,7 @@ impl Changes {
     }
 
     /// Whether a command contains `text`.
-    pub fn has(&self, text: &str) -> bool {
+    pub(super) fn has(&self, text: &str) -> bool {
         self.tables.iter().any(|table| table.contains(text))
     }
 

@@ -30,7 +30,7 @@ pub(super) struct Lineup {
 }
 
 impl Layout {
-    pub fn draw(is_small: bool, random: &mut ChaCha12Rng) -> Layout {
+    pub(super) fn draw(is_small: bool, random: &mut ChaCha12Rng) -> Layout {
         let drives_max = one(random, if is_small { &DRIVES_MAX[..2] } else { &DRIVES_MAX });
         let mut cluster = loop {
             let (zones, nodes_per_zone) = (one(random, &[1, 1, 2, 3, 3, 3, 3, 3]), one(random, &[1, 1, 1, 2, 2, 3, 4]));
@@ -52,7 +52,7 @@ impl Layout {
     }
 
     /// Few machines with many drives each.
-    pub fn wide(is_small: bool, random: &mut ChaCha12Rng) -> Layout {
+    pub(super) fn wide(is_small: bool, random: &mut ChaCha12Rng) -> Layout {
         let (zones, nodes_per_zone, drives_per_node) = if is_small { (1, 1, 8) } else { one(random, &WIDE_SHAPES) };
         Layout::draw_on(Cluster { zones, nodes_per_zone, drives_per_node, nodes_per_rack: 1, scheme: Scheme::Replicas { n: 2 } }, random)
     }
@@ -70,20 +70,20 @@ impl Layout {
     }
 
     /// Two machines that mirror each other, and their witness.
-    pub fn with_witness() -> Layout {
+    pub(super) fn with_witness() -> Layout {
         let cluster = Cluster { zones: 3, nodes_per_zone: 1, drives_per_node: 2, nodes_per_rack: 1, scheme: Scheme::Replicas { n: 2 } };
         Layout { cluster, late: Some(Hardware::Node(2)), has_witness: true }
     }
 
     /// A mirror that gets a third drive or a second machine.
-    pub fn growing_mirror(random: &mut ChaCha12Rng) -> Layout {
+    pub(super) fn growing_mirror(random: &mut ChaCha12Rng) -> Layout {
         let (nodes_per_zone, drives_per_node, late) =
             one(random, &[(1, 3, Hardware::Drive { node: 0, drive: 2 }), (2, 2, Hardware::Node(1))]);
         let cluster = Cluster { zones: 1, nodes_per_zone, drives_per_node, nodes_per_rack: 1, scheme: Scheme::Replicas { n: 2 } };
         Layout { cluster, late: Some(late), has_witness: false }
     }
 
-    pub fn table(&self) -> String {
+    pub(super) fn table(&self) -> String {
         let Cluster { zones, nodes_per_zone, drives_per_node, nodes_per_rack, scheme } = &self.cluster;
         let racks = if *nodes_per_rack > 1 { format!("nodes_per_rack = {nodes_per_rack}\n") } else { String::new() };
         format!(
@@ -94,28 +94,28 @@ impl Layout {
 
 impl Lineup {
     /// All the hardware.
-    pub fn of(cluster: &Cluster) -> Lineup {
+    pub(super) fn of(cluster: &Cluster) -> Lineup {
         Lineup { zones: vec![vec![cluster.drives_per_node; cluster.nodes_per_zone]; cluster.zones], nodes_per_rack: cluster.nodes_per_rack }
     }
 
-    pub fn without(mut self, hardware: Hardware, cluster: &Cluster) -> Lineup {
+    pub(super) fn without(mut self, hardware: Hardware, cluster: &Cluster) -> Lineup {
         for (node, _) in hardware.drives(cluster) {
             self.zones[node / cluster.nodes_per_zone][node % cluster.nodes_per_zone] -= 1;
         }
         self
     }
 
-    pub fn drives(&self) -> usize {
+    pub(super) fn drives(&self) -> usize {
         self.zones.iter().flatten().sum()
     }
 
     /// Machines with drives.
-    pub fn nodes(&self) -> usize {
+    pub(super) fn nodes(&self) -> usize {
         self.zones.iter().flatten().filter(|drives| **drives > 0).count()
     }
 
     /// A scheme that fits, of two draws the wider one.
-    pub fn draw_scheme(&self, random: &mut ChaCha12Rng) -> Scheme {
+    pub(super) fn draw_scheme(&self, random: &mut ChaCha12Rng) -> Scheme {
         let all = SCHEMES.iter().map(|name| name.parse::<Scheme>().expect("each is a scheme"));
         let fitting: Vec<Scheme> = all.filter(|scheme| scheme.total() <= self.drives()).collect();
         std::cmp::max_by_key(one(random, &fitting), one(random, &fitting), |scheme| scheme.total())
@@ -123,7 +123,7 @@ impl Lineup {
 
     /// A promise that `scheme` and groups of any size can keep here, as `--survives` takes it. In several zones it is never `node`, under
     /// which the product would refuse to take in a further zone.
-    pub fn promise(&self, scheme: Scheme) -> &'static str {
+    pub(super) fn promise(&self, scheme: Scheme) -> &'static str {
         let survives = |domains: Vec<usize>, per_rack: usize| {
             let fits = |seats: usize, spare: usize| {
                 // Seats are spread evenly over racks first, and any rack may get an odd one.

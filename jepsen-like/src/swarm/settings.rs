@@ -38,16 +38,16 @@ pub(super) struct Settings {
 
 impl Settings {
     /// Only what real processes have too.
-    pub fn plain(random: &mut ChaCha12Rng) -> Settings {
+    pub(super) fn plain(random: &mut ChaCha12Rng) -> Settings {
         Settings { partitions: one(random, &[1, 1, 1, 2, 2, 4]), ..Settings::default() }
     }
 
     /// Without the features whose models demand that nothing is lost.
-    pub fn beyond_budget(random: &mut ChaCha12Rng) -> Settings {
+    pub(super) fn beyond_budget(random: &mut ChaCha12Rng) -> Settings {
         Settings { skipped_phases: vec!["guarded", "callers", "calm"], ..Settings::plain(random) }
     }
 
-    pub fn draw(layout: &Layout, changes: &Changes, seconds: u64, random: &mut ChaCha12Rng) -> Settings {
+    pub(super) fn draw(layout: &Layout, changes: &Changes, seconds: u64, random: &mut ChaCha12Rng) -> Settings {
         let mut settings = Settings::plain(random);
         settings.founding_cut = random.random_ratio(1, 10) && layout.late.is_none();
         if has_opening(seconds) && random.random_ratio(1, 7) {
@@ -74,7 +74,7 @@ impl Settings {
     }
 
     /// Adds the workload of events and access logs, unless its model cannot bear the rest.
-    pub fn add_guarded(&mut self) {
+    pub(super) fn add_guarded(&mut self) {
         if !self.chores.restarts_groups() && self.protection != Some("tiers") {
             self.chores.guarded = true;
             self.skipped_phases.retain(|phase| *phase != "guarded");
@@ -112,28 +112,28 @@ impl Settings {
     }
 
     /// Whether a split can spread the load of the first partitions. The product makes none otherwise.
-    pub fn leaves_drives_idle(&self, layout: &Layout) -> bool {
+    pub(super) fn leaves_drives_idle(&self, layout: &Layout) -> bool {
         let drives = layout.cluster.nodes() * layout.cluster.drives_per_node;
         drives > crate::plan::budget::voters(drives).max(2 * self.partitions as usize)
     }
 
-    pub fn has_locks(&self) -> bool {
+    pub(super) fn has_locks(&self) -> bool {
         self.protection == Some("lock") || self.chores.second_protection == Some(Protection::Lock)
     }
 
     /// Whether nothing but the clients works on the cluster.
-    pub fn is_plain(&self) -> bool {
+    pub(super) fn is_plain(&self) -> bool {
         let has_chores =
             Chores { splits: None, attended: false, scarce: false, reads_after_damage: false, ..self.chores } != Chores::default();
         self.protection.is_none() && self.day.is_none() && !self.identities && !self.ranked && !has_chores
     }
 
-    pub fn skip_line(&self) -> String {
+    pub(super) fn skip_line(&self) -> String {
         if self.skipped_phases.is_empty() { String::new() } else { format!("skip = {:?}\n", self.skipped_phases) }
     }
 
     /// `[knobs]`, and `[chores]` if it has any.
-    pub fn tables(&self, kinds: &[Fault], file_system: Option<&str>) -> Vec<String> {
+    pub(super) fn tables(&self, kinds: &[Fault], file_system: Option<&str>) -> Vec<String> {
         let flags = [("identities", self.identities), ("ranked", self.ranked), ("founding_cut", self.founding_cut)];
         let mut knobs = format!("[knobs]\npartitions = {}\n", self.partitions);
         knobs.extend(self.protection.map(|name| format!("protection = \"{name}\"\n")));

@@ -3,9 +3,9 @@
 use super::model::{Account, Call, Document, Entity, GROUP, KeyNumber, POLICY, USER};
 use crate::workload::Draws;
 
-pub const USERS: [Entity; 3] = [Entity { kind: USER, name: "ann" }, Entity { kind: USER, name: "bob" }, Entity { kind: USER, name: "cy" }];
+pub(super) const USERS: [Entity; 3] = [Entity { kind: USER, name: "ann" }, Entity { kind: USER, name: "bob" }, Entity { kind: USER, name: "cy" }];
 const GROUPS: [Entity; 2] = [Entity { kind: GROUP, name: "red" }, Entity { kind: GROUP, name: "blue" }];
-pub const POLICIES: [Entity; 2] = [Entity { kind: POLICY, name: "one" }, Entity { kind: POLICY, name: "two" }];
+pub(super) const POLICIES: [Entity; 2] = [Entity { kind: POLICY, name: "one" }, Entity { kind: POLICY, name: "two" }];
 
 /// Effect, action and resource. The buckets of all tenants begin with `tenant-`.
 const DOCUMENTS: [(&str, &str, &str); 11] = [
@@ -22,12 +22,12 @@ const DOCUMENTS: [(&str, &str, &str); 11] = [
     ("Deny", "iam:Delete*", "*"),
 ];
 
-pub fn one<T: Copy>(draws: &mut Draws, choices: &[T]) -> T {
+pub(super) fn one<T: Copy>(draws: &mut Draws, choices: &[T]) -> T {
     choices[draws.one_of(choices.len())]
 }
 
 /// A change, which mostly has an effect on `account`. `keys` were issued in all accounts.
-pub fn change(draws: &mut Draws, account: &Account, keys: usize) -> Call {
+pub(super) fn change(draws: &mut Draws, account: &Account, keys: usize) -> Call {
     let has_effect = |call: &Call| {
         let mut next = account.clone();
         next.apply(*call).is_ok() && next != *account
@@ -58,12 +58,12 @@ fn any_change(draws: &mut Draws, keys: usize) -> Call {
     }
 }
 
-pub fn entity(draws: &mut Draws) -> Entity {
+pub(super) fn entity(draws: &mut Draws) -> Entity {
     one(draws, &[&USERS[..], &GROUPS[..], &POLICIES[..]].concat())
 }
 
 /// The next step in the removal of `entity` with all that keeps it.
-pub fn removal(account: &Account, entity: Entity) -> Call {
+pub(super) fn removal(account: &Account, entity: Entity) -> Call {
     let own = account.0.get(&entity).cloned().unwrap_or_default();
     let holder = account.0.iter().find(|(_, other)| other.links.contains(&entity));
     (own.keys.keys().next().map(|key| Call::DeleteKey(entity, *key)))
@@ -74,7 +74,7 @@ pub fn removal(account: &Account, entity: Entity) -> Call {
 }
 
 /// Together they show a whole account, but for its documents.
-pub fn listings() -> Vec<Call> {
+pub(super) fn listings() -> Vec<Call> {
     let of_users = USERS.into_iter().flat_map(|user| [Call::ListKeys(user), Call::ListLinks(user, GROUP)]);
     let of_holders = USERS.into_iter().chain(GROUPS).flat_map(|holder| [Call::ListInline(holder), Call::ListLinks(holder, POLICY)]);
     [USER, GROUP, POLICY].into_iter().map(Call::List).chain(of_users).chain(of_holders).collect()

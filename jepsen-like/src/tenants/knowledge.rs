@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a gateway that is cut off may obey former rights, and a second for slow clocks.
-pub const STALE_MAX: Duration = Duration::from_secs(31);
+pub(super) const STALE_MAX: Duration = Duration::from_secs(31);
 
-pub struct Knowledge {
+pub(super) struct Knowledge {
     /// Each with a bit for every unanswered change that has taken effect in it.
     possible: BTreeSet<(Account, u32)>,
     unanswered: Vec<Call>,
@@ -20,12 +20,12 @@ pub struct Knowledge {
 
 impl Knowledge {
     /// Of a new account.
-    pub fn new() -> Knowledge {
+    pub(super) fn new() -> Knowledge {
         Knowledge { possible: BTreeSet::from([(Account::default(), 0)]), unanswered: Vec::new(), former: BTreeMap::new() }
     }
 
     /// Take in an answer that came at `now`. If no state gives it, returns the answers that they give.
-    pub fn answered(&mut self, call: Call, outcome: &Outcome, now: Instant) -> Result<(), BTreeSet<Outcome>> {
+    pub(super) fn answered(&mut self, call: Call, outcome: &Outcome, now: Instant) -> Result<(), BTreeSet<Outcome>> {
         let (mut agreeing, mut others) = (BTreeSet::new(), BTreeSet::new());
         for (mut account, applied) in self.possible.iter().cloned() {
             let expected = account.apply(call);
@@ -46,22 +46,22 @@ impl Knowledge {
     }
 
     /// Take in a change of unknown outcome.
-    pub fn unanswered(&mut self, call: Call) {
+    pub(super) fn unanswered(&mut self, call: Call) {
         self.unanswered.push(call);
         self.let_late_changes_happen();
     }
 
     /// Each may double the number of states.
-    pub fn unanswered_count(&self) -> usize {
+    pub(super) fn unanswered_count(&self) -> usize {
         self.unanswered.len()
     }
 
-    pub fn present(&self) -> impl Iterator<Item = &Account> {
+    pub(super) fn present(&self) -> impl Iterator<Item = &Account> {
         self.possible.iter().map(|(account, _)| account)
     }
 
     /// The states that a gateway may obey in a request that began at `began`.
-    pub fn lately(&self, began: Instant) -> Vec<&Account> {
+    pub(super) fn lately(&self, began: Instant) -> Vec<&Account> {
         let former = self.former.iter().filter(|(_, until)| **until + STALE_MAX >= began).map(|(account, _)| account);
         former.chain(self.present()).collect()
     }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const USER: &str = "User";
-pub const GROUP: &str = "Group";
-pub const POLICY: &str = "Policy";
+pub(super) const USER: &str = "User";
+pub(super) const GROUP: &str = "Group";
+pub(super) const POLICY: &str = "Policy";
 
 const MISSING: &str = "NoSuchEntity";
 const TAKEN: &str = "EntityAlreadyExists";
@@ -12,24 +12,24 @@ const IN_USE: &str = "DeleteConflict";
 
 /// A user, a group or a managed policy. All accounts use the same names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Entity {
+pub(super) struct Entity {
     pub kind: &'static str,
     pub name: &'static str,
 }
 
 /// A policy of one statement. Its patterns have `*` only at their end. A resource that is no ARN or `*` is one of IAM in the own account.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Document {
+pub(super) struct Document {
     pub effect: &'static str,
     pub action: &'static str,
     pub resource: &'static str,
 }
 
 /// Keys are numbered across all accounts.
-pub type KeyNumber = usize;
+pub(super) type KeyNumber = usize;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Call {
+pub(super) enum Call {
     /// Only a policy has a document.
     Create(Entity, Option<Document>),
     Delete(Entity),
@@ -50,13 +50,13 @@ pub enum Call {
 }
 
 /// The sorted lines of a listing, none for a change, or an error code.
-pub type Outcome = Result<Vec<String>, String>;
+pub(super) type Outcome = Result<Vec<String>, String>;
 
 /// The name of every inline policy.
-pub const INLINE: &str = "own";
+pub(super) const INLINE: &str = "own";
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Holdings {
+pub(super) struct Holdings {
     /// A managed policy's document, or the inline policy.
     pub document: Option<Document>,
     pub links: BTreeSet<Entity>,
@@ -66,11 +66,11 @@ pub struct Holdings {
 }
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Account(pub BTreeMap<Entity, Holdings>);
+pub(super) struct Account(pub BTreeMap<Entity, Holdings>);
 
 impl Account {
     /// A refused call changes nothing.
-    pub fn apply(&mut self, call: Call) -> Outcome {
+    pub(super) fn apply(&mut self, call: Call) -> Outcome {
         let mut lines = match call {
             Call::List(kind) => names(self.0.keys(), kind),
             Call::ListLinks(of, kind) => names(&self.of(of)?.links, kind),
@@ -123,12 +123,12 @@ impl Account {
         self.0.get_mut(&entity).ok_or(MISSING)
     }
 
-    pub fn is_active(&self, key: KeyNumber) -> bool {
+    pub(super) fn is_active(&self, key: KeyNumber) -> bool {
         self.0.values().any(|own| own.keys.get(&key) == Some(&true))
     }
 
     /// Whether a policy of `user` or of its groups allows it, and none denies it.
-    pub fn allows(&self, user: Entity, action: &str, resource: &str) -> bool {
+    pub(super) fn allows(&self, user: Entity, action: &str, resource: &str) -> bool {
         let applies = |document: &Document| covers(document.action, action) && covers(document.resource, resource);
         let effects: Vec<&str> = self.documents(user).into_iter().filter(applies).map(|document| document.effect).collect();
         effects.contains(&"Allow") && !effects.contains(&"Deny")
@@ -141,12 +141,12 @@ impl Account {
 }
 
 impl Call {
-    pub fn is_listing(self) -> bool {
+    pub(super) fn is_listing(self) -> bool {
         matches!(self, Call::List(_) | Call::ListLinks(..) | Call::ListInline(_) | Call::ListKeys(_))
     }
 
     /// Its name, without `iam:`.
-    pub fn action(self) -> String {
+    pub(super) fn action(self) -> String {
         match self {
             Call::Create(entity, _) => format!("Create{}", entity.kind),
             Call::Delete(entity) => format!("Delete{}", entity.kind),
@@ -169,7 +169,7 @@ impl Call {
     }
 
     /// The entity on which the caller needs the action. A change of members is one of the group.
-    pub fn subject(self) -> Option<Entity> {
+    pub(super) fn subject(self) -> Option<Entity> {
         match self {
             Call::List(_) => None,
             Call::Link(_, to) | Call::Unlink(_, to) if to.kind == GROUP => Some(to),
@@ -191,13 +191,13 @@ impl Call {
 
 impl Entity {
     /// The end of its ARN.
-    pub fn resource(self) -> String {
+    pub(super) fn resource(self) -> String {
         format!("{}/{}", self.kind.to_lowercase(), self.name)
     }
 }
 
 /// A key in a listing.
-pub fn key_line(number: Option<KeyNumber>, is_active: bool) -> String {
+pub(super) fn key_line(number: Option<KeyNumber>, is_active: bool) -> String {
     format!("key {number:?}, active: {is_active}")
 }
 

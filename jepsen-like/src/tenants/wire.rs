@@ -5,11 +5,11 @@ use crate::s3::{Client, Element, Error, REPLY_BYTES_MAX, Request, Tamper};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
-pub type Parameters = Vec<(String, String)>;
+pub(super) type Parameters = Vec<(String, String)>;
 
 /// What came back.
 #[derive(Debug)]
-pub enum Answer {
+pub(super) enum Answer {
     /// The root of the document, if there is one.
     Done(Element),
     /// The key or its rights do not suffice.
@@ -23,7 +23,7 @@ pub enum Answer {
 }
 
 /// The parameters of `call` in the account with this number. `access_key` gives the id of a key.
-pub fn parameters(call: Call, account: &str, access_key: impl Fn(usize) -> String) -> Parameters {
+pub(super) fn parameters(call: Call, account: &str, access_key: impl Fn(usize) -> String) -> Parameters {
     let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     let arn = |resource: &str| format!("arn:aws:iam::{account}:{resource}");
     let named = |entity: Entity| (format!("{}Name", entity.kind), entity.name.to_owned());
@@ -53,7 +53,7 @@ pub fn parameters(call: Call, account: &str, access_key: impl Fn(usize) -> Strin
 }
 
 /// A form, as SDKs post it.
-pub fn request(parameters: &[(String, String)]) -> Request {
+pub(super) fn request(parameters: &[(String, String)]) -> Request {
     let pairs = parameters.iter().map(|(name, value)| format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC)));
     Request::new("POST", "/")
         .header("content-type", "application/x-www-form-urlencoded")
@@ -62,7 +62,7 @@ pub fn request(parameters: &[(String, String)]) -> Request {
 }
 
 /// One try of a request of IAM or S3.
-pub async fn send(client: &Client, request: &Request) -> Answer {
+pub(super) async fn send(client: &Client, request: &Request) -> Answer {
     let reply = match client.send(request).await {
         Ok(reply) => reply,
         Err(Error::Unsent(_)) => return Answer::Unheard,
@@ -83,12 +83,12 @@ pub async fn send(client: &Client, request: &Request) -> Answer {
 }
 
 /// The element at `name` in the result of `call`.
-pub fn result<'a>(call: Call, root: &'a Element, name: &str) -> Option<&'a Element> {
+pub(super) fn result<'a>(call: Call, root: &'a Element, name: &str) -> Option<&'a Element> {
     root.child(&format!("{}Result", call.action()))?.child(name)
 }
 
 /// The sorted lines of a listing. `key_line` gives that of a key's id and whether it is active. `None`: the list is missing.
-pub fn lines(call: Call, root: &Element, key_line: impl Fn(&str, bool) -> String) -> Option<Vec<String>> {
+pub(super) fn lines(call: Call, root: &Element, key_line: impl Fn(&str, bool) -> String) -> Option<Vec<String>> {
     let (list, field) = match call {
         Call::List(POLICY) => ("Policies", "PolicyName"),
         Call::List(GROUP) | Call::ListLinks(_, GROUP) => ("Groups", "GroupName"),

@@ -92,7 +92,7 @@ pub(super) fn seen(error: Error) -> Outcome {
 
 impl Answer {
     /// The reply as history has it; `good` says what a good one means.
-    pub fn told(self, good: impl FnOnce(&HeaderMap, &Bytes) -> Outcome) -> Reply {
+    pub(super) fn told(self, good: impl FnOnce(&HeaderMap, &Bytes) -> Outcome) -> Reply {
         let outcome = match &self.result {
             Ok((headers, bytes)) => good(headers, bytes),
             Err(error) => failed(error),

@@ -13,7 +13,7 @@ pub(super) enum Range {
 
 impl Range {
     /// As the request has it.
-    pub fn header(self) -> String {
+    pub(super) fn header(self) -> String {
         match self {
             Range::From(first) => format!("bytes={first}-"),
             Range::Last(bytes) => format!("bytes=-{bytes}"),
@@ -32,7 +32,7 @@ impl Range {
     }
 
     /// Where the bytes lie that were served of an object of `bytes`, if the `Content-Range` that was `said` names what was asked for.
-    pub fn served(self, bytes: u64, said: &str) -> Result<(u64, u64), String> {
+    pub(super) fn served(self, bytes: u64, said: &str) -> Result<(u64, u64), String> {
         let Some((first, length)) = self.within(bytes) else {
             return Err(format!("{} was served of {bytes} bytes", self.header()));
         };
@@ -41,7 +41,7 @@ impl Range {
     }
 
     /// How many bytes an object has of which this range was refused, if the `Content-Range` that was `said` explains it.
-    pub fn refused(self, said: &str) -> Result<u64, String> {
+    pub(super) fn refused(self, said: &str) -> Result<u64, String> {
         let bytes = said.strip_prefix("bytes */").and_then(|bytes| bytes.parse().ok());
         let bytes = bytes.ok_or_else(|| format!("{} was refused with content-range \"{said}\"", self.header()))?;
         if self.within(bytes).is_none() { Ok(bytes) } else { Err(format!("{} was refused of {bytes} bytes", self.header())) }

@@ -40,7 +40,7 @@ pub(super) struct Upload {
 
 impl Uploads {
     /// The upload of `step`'s client has begun.
-    pub fn begin(&self, step: &Step, bucket: &str, key: &str, id: String) {
+    pub(super) fn begin(&self, step: &Step, bucket: &str, key: &str, id: String) {
         let name = (step.workload, step.client, step.number);
         let upload = Upload { name, bucket: bucket.to_owned(), key: key.to_owned(), id, parts: BTreeMap::new(), unknown: None };
         let mut begun = self.begun.lock().expect("nothing panics under it");
@@ -49,7 +49,7 @@ impl Uploads {
     }
 
     /// The upload that `step` means, if it was begun.
-    pub fn find(&self, step: &Step, name: UploadName) -> Option<Upload> {
+    pub(super) fn find(&self, step: &Step, name: UploadName) -> Option<Upload> {
         let begun = self.begun.lock().expect("nothing panics under it");
         let (client, number) = match name {
             UploadName::Own(number) => (step.client, number),
@@ -59,14 +59,14 @@ impl Uploads {
     }
 
     /// A part was acknowledged.
-    pub fn add_part(&self, upload: &Upload, number: u16, value: Value) {
+    pub(super) fn add_part(&self, upload: &Upload, number: u16, value: Value) {
         self.with(upload, |upload| {
             upload.parts.insert(number, value);
         });
     }
 
     /// Complete has ended.
-    pub fn completed(&self, upload: &Upload, parts: &[Part], outcome: &Outcome) {
+    pub(super) fn completed(&self, upload: &Upload, parts: &[Part], outcome: &Outcome) {
         let unknown = matches!(outcome, Outcome::Unknown(_)).then(|| parts.to_vec());
         self.with(upload, |upload| upload.unknown = unknown);
     }
@@ -79,7 +79,7 @@ impl Uploads {
 
 impl Upload {
     /// The parts that Complete names, in its order; `strange` is a value that no client uploads. None if there is none.
-    pub fn named(&self, naming: Naming, strange: Value) -> Option<Vec<Part>> {
+    pub(super) fn named(&self, naming: Naming, strange: Value) -> Option<Vec<Part>> {
         let mut parts: Vec<Part> = self.parts.iter().map(|(number, value)| Part { number: *number, value: *value }).collect();
         match naming {
             Naming::All => {}
@@ -97,12 +97,12 @@ impl Upload {
     }
 
     /// Whether it is to become an object only where there is none: one upload in four, by its name.
-    pub fn if_absent(&self) -> bool {
+    pub(super) fn if_absent(&self) -> bool {
         self.name.2.is_multiple_of(4)
     }
 
     /// The parts of the last Complete, if its outcome is unknown.
-    pub fn in_doubt(&self) -> Option<Vec<Part>> {
+    pub(super) fn in_doubt(&self) -> Option<Vec<Part>> {
         self.unknown.clone()
     }
 }

@@ -32,7 +32,7 @@ struct KnownValues {
 
 impl Values {
     /// Make `value` known; returns its ETag when it is put in one piece.
-    pub fn add(&self, value: Value) -> String {
+    pub(super) fn add(&self, value: Value) -> String {
         let contents = self.contents(value);
         let sum = sum(&contents);
         let etag = quoted(&hex::encode(sum));
@@ -43,19 +43,19 @@ impl Values {
     }
 
     /// Make `value` known as a part of an upload; returns the ETag that it has there.
-    pub fn add_part(&self, value: Value) -> String {
+    pub(super) fn add_part(&self, value: Value) -> String {
         let etag = self.add(value);
         self.known.lock().expect("nothing panics under it").parts.insert(etag.clone(), value);
         etag
     }
 
     /// The part of an upload that has this ETag.
-    pub fn part(&self, etag: &str) -> Option<Value> {
+    pub(super) fn part(&self, etag: &str) -> Option<Value> {
         self.known.lock().expect("nothing panics under it").parts.get(etag).copied()
     }
 
     /// Make bytes `from..from + length` of `source` known as a part of an upload: as `name`, unless they are known.
-    pub fn add_slice(&self, name: u64, source: Value, from: u64, length: u64) -> Value {
+    pub(super) fn add_slice(&self, name: u64, source: Value, from: u64, length: u64) -> Value {
         let contents = self.slice(source, from, length);
         let sum = sum(&contents);
         let mut known = self.known.lock().expect("nothing panics under it");
@@ -71,7 +71,7 @@ impl Values {
     }
 
     /// Make known what an upload completed with `parts`, each of them known, is: the value, and its ETag.
-    pub fn compose(&self, parts: &[Value]) -> (Value, String) {
+    pub(super) fn compose(&self, parts: &[Value]) -> (Value, String) {
         let value = Value::composed(parts.iter().copied());
         let contents: Vec<Content> = parts.iter().flat_map(|part| self.contents(*part)).collect();
         let sum = sum(&contents);
@@ -91,7 +91,7 @@ impl Values {
     }
 
     /// The bytes of `value`.
-    pub fn contents(&self, value: Value) -> Vec<Content> {
+    pub(super) fn contents(&self, value: Value) -> Vec<Content> {
         if let Some(contents) = self.known.lock().expect("nothing panics under it").contents.get(&value) {
             return contents.clone();
         }
@@ -99,7 +99,7 @@ impl Values {
     }
 
     /// Bytes `from..from + length` of `value`, which has so many.
-    pub fn slice(&self, value: Value, from: u64, length: u64) -> Vec<Content> {
+    pub(super) fn slice(&self, value: Value, from: u64, length: u64) -> Vec<Content> {
         let (mut skip, mut rest) = (from, length);
         let mut slices = Vec::new();
         for content in self.contents(value) {
@@ -115,12 +115,12 @@ impl Values {
     }
 
     /// ETag of `value` when it is put in one piece, if it is known.
-    pub fn etag(&self, value: Value) -> Option<String> {
+    pub(super) fn etag(&self, value: Value) -> Option<String> {
         self.known.lock().expect("nothing panics under it").sums.get(&value).map(|sum| quoted(&hex::encode(sum)))
     }
 
     /// Whether any value has this ETag, and which, if it is only one.
-    pub fn named(&self, etag: &str) -> Option<Option<Value>> {
+    pub(super) fn named(&self, etag: &str) -> Option<Option<Value>> {
         self.known.lock().expect("nothing panics under it").by_etag.get(etag).copied()
     }
 }

@@ -45,7 +45,7 @@ impl Clock {
 
 /// A clock since its last change. Times are nanoseconds since 1970.
 #[derive(Clone, Copy, Default)]
-pub struct Setting {
+pub(super) struct Setting {
     clock: Clock,
     since_ns: i64,
     /// What the clock had gained by `since_ns`.
@@ -55,10 +55,10 @@ pub struct Setting {
 
 impl Setting {
     /// The length of its encoding.
-    pub const BYTES: u64 = 32;
+    pub(super) const BYTES: u64 = 32;
 
     /// The setting after a change to `clock` at the true time `now_ns`. A frozen clock that jumps stands at the new time.
-    pub fn then(self, clock: Clock, now_ns: i64) -> Setting {
+    pub(super) fn then(self, clock: Clock, now_ns: i64) -> Setting {
         let drifted_ns = self.drifted_ns + (now_ns - self.since_ns) / 1000 * i64::from(self.clock.drift_ppm) / 1000;
         let stood_at_ns = self.stands_at_ns.filter(|_| clock.offset_ms == self.clock.offset_ms);
         let stands_at_ns = clock.frozen.then_some(stood_at_ns.unwrap_or(now_ns + drifted_ns + clock.offset_ms * MILLION));
@@ -66,7 +66,7 @@ impl Setting {
     }
 
     /// As `struct setting` in `shim.c`.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let ahead_ns = self.drifted_ns + self.clock.offset_ms * MILLION;
         [self.since_ns, ahead_ns, self.clock.drift_ppm.into(), self.stands_at_ns.unwrap_or(0)].map(i64::to_ne_bytes).concat()
     }

@@ -9,28 +9,28 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-pub const NODE_FILE: &str = "node.toml";
+pub(crate) const NODE_FILE: &str = "node.toml";
 // Ports and keys can be fixed: nothing outside the run's namespaces reaches a node.
-pub const RPC_PORT: u16 = 7100;
-pub const S3_PORT: u16 = 9000;
-pub const METRICS_PORT: u16 = 9180;
-pub const REGION: &str = "us-east-1";
-pub const ACCESS_KEY: &str = "KEEPSTONECHAOSKEY";
-pub const SECRET_KEY: &str = "keepstone-chaos-secret-key-0123456789";
+pub(crate) const RPC_PORT: u16 = 7100;
+pub(crate) const S3_PORT: u16 = 9000;
+pub(crate) const METRICS_PORT: u16 = 9180;
+pub(crate) const REGION: &str = "us-east-1";
+pub(crate) const ACCESS_KEY: &str = "KEEPSTONECHAOSKEY";
+pub(crate) const SECRET_KEY: &str = "keepstone-chaos-secret-key-0123456789";
 const CLUSTER_ID: &str = "c4a05c4a05e1d2b3968778695a4b3c2d";
 
 /// The mount point of a drive, within its node's folder.
-pub fn drive_name(drive: usize) -> String {
+pub(crate) fn drive_name(drive: usize) -> String {
     format!("drive-{}", drive + 1)
 }
 
 /// The name of the zone at this position.
-pub fn zone_name(zone: usize) -> String {
+pub(crate) fn zone_name(zone: usize) -> String {
     format!("zone-{zone}")
 }
 
 /// Create `folder`. If `node` is a founder, write all files that it needs.
-pub fn write(folder: &Path, node: usize, setup: &Setup, secret: &str) -> Result<()> {
+pub(crate) fn write(folder: &Path, node: usize, setup: &Setup, secret: &str) -> Result<()> {
     std::fs::create_dir_all(folder).map_err(at(folder))?;
     let Some(founder) = setup.founders.iter().find(|founder| founder.node == node) else { return Ok(()) };
     for (name, text) in [

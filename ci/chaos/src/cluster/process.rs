@@ -18,7 +18,7 @@ const LOOK: Duration = Duration::from_millis(5);
 const PRINTED_BYTES_MAX: u64 = 1 << 20;
 
 /// One node. Dropping it kills the process.
-pub struct Process {
+pub(crate) struct Process {
     pub log_path: PathBuf,
     log: File,
     state: Mutex<State>,
@@ -33,12 +33,12 @@ struct State {
 }
 
 impl Process {
-    pub fn new(log_path: PathBuf) -> Result<Process> {
+    pub(crate) fn new(log_path: PathBuf) -> Result<Process> {
         let log = File::options().create(true).append(true).open(&log_path).map_err(at(&log_path))?;
         Ok(Process { log_path, log, state: Mutex::default() })
     }
 
-    pub fn start(&self, command: &mut Command) -> Result<()> {
+    pub(crate) fn start(&self, command: &mut Command) -> Result<()> {
         let mut state = self.state();
         if state.child.is_none() {
             self.mark_log("this node starts");
@@ -47,7 +47,7 @@ impl Process {
         Ok(())
     }
 
-    pub fn signal(&self, signal: libc::c_int) {
+    pub(crate) fn signal(&self, signal: libc::c_int) {
         let mut state = self.state();
         let Some(child) = &state.child else { return };
         // SAFETY: the call takes two numbers. The child is not reaped while the lock is held.
@@ -58,28 +58,28 @@ impl Process {
         }
     }
 
-    pub fn ends_within(&self, limit: Duration) -> bool {
+    pub(crate) fn ends_within(&self, limit: Duration) -> bool {
         wait::until(limit, LOOK, || self.state().child.is_none())
     }
 
-    pub fn id(&self) -> Option<u32> {
+    pub(crate) fn id(&self) -> Option<u32> {
         self.state().child.as_ref().map(Child::id)
     }
 
-    pub fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.state().paused
     }
 
-    pub fn own_ends(&self) -> Vec<ExitStatus> {
+    pub(crate) fn own_ends(&self) -> Vec<ExitStatus> {
         self.state().own_ends.clone()
     }
 
     /// Drops the own ends after the first `kept`, except crashes.
-    pub fn forget_exits(&self, kept: usize) {
+    pub(crate) fn forget_exits(&self, kept: usize) {
         self.state().own_ends.extract_if(kept.., |status| matches!(status.code(), Some(0 | 1))).for_each(drop);
     }
 
-    pub fn mark_log(&self, text: &str) {
+    pub(crate) fn mark_log(&self, text: &str) {
         // One write, so that it splits no line of the node. No verdict depends on it.
         let _ = (&self.log).write_all(format!("chaos: {text}\n").as_bytes());
     }
@@ -118,13 +118,13 @@ pub struct ProcessOutput {
 }
 
 /// Run `command`, and kill it after `limit`.
-pub fn run(command: &mut Command, limit: Duration) -> Result<ProcessOutput> {
+pub(crate) fn run(command: &mut Command, limit: Duration) -> Result<ProcessOutput> {
     let begun = Instant::now();
     run_while(command, || begun.elapsed() < limit)
 }
 
 /// Run `command`, and kill it as soon as `may_go_on` is false.
-pub fn run_while(command: &mut Command, mut may_go_on: impl FnMut() -> bool) -> Result<ProcessOutput> {
+pub(crate) fn run_while(command: &mut Command, mut may_go_on: impl FnMut() -> bool) -> Result<ProcessOutput> {
     let (output, errors) = (tempfile::tempfile()?, tempfile::tempfile()?);
     let begun = Instant::now();
     let mut child = spawn(command, &output, &errors)?;

@@ -13,7 +13,7 @@ const ENDS_WITHIN: Duration = Duration::from_mins(5);
 const LOOK: Duration = Duration::from_secs(30);
 
 /// Tells `deadline` how many slots and groups `status` still misses. A status without these counts, such as an error, is no progress.
-pub fn note_progress(deadline: &mut ProgressDeadline, status: &Value) {
+pub(crate) fn note_progress(deadline: &mut ProgressDeadline, status: &Value) {
     if let (Some(slots), Some(groups)) = (status["slots_to_be_rebuilt"].as_u64(), status["groups_short_of_voters"].as_u64()) {
         deadline.note((slots + groups) as usize, now());
     }

@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
 /// The unit of space.
-pub const PAGE_BYTES: u64 = 4096;
+pub(super) const PAGE_BYTES: u64 = 4096;
 /// The unit that a power cut does not tear.
-pub const SECTOR_BYTES: u64 = 512;
+pub(super) const SECTOR_BYTES: u64 = 512;
 
 type Page = Arc<[u8; PAGE_BYTES as usize]>;
 static ZEROS: LazyLock<Page> = LazyLock::new(|| Arc::new([0; PAGE_BYTES as usize]));
@@ -76,7 +76,7 @@ impl Version {
 
 /// A file's content. Offsets and lengths are in bytes.
 #[derive(Clone, Default)]
-pub struct Content {
+pub(super) struct Content {
     written: Version,
     durable: Version,
     /// Pages in which the two may differ.
@@ -89,34 +89,34 @@ pub struct Content {
 
 impl Content {
     /// The length as written.
-    pub fn length(&self) -> u64 {
+    pub(super) fn length(&self) -> u64 {
         self.written.length
     }
 
     /// The pages that take space.
-    pub fn pages(&self) -> u64 {
+    pub(super) fn pages(&self) -> u64 {
         self.written.pages.len() as u64
     }
 
     /// Whether a power cut could change it.
-    pub fn is_dirty(&self) -> bool {
+    pub(super) fn is_dirty(&self) -> bool {
         !self.dirty.is_empty() || self.written.length != self.durable.length
     }
 
     /// Up to `count` bytes, or `None` if a sector is unreadable.
-    pub fn read(&self, offset: u64, count: u64) -> Option<Vec<u8>> {
+    pub(super) fn read(&self, offset: u64, count: u64) -> Option<Vec<u8>> {
         let bytes = offset..(offset + count).min(self.length());
         self.unreadable.range(units(&bytes, SECTOR_BYTES)).next().is_none().then(|| self.written.read(bytes))
     }
 
     /// How many of `bytes` can be written with `free` more pages.
-    pub fn fitting(&self, bytes: Range<u64>, free: u64) -> u64 {
+    pub(super) fn fitting(&self, bytes: Range<u64>, free: u64) -> u64 {
         let refused = units(&bytes, PAGE_BYTES).filter(|number| !self.written.pages.contains_key(number)).nth(free as usize);
         refused.map_or(bytes.end, |number| number * PAGE_BYTES).saturating_sub(bytes.start)
     }
 
     /// Write `data`, which is not empty. Its sectors become readable.
-    pub fn write(&mut self, offset: u64, data: &[u8]) {
+    pub(super) fn write(&mut self, offset: u64, data: &[u8]) {
         let bytes = offset..offset + data.len() as u64;
         self.written.write(offset, data);
         self.written.length = self.length().max(bytes.end);
@@ -125,14 +125,14 @@ impl Content {
     }
 
     /// Truncate, or extend by a hole.
-    pub fn resize(&mut self, length: u64) {
+    pub(super) fn resize(&mut self, length: u64) {
         self.dirty.extend(self.written.resize(length));
         self.shortest = Some(self.shortest.map_or(length, |shortest| shortest.min(length)));
         self.mend(&(length..u64::MAX));
     }
 
     /// Take space for `bytes`, and grow to their end.
-    pub fn allocate(&mut self, bytes: Range<u64>) {
+    pub(super) fn allocate(&mut self, bytes: Range<u64>) {
         if bytes.end > self.length() {
             self.resize(bytes.end);
         }
@@ -145,7 +145,7 @@ impl Content {
     }
 
     /// Make `bytes` zero and free their whole pages.
-    pub fn punch(&mut self, bytes: Range<u64>) {
+    pub(super) fn punch(&mut self, bytes: Range<u64>) {
         self.mend(&bytes);
         self.dirty.extend(self.written.punch(bytes));
     }
@@ -155,7 +155,7 @@ impl Content {
     }
 
     /// Make bytes and length durable.
-    pub fn sync(&mut self) {
+    pub(super) fn sync(&mut self) {
         for number in std::mem::take(&mut self.dirty) {
             match self.written.pages.get(&number) {
                 Some(page) => self.durable.pages.insert(number, page.clone()),
@@ -167,7 +167,7 @@ impl Content {
     }
 
     /// Keep each unsynced sector, and the unsynced length, with the probability `share`. Then all is durable.
-    pub fn tear(&mut self, share: f64, random: &mut impl RngExt) {
+    pub(super) fn tear(&mut self, share: f64, random: &mut impl RngExt) {
         if share >= 1.0 || !self.is_dirty() {
             return self.sync();
         }
@@ -195,7 +195,7 @@ impl Content {
     }
 
     /// The offsets of the sectors that are not zero.
-    pub fn used_sectors(&self) -> impl Iterator<Item = u64> {
+    pub(super) fn used_sectors(&self) -> impl Iterator<Item = u64> {
         self.written.pages.iter().filter(|(_, page)| !Arc::ptr_eq(page, &ZEROS)).flat_map(|(number, page)| {
             let sectors = page.chunks(SECTOR_BYTES as usize).zip(0..).filter(|(bytes, _)| **bytes != ZEROS[..bytes.len()]);
             sectors.map(move |(_, index)| number * PAGE_BYTES + index * SECTOR_BYTES)
@@ -203,14 +203,14 @@ impl Content {
     }
 
     /// Flip the bits of `mask` in one byte, so that no power cut undoes it.
-    pub fn flip(&mut self, offset: u64, mask: u8) {
+    pub(super) fn flip(&mut self, offset: u64, mask: u8) {
         for version in [&mut self.written, &mut self.durable].into_iter().filter(|version| offset < version.length) {
             version.write(offset, &[version.read(offset..offset + 1)[0] ^ mask]);
         }
     }
 
     /// Make the sector at `offset` unreadable until it is changed.
-    pub fn spoil(&mut self, offset: u64) {
+    pub(super) fn spoil(&mut self, offset: u64) {
         self.unreadable.insert(offset / SECTOR_BYTES);
     }
 }

@@ -12,7 +12,7 @@ const SPARED: &str = "superblock-b";
 const STATE_SECTORS: usize = 24;
 
 /// Damage files whose path starts with `prefix`. Returns what was hit, or `None` if no such file has content.
-pub fn at_rest(image: &mut Image, damage: Damage, prefix: &str, random: &mut impl RngExt) -> Option<String> {
+pub(super) fn at_rest(image: &mut Image, damage: Damage, prefix: &str, random: &mut impl RngExt) -> Option<String> {
     let (suffix, files_max, sectors_max) = match damage {
         Damage::StateRot => (".redb", 1, STATE_SECTORS),
         Damage::Ruin => ("", usize::MAX, usize::MAX),
@@ -49,7 +49,7 @@ fn rot(content: &mut Content, sector: u64, random: &mut impl RngExt) {
 }
 
 /// Another place in the file for the `count` bytes at `offset`, if it has one. It lies alike within its sector.
-pub fn elsewhere(content: &Content, offset: u64, count: u64, random: &mut impl RngExt) -> Option<u64> {
+pub(super) fn elsewhere(content: &Content, offset: u64, count: u64, random: &mut impl RngExt) -> Option<u64> {
     let places = content.used_sectors().map(|sector| sector + offset % SECTOR_BYTES);
     let places: Vec<u64> = places.filter(|place| *place != offset && place + count <= content.length()).collect();
     places.choose(random).copied()

@@ -32,7 +32,7 @@ macro_rules! answer {
 }
 
 /// The file system of one drive.
-pub struct Fuse(pub Arc<Server>);
+pub(super) struct Fuse(pub Arc<Server>);
 
 fn entry_lifetime(folder: INodeNo) -> Duration {
     if folder.0 == ROOT { UNCACHED } else { Duration::from_hours(1) }

@@ -7,13 +7,13 @@ use rand::RngExt;
 use std::collections::BTreeMap;
 
 /// The error is an `errno`.
-pub type Outcome<T> = Result<T, i32>;
+pub(super) type Outcome<T> = Result<T, i32>;
 /// The longest name in a folder.
-pub const NAME_BYTES_MAX: usize = 255;
+pub(super) const NAME_BYTES_MAX: usize = 255;
 
 /// A file or a folder.
 #[derive(Clone, Default)]
-pub struct Inode {
+pub(super) struct Inode {
     pub is_folder: bool,
     /// Durable at once.
     pub permissions: u16,

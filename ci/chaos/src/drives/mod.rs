@@ -17,9 +17,9 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub use faults::{Condition, CutEffect, Damage};
-pub use image::Image;
-pub use mount::Error;
+pub(crate) use faults::{Condition, CutEffect, Damage};
+pub(crate) use image::Image;
+pub(crate) use mount::Error;
 
 use model::Model;
 use mount::Mount;

@@ -10,7 +10,7 @@ use rand_chacha::ChaCha12Rng;
 use std::ops::Range;
 
 /// The same seed and the same calls give the same outcomes.
-pub struct Model {
+pub(super) struct Model {
     /// The content, past all conditions.
     pub image: Image,
     /// The size of the drive.
@@ -24,18 +24,18 @@ pub struct Model {
 
 impl Model {
     /// An empty drive of `bytes`.
-    pub fn new(bytes: u64, seed: u64) -> Self {
+    pub(super) fn new(bytes: u64, seed: u64) -> Self {
         let random = ChaCha12Rng::seed_from_u64(seed);
         Self { image: Image::default(), pages: bytes / PAGE_BYTES, conditions: Vec::new(), armed: Vec::new(), random }
     }
 
     /// Returns how many files and changes of names were not synced.
-    pub fn cut_power(&mut self, unsynced: CutEffect) -> usize {
+    pub(super) fn cut_power(&mut self, unsynced: CutEffect) -> usize {
         self.image.cut_power(unsynced, &mut self.random)
     }
 
     /// Add a condition.
-    pub fn begin(&mut self, condition: Condition) {
+    pub(super) fn begin(&mut self, condition: Condition) {
         let pages = match condition {
             Condition::Full { free } => self.image.used_pages() + free / PAGE_BYTES,
             _ => self.pages,
@@ -44,29 +44,29 @@ impl Model {
     }
 
     /// Remove the oldest equal condition, if any.
-    pub fn end(&mut self, condition: Condition) {
+    pub(super) fn end(&mut self, condition: Condition) {
         if let Some(index) = self.conditions.iter().position(|(begun, _)| *begun == condition) {
             self.conditions.remove(index);
         }
     }
 
     /// Whether `condition` holds.
-    pub fn is(&self, condition: Condition) -> bool {
+    pub(super) fn is(&self, condition: Condition) -> bool {
         self.conditions.iter().any(|(begun, _)| *begun == condition)
     }
 
     /// The largest factor of a slow drive.
-    pub fn slowness(&self) -> Option<u32> {
+    pub(super) fn slowness(&self) -> Option<u32> {
         self.conditions.iter().filter_map(|(begun, _)| if let Condition::Slow { factor } = begun { Some(*factor) } else { None }).max()
     }
 
     /// How many more pages fit.
-    pub fn free_pages(&self) -> u64 {
+    pub(super) fn free_pages(&self) -> u64 {
         self.conditions.iter().map(|(_, pages)| *pages).fold(self.pages, u64::min).saturating_sub(self.image.used_pages())
     }
 
     /// Do damage, or arm it. Returns what it hits, or `None` if no file fits.
-    pub fn damage(&mut self, damage: Damage, prefix: &str) -> Option<String> {
+    pub(super) fn damage(&mut self, damage: Damage, prefix: &str) -> Option<String> {
         let operation = match damage {
             Damage::BitRot | Damage::StateRot | Damage::Ruin | Damage::SectorError => {
                 return at_rest(&mut self.image, damage, prefix, &mut self.random);
@@ -80,7 +80,7 @@ impl Model {
     }
 
     /// The damage that has not struck yet, each with its prefix.
-    pub fn armed(&self) -> &[(Damage, String)] {
+    pub(super) fn armed(&self) -> &[(Damage, String)] {
         &self.armed
     }
 
@@ -95,18 +95,18 @@ impl Model {
     }
 
     /// The content, unless the drive is gone.
-    pub fn readable(&mut self) -> Outcome<&mut Image> {
+    pub(super) fn readable(&mut self) -> Outcome<&mut Image> {
         if self.is(Condition::Gone) { Err(libc::EIO) } else { Ok(&mut self.image) }
     }
 
     /// The content, if it may be changed.
-    pub fn writable(&mut self) -> Outcome<&mut Image> {
+    pub(super) fn writable(&mut self) -> Outcome<&mut Image> {
         self.readable()?;
         if self.is(Condition::ReadOnly) { Err(libc::EROFS) } else { Ok(&mut self.image) }
     }
 
     /// Check that a file may be opened.
-    pub fn open(&mut self, ino: Ino, for_writing: bool) -> Outcome<()> {
+    pub(super) fn open(&mut self, ino: Ino, for_writing: bool) -> Outcome<()> {
         let image = if for_writing { self.writable() } else { self.readable() };
         image?.inode(ino)?;
         let refuses = |(begun, _): &(Condition, u64)| matches!(begun, Condition::OpensFail { prefix } if self.lies_under(ino, prefix));
@@ -114,7 +114,7 @@ impl Model {
     }
 
     /// Fewer than `count` bytes only at the end of the file.
-    pub fn read(&mut self, ino: Ino, offset: u64, count: u64) -> Outcome<Vec<u8>> {
+    pub(super) fn read(&mut self, ino: Ino, offset: u64, count: u64) -> Outcome<Vec<u8>> {
         if self.is(Condition::Gone) || self.strikes(Damage::ReadError, ino) {
             return Err(libc::EIO);
         }
@@ -126,7 +126,7 @@ impl Model {
     }
 
     /// Returns how many bytes fitted. `data` is not empty.
-    pub fn write(&mut self, ino: Ino, offset: u64, data: &[u8]) -> Outcome<u64> {
+    pub(super) fn write(&mut self, ino: Ino, offset: u64, data: &[u8]) -> Outcome<u64> {
         let free = self.free_pages();
         let count = self.writable()?.inode(ino)?.content.fitting(offset..offset + data.len() as u64, free);
         if self.is(Condition::WritesFail) {
@@ -150,7 +150,7 @@ impl Model {
     }
 
     /// Take space for all of `bytes`, or for none.
-    pub fn allocate(&mut self, ino: Ino, bytes: Range<u64>) -> Outcome<()> {
+    pub(super) fn allocate(&mut self, ino: Ino, bytes: Range<u64>) -> Outcome<()> {
         let free = self.free_pages();
         let content = &mut self.writable()?.inode(ino)?.content;
         if content.fitting(bytes.clone(), free) < bytes.end - bytes.start {
@@ -161,7 +161,7 @@ impl Model {
     }
 
     /// Sync a file or a folder.
-    pub fn sync(&mut self, ino: Ino) -> Outcome<()> {
+    pub(super) fn sync(&mut self, ino: Ino) -> Outcome<()> {
         if !self.readable()?.inode(ino)?.is_folder && self.strikes(Damage::SyncError, ino) {
             let content = &mut self.image.inode(ino)?.content;
             // The kernel drops pages, but does not forget the length.

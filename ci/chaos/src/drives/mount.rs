@@ -26,7 +26,7 @@ fn failed(step: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
 }
 
 /// A mounted file system. Dropping it unmounts it, even if it is in use.
-pub struct Mount {
+pub(super) struct Mount {
     path: PathBuf,
     /// The mounts on top of it, each with its empty folder if it shows one.
     covers: Mutex<Vec<Option<TempDir>>>,
@@ -34,7 +34,7 @@ pub struct Mount {
 
 impl Mount {
     /// Mount at `path`, and start the threads of the file system and of the timer.
-    pub fn new(path: &Path, server: &Arc<Server>) -> Result<Self, Error> {
+    pub(super) fn new(path: &Path, server: &Arc<Server>) -> Result<Self, Error> {
         let path = &fs::create_dir_all(path).and_then(|()| path.canonicalize()).map_err(failed("create the folder of", path))?;
         let device = File::options().read(true).write(true).open("/dev/fuse").map_err(failed("open /dev/fuse for", path))?;
         let options = format!("fd={},rootmode=40000,user_id=0,group_id=0", device.as_raw_fd());
@@ -46,7 +46,7 @@ impl Mount {
     }
 
     /// Mount `other` on top, or else an empty folder of the file system below.
-    pub fn cover(&self, other: Option<&Self>) -> Result<(), Error> {
+    pub(super) fn cover(&self, other: Option<&Self>) -> Result<(), Error> {
         let mut covers = self.covers.lock().unwrap_or_else(PoisonError::into_inner);
         let bind = |source: &Path| mount(source, &self.path, c"none", libc::MS_BIND, "");
         let cover = match other {
@@ -58,7 +58,7 @@ impl Mount {
     }
 
     /// Remove the topmost cover, if any.
-    pub fn uncover(&self) -> Result<(), Error> {
+    pub(super) fn uncover(&self) -> Result<(), Error> {
         let mut covers = self.covers.lock().unwrap_or_else(PoisonError::into_inner);
         if !covers.is_empty() {
             detach(&self.path, 0).map_err(failed("uncover", &self.path))?;

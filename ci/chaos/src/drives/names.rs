@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of a file or folder. A drive never uses one twice.
-pub type Ino = u64;
+pub(super) type Ino = u64;
 /// The drive's top folder.
-pub const ROOT: Ino = 1;
+pub(super) const ROOT: Ino = 1;
 /// A folder, and a name in it.
-pub type Place = (Ino, String);
+pub(super) type Place = (Ino, String);
 
 /// A creation has no `from`, a removal no `to`. A rename has both, and is atomic.
 #[derive(Clone)]
-pub struct Change {
+pub(super) struct Change {
     pub ino: Ino,
     pub from: Option<Place>,
     pub to: Option<Place>,
@@ -20,7 +20,7 @@ pub struct Change {
 
 impl Change {
     /// The entries that it changes.
-    pub fn places(&self) -> impl Iterator<Item = &Place> {
+    pub(super) fn places(&self) -> impl Iterator<Item = &Place> {
         self.from.iter().chain(&self.to)
     }
 
@@ -34,7 +34,7 @@ impl Change {
 
 /// The names of a drive. There are no hard links.
 #[derive(Clone, Default)]
-pub struct Names {
+pub(super) struct Names {
     written: BTreeMap<Place, Ino>,
     durable: BTreeMap<Place, Ino>,
     unsynced: Vec<Change>,
@@ -42,17 +42,17 @@ pub struct Names {
 
 impl Names {
     /// What lies at `place`.
-    pub fn get(&self, place: &Place) -> Option<Ino> {
+    pub(super) fn get(&self, place: &Place) -> Option<Ino> {
         self.written.get(place).copied()
     }
 
     /// The entries of `folder`, by name.
-    pub fn list(&self, folder: Ino) -> impl Iterator<Item = (&str, Ino)> {
+    pub(super) fn list(&self, folder: Ino) -> impl Iterator<Item = (&str, Ino)> {
         self.written.range((folder, String::new())..(folder + 1, String::new())).map(|((_, name), ino)| (name.as_str(), *ino))
     }
 
     /// Everything that can be reached, with its path. The root's path is empty.
-    pub fn paths(&self) -> Vec<(String, Ino)> {
+    pub(super) fn paths(&self) -> Vec<(String, Ino)> {
         let (mut found, mut next) = (Vec::new(), vec![(String::new(), ROOT)]);
         while let Some((path, folder)) = next.pop() {
             let slash = if folder == ROOT { "" } else { "/" };
@@ -63,19 +63,19 @@ impl Names {
     }
 
     /// Whether `ino` may have a name after a power cut.
-    pub fn may_return(&self, ino: Ino) -> bool {
+    pub(super) fn may_return(&self, ino: Ino) -> bool {
         self.unsynced.iter().any(|change| change.ino == ino) || self.durable.values().any(|named| *named == ino)
     }
 
     /// Make a change, unsynced.
-    pub fn change(&mut self, change: Change) {
+    pub(super) fn change(&mut self, change: Change) {
         change.apply(&mut self.written);
         self.unsynced.push(change);
     }
 
     /// Make the chosen changes durable, and all that they build on: earlier changes of the same entries.
     /// Moving or removing a folder builds on every earlier change.
-    pub fn sync(&mut self, mut is_chosen: impl FnMut(&Change) -> bool) {
+    pub(super) fn sync(&mut self, mut is_chosen: impl FnMut(&Change) -> bool) {
         let (mut places, mut all) = (BTreeSet::new(), false);
         let (kept, mut left): (Vec<_>, Vec<_>) = self.unsynced.drain(..).rev().partition(|change| {
             let keep = is_chosen(change) || all || change.places().any(|place| places.contains(place));
@@ -91,7 +91,7 @@ impl Names {
     }
 
     /// Forget all unsynced changes.
-    pub fn drop_unsynced(&mut self) {
+    pub(super) fn drop_unsynced(&mut self) {
         self.unsynced.clear();
         self.written = self.durable.clone();
     }

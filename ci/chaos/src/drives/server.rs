@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// What takes time on a drive. Reads and writes have their length in bytes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Operation {
+pub(super) enum Operation {
     Read(u64),
     Write(u64),
     Sync,
@@ -48,14 +48,14 @@ impl State {
 }
 
 /// Shared by a drive's owner, its file system and its timer.
-pub struct Server {
+pub(super) struct Server {
     state: Mutex<State>,
     changed: Condvar,
 }
 
 impl Server {
     /// A thread must call [`Server::answer_when_due`].
-    pub fn new(model: Model) -> Self {
+    pub(super) fn new(model: Model) -> Self {
         Self { state: Mutex::new(State { model, waiting: Vec::new(), is_stopped: false }), changed: Condvar::new() }
     }
 
@@ -65,7 +65,7 @@ impl Server {
     }
 
     /// Use the model at once.
-    pub fn change<T>(&self, change: impl FnOnce(&mut Model) -> T) -> T {
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Model) -> T) -> T {
         let mut state = self.lock();
         if !state.waiting.is_empty() {
             self.changed.notify_one();
@@ -74,7 +74,7 @@ impl Server {
     }
 
     /// Call `answer` when the drive has had its time, which it gives to one operation after another. A healthy drive needs none.
-    pub fn after(&self, request: u64, operation: Operation, answer: impl FnOnce(Outcome<&mut Model>) + Send + 'static) {
+    pub(super) fn after(&self, request: u64, operation: Operation, answer: impl FnOnce(Outcome<&mut Model>) + Send + 'static) {
         let mut state = self.lock();
         let factor = state.model.slowness().unwrap_or(0);
         if state.is_stopped || (factor == 0 && !state.hangs(operation)) {
@@ -87,7 +87,7 @@ impl Server {
     }
 
     /// Fail a waiting sync with `EINTR`: a killed process ends only when it has its answer. One that lives on tries again.
-    pub fn interrupt(&self, request: u64) {
+    pub(super) fn interrupt(&self, request: u64) {
         let mut state = self.lock();
         if let Some(index) = state.waiting.iter().position(|one| one.request == request && one.operation == Operation::Sync) {
             (state.waiting.remove(index).answer)(Err(libc::EINTR));
@@ -95,12 +95,12 @@ impl Server {
     }
 
     /// Whether a sync is waiting.
-    pub fn holds_a_sync(&self) -> bool {
+    pub(super) fn holds_a_sync(&self) -> bool {
         self.lock().waiting.iter().any(|one| one.operation == Operation::Sync)
     }
 
     /// The timer. It returns after [`Server::stop`].
-    pub fn answer_when_due(&self) {
+    pub(super) fn answer_when_due(&self) {
         let mut state = self.lock();
         while !state.is_stopped {
             let Some(index) = state.waiting.iter().position(|one| !state.hangs(one.operation)) else {
@@ -115,7 +115,7 @@ impl Server {
     }
 
     /// Fail all that waits, and let nothing wait again.
-    pub fn stop(&self) {
+    pub(super) fn stop(&self) {
         let mut state = self.lock();
         state.is_stopped = true;
         state.waiting.drain(..).for_each(|one| (one.answer)(Err(libc::EIO)));

@@ -13,17 +13,17 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The mounts of the caller's namespace. Polling it for `POLLPRI` reports changes.
-pub const MOUNT_TABLE: &str = "/proc/self/mountinfo";
+pub(super) const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 const CONTROL: &str = "/sys/fs/fuse/connections";
 
 /// Mounts FUSE's control files, unless the machine has done so. Call it in a mount namespace of the run.
-pub fn mount_control() -> io::Result<()> {
+pub(super) fn mount_control() -> io::Result<()> {
     system::mount(c"fusectl", Path::new(CONTROL), "")
         .or_else(|error| if error.raw_os_error() == Some(libc::EBUSY) { Ok(()) } else { Err(error) })
 }
 
 /// The connections that were mounted in this mount namespace.
-pub struct Connections {
+pub(super) struct Connections {
     /// Mounts that came from the machine: the connection's number, and the mount point.
     inherited: BTreeSet<(u32, String)>,
     /// Open `abort` files by inode. Numbers are reused, but the file of an ended connection does nothing.
@@ -32,13 +32,13 @@ pub struct Connections {
 
 impl Connections {
     /// Call it before the run starts.
-    pub fn new() -> io::Result<Connections> {
+    pub(super) fn new() -> io::Result<Connections> {
         mount_control()?;
         Ok(Connections { inherited: read_mounts()?, aborts: BTreeMap::new() })
     }
 
     /// Notes new connections and forgets ended ones.
-    pub fn note(&mut self) -> io::Result<()> {
+    pub(super) fn note(&mut self) -> io::Result<()> {
         let mut opened = Vec::new();
         let before = read_mounts()?;
         self.inherited.retain(|mount| before.contains(mount));
@@ -57,7 +57,7 @@ impl Connections {
     }
 
     /// Fails all their requests, present and future.
-    pub fn abort(&self) {
+    pub(super) fn abort(&self) {
         for mut abort in self.aborts.values() {
             // One failure must not spare the others.
             let _ = abort.write_all(b"1");

@@ -16,7 +16,7 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Runs `command` until it ends or standard input closes, and returns its exit code. When init exits, the kernel kills the rest.
-pub fn supervise(command: &mut Command) -> Result<i32, Error> {
+pub(super) fn supervise(command: &mut Command) -> Result<i32, Error> {
     // SAFETY: the call has no arguments.
     system::checked(unsafe { libc::setsid() }).map_err(Error::at("start a session"))?;
     system::own_mounts().map_err(Error::at("give the run mounts of its own"))?;

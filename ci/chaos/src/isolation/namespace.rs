@@ -16,11 +16,11 @@ const MARK: &str = "alias keepstone-chaos";
 const OF_THREAD: &str = "/proc/thread-self/ns/net";
 
 /// Keeps a network namespace alive.
-pub struct Namespace(Arc<File>);
+pub(crate) struct Namespace(Arc<File>);
 
 impl Namespace {
     /// A namespace with a working loopback device and no routes. Needs root and `ip`.
-    pub fn new() -> Result<Namespace, Error> {
+    pub(crate) fn new() -> Result<Namespace, Error> {
         let file = system::unshared(libc::CLONE_NEWNET, || File::open(OF_THREAD));
         let namespace = Namespace(Arc::new(file.map_err(Error::at("create a network namespace, which needs root"))?));
         namespace.ip(&format!("link set lo up {MARK}\n"))?;
@@ -28,7 +28,7 @@ impl Namespace {
     }
 
     /// The namespace of the calling thread. Refused unless [`Namespace::new`] made it.
-    pub fn of_run() -> Result<Namespace, Error> {
+    pub(crate) fn of_run() -> Result<Namespace, Error> {
         if !system::run_tool(Command::new("ip").args(["link", "show", "lo"]), "")?.contains(MARK) {
             return Err(Error::Refused("this network namespace does not belong to a run: call isolation::enter first".to_owned()));
         }
@@ -36,31 +36,31 @@ impl Namespace {
     }
 
     /// A path by which `ip` finds it.
-    pub fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
     }
 
     /// Makes `command` start in it, or fail to start.
-    pub fn place(&self, command: &mut Command) {
+    pub(crate) fn place(&self, command: &mut Command) {
         let file = self.0.clone();
         // SAFETY: between fork and exec the closure makes one system call. It neither allocates nor locks.
         unsafe { command.pre_exec(move || join(&file)) };
     }
 
     /// Runs `work` on a thread in it. Sockets and devices that are opened there stay there.
-    pub fn within<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    pub(crate) fn within<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         system::on_thread(|| join(&self.0).and_then(|()| work()))
     }
 
     /// Runs a tool in it and returns the output.
-    pub fn run(&self, program: &str, arguments: &[&str], input: &str) -> Result<String, Error> {
+    pub(crate) fn run(&self, program: &str, arguments: &[&str], input: &str) -> Result<String, Error> {
         // Unlike `place`, this needs no fork, which is slow in a large process.
         self.within(|| Ok(system::run_tool(Command::new(program).args(arguments), input)))
             .map_err(Error::at("enter a network namespace"))?
     }
 
     /// Runs commands of `ip`, one a line.
-    pub fn ip(&self, script: &str) -> Result<(), Error> {
+    pub(crate) fn ip(&self, script: &str) -> Result<(), Error> {
         self.run("ip", &["-batch", "-"], script).map(drop)
     }
 }

@@ -20,7 +20,7 @@ const RULES: &str = "add table bridge trial\n\
 /// What this machine lacks for a run, each as `NAME (reason or remedy)`. Empty if it has all.
 ///
 /// The kernel's network features are tried only when nothing else is missing.
-pub fn lacks() -> Vec<String> {
+pub(crate) fn lacks() -> Vec<String> {
     let mut lacks = Vec::new();
     // SAFETY: the call has no arguments and cannot fail.
     if unsafe { libc::geteuid() } != 0 {

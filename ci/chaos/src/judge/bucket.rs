@@ -19,14 +19,14 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A bucket of this run.
-pub struct OwnBucket {
+pub(super) struct OwnBucket {
     client: Client,
     workload: u32,
 }
 
 impl OwnBucket {
     /// Creates an empty bucket. The name does not depend on the seed, so that runs can share a store.
-    pub async fn create(client: &Client, region: &str) -> Result<OwnBucket, String> {
+    pub(super) async fn create(client: &Client, region: &str) -> Result<OwnBucket, String> {
         for _ in 0..NAMES_TRIED_MAX {
             let offset = runtime::entropy::u64() % u64::from(WORKLOADS.end - WORKLOADS.start);
             let bucket = OwnBucket { client: client.clone(), workload: WORKLOADS.start + u32::try_from(offset).expect("below the end") };
@@ -56,17 +56,17 @@ impl OwnBucket {
     }
 
     /// Its name in the store.
-    pub fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         bucket_name(self.workload, 0)
     }
 
     /// The number of the workload whose steps use this bucket.
-    pub fn workload(&self) -> u32 {
+    pub(super) fn workload(&self) -> u32 {
         self.workload
     }
 
     /// Waits up to two minutes until every gateway shows the bucket.
-    pub async fn wait_until_served(&self, clients: &[Client]) -> Result<(), String> {
+    pub(super) async fn wait_until_served(&self, clients: &[Client]) -> Result<(), String> {
         let deadline = time::now() + PATIENCE;
         for client in clients {
             while let Err(error) = client.head_bucket(&self.name()).await {
@@ -80,7 +80,7 @@ impl OwnBucket {
     }
 
     /// Removes the bucket with its uploads, versions and objects. After two minutes, the error names the bucket.
-    pub async fn remove(self) -> Result<(), String> {
+    pub(super) async fn remove(self) -> Result<(), String> {
         let (name, deadline) = (self.name(), time::now() + PATIENCE);
         loop {
             // A store may lack uploads or versions. DeleteBucket shows whether anything is left.

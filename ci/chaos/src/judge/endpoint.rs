@@ -7,14 +7,14 @@ use std::str::FromStr;
 use jepsen_like::s3::{Client, Credentials};
 
 /// The region that needs no location when a bucket is created.
-pub const DEFAULT_REGION: &str = "us-east-1";
+pub(super) const DEFAULT_REGION: &str = "us-east-1";
 /// Where Debian, Red Hat, SUSE and Alpine keep their certificates.
 const BUNDLES: [&str; 4] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"];
 
 /// A URL of the form `http://HOST[:PORT]` or `https://HOST[:PORT]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
+pub(super) struct Endpoint {
     is_tls: bool,
     /// Host and port as they were typed: the signature covers them.
     authority: String,
@@ -44,7 +44,7 @@ impl Endpoint {
     /// A client with the keys that `variable` finds. Fails if a key is missing, the host has no address, or HTTPS has nothing to trust.
     ///
     /// The token may be meant for another store, so it is sent only with `session_token`.
-    pub fn client(&self, variable: impl Fn(&str) -> Option<String>, session_token: bool, ca_file: Option<&Path>) -> Result<Client, String> {
+    pub(super) fn client(&self, variable: impl Fn(&str) -> Option<String>, session_token: bool, ca_file: Option<&Path>) -> Result<Client, String> {
         let key = |name: &str| variable(name).ok_or_else(|| format!("set {name} to a key that may create buckets in this store"));
         let credentials = Credentials::new(key("AWS_ACCESS_KEY_ID")?, key("AWS_SECRET_ACCESS_KEY")?);
         let addresses = (self.host.as_str(), self.port).to_socket_addrs().map_err(|error| format!("{}: {error}", self.host))?;
@@ -77,7 +77,7 @@ fn trusted(variable: impl Fn(&str) -> Option<String>, ca_file: Option<&Path>) ->
 }
 
 /// The region to sign for, from the environment variables that `variable` finds.
-pub fn region(variable: impl Fn(&str) -> Option<String>) -> String {
+pub(super) fn region(variable: impl Fn(&str) -> Option<String>) -> String {
     variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")).unwrap_or_else(|| DEFAULT_REGION.to_owned())
 }
 

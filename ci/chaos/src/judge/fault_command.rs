@@ -8,7 +8,7 @@ use std::time::Duration;
 use runtime::time;
 
 /// The longest that the command may take.
-pub const TIME_MAX: Duration = Duration::from_secs(120);
+pub(super) const TIME_MAX: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(50);
 
 /// Killed when dropped.
@@ -22,7 +22,7 @@ impl Drop for Shell {
 }
 
 /// Runs `command` with `sh`. Fails unless it exits with 0 within [`TIME_MAX`]. Its output goes to stderr, to keep the table clean.
-pub async fn run(command: &str) -> Result<(), String> {
+pub(super) async fn run(command: &str) -> Result<(), String> {
     let failed = |what: String| format!("the fault command failed ({what}): check whether its fault is healed");
     let started = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(std::io::stderr()).spawn();
     let mut shell = Shell(started.map_err(|error| failed(error.to_string()))?);

@@ -33,7 +33,7 @@ use verdict::{Finding, Verdict};
 ///
 /// Keys come from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. The run creates its own buckets, and removes them.
 #[derive(clap::Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The store, as `http://HOST[:PORT]` or `https://HOST[:PORT]`. Repeat it for several gateways of one store
     #[arg(long, value_name = "URL", required = true)]
     endpoint: Vec<Endpoint>,
@@ -66,7 +66,7 @@ pub struct Arguments {
 /// Judges the store and prints the result. The exit code is a failure if a property is violated or undecided.
 ///
 /// An error means that the store could not be judged, or that a bucket is left behind.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let client = |endpoint: &Endpoint| endpoint.client(variable, arguments.session_token, arguments.ca_file.as_deref());
     let trial = Trial {

@@ -12,7 +12,7 @@ const ETAG: &str = "\"900150983cd24fb0d6963f7d28e17f72\"";
 const OTHER_ETAG: &str = "\"00000000000000000000000000000000\"";
 
 /// Why the store does not support `property`, if a single request shows that. An error means that the store cannot be judged.
-pub async fn missing_feature(client: &Client, bucket: &str, property: Property) -> Result<Option<String>, String> {
+pub(super) async fn missing_feature(client: &Client, bucket: &str, property: Property) -> Result<Option<String>, String> {
     let failed = |error: Error| format!("a request for {bucket}/{KEY} failed before any fault: {error}; check the store");
     if client.put(bucket, KEY, BODY.to_owned()).await.map_err(failed)?.etag != ETAG {
         return Err("the ETags of this store are not MD5 sums, which the checkers need: turn off its default encryption".to_owned());

@@ -9,7 +9,7 @@ use serde::Serialize;
 /// A promise of S3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Property {
+pub(super) enum Property {
     /// PUT, GET, HEAD and DELETE of a key are linearizable
     Registers,
     /// Every acknowledged object is there at the end. Each key is written once, so no later write hides a loss
@@ -38,17 +38,17 @@ pub enum Property {
 
 impl Property {
     /// Whether its bucket has versioning enabled.
-    pub fn is_versioned(self) -> bool {
+    pub(super) fn is_versioned(self) -> bool {
         matches!(self, Property::Versions | Property::DeleteMarkers)
     }
 
     /// Whether listings of keys are judged.
-    pub fn judges_listings(self) -> bool {
+    pub(super) fn judges_listings(self) -> bool {
         matches!(self, Property::Listings | Property::Prefixes | Property::UnusualKeys)
     }
 
     /// Whether `action` is the kind of request that the property is about.
-    pub fn is_about(self, action: &Action) -> bool {
+    pub(super) fn is_about(self, action: &Action) -> bool {
         match self {
             Property::Registers | Property::Durability | Property::Ranges => matches!(action, Action::Get),
             Property::PutIfAbsent => matches!(action, Action::PutIfAbsent(_)),

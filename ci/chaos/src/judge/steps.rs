@@ -15,7 +15,7 @@ const FOLDERS: u32 = 8;
 const VERSIONED_KEYS: u32 = 3;
 
 /// Draws the steps of all clients, for the bucket of workload number `workload`. No request is retried.
-pub fn draw(property: Property, seed: u64, length: Duration, workload: u32) -> Vec<Step> {
+pub(super) fn draw(property: Property, seed: u64, length: Duration, workload: u32) -> Vec<Step> {
     let mut ended = BTreeSet::new();
     let portable = |(step, index): (Step, u32)| {
         let action = match property {
@@ -32,12 +32,12 @@ pub fn draw(property: Property, seed: u64, length: Duration, workload: u32) -> V
 }
 
 /// The step that enables versioning.
-pub fn enable_versioning(workload: u32) -> Vec<Step> {
+pub(super) fn enable_versioning(workload: u32) -> Vec<Step> {
     vec![alone(workload, VersionAction::Set(true))]
 }
 
 /// Reads a versioned bucket at rest. Only buckets without delete markers are listed: a store may list markers apart from versions.
-pub fn read_versions(property: Property, workload: u32) -> Vec<Step> {
+pub(super) fn read_versions(property: Property, workload: u32) -> Vec<Step> {
     let reads = (0..VERSIONED_KEYS).map(|key| VersionAction::Plain(Box::new(PlannedAction::Get(KeyAddress(0, key)))));
     let lists = (0..VERSIONED_KEYS).map(|key| VersionAction::List { prefix: key_name(key), keys_max: 1000 });
     reads.chain(lists.filter(|_| property == Property::Versions)).map(|action| alone(workload, action)).collect()

@@ -7,7 +7,7 @@ use super::verdict::Verdict;
 
 /// The result for one property. `--json` prints these fields.
 #[derive(Serialize)]
-pub struct Row {
+pub(super) struct Row {
     pub property: Property,
     pub verdict: Verdict,
     /// Requests in the history.
@@ -21,7 +21,7 @@ pub struct Row {
 }
 
 /// The table, and below it the first reason for each property that does not hold.
-pub fn text(seed: u64, rows: &[Row]) -> String {
+pub(super) fn text(seed: u64, rows: &[Row]) -> String {
     let mut table =
         "| property       | verdict       | operations | failed |\n|----------------|---------------|-----------:|-------:|\n".to_owned();
     let mut notes = String::new();

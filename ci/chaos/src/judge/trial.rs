@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const CONTENT_TYPE: &str = "binary/octet-stream";
 
 /// What all properties of a run have in common.
-pub struct Trial {
+pub(super) struct Trial {
     /// One for each gateway; at least one.
     pub clients: Vec<Client>,
     /// Determines the requests.
@@ -33,7 +33,7 @@ pub struct Trial {
 
 impl Trial {
     /// Judges `property` in the empty `bucket`. Fails if the store does not work at the start, or the fault command fails.
-    pub async fn run(&self, property: Property, bucket: &OwnBucket) -> Result<Finding, String> {
+    pub(super) async fn run(&self, property: Property, bucket: &OwnBucket) -> Result<Finding, String> {
         bucket.wait_until_served(&self.clients).await?;
         if let Some(reason) = probe::missing_feature(&self.clients[0], &bucket.name(), property).await? {
             return Ok(Finding { verdict: Verdict::NotSupported, reasons: vec![reason], history: History::default() });

@@ -20,7 +20,7 @@ const SUCCESSES_MIN: usize = 3;
 /// What a run shows of one property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub(super) enum Verdict {
     /// The checkers explained every answer.
     Holds,
     /// No correct store gives these answers.
@@ -32,7 +32,7 @@ pub enum Verdict {
 }
 
 /// A verdict with its evidence.
-pub struct Finding {
+pub(super) struct Finding {
     pub verdict: Verdict,
     /// Empty if the property holds.
     pub reasons: Vec<String>,
@@ -40,7 +40,7 @@ pub struct Finding {
 }
 
 /// Judges `history`, which ends with reads of all keys. `doubts` are known reasons why the property cannot be said to hold.
-pub fn judge(property: Property, mut history: History, mut doubts: Vec<String>) -> Finding {
+pub(super) fn judge(property: Property, mut history: History, mut doubts: Vec<String>) -> Finding {
     history.operations.retain(|operation| property.judges_listings() || !matches!(operation.action, Action::List(_)));
     // Only Keepstone sends revisions, and all stores get the same judge.
     history.operations.iter_mut().for_each(|operation| operation.revision = None);
@@ -73,7 +73,7 @@ pub fn judge(property: Property, mut history: History, mut doubts: Vec<String>) 
 }
 
 /// Why `operation` has no answer that tells anything about the store's state.
-pub fn failure(operation: &Operation) -> Option<&str> {
+pub(super) fn failure(operation: &Operation) -> Option<&str> {
     match &operation.outcome {
         Outcome::NotDone(reason) | Outcome::Unknown(reason) => Some(reason),
         _ => None,
@@ -81,7 +81,7 @@ pub fn failure(operation: &Operation) -> Option<&str> {
 }
 
 /// Whether a [`failure`] says that the store lacks the operation.
-pub fn is_not_implemented(reason: &str) -> bool {
+pub(super) fn is_not_implemented(reason: &str) -> bool {
     reason.starts_with("501 ") || reason.starts_with("405 ") || reason.ends_with("NotImplemented")
 }
 

@@ -9,11 +9,11 @@ use rand_chacha::ChaCha12Rng;
 use std::collections::BTreeSet;
 
 /// Folders of a drive.
-pub const SHARDS: &str = "slots";
+pub(super) const SHARDS: &str = "slots";
 const LOGS: &str = "raft";
 
 #[derive(Clone, Default)]
-pub struct Target {
+pub(super) struct Target {
     /// The struck nodes, or those of the struck drives.
     pub nodes: Vec<usize>,
     /// Nodes in an arrangement.
@@ -48,7 +48,7 @@ impl std::fmt::Display for Target {
 }
 
 /// `first` is what the fault struck that this one follows. `None` if it aims at a leader and none is known.
-pub fn resolve(
+pub(super) fn resolve(
     planned: &PlannedFault,
     first: Option<&Target>,
     shape: &Shape,

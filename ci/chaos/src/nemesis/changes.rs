@@ -32,7 +32,7 @@ struct Administrator<'a> {
 }
 
 /// Returns when all changes are made. The first that fails is a violation, and the last.
-pub fn make(nemesis: &Nemesis, scenario: &Scenario) {
+pub(super) fn make(nemesis: &Nemesis, scenario: &Scenario) {
     let cluster = nemesis.cluster;
     for (change, number) in scenario.changes.iter().zip(1..) {
         wait::for_moment(nemesis.start + change.at);

@@ -23,7 +23,7 @@ const LOOK: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_mins(10);
 
 /// Strike and heal. `copies` are the drives as they were at the fault's `copied_us`.
-pub fn carry_out(strike: &Strike, mut copies: BTreeMap<DriveAddress, Image>, random: &mut ChaCha12Rng) -> Result<()> {
+pub(super) fn carry_out(strike: &Strike, mut copies: BTreeMap<DriveAddress, Image>, random: &mut ChaCha12Rng) -> Result<()> {
     let (cluster, places, folder) = (strike.cluster, &strike.target.drives, strike.target.folder);
     strike.nemesis.log().struck.extend(places);
     let at_rest = |change: &mut dyn FnMut()| {

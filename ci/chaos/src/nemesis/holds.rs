@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::error::Result;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub struct Holds<'a> {
+pub(super) struct Holds<'a> {
     cluster: &'a Cluster,
     nodes: Mutex<Vec<NodeHolds>>,
 }
@@ -17,12 +17,12 @@ struct NodeHolds {
 }
 
 impl<'a> Holds<'a> {
-    pub fn new(cluster: &'a Cluster) -> Holds<'a> {
+    pub(super) fn new(cluster: &'a Cluster) -> Holds<'a> {
         Holds { cluster, nodes: Mutex::new(vec![NodeHolds::default(); cluster.nodes().len()]) }
     }
 
     /// No fault starts `nodes` during `work`, which has to end them. Afterwards they start, unless another fault holds them.
-    pub fn down(&self, nodes: &[usize], work: impl FnOnce() -> Result<()>) -> Result<()> {
+    pub(super) fn down(&self, nodes: &[usize], work: impl FnOnce() -> Result<()>) -> Result<()> {
         nodes.iter().for_each(|node| self.nodes()[*node].down += 1);
         work()?;
         for node in nodes {
@@ -37,18 +37,18 @@ impl<'a> Holds<'a> {
     }
 
     /// Kill `nodes`, do `work`, and start them as above.
-    pub fn killed(&self, nodes: &[usize], work: impl FnOnce() -> Result<()>) -> Result<()> {
+    pub(super) fn killed(&self, nodes: &[usize], work: impl FnOnce() -> Result<()>) -> Result<()> {
         self.down(nodes, || self.cluster.kill(nodes).and_then(|()| work()))
     }
 
     /// Start a node that has ended by itself, as its supervisor would.
-    pub fn revive(&self, node: usize) -> Result<()> {
+    pub(super) fn revive(&self, node: usize) -> Result<()> {
         let held = &self.nodes()[node];
         if held.down == 0 { self.cluster.start(node) } else { Ok(()) }
     }
 
     /// Begin or end the pause of the fault `number`.
-    pub fn set_paused(&self, number: u64, nodes: &[usize], paused: bool) {
+    pub(super) fn set_paused(&self, number: u64, nodes: &[usize], paused: bool) {
         for node in nodes {
             let pauses = &mut self.nodes()[*node].pauses;
             pauses.retain(|other| *other != number);

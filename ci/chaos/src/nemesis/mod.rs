@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 
 /// All that the nemesis did.
 #[derive(Default)]
-pub struct FaultLog {
+pub(crate) struct FaultLog {
     pub deeds: Vec<FaultEvent>,
     /// Drives whose bytes were lost, changed or taken away. A node may refuse them.
     pub damaged: BTreeSet<DriveAddress>,
@@ -43,7 +43,7 @@ pub struct FaultLog {
 
 impl FaultLog {
     /// One of the faults that aimed at `place` has had no effect.
-    pub fn missed(&mut self, place: DriveAddress) {
+    pub(crate) fn missed(&mut self, place: DriveAddress) {
         if let Some(index) = self.struck.iter().position(|struck| *struck == place) {
             self.struck.remove(index);
         }
@@ -51,7 +51,7 @@ impl FaultLog {
 }
 
 /// Whether `fault` sets wall clocks wrong.
-pub fn strikes_clocks(fault: Fault) -> bool {
+pub(crate) fn strikes_clocks(fault: Fault) -> bool {
     matches!(fault, Fault::ClockSkew | Fault::ClockJump | Fault::ClockDrift | Fault::ClockFreeze)
 }
 
@@ -77,7 +77,7 @@ struct Strike<'a> {
 
 /// Let `faults` strike beside the scenario's changes, with times counted from `start`. Returns when all faults are healed, all changes are
 /// made, and all nodes were started again.
-pub fn carry_out(cluster: &Cluster, watch: &Watch, scenario: &Scenario, faults: &[PlannedFault], start: Instant) -> Result<FaultLog> {
+pub(crate) fn carry_out(cluster: &Cluster, watch: &Watch, scenario: &Scenario, faults: &[PlannedFault], start: Instant) -> Result<FaultLog> {
     let over = faults.iter().map(|planned| (planned.number, OnceLock::new())).collect();
     let nemesis = Nemesis { cluster, watch, start, holds: Holds::new(cluster), over, replacing: Mutex::default(), log: Mutex::default() };
     let one = |planned: &PlannedFault| -> Result<()> {

@@ -11,7 +11,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// Strike and heal.
-pub fn carry_out(strike: &Strike, random: &mut ChaCha12Rng) -> Result<()> {
+pub(super) fn carry_out(strike: &Strike, random: &mut ChaCha12Rng) -> Result<()> {
     let (network, target, number) = (&strike.cluster.network, strike.target, strike.number());
     let struck = if target.clients { vec![End::Clients] } else { End::nodes(&target.nodes) };
     let others: Vec<End> = network.nodes().into_iter().filter(|end| !struck.contains(end)).collect();

@@ -18,7 +18,7 @@ const STOP_MAX: Duration = Duration::from_secs(120);
 const CUTS: [CutEffect; 6] = [CutEffect::Torn, CutEffect::Torn, CutEffect::Torn, CutEffect::Dropped, CutEffect::Dropped, CutEffect::Kept];
 
 /// Strike and heal.
-pub fn carry_out(strike: &Strike, random: &mut ChaCha12Rng) -> Result<()> {
+pub(super) fn carry_out(strike: &Strike, random: &mut ChaCha12Rng) -> Result<()> {
     let (cluster, holds, nodes) = (strike.cluster, &strike.nemesis.holds, &strike.target.nodes);
     let unsynced = CUTS[random.random_range(0..CUTS.len())];
     let cut_power =

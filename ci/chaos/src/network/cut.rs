@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 /// Most nodes of a network.
-pub const NODES_MAX: usize = 200;
+pub(crate) const NODES_MAX: usize = 200;
 
 /// A place that sends and receives packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,7 +16,7 @@ pub enum End {
 }
 
 /// From the first end to the second.
-pub type Direction = (End, End);
+pub(super) type Direction = (End, End);
 
 impl End {
     /// The ends of these nodes.

@@ -7,30 +7,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The relay's port on the bridge.
-pub const RELAY_PORT: &str = "relay";
+pub(super) const RELAY_PORT: &str = "relay";
 
 /// Faults by number and direction.
 #[derive(Clone, Default)]
-pub struct Faults {
+pub(super) struct Faults {
     blocks: BTreeSet<(u64, Direction)>,
     links: BTreeMap<(u64, Direction), Link>,
     accept_pauses: BTreeMap<(u64, Direction), Duration>,
 }
 
 impl Faults {
-    pub fn block(&mut self, number: u64, cut: &Cut) {
+    pub(super) fn block(&mut self, number: u64, cut: &Cut) {
         self.blocks.extend(cut.directions().map(|direction| (number, direction)));
     }
 
-    pub fn shape(&mut self, number: u64, cut: &Cut, link: &Link) {
+    pub(super) fn shape(&mut self, number: u64, cut: &Cut, link: &Link) {
         self.links.extend(cut.directions().map(|direction| ((number, direction), link.clone())));
     }
 
-    pub fn slow_accept(&mut self, number: u64, cut: &Cut, pause: Duration) {
+    pub(super) fn slow_accept(&mut self, number: u64, cut: &Cut, pause: Duration) {
         self.accept_pauses.extend(cut.directions().map(|direction| ((number, direction), pause)));
     }
 
-    pub fn heal(&mut self, number: u64) {
+    pub(super) fn heal(&mut self, number: u64) {
         self.blocks.retain(|(held, _)| *held != number);
         self.links.retain(|(held, _), _| *held != number);
         self.accept_pauses.retain(|(held, _), _| *held != number);
@@ -39,7 +39,7 @@ impl Faults {
     /// A script that replaces all rules of the switch in one transaction.
     ///
     /// Frames go to the relay before the bridge sees them, so a cut also stops those that were delayed.
-    pub fn rules(&self) -> String {
+    pub(super) fn rules(&self) -> String {
         let mut script = "flush table bridge chaos\nflush table netdev chaos\n".to_owned();
         for (from, to) in by_sender(&self.blocks) {
             script += &format!("add rule bridge chaos cuts ip saddr {} ip daddr {{ {to} }} drop\n", from.address());
@@ -55,7 +55,7 @@ impl Faults {
     }
 
     /// What the relay does in each direction.
-    pub fn shapes(&self) -> Shapes {
+    pub(super) fn shapes(&self) -> Shapes {
         let mut shapes = Shapes::new();
         for ((_, (from, to)), link) in &self.links {
             shapes.entry((from.address(), to.address())).or_default().link = link.clone();
@@ -69,7 +69,7 @@ impl Faults {
 }
 
 /// A script that creates the empty chains which [`Faults::rules`] fills.
-pub fn chains(ends: &[End]) -> String {
+pub(super) fn chains(ends: &[End]) -> String {
     let mut script = "add table bridge chaos\nadd table netdev chaos\n".to_owned();
     script += "add chain bridge chaos cuts { type filter hook forward priority 0; }\n";
     for port in ends.iter().map(|end| end.port()) {

@@ -14,9 +14,9 @@ mod relay;
 #[cfg(test)]
 mod tests;
 
-pub use crate::isolation::Error;
-pub use cut::{Cut, End, NODES_MAX};
-pub use link::Link;
+pub(crate) use crate::isolation::Error;
+pub(crate) use cut::{Cut, End, NODES_MAX};
+pub(crate) use link::Link;
 
 use crate::isolation::Namespace;
 use faults::Faults;

@@ -19,11 +19,11 @@ type Addresses = (Ipv4Addr, Ipv4Addr);
 /// Addresses and both ports: one direction of a connection.
 type Flow = (Addresses, [u8; 4]);
 /// Directions that are not listed pass at once.
-pub type Shapes = BTreeMap<Addresses, Shape>;
+pub(super) type Shapes = BTreeMap<Addresses, Shape>;
 
 /// All that slows one direction.
 #[derive(Default)]
-pub struct Shape {
+pub(super) struct Shape {
     pub link: Link,
     /// Added to the delay of a SYN.
     pub accept_pause: Duration,
@@ -37,7 +37,7 @@ struct Burst {
 }
 
 /// Ethernet frames on their way.
-pub struct Queue {
+pub(super) struct Queue {
     random: ChaCha12Rng,
     /// By time of arrival, then in order of sending.
     frames: BTreeMap<(Duration, u64), (Flow, Vec<u8>)>,
@@ -48,13 +48,13 @@ pub struct Queue {
 }
 
 impl Queue {
-    pub fn new(seed: u64) -> Queue {
+    pub(super) fn new(seed: u64) -> Queue {
         let random = ChaCha12Rng::seed_from_u64(seed);
         Queue { random, frames: BTreeMap::new(), pushed: 0, held_bytes: 0, bursts: BTreeMap::new(), busy_until: BTreeMap::new() }
     }
 
     /// Takes a frame that was sent at `now`. Drops all but IPv4: the bridge has delivered broadcasts itself.
-    pub fn push(&mut self, now: Duration, frame: &[u8], shapes: &Shapes) {
+    pub(super) fn push(&mut self, now: Duration, frame: &[u8], shapes: &Shapes) {
         let Some((flow, is_syn)) = decode(frame) else { return };
         let healed = Shape::default();
         let Shape { link, accept_pause } = shapes.get(&flow.0).unwrap_or(&healed);
@@ -88,12 +88,12 @@ impl Queue {
     }
 
     /// When the next frame arrives.
-    pub fn next_due(&self) -> Option<Duration> {
+    pub(super) fn next_due(&self) -> Option<Duration> {
         self.frames.first_key_value().map(|((due, _), _)| *due)
     }
 
     /// The next frame that has arrived by `now`.
-    pub fn pop(&mut self, now: Duration) -> Option<Vec<u8>> {
+    pub(super) fn pop(&mut self, now: Duration) -> Option<Vec<u8>> {
         let ((due, _), (flow, frame)) = self.frames.first_entry().filter(|first| first.key().0 <= now)?.remove_entry();
         self.held_bytes -= frame.len();
         if self.bursts.get(&flow).is_some_and(|burst| burst.last_due <= due) {

@@ -16,7 +16,7 @@ use std::time::Instant;
 const BATCH_FRAMES_MAX: usize = 64;
 
 /// Dropping it ends the thread.
-pub struct Relay {
+pub(super) struct Relay {
     state: Arc<State>,
     _stop: PipeWriter,
 }
@@ -29,7 +29,7 @@ struct State {
 
 impl Relay {
     /// Creates the tap device in `switch`. The caller adds it to the bridge.
-    pub fn start(switch: &Namespace, seed: u64) -> Result<Relay, Error> {
+    pub(super) fn start(switch: &Namespace, seed: u64) -> Result<Relay, Error> {
         let tap = switch.within(open_tap).map_err(Error::at("create a tap device with /dev/net/tun"))?;
         let (stopped, stop) = io::pipe().map_err(Error::at("create a pipe"))?;
         let state = Arc::new(State::default());
@@ -40,12 +40,12 @@ impl Relay {
     }
 
     /// Applies to the frames that come from now on.
-    pub fn set(&self, shapes: Shapes) {
+    pub(super) fn set(&self, shapes: Shapes) {
         *self.state.shapes.lock().unwrap_or_else(PoisonError::into_inner) = shapes;
     }
 
     /// Fails if the thread has failed, which turns every slow link into a partition.
-    pub fn check(&self) -> Result<(), Error> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         self.state.failure.get().map_or(Ok(()), |error| Err(Error::at("relay packets")(io::Error::other(error.to_string()))))
     }
 }

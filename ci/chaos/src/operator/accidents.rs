@@ -29,7 +29,7 @@ use site::{Site, TRANSCRIPT};
 
 /// Cause accidents in small real stores, do only what `keepstone recover` prints, and check that this ends well
 #[derive(clap::Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The seed of the first draw
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -44,7 +44,7 @@ pub struct Arguments {
 }
 
 /// The exit code is a failure after a violation. An error means that there is no verdict.
-pub fn run(arguments: &Arguments) -> Result<ExitCode> {
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode> {
     let seeds = arguments.seed..arguments.seed.saturating_add(arguments.draws);
     if arguments.options.print {
         seeds.for_each(|seed| println!("seed {seed}: {}", Draw::of(seed, arguments.options.released.is_some())));

@@ -19,9 +19,9 @@ use super::sequence::MEMBERS;
 use crate::undecided;
 
 /// How long one request is retried during a check.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 /// Between two tries, and between two requests of the background client.
-pub const PAUSE: Duration = Duration::from_millis(300);
+pub(super) const PAUSE: Duration = Duration::from_millis(300);
 /// Keys below this number belong to the background client.
 const BUSY_KEYS: u32 = 8;
 /// The background client in the history. Each other client has the number of its node.
@@ -30,7 +30,7 @@ const BACKGROUND: u32 = 0;
 const OBJECT_BYTES: [u64; 2] = [1_000, 200_000];
 
 /// All S3 traffic of a run. Nodes are counted from 1.
-pub struct Clients {
+pub(super) struct Clients {
     gateways: Vec<Client>,
     work: Arc<Work>,
     recorder: Arc<Recorder>,
@@ -45,7 +45,7 @@ pub struct Clients {
 
 impl Clients {
     /// `gateways` has a client for each machine.
-    pub fn new(gateways: Vec<Client>) -> Arc<Clients> {
+    pub(super) fn new(gateways: Vec<Client>) -> Arc<Clients> {
         let (recorder, outcomes) = (Arc::new(Recorder::new()), Arc::new(Mutex::new(BTreeMap::new())));
         let noted = outcomes.clone();
         recorder.on_end(move |ended| drop(noted.lock().expect("nothing panics under it").insert(ended.client, ended.outcome.clone())));
@@ -55,17 +55,17 @@ impl Clients {
     }
 
     /// For requests that stay out of the history.
-    pub fn gateway(&self, node: usize) -> &Client {
+    pub(super) fn gateway(&self, node: usize) -> &Client {
         &self.gateways[node - 1]
     }
 
     /// All requests so far.
-    pub fn history(&self) -> History {
+    pub(super) fn history(&self) -> History {
         self.recorder.history()
     }
 
     /// Creates the next bucket through `node`. Writes need one.
-    pub async fn create_bucket(&self, node: usize) -> Result<(), Failure> {
+    pub(super) async fn create_bucket(&self, node: usize) -> Result<(), Failure> {
         let name = bucket_name(0, self.buckets.fetch_add(1, Ordering::Relaxed));
         let deadline = time::now() + PATIENCE;
         loop {
@@ -81,7 +81,7 @@ impl Clients {
     }
 
     /// Writes, reads and deletes through all members, until it is dropped.
-    pub async fn keep_busy(self: Arc<Clients>) {
+    pub(super) async fn keep_busy(self: Arc<Clients>) {
         let mut draws = Draws::new(0, "operator's background client");
         for key in (0..BUSY_KEYS).cycle() {
             let at = KeyAddress(0, key);
@@ -96,7 +96,7 @@ impl Clients {
     }
 
     /// Tries to store eight new objects through each of `nodes`.
-    pub async fn write(&self, nodes: &[usize]) {
+    pub(super) async fn write(&self, nodes: &[usize]) {
         join_all(nodes.iter().map(async |&node| {
             for bytes in OBJECT_BYTES.repeat(4) {
                 self.send(client_of(node), node, self.new_object(bytes)).await;
@@ -106,7 +106,7 @@ impl Clients {
     }
 
     /// Each of `nodes` must read its share of all keys, list them and take writes. Then the whole history must be linearizable.
-    pub async fn check(&self, nodes: &[usize]) -> Result<(), Failure> {
+    pub(super) async fn check(&self, nodes: &[usize]) -> Result<(), Failure> {
         let acknowledged = self.history().operations.into_iter().filter(Operation::is_acknowledged);
         let acknowledged: BTreeSet<String> = acknowledged.map(|operation| operation.key).collect();
         let mut keys = self.keys.lock().expect("nothing panics under it").clone();

@@ -13,7 +13,7 @@ use super::sequence::{DRIVES, Edit, MACHINES, MEMBERS, Sequence, Step};
 const EPISODES: usize = 6;
 
 /// The sequence of `seed`. With `upgrades`, the cluster is founded by the released binary and upgraded first.
-pub fn sequence(seed: u64, upgrades: bool) -> Sequence {
+pub(super) fn sequence(seed: u64, upgrades: bool) -> Sequence {
     let mut drawing = Drawing { draws: Draws::new(seed, "operator"), steps: vec![Step::Found], replaced: BTreeSet::new() };
     if upgrades {
         drawing.steps = named::upgrade(&drawing.shuffled(&MEMBERS), 1 + drawing.draws.one_of(named::TRIED_MAX));

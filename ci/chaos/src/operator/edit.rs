@@ -9,16 +9,16 @@ use super::sequence::{DRIVES, Edit, MEMBERS};
 use crate::error::{Result, at};
 
 /// The node file, within the folder of its machine.
-pub const NODE_FILE: &str = "node.toml";
+pub(super) const NODE_FILE: &str = "node.toml";
 const CLUSTER_FILE: &str = "cluster.toml";
 
 /// The folder of a drive, within the folder of its machine.
-pub fn drive_name(drive: usize) -> String {
+pub(super) fn drive_name(drive: usize) -> String {
     format!("drive-{drive}")
 }
 
 /// What is on disk, and what is needed to restore it.
-pub struct Files {
+pub(super) struct Files {
     folder: PathBuf,
     cluster: Table,
     node: Table,
@@ -29,7 +29,7 @@ pub struct Files {
 
 impl Files {
     /// Takes over the files in `folder`, which list all machines, and rewrites them for a cluster of the members.
-    pub fn adopt(folder: &Path) -> Result<Files> {
+    pub(super) fn adopt(folder: &Path) -> Result<Files> {
         let read = |path: PathBuf| -> Result<Table> { Ok(fs::read_to_string(&path).map_err(at(&path))?.parse()?) };
         let (mut cluster, mut node) = (read(folder.join(CLUSTER_FILE))?, read(folder.join(NODE_FILE))?);
         let mut entries = list(&mut cluster, "node").clone();
@@ -46,7 +46,7 @@ impl Files {
     }
 
     /// Makes the edit on disk.
-    pub fn apply(&mut self, edit: &Edit) -> Result<()> {
+    pub(super) fn apply(&mut self, edit: &Edit) -> Result<()> {
         let Files { cluster, node: own, .. } = self;
         match edit {
             Edit::Drives(count) => list(cluster, "node").iter_mut().for_each(|entry| entry["drives"] = (*count).into()),

@@ -4,7 +4,7 @@ use crate::error::Error;
 
 /// Tells faults of Keepstone from those of the test.
 #[derive(Debug)]
-pub enum Failure {
+pub(super) enum Failure {
     /// Keepstone broke the promise that `check` names.
     Violation { check: &'static str, text: String },
     /// There is no verdict.
@@ -18,6 +18,6 @@ impl From<Error> for Failure {
 }
 
 /// Fails with a [`Failure::Violation`].
-pub fn violation<T>(check: &'static str, text: String) -> Result<T, Failure> {
+pub(super) fn violation<T>(check: &'static str, text: String) -> Result<T, Failure> {
     Err(Failure::Violation { check, text })
 }

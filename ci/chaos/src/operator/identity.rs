@@ -8,18 +8,18 @@ use super::failure::{Failure, violation};
 
 /// All keys that were issued, the valid one last.
 #[derive(Default)]
-pub struct Identity {
+pub(super) struct Identity {
     issued: Vec<Credentials>,
 }
 
 impl Identity {
     /// `None` before the identity is created.
-    pub fn access_key(&self) -> Option<String> {
+    pub(super) fn access_key(&self) -> Option<String> {
         self.issued.first().map(|keys| keys.access_key.clone())
     }
 
     /// Notes the keys that `access-key create` or `access-key rotate` printed.
-    pub fn issue(&mut self, printed: &str) -> Result<(), Failure> {
+    pub(super) fn issue(&mut self, printed: &str) -> Result<(), Failure> {
         let table: toml::Table = printed.parse().unwrap_or_default();
         let [Some(access_key), Some(secret_key)] = ["access_key", "secret_key"].map(|key| table.get(key)?.as_str()) else {
             return violation("command-succeeds", "`keepstone access-key` printed no credentials file".to_owned());
@@ -29,7 +29,7 @@ impl Identity {
     }
 
     /// The gateway of `node` must come to accept the latest key, and to refuse all earlier ones.
-    pub async fn check(&self, node: usize, gateway: &Client) -> Result<(), Failure> {
+    pub(super) async fn check(&self, node: usize, gateway: &Client) -> Result<(), Failure> {
         for (age, keys) in self.issued.iter().rev().enumerate() {
             let (check, expected) = if age == 0 { ("good-identity-served", Ok(())) } else { ("ended-identity-refused", Err(Some(403))) };
             let deadline = time::now() + PATIENCE;

@@ -25,14 +25,14 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// Absolute paths of `keepstone`.
 #[derive(Clone)]
-pub struct Binaries {
+pub(super) struct Binaries {
     pub tested: PathBuf,
     pub released: Option<PathBuf>,
 }
 
 impl Binaries {
     /// By default, the tested one lies beside this program. Fails if a path leads nowhere.
-    pub fn find(tested: Option<&Path>, released: Option<&Path>) -> Result<Binaries> {
+    pub(super) fn find(tested: Option<&Path>, released: Option<&Path>) -> Result<Binaries> {
         // Nodes run in their own folders.
         let absolute = |path: &Path| path.canonicalize().map_err(at(path));
         let beside = std::env::current_exe()?.with_file_name("keepstone");
@@ -40,7 +40,7 @@ impl Binaries {
     }
 
     /// Whether the released binary has the tested one's level, and so can run whatever that has written. Fails if one does not start.
-    pub fn have_same_level(&self) -> Result<bool> {
+    pub(super) fn have_same_level(&self) -> Result<bool> {
         let Some(released) = &self.released else { return Ok(false) };
         let level = |binary: &Path| -> Result<Option<u32>> {
             Ok(level_in(&process::run(Command::new(binary).arg("--version"), COMMAND_MAX)?.output))
@@ -50,14 +50,14 @@ impl Binaries {
     }
 
     /// The flags that choose them again.
-    pub fn flags(&self) -> String {
+    pub(super) fn flags(&self) -> String {
         let released = self.released.as_ref().map(|path| format!(" --released {}", path.display()));
         format!("--binary {}{}", self.tested.display(), released.unwrap_or_default())
     }
 }
 
 /// Dropping it kills all nodes.
-pub struct Machines {
+pub(super) struct Machines {
     cluster: Cluster,
     files: Vec<Files>,
     binaries: Binaries,
@@ -68,7 +68,7 @@ pub struct Machines {
 
 impl Machines {
     /// Machines with files and the tested binary, in `scratch`. None is bootstrapped. Nodes log into the folder `logs`.
-    pub fn new(scratch: &Path, logs: &Path, binaries: Binaries) -> Result<Machines> {
+    pub(super) fn new(scratch: &Path, logs: &Path, binaries: Binaries) -> Result<Machines> {
         // The sequence does the bootstrap, with its own binary and on plain folders. So the cluster mounts and formats nothing.
         let setup = Setup {
             binary: binaries.tested.clone(),
@@ -88,63 +88,63 @@ impl Machines {
     }
 
     /// A client for each machine, in order.
-    pub fn clients(&self) -> Vec<Client> {
+    pub(super) fn clients(&self) -> Vec<Client> {
         self.cluster.clients()
     }
 
     /// Changes the files of `node`.
-    pub fn edit(&mut self, node: usize, edit: &Edit) -> Result<()> {
+    pub(super) fn edit(&mut self, node: usize, edit: &Edit) -> Result<()> {
         self.files[node - 1].apply(edit)
     }
 
     /// Chooses the binary for later starts and commands.
-    pub fn install(&mut self, node: usize, released: bool) {
+    pub(super) fn install(&mut self, node: usize, released: bool) {
         let binary = if released { self.binaries.released.as_ref().expect("checked before the run") } else { &self.binaries.tested };
         self.installed[node - 1].clone_from(binary);
     }
 
     /// Starts `node` unless it runs. Does not wait.
-    pub fn start(&mut self, node: usize) -> Result<()> {
+    pub(super) fn start(&mut self, node: usize) -> Result<()> {
         self.started.insert(node);
         self.cluster.start_binary(node - 1, &self.installed[node - 1])
     }
 
     /// Sends SIGTERM, and SIGKILL after 30 s.
-    pub fn stop(&mut self, node: usize) -> Result<()> {
+    pub(super) fn stop(&mut self, node: usize) -> Result<()> {
         self.started.remove(&node);
         self.cluster.stop(node - 1, STOP_MAX).map(drop)
     }
 
     /// Sends SIGKILL to all of `nodes` at once.
-    pub fn kill(&mut self, nodes: &[usize]) -> Result<()> {
+    pub(super) fn kill(&mut self, nodes: &[usize]) -> Result<()> {
         self.started.retain(|node| !nodes.contains(node));
         self.cluster.kill(&nodes.iter().map(|node| node - 1).collect::<Vec<_>>())
     }
 
     /// The nodes whose processes exist.
-    pub fn running(&self) -> Vec<usize> {
+    pub(super) fn running(&self) -> Vec<usize> {
         self.started.iter().copied().filter(|node| self.cluster.is_running(node - 1)).collect()
     }
 
     /// The last message of `node`, if it was started and has ended by itself.
-    pub fn refusal(&self, node: usize) -> Option<String> {
+    pub(super) fn refusal(&self, node: usize) -> Option<String> {
         let has_ended = self.started.contains(&node) && !self.cluster.is_running(node - 1);
         has_ended.then(|| self.log(node).lines().rfind(|line| !line.starts_with("chaos: ")).unwrap_or_default().trim().to_owned())
     }
 
     /// The first panic in any log.
-    pub fn first_panic(&self) -> Option<String> {
+    pub(super) fn first_panic(&self) -> Option<String> {
         (1..=MACHINES).find_map(|node| Some(format!("node {node}: {}", self.log(node).lines().find(|line| line.contains("panicked at"))?)))
     }
 
     /// Prints `text`, and adds it to all logs.
-    pub fn note(&self, text: &str) {
+    pub(super) fn note(&self, text: &str) {
         println!("{text}");
         self.cluster.mark_logs(text);
     }
 
     /// Leaves these drive folders empty, like swapped disks.
-    pub fn wipe(&self, node: usize, drives: &[usize]) -> Result<()> {
+    pub(super) fn wipe(&self, node: usize, drives: &[usize]) -> Result<()> {
         for folder in drives.iter().map(|drive| self.drive_folder(node, *drive)) {
             // Moved first, because a running node may still add files.
             let bin = tempfile::tempdir_in(&self.cluster.setup.scratch)?;
@@ -154,19 +154,19 @@ impl Machines {
     }
 
     /// Runs `keepstone WORDS --config FILE` on the machine of `node`.
-    pub fn keepstone(&mut self, node: usize, words: &[&str]) -> Result<ProcessOutput> {
+    pub(super) fn keepstone(&mut self, node: usize, words: &[&str]) -> Result<ProcessOutput> {
         self.cluster.setup.binary.clone_from(&self.installed[node - 1]);
         self.cluster.run(node - 1, &[words, &["--config", NODE_FILE]].concat(), COMMAND_MAX)
     }
 
     /// Runs `keepstone metadata-group replace` for the drive with this `id`, on the machine of `node`.
-    pub fn replace_voters(&mut self, node: usize, id: usize) -> Result<ProcessOutput> {
+    pub(super) fn replace_voters(&mut self, node: usize, id: usize) -> Result<ProcessOutput> {
         self.cluster.setup.binary.clone_from(&self.installed[node - 1]);
         self.cluster.run_until_repaired(node - 1, &["metadata-group", "replace", "--drive", &id.to_string(), "--config", NODE_FILE])
     }
 
     /// Runs `keepstone drive replace` for all `drives` side by side, and starts the node once the requests lie in their folders.
-    pub fn replace_drives(&mut self, node: usize, drives: &[usize]) -> Result<Vec<ProcessOutput>> {
+    pub(super) fn replace_drives(&mut self, node: usize, drives: &[usize]) -> Result<Vec<ProcessOutput>> {
         self.cluster.setup.binary.clone_from(&self.installed[node - 1]);
         self.started.insert(node);
         let cluster = &self.cluster;

@@ -3,7 +3,7 @@
 //! The rule under attack: no command and no edited file loses acknowledged data without saying so first. This operator believes what
 //! Keepstone says. After a refusal it follows the manual, and after a success it goes on to the next drive. So any loss breaks the rule.
 
-pub mod accidents;
+pub(crate) mod accidents;
 mod clients;
 mod draw;
 mod edit;
@@ -31,7 +31,7 @@ use sequence::Sequence;
 
 /// Edit files, replace drives and change binaries in a real cluster, and check that nothing acknowledged is lost
 #[derive(clap::Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// A named sequence, or the path of a saved one. Default: drawn from the seed
     sequence: Option<String>,
     /// Draws the sequence. Default: random
@@ -42,7 +42,7 @@ pub struct Arguments {
 }
 
 /// Runs one sequence. The exit code is a failure after a violation. An error means that there is no verdict.
-pub fn run(arguments: &Arguments) -> Result<ExitCode> {
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode> {
     if arguments.options.print {
         print!("{}", choose(arguments)?.1.to_lines());
         return Ok(ExitCode::SUCCESS);

@@ -15,15 +15,15 @@ const NAMED: [(&str, Steps); 7] = [
 ];
 
 /// Most nodes that try the new binary and go back. The others keep the level, and the command versions of all groups, from rising.
-pub const TRIED_MAX: usize = 4;
+pub(super) const TRIED_MAX: usize = 4;
 
 /// All names.
-pub fn names() -> Vec<&'static str> {
+pub(super) fn names() -> Vec<&'static str> {
     NAMED.iter().map(|(name, _)| *name).collect()
 }
 
 /// The sequence with this name.
-pub fn find(name: &str) -> Option<Sequence> {
+pub(super) fn find(name: &str) -> Option<Sequence> {
     NAMED.iter().find(|(known, _)| *known == name).map(|(_, steps)| Sequence { steps: steps() })
 }
 
@@ -38,7 +38,7 @@ fn nodes_added() -> Vec<Step> {
 }
 
 /// Tries to grow the cluster, writes through what runs then, and undoes it all.
-pub fn add_nodes(added: &[usize]) -> Vec<Step> {
+pub(super) fn add_nodes(added: &[usize]) -> Vec<Step> {
     let everywhere = |edit| Step::Edit { nodes: (1..=MACHINES).collect(), edit };
     let added = || added.to_vec();
     vec![
@@ -72,7 +72,7 @@ fn replacements() -> Vec<Step> {
 }
 
 /// Founds the cluster with the released binary. Upgrades the first `tried` nodes of `order`, takes them back, and then upgrades all.
-pub fn upgrade(order: &[usize], tried: usize) -> Vec<Step> {
+pub(super) fn upgrade(order: &[usize], tried: usize) -> Vec<Step> {
     let mut steps = vec![Step::Install { nodes: MEMBERS.to_vec(), released: true }, Step::Found, Step::RotateIdentity(order[0])];
     for (nodes, released) in [(&order[..tried], false), (&order[..tried], true), (order, false)] {
         for &node in nodes {

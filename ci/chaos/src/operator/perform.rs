@@ -20,7 +20,7 @@ use crate::cluster::ProcessOutput;
 const START_WAIT: Duration = Duration::from_secs(30);
 
 /// The state of a run.
-pub struct Operator {
+pub(super) struct Operator {
     machines: Machines,
     clients: Arc<Clients>,
     identity: Identity,
@@ -29,7 +29,7 @@ pub struct Operator {
 
 impl Operator {
     /// Performs `sequence` up to its first failure. Also returns what the clients saw.
-    pub async fn perform_all(machines: Machines, sequence: &Sequence) -> (Result<(), Failure>, History) {
+    pub(super) async fn perform_all(machines: Machines, sequence: &Sequence) -> (Result<(), Failure>, History) {
         let clients = Clients::new(machines.clients());
         let mut operator = Operator { machines, clients: clients.clone(), identity: Identity::default(), background: Vec::new() };
         let begun = time::now();

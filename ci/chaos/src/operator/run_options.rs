@@ -8,7 +8,7 @@ use crate::isolation;
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(clap::Args)]
-pub struct RunOptions {
+pub(super) struct RunOptions {
     /// The `keepstone` under test. Default: the one beside this program
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
@@ -28,11 +28,11 @@ pub struct RunOptions {
 
 impl RunOptions {
     /// Whether `--or-skip` applies. If so, it has printed why.
-    pub fn is_skipped(&self) -> Result<bool> {
+    pub(super) fn is_skipped(&self) -> Result<bool> {
         Ok(self.or_skip && isolation::is_skipped(true)?)
     }
 
-    pub fn binaries(&self) -> Result<Binaries> {
+    pub(super) fn binaries(&self) -> Result<Binaries> {
         Binaries::find(self.binary.as_deref(), self.released.as_deref())
     }
 }

@@ -5,23 +5,23 @@
 use serde::{Deserialize, Serialize};
 
 /// The nodes that the cluster is founded with: two in each of three zones.
-pub const MEMBERS: [usize; 6] = [1, 2, 3, 4, 5, 6];
+pub(super) const MEMBERS: [usize; 6] = [1, 2, 3, 4, 5, 6];
 /// The members, and three machines that the operator may try to add.
-pub const MACHINES: usize = 9;
+pub(super) const MACHINES: usize = 9;
 /// The drives of each node.
-pub const DRIVES: [usize; 2] = [1, 2];
+pub(super) const DRIVES: [usize; 2] = [1, 2];
 const STEPS_MAX: usize = 500;
 
 /// Steps in order. They include [`Step::Found`], and the last is a [`Step::Check`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sequence {
+pub(super) struct Sequence {
     pub steps: Vec<Step>,
 }
 
 /// One action of the operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Step {
+pub(super) enum Step {
     /// Bootstrap and start the members, and store the first objects.
     Found,
     /// Change the files on these machines. Each has its own copies.
@@ -59,7 +59,7 @@ pub enum Step {
 /// A change of `cluster.toml` or `node.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Edit {
+pub(super) enum Edit {
     /// `drives` of every node in the cluster file.
     Drives(u8),
     Partitions(u8),
@@ -88,12 +88,12 @@ pub enum Edit {
 
 impl Sequence {
     /// The text of a saved sequence.
-    pub fn to_lines(&self) -> String {
+    pub(super) fn to_lines(&self) -> String {
         self.steps.iter().map(|step| step.to_line() + "\n").collect()
     }
 
     /// Reads a saved sequence, which may have been edited. The error names the line.
-    pub fn from_lines(text: &str) -> Result<Sequence, String> {
+    pub(super) fn from_lines(text: &str) -> Result<Sequence, String> {
         let mut steps = Vec::new();
         for (line, number) in text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty()) {
             let step: Step = serde_json::from_str(line).map_err(|error| format!("line {number}: {error}"))?;
@@ -111,19 +111,19 @@ impl Sequence {
     }
 
     /// Whether it needs the released binary.
-    pub fn uses_release(&self) -> bool {
+    pub(super) fn uses_release(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Install { released: true, .. }))
     }
 }
 
 impl Step {
     /// As it is saved and printed.
-    pub fn to_line(&self) -> String {
+    pub(super) fn to_line(&self) -> String {
         serde_json::to_string(self).expect("a step has only plain fields")
     }
 
     /// Edits the files of `nodes`, and restarts these nodes together.
-    pub fn reconfigure(nodes: &[usize], edit: Edit) -> [Step; 3] {
+    pub(super) fn reconfigure(nodes: &[usize], edit: Edit) -> [Step; 3] {
         [Step::Edit { nodes: nodes.to_vec(), edit }, Step::Stop(nodes.to_vec()), Step::Start(nodes.to_vec())]
     }
 

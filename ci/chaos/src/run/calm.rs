@@ -24,7 +24,7 @@ const FAR: Range<Duration> = Duration::from_millis(250)..Duration::from_millis(3
 const SMALL_BORDER_BYTES: u64 = 256 << 10;
 
 /// Ask for everything. Returns what [`ask_again`] needs, unless the phase is left out.
-pub async fn ask(cluster: &Arc<Cluster>, plan: &Plan, damaged: &BTreeSet<DriveAddress>, findings: &mut Findings) -> Result<Option<Calm>> {
+pub(super) async fn ask(cluster: &Arc<Cluster>, plan: &Plan, damaged: &BTreeSet<DriveAddress>, findings: &mut Findings) -> Result<Option<Calm>> {
     let may_end = |node| plan.shape.drives_of(node).all(|place| damaged.contains(&place));
     let obstacles = [
         (!plan.knobs.calm, "it is switched off"),
@@ -53,7 +53,7 @@ pub async fn ask(cluster: &Arc<Cluster>, plan: &Plan, damaged: &BTreeSet<DriveAd
 }
 
 /// After the power cut, all that lasts must read as before.
-pub async fn ask_again(mut calm: Calm, cluster: &Cluster, deadline: Instant, findings: &mut Findings) {
+pub(super) async fn ask_again(mut calm: Calm, cluster: &Cluster, deadline: Instant, findings: &mut Findings) {
     calm.ask_again("After all power was lost", &Vec::from_iter(cluster.nodes()), deadline).await;
     findings.violations.extend(calm.findings().iter().map(|finding| Violation::new(finding.check, finding.text.clone())));
 }

@@ -3,7 +3,7 @@
 use jepsen_like::violation::Violation;
 
 #[derive(Default)]
-pub struct Findings {
+pub(crate) struct Findings {
     /// Any of these makes the run red.
     pub violations: Vec<Violation>,
     /// What was not struck or not judged. It is printed with every run.
@@ -12,7 +12,7 @@ pub struct Findings {
 
 impl Findings {
     /// A check that this run could not make.
-    pub fn not_judged(&mut self, what: &str, reason: &str) {
+    pub(crate) fn not_judged(&mut self, what: &str, reason: &str) {
         self.notes.push(format!("not judged: {what} ({reason})"));
     }
 }

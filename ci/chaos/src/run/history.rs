@@ -10,7 +10,7 @@ use jepsen_like::workload::{self, BucketContents};
 use std::collections::BTreeMap;
 
 /// `contents` is what each bucket held at the end.
-pub fn judge(scenario: &Scenario, history: &History, contents: &BTreeMap<String, BucketContents>, findings: &mut Findings) {
+pub(super) fn judge(scenario: &Scenario, history: &History, contents: &BTreeMap<String, BucketContents>, findings: &mut Findings) {
     let mut broken = Vec::new();
     for (bucket, BucketContents { finals, listed }) in contents {
         broken.extend(check::read_back(history, bucket, finals));

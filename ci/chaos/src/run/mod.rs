@@ -5,8 +5,8 @@
 mod calm;
 mod findings;
 mod history;
-pub mod nodes;
-pub mod service;
+pub(crate) mod nodes;
+pub(crate) mod service;
 
 use crate::cluster::{Cluster, Setup};
 use crate::drives::{Condition, CutEffect};
@@ -30,7 +30,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 /// Added to every time in which something must work. It tells a stuck store from an overloaded machine, and no slow store from a fast one.
-pub const GRACE: Duration = Duration::from_secs(180);
+pub(crate) const GRACE: Duration = Duration::from_secs(180);
 /// The program ends if a run outlasts its workloads by so much, and by the time that a slow repair or drain may add.
 const OVERTIME_MAX: Duration = Duration::from_mins(30);
 /// The same without the calm phase.
@@ -38,14 +38,14 @@ const OVERTIME_WITHOUT_CALM_MAX: Duration = Duration::from_mins(11);
 
 /// What a run found.
 #[derive(Default)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub findings: Findings,
     pub history: History,
     pub timeline: Timeline,
 }
 
 /// Carry out `plan` on a new cluster. An error says nothing about the store.
-pub fn run(plan: &Plan, setup: Setup) -> Result<Outcome> {
+pub(crate) fn run(plan: &Plan, setup: Setup) -> Result<Outcome> {
     let scenario = plan.scenario()?;
     let overtime = if plan.knobs.calm { OVERTIME_MAX } else { OVERTIME_WITHOUT_CALM_MAX };
     let _watchdog = watchdog(scenario.until() + overtime + EXTENSION_MAX, setup.logs.display().to_string());

@@ -23,7 +23,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// Wait until `keepstone status` misses no node, shard or voter, for the scenario's time and `grace`, or longer while it misses
 /// fewer.
-pub fn whole_again(cluster: &Cluster, plan: &Plan, scenario: &Scenario, grace: Duration, findings: &mut Findings) -> Result<()> {
+pub(crate) fn whole_again(cluster: &Cluster, plan: &Plan, scenario: &Scenario, grace: Duration, findings: &mut Findings) -> Result<()> {
     let within = match scenario.expect.redundancy {
         Redundancy::NotJudged if !scenario.expect.voters_full => return Ok(()),
         Redundancy::Within(time) => time + grace,
@@ -49,7 +49,7 @@ pub fn whole_again(cluster: &Cluster, plan: &Plan, scenario: &Scenario, grace: D
 }
 
 /// Wait until `status` is well and `node list` calls the balance even, if the scenario expects that.
-pub fn settled(cluster: &Cluster, scenario: &Scenario, grace: Duration, findings: &mut Findings) -> Result<()> {
+pub(crate) fn settled(cluster: &Cluster, scenario: &Scenario, grace: Duration, findings: &mut Findings) -> Result<()> {
     let begun = Instant::now();
     for (check, within, command, key, wanted) in [
         ("spread-as-promised", scenario.expect.spread_within, &["status"][..], "well", json!(true)),
@@ -87,7 +87,7 @@ fn lack(status: &Value) -> Option<String> {
 }
 
 /// Just after a start, each node must use all its drives that are not `damaged`.
-pub fn refused_drives(cluster: &Cluster, watch: &Watch, damaged: &BTreeSet<DriveAddress>, within: Duration) -> Vec<Violation> {
+pub(crate) fn refused_drives(cluster: &Cluster, watch: &Watch, damaged: &BTreeSet<DriveAddress>, within: Duration) -> Vec<Violation> {
     let mut unused = cluster.setup.shape.drives();
     unused.retain(|place| cluster.drive_id(*place).is_some());
     wait::until(within, LOOK, || {
@@ -98,7 +98,7 @@ pub fn refused_drives(cluster: &Cluster, watch: &Watch, damaged: &BTreeSet<Drive
 }
 
 /// Panics, also those that a node survived, and ends that no fault explains. A node with a `struck` drive may exit with an error.
-pub fn crashes(cluster: &Cluster, struck: &[DriveAddress]) -> Result<Vec<Violation>> {
+pub(crate) fn crashes(cluster: &Cluster, struck: &[DriveAddress]) -> Result<Vec<Violation>> {
     let mut found = Vec::new();
     for node in cluster.nodes() {
         let log = cluster.log(node);

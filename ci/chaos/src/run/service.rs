@@ -16,7 +16,7 @@ const BUCKET: &str = "fresh";
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Wait until all gateways of a new cluster serve, and create `buckets`.
-pub async fn at_start(cluster: &Cluster, buckets: &[String], within: Duration) -> Vec<Violation> {
+pub(crate) async fn at_start(cluster: &Cluster, buckets: &[String], within: Duration) -> Vec<Violation> {
     let text =
         |(node, reason)| format!("node {} of a cluster without faults does not serve within {} s: {reason}", node + 1, within.as_secs());
     failing(cluster, buckets, within)
@@ -27,7 +27,7 @@ pub async fn at_start(cluster: &Cluster, buckets: &[String], within: Duration) -
 }
 
 /// Wait until all gateways serve after `event`. A node may have ended only if all its drives are `damaged`.
-pub async fn after(event: &str, cluster: &Cluster, damaged: &BTreeSet<DriveAddress>, within: Duration) -> Vec<Violation> {
+pub(crate) async fn after(event: &str, cluster: &Cluster, damaged: &BTreeSet<DriveAddress>, within: Duration) -> Vec<Violation> {
     let mut found = Vec::new();
     for (node, reason) in failing(cluster, &[], within).await {
         if cluster.is_running(node) || cluster.setup.shape.drives_of(node).any(|place| !damaged.contains(&place)) {

@@ -14,7 +14,7 @@ use std::time::Duration;
 const OVERWRITTEN: &str = "overwritten";
 const VERSIONED: &str = "versioned";
 const EXPIRING: &str = "expiring";
-pub const BUCKETS: [&str; 3] = [OVERWRITTEN, VERSIONED, EXPIRING];
+pub(super) const BUCKETS: [&str; 3] = [OVERWRITTEN, VERSIONED, EXPIRING];
 
 /// Of each client: its overwritten keys, its living versions, and the objects that it writes at first and keeps.
 const OBJECTS: usize = 30;
@@ -27,11 +27,11 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// How long requests took, with their retries.
 #[derive(Clone, Default)]
-pub struct Latencies(Arc<Mutex<Vec<Duration>>>);
+pub(super) struct Latencies(Arc<Mutex<Vec<Duration>>>);
 
 impl Latencies {
     /// Those since the last call.
-    pub fn take(&self) -> Vec<Duration> {
+    pub(super) fn take(&self) -> Vec<Duration> {
         std::mem::take(&mut self.0.lock().expect("nothing panics under this lock"))
     }
 }
@@ -50,7 +50,7 @@ impl Stored {
     }
 }
 
-pub struct SoakClient {
+pub(super) struct SoakClient {
     number: usize,
     round: usize,
     random: ChaCha12Rng,
@@ -64,7 +64,7 @@ pub struct SoakClient {
 }
 
 impl SoakClient {
-    pub fn new(number: usize, seed: u64, gateways: Vec<Client>, latencies: Latencies) -> SoakClient {
+    pub(super) fn new(number: usize, seed: u64, gateways: Vec<Client>, latencies: Latencies) -> SoakClient {
         let random = stream_for(seed, "soak client", number as u64, 0);
         SoakClient {
             number,
@@ -79,7 +79,7 @@ impl SoakClient {
     }
 
     /// Works until `end`, or until the first wrong answer. Each object is read just before it is replaced or deleted.
-    pub async fn work(mut self, end: Instant) -> Result<SoakClient, Violation> {
+    pub(super) async fn work(mut self, end: Instant) -> Result<SoakClient, Violation> {
         while time::now() < end {
             let (next, number, round) = (time::now() + ROUND_EVERY, self.number, self.round);
             if round < OBJECTS {
@@ -102,7 +102,7 @@ impl SoakClient {
     }
 
     /// Reads all that must still exist.
-    pub async fn read_back(&self) -> Result<(), Violation> {
+    pub(super) async fn read_back(&self) -> Result<(), Violation> {
         for stored in self.overwritten.iter().chain(&self.versions).chain(&self.kept) {
             self.read(stored).await?;
         }
@@ -148,7 +148,7 @@ async fn call(gateway: &Client, request: &Request, expected: Option<Content>) ->
 }
 
 /// Enables versioning, and sets a rule whose date is past: each walk of the lifecycles expires all that it selects.
-pub async fn configure(gateway: &Client) -> Result<(), Violation> {
+pub(super) async fn configure(gateway: &Client) -> Result<(), Violation> {
     let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     let lifecycle = "<LifecycleConfiguration><Rule><ID>soak</ID><Status>Enabled</Status><Filter><Prefix>goes/</Prefix></Filter>\
                      <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
@@ -161,7 +161,7 @@ pub async fn configure(gateway: &Client) -> Result<(), Violation> {
 }
 
 /// Waits until the rule has expired all that it selects.
-pub async fn await_expiry(gateway: &Client) -> Result<(), Violation> {
+pub(super) async fn await_expiry(gateway: &Client) -> Result<(), Violation> {
     let deadline = time::now() + GRACE;
     loop {
         match gateway.list_all(EXPIRING, "goes/", 100_000).await.map(|left| left.len()) {

@@ -20,7 +20,7 @@ const GAUGES: [Gauge; 4] = [
     Gauge { name: "ms at p99", percent: 50, slack: 100 },
 ];
 
-pub struct Sample {
+pub(super) struct Sample {
     requests: usize,
     /// For each of [`GAUGES`]: its value on each node, or the one value of the cluster.
     values: [Vec<u64>; GAUGES.len()],
@@ -28,7 +28,7 @@ pub struct Sample {
 
 impl Sample {
     /// `latencies` are those since the last sample. `None` if a node does not run.
-    pub fn take(cluster: &Cluster, mut latencies: Vec<Duration>) -> Option<Sample> {
+    pub(super) fn take(cluster: &Cluster, mut latencies: Vec<Duration>) -> Option<Sample> {
         let (mut memory, mut files) = (Vec::new(), Vec::new());
         for node in cluster.nodes() {
             let process = format!("/proc/{}", cluster.process_id(node)?);
@@ -52,7 +52,7 @@ impl fmt::Display for Sample {
 }
 
 /// Compares the medians of the last two thirds. The first third is for warming up. It needs three samples.
-pub fn judge(samples: &[Sample]) -> Vec<Violation> {
+pub(super) fn judge(samples: &[Sample]) -> Vec<Violation> {
     let (middle, last) = samples[samples.len() / 3..].split_at(samples.len() / 3);
     let mut found = Vec::new();
     for (number, Gauge { name, percent, slack }) in GAUGES.iter().enumerate() {

@@ -30,7 +30,7 @@ const SLOW: Condition = Condition::Slow { factor: 50 };
 
 /// Run three nodes under overwrites, versions and expiry, with a slow drive: memory, open files, space and p99 must level off
 #[derive(clap::Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// How long clients work. Below 30 minutes, only their data is judged
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     minutes: u64,
@@ -45,7 +45,7 @@ pub struct Arguments {
     or_skip: bool,
 }
 
-pub fn run(arguments: &Arguments) -> Result<ExitCode> {
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode> {
     if isolation::is_skipped(arguments.or_skip)? {
         return Ok(ExitCode::SUCCESS);
     }

@@ -40,13 +40,13 @@ struct LoadWatch {
 
 impl NextCompaction {
     /// A measurement has found a compaction worthwhile. `load` is that of the replica since its start.
-    pub fn note_due(&mut self, used: u64, is_drive_short: bool, load: u64, now: Instant) {
+    pub(crate) fn note_due(&mut self, used: u64, is_drive_short: bool, load: u64, now: Instant) {
         self.due = Some((used, self.due.map_or(now, |(_, since)| since)));
         self.watch = (!is_drive_short).then_some(LoadWatch { since: now, load, has_been_quiet: false });
     }
 
     /// Call it at each tick while a compaction is due. One that can wait is called off if the replica is busy.
-    pub fn note_load(&mut self, load: u64, now: Instant) {
+    pub(crate) fn note_load(&mut self, load: u64, now: Instant) {
         let Some(watch) = &mut self.watch else { return };
         if load.saturating_sub(watch.load) > QUIET_LOAD_MAX / 2 {
             (self.due, self.watch, self.history.is_put_off) = (None, None, true);
@@ -56,7 +56,7 @@ impl NextCompaction {
     }
 
     /// The bytes in use, if the load lets a compaction begin. A replica that `is_behind` its log may only seem quiet.
-    pub fn ready(&self, is_behind: bool) -> Option<u64> {
+    pub(crate) fn ready(&self, is_behind: bool) -> Option<u64> {
         let (used, _) = self.due?;
         self.watch.as_ref().is_none_or(|watch| watch.has_been_quiet && !is_behind).then_some(used)
     }
@@ -89,7 +89,7 @@ impl SizeHistory {
     /// Note the present size. True if the state is to be measured now.
     ///
     /// Until it `has_rested` from the last measurement, only deletions are a reason: they have cost more than measuring what is left.
-    pub fn note(&mut self, StateSize { rows, allocated_bytes, applied, load }: StateSize, is_drive_short: bool, has_rested: bool) -> bool {
+    pub(crate) fn note(&mut self, StateSize { rows, allocated_bytes, applied, load }: StateSize, is_drive_short: bool, has_rested: bool) -> bool {
         let (peak, least) = (self.peak_rows.unwrap_or(FIRST_PEAK_ROWS).max(rows), self.least_bytes.min(allocated_bytes));
         let has_shrunk = rows * 4 < peak * 3 && rows <= SMALL_ROWS_MAX;
         // Rows may have come and gone between two looks. A busy state would use the free pages again at once.
@@ -103,7 +103,7 @@ impl SizeHistory {
     }
 
     /// Note the size of the file after a compaction.
-    pub fn note_compacted(&mut self, allocated_bytes: u64) {
+    pub(crate) fn note_compacted(&mut self, allocated_bytes: u64) {
         self.least_bytes = allocated_bytes;
     }
 }

@@ -42,18 +42,18 @@ pub(crate) struct FreePages {
 
 impl FreePages {
     /// Notes an apply that has made the rows larger by `growth_bytes`, or smaller if that is negative.
-    pub fn note_apply(&mut self, growth_bytes: i64) {
+    pub(crate) fn note_apply(&mut self, growth_bytes: i64) {
         self.removed_bytes = self.removed_bytes.saturating_add_signed(growth_bytes.saturating_neg());
     }
 
     /// Notes a measurement. `before` is this record from just before it began: applies go on meanwhile.
-    pub fn note_measurement(&mut self, before: FreePages, allocated_bytes: u64, used_bytes: u64) {
+    pub(crate) fn note_measurement(&mut self, before: FreePages, allocated_bytes: u64, used_bytes: u64) {
         let removed_bytes = self.removed_bytes.saturating_sub(before.removed_bytes);
         *self = FreePages { allocated_bytes, free_bytes: allocated_bytes.saturating_sub(used_bytes), removed_bytes };
     }
 
     /// Adds this file to the sums of its drive. In doubt its pages count as returning: a needless wait is better than a needless refusal.
-    pub fn add_to(&self, sums: &mut FreePageBytes) {
+    pub(crate) fn add_to(&self, sums: &mut FreePageBytes) {
         let free_bytes_max = self.free_bytes + self.removed_bytes * PAGE_BYTES_PER_ROW_BYTE;
         let allocated_bytes = self.allocated_bytes.max(free_bytes_max);
         let is_returning = is_worth_compacting(allocated_bytes, allocated_bytes - free_bytes_max, true);

@@ -23,23 +23,23 @@ struct RowBytes {
 
 impl UnwrittenGrowth {
     /// Notes an apply that has made the rows larger by `growth_bytes`, or smaller if that is negative.
-    pub fn note_apply(&self, growth_bytes: i64) {
+    pub(crate) fn note_apply(&self, growth_bytes: i64) {
         let mut rows = self.rows();
         rows.applied = rows.applied.saturating_add_signed(growth_bytes);
     }
 
-    pub fn note_checkpoint(&self) {
+    pub(crate) fn note_checkpoint(&self) {
         let mut rows = self.rows();
         let applied = std::mem::take(&mut rows.applied);
         rows.queued += applied;
     }
 
-    pub fn note_flush(&self) {
+    pub(crate) fn note_flush(&self) {
         self.rows().queued = 0;
     }
 
     /// The bytes of the drive that those rows will take.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let rows = self.rows();
         (rows.applied + rows.queued) * PAGE_BYTES_PER_ROW_BYTE
     }

@@ -41,24 +41,24 @@ pub(crate) enum CacheLookup<V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Cache<K, V> {
-    pub fn new(max: usize, age_max: Duration) -> Cache<K, V> {
+    pub(crate) fn new(max: usize, age_max: Duration) -> Cache<K, V> {
         Cache { entries: BTreeMap::new(), order: BTreeMap::new(), entered: 0, max, age_max }
     }
 
     /// `live`: the watch is live, so covered entries are fresh.
-    pub fn get(&self, key: &K, now: Instant, live: bool) -> CacheLookup<V> {
+    pub(crate) fn get(&self, key: &K, now: Instant, live: bool) -> CacheLookup<V> {
         let Some(entry) = self.entries.get(key) else { return CacheLookup::Absent };
         let young = entry.since.is_some_and(|since| now.saturating_duration_since(since) < self.age_max);
         if young || (live && entry.covered) { CacheLookup::Fresh(entry.value.clone()) } else { CacheLookup::Stale(entry.value.clone()) }
     }
 
     /// The entry, however old.
-    pub fn peek(&self, key: &K) -> Option<&V> {
+    pub(crate) fn peek(&self, key: &K) -> Option<&V> {
         self.entries.get(key).map(|entry| &entry.value)
     }
 
     /// Insert a value read at `revision` (0 if unknown), unless the cached one is newer.
-    pub fn put(&mut self, key: K, value: V, now: Instant, revision: u64, covered: bool) {
+    pub(crate) fn put(&mut self, key: K, value: V, now: Instant, revision: u64, covered: bool) {
         if revision > 0 && self.entries.get(&key).is_some_and(|known| known.revision > revision) {
             return;
         }
@@ -76,26 +76,26 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
     }
 
     /// Apply a pushed change to an older cached entry, which becomes covered. An absent key stays absent.
-    pub fn renew(&mut self, key: &K, value: V, now: Instant, revision: u64) {
+    pub(crate) fn renew(&mut self, key: &K, value: V, now: Instant, revision: u64) {
         if let Some(entry) = self.entries.get_mut(key).filter(|entry| entry.revision < revision) {
             *entry = Entry { value, since: Some(now), revision, covered: true, order: entry.order };
         }
     }
 
     /// The entry counts as young again.
-    pub fn touch(&mut self, key: &K, now: Instant) {
+    pub(crate) fn touch(&mut self, key: &K, now: Instant) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.since = Some(now);
         }
     }
 
     /// Changes up to `revision` may have been missed: mark all older entries stale.
-    pub fn doubt(&mut self, revision: u64) {
+    pub(crate) fn doubt(&mut self, revision: u64) {
         self.entries.values_mut().filter(|entry| entry.revision < revision).for_each(Entry::doubt);
     }
 
     /// Mark one entry stale. It is kept, because the root may be unreachable for a long time.
-    pub fn doubt_one<Q: Ord + ?Sized>(&mut self, key: &Q)
+    pub(crate) fn doubt_one<Q: Ord + ?Sized>(&mut self, key: &Q)
     where
         K: std::borrow::Borrow<Q>,
     {
@@ -103,23 +103,23 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
     }
 
     /// All values, however old.
-    pub fn values(&self) -> impl Iterator<Item = &V> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
         self.entries.values().map(|entry| &entry.value)
     }
 
     /// What is covered.
-    pub fn covered(&self) -> impl Iterator<Item = &V> {
+    pub(crate) fn covered(&self) -> impl Iterator<Item = &V> {
         self.entries.values().filter(|entry| entry.covered).map(|entry| &entry.value)
     }
 
     /// Forget the entry, unless it was read at `revision` or later.
-    pub fn forget_before(&mut self, key: &K, revision: u64) {
+    pub(crate) fn forget_before(&mut self, key: &K, revision: u64) {
         if self.entries.get(key).is_some_and(|entry| entry.revision < revision) {
             self.forget(key);
         }
     }
 
-    pub fn forget<Q: Ord + ?Sized>(&mut self, key: &Q)
+    pub(crate) fn forget<Q: Ord + ?Sized>(&mut self, key: &Q)
     where
         K: std::borrow::Borrow<Q>,
     {

@@ -79,7 +79,7 @@ pub(super) struct OfferedVolumes {
 }
 
 impl Caches {
-    pub fn new() -> Caches {
+    pub(super) fn new() -> Caches {
         Caches {
             client: runtime::entropy::u64(),
             map: Cache::new(1, AGE_MAX),
@@ -104,22 +104,22 @@ impl Caches {
     }
 
     /// All changes up to this revision are known here.
-    pub fn revision(&self) -> Option<u64> {
+    pub(super) fn revision(&self) -> Option<u64> {
         self.revision
     }
 
     /// Whether the watch is live.
-    pub fn is_live(&self, now: Instant) -> bool {
+    pub(super) fn is_live(&self, now: Instant) -> bool {
         self.heard.is_some_and(|heard| now.saturating_duration_since(heard) < LIVE)
     }
 
     /// The watch failed: entries expire by age.
-    pub fn unheard(&mut self) {
+    pub(super) fn unheard(&mut self) {
         self.heard = None;
     }
 
     /// Apply the answer to a watch request that was sent at `asked`.
-    pub fn hear(&mut self, news: &ChangeBatch, asked: Instant, now: Instant) {
+    pub(super) fn hear(&mut self, news: &ChangeBatch, asked: Instant, now: Instant) {
         match &news.changes {
             None => {
                 runtime::probe!("placement: a watcher began anew");
@@ -192,52 +192,52 @@ impl Caches {
         revision > 0 && self.revision.is_some_and(|known| revision >= known)
     }
 
-    pub fn map(&self) -> CacheLookup<Arc<ClusterMap>> {
+    pub(super) fn map(&self) -> CacheLookup<Arc<ClusterMap>> {
         self.map.get(&(), now(), self.is_live(now()))
     }
 
-    pub fn keep_map(&mut self, map: Arc<ClusterMap>, revision: u64) {
+    pub(super) fn keep_map(&mut self, map: Arc<ClusterMap>, revision: u64) {
         let covered = self.is_covered(revision);
         self.map.put((), map, now(), revision, covered);
     }
 
-    pub fn doubt_map(&mut self) {
+    pub(super) fn doubt_map(&mut self) {
         self.map.doubt_one(&());
     }
 
     /// Reset the age of the cached map, so that not every caller waits for an unreachable root.
-    pub fn touch_map(&mut self) {
+    pub(super) fn touch_map(&mut self) {
         self.map.touch(&(), now());
     }
 
-    pub fn table(&self) -> CacheLookup<FollowedTable> {
+    pub(super) fn table(&self) -> CacheLookup<FollowedTable> {
         self.table.get(&(), now(), self.is_live(now()))
     }
 
     /// The partition table, however old.
-    pub fn last_table(&self) -> Option<FollowedTable> {
+    pub(super) fn last_table(&self) -> Option<FollowedTable> {
         self.table.peek(&()).cloned()
     }
 
-    pub fn keep_table(&mut self, table: FollowedTable, revision: u64) {
+    pub(super) fn keep_table(&mut self, table: FollowedTable, revision: u64) {
         let covered = self.is_covered(revision);
         self.table.put((), table, now(), revision, covered);
     }
 
-    pub fn doubt_table(&mut self) {
+    pub(super) fn doubt_table(&mut self) {
         self.table.doubt_one(&());
     }
 
-    pub fn touch_table(&mut self) {
+    pub(super) fn touch_table(&mut self) {
         self.table.touch(&(), now());
     }
 
-    pub fn bucket(&self, name: &str) -> CacheLookup<Arc<Bucket>> {
+    pub(super) fn bucket(&self, name: &str) -> CacheLookup<Arc<Bucket>> {
         self.buckets.get(&name.to_string(), now(), self.is_live(now()))
     }
 
     /// Only live buckets are cached. Others are fetched each time.
-    pub fn keep_bucket(&mut self, bucket: &Arc<Bucket>, revision: u64) {
+    pub(super) fn keep_bucket(&mut self, bucket: &Arc<Bucket>, revision: u64) {
         if bucket.state == BucketState::Live {
             let covered = self.is_covered(revision);
             self.buckets.put(bucket.name.clone(), bucket.clone(), now(), revision, covered);
@@ -246,52 +246,52 @@ impl Caches {
         }
     }
 
-    pub fn touch_bucket(&mut self, name: &str) {
+    pub(super) fn touch_bucket(&mut self, name: &str) {
         self.buckets.touch(&name.to_string(), now());
     }
 
     /// The bucket that is cached is certainly not the present one.
-    pub fn forget_bucket(&mut self, name: &str) {
+    pub(super) fn forget_bucket(&mut self, name: &str) {
         self.buckets.forget(name);
         self.views.forget(name);
     }
 
     /// The bucket may have changed: fetch it next time. The cached row still serves if the root is unreachable.
-    pub fn mark_bucket_stale(&mut self, name: &str) {
+    pub(super) fn mark_bucket_stale(&mut self, name: &str) {
         self.buckets.doubt_one(name);
         self.views.doubt(name);
     }
 
     /// The view of a bucket, marked as outdated if it has expired.
-    pub fn view(&self, name: &str) -> Option<Dated<BucketView>> {
+    pub(super) fn view(&self, name: &str) -> Option<Dated<BucketView>> {
         let now = now();
         let mut known = self.views.get(name, now, self.is_live(now))?;
         known.value.expire_if(known.is_expired);
         Some(known)
     }
 
-    pub fn directory(&self) -> Option<Dated<Arc<Directory>>> {
+    pub(super) fn directory(&self) -> Option<Dated<Arc<Directory>>> {
         let now = now();
         self.directory.get(DIRECTORY, now, self.is_live(now))
     }
 
     /// Until when to wait for a view or the directory, if an older one is cached.
-    pub fn refresh_deadline(&self, deadline: Instant) -> Instant {
+    pub(super) fn refresh_deadline(&self, deadline: Instant) -> Instant {
         deadline.min(now() + if self.is_live(now()) { LIVE_REFRESH_TIMEOUT } else { REFRESH_TIMEOUT })
     }
 
-    pub fn volume(&self, volume: VolumeId) -> CacheLookup<Arc<Volume>> {
+    pub(super) fn volume(&self, volume: VolumeId) -> CacheLookup<Arc<Volume>> {
         self.volumes.get(&volume, now(), self.is_live(now()))
     }
 
     /// The volume as it was last known, however long ago.
-    pub fn last_known(&self, volume: VolumeId) -> Option<&Arc<Volume>> {
+    pub(super) fn last_known(&self, volume: VolumeId) -> Option<&Arc<Volume>> {
         self.volumes.peek(&volume)
     }
 
     /// Cache a volume; `revision` is 0 if unknown. A volume in its first build is skipped: it is about to change and has no readers. One
     /// that is being reopened is kept, because reports about it must carry its epoch.
-    pub fn keep_volume(&mut self, volume: &Arc<Volume>, revision: u64) {
+    pub(super) fn keep_volume(&mut self, volume: &Arc<Volume>, revision: u64) {
         if volume.state == VolumeState::Building && volume.epoch == FIRST {
             return;
         }
@@ -313,44 +313,44 @@ impl Caches {
     }
 
     /// Cache a volume that the leader offers for writing.
-    pub fn keep_offered(&mut self, volume: &Arc<Volume>) {
+    pub(super) fn keep_offered(&mut self, volume: &Arc<Volume>) {
         self.offered.put(volume.id, (), now(), 0, false);
         self.keep_volume(volume, 0);
     }
 
     /// The cached volumes that a writer may still use. Over time a client caches all open volumes of the cluster.
-    pub fn unsealed(&self) -> Vec<VolumeId> {
+    pub(super) fn unsealed(&self) -> Vec<VolumeId> {
         let unsealed = self.volumes.values().filter(|volume| volume.state != VolumeState::Sealed).map(|volume| volume.id);
         unsealed.filter(|id| matches!(self.offered.get(id, now(), false), CacheLookup::Fresh(()))).collect()
     }
 
-    pub fn touch_volume(&mut self, volume: VolumeId) {
+    pub(super) fn touch_volume(&mut self, volume: VolumeId) {
         self.volumes.touch(&volume, now());
     }
 
     /// The volume may have changed: stop offering it to writers, and fetch it next time. Reads need its layout, so the entry stays until a
     /// newer one arrives.
-    pub fn doubt_volume(&mut self, volume: VolumeId) {
+    pub(super) fn doubt_volume(&mut self, volume: VolumeId) {
         self.volumes.doubt_one(&volume);
         self.handed.volumes.retain(|handed| handed.id != volume);
     }
 
-    pub fn was_reported(&self, what: (Option<NodeId>, Option<VolumeId>)) -> bool {
+    pub(super) fn was_reported(&self, what: (Option<NodeId>, Option<VolumeId>)) -> bool {
         matches!(self.reported.get(&what, now(), false), CacheLookup::Fresh(()))
     }
 
-    pub fn note_reported(&mut self, what: (Option<NodeId>, Option<VolumeId>)) {
+    pub(super) fn note_reported(&mut self, what: (Option<NodeId>, Option<VolumeId>)) {
         self.reported.put(what, (), now(), 0, false);
     }
 
     /// The identity, or `None` within if there is none.
-    pub fn identity(&self, access_key: &str) -> CacheLookup<Option<Identity>> {
+    pub(super) fn identity(&self, access_key: &str) -> CacheLookup<Option<Identity>> {
         let live = self.is_live(now());
         self.roster.as_ref().map_or(CacheLookup::Absent, |roster| roster.get(access_key, now(), live))
     }
 
     /// Keep all identities as they were at `revision`, when they were asked for at `asked`.
-    pub fn keep_identities(&mut self, identities: Vec<Identity>, revision: u64, asked: Instant) {
+    pub(super) fn keep_identities(&mut self, identities: Vec<Identity>, revision: u64, asked: Instant) {
         let told = self.revision;
         match self.roster.as_mut().filter(|roster| roster.is_later_than(revision, told)) {
             // The cached rows are newer than this answer, so they were current at `asked` or later.
@@ -360,17 +360,17 @@ impl Caches {
     }
 
     /// The root cannot be asked for identities.
-    pub fn excuse_identities(&mut self) {
+    pub(super) fn excuse_identities(&mut self) {
         self.roster.iter_mut().for_each(|roster| roster.excuse(now()));
     }
 
     /// All identities, if a live watch covers them.
-    pub fn covered_identities(&self) -> Option<Vec<Identity>> {
+    pub(super) fn covered_identities(&self) -> Option<Vec<Identity>> {
         self.roster.as_ref().filter(|_| self.is_live(now()))?.covered()
     }
 
     /// The buckets and volumes that a live watch covers.
-    pub fn covered(&self) -> (Vec<Arc<Bucket>>, Vec<Arc<Volume>>) {
+    pub(super) fn covered(&self) -> (Vec<Arc<Bucket>>, Vec<Arc<Volume>>) {
         if !self.is_live(now()) {
             return (Vec::new(), Vec::new());
         }
@@ -393,7 +393,7 @@ pub(super) fn is_later(volume: &Volume, known: &Volume) -> bool {
 
 impl OfferedVolumes {
     /// The next volume that uses none of `avoid`, if the list is no older than `age_max`.
-    pub fn take(&mut self, avoid: &[DriveId], age_max: Duration) -> Option<Arc<Volume>> {
+    pub(super) fn take(&mut self, avoid: &[DriveId], age_max: Duration) -> Option<Arc<Volume>> {
         if now().saturating_duration_since(self.since?) >= age_max || self.volumes.is_empty() {
             return None;
         }

@@ -41,12 +41,12 @@ pub(super) struct Dated<V> {
 }
 
 impl<V: Clone> DatedCache<V> {
-    pub fn new() -> DatedCache<V> {
+    pub(super) fn new() -> DatedCache<V> {
         DatedCache { entries: BTreeMap::new(), bytes: 0, floor: 0, caught_up: None }
     }
 
     /// `live`: the watch is live.
-    pub fn get(&self, name: &str, now: Instant, live: bool) -> Option<Dated<V>> {
+    pub(super) fn get(&self, name: &str, now: Instant, live: bool) -> Option<Dated<V>> {
         let entry = self.entries.get(name)?;
         let age = now.saturating_duration_since(entry.true_at(self.caught_up));
         let is_expired = age >= IDENTITY_AGE_MAX;
@@ -56,7 +56,7 @@ impl<V: Clone> DatedCache<V> {
     }
 
     /// Keep what the root had at `revision`, when it was asked at `asked`, unless something newer is cached.
-    pub fn keep(&mut self, name: &str, value: V, bytes: usize, revision: u64, asked: Instant) {
+    pub(super) fn keep(&mut self, name: &str, value: V, bytes: usize, revision: u64, asked: Instant) {
         if self.entries.get(name).is_some_and(|known| known.revision > revision) {
             return;
         }
@@ -76,12 +76,12 @@ impl<V: Clone> DatedCache<V> {
     }
 
     /// Something changed at `revision`, so answers that are on their way may be outdated.
-    pub fn raise_floor(&mut self, revision: u64) {
+    pub(super) fn raise_floor(&mut self, revision: u64) {
         self.floor = self.floor.max(revision);
     }
 
     /// The entry changed at `revision`.
-    pub fn changed(&mut self, name: &str, revision: u64) {
+    pub(super) fn changed(&mut self, name: &str, revision: u64) {
         self.raise_floor(revision);
         if self.entries.get(name).is_some_and(|entry| entry.revision < revision) {
             self.doubt(name);
@@ -89,35 +89,35 @@ impl<V: Clone> DatedCache<V> {
     }
 
     /// Any entry may have changed up to `revision`.
-    pub fn all_changed(&mut self, revision: u64) {
+    pub(super) fn all_changed(&mut self, revision: u64) {
         self.raise_floor(revision);
         self.entries.values_mut().filter(|entry| entry.revision < revision).for_each(|entry| entry.doubt(self.caught_up));
     }
 
     /// Fetch the entry at its next use.
-    pub fn doubt(&mut self, name: &str) {
+    pub(super) fn doubt(&mut self, name: &str) {
         self.entries.get_mut(name).into_iter().for_each(|entry| entry.doubt(self.caught_up));
     }
 
     /// The answer to a watch request sent at `asked` was applied in full.
-    pub fn catch_up(&mut self, asked: Instant) {
+    pub(super) fn catch_up(&mut self, asked: Instant) {
         self.caught_up = Some(asked);
     }
 
     /// The root cannot be asked at `now`.
-    pub fn excuse(&mut self, name: &str, now: Instant) {
+    pub(super) fn excuse(&mut self, name: &str, now: Instant) {
         self.entries.get_mut(name).into_iter().for_each(|entry| entry.excused = Some(now));
     }
 
     /// The entry ended at `revision`. One that was read since stays.
-    pub fn ended(&mut self, name: &str, revision: u64) {
+    pub(super) fn ended(&mut self, name: &str, revision: u64) {
         self.raise_floor(revision);
         if self.entries.get(name).is_some_and(|entry| entry.revision < revision) {
             self.forget(name);
         }
     }
 
-    pub fn forget(&mut self, name: &str) {
+    pub(super) fn forget(&mut self, name: &str) {
         self.bytes -= self.entries.remove(name).map_or(0, |entry| entry.bytes);
     }
 }

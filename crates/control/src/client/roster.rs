@@ -29,19 +29,19 @@ pub(super) struct Roster {
 
 impl Roster {
     /// What the root had at `revision`, when it was asked at `asked`.
-    pub fn new(identities: Vec<Identity>, revision: u64, asked: Instant, covered: bool) -> Roster {
+    pub(super) fn new(identities: Vec<Identity>, revision: u64, asked: Instant, covered: bool) -> Roster {
         let rows = identities.into_iter().map(|identity| (identity.access_key.clone(), identity)).collect();
         Roster { rows, revision, true_at: asked, covered, excused: None }
     }
 
     /// Whether a list of `revision` is older than this one, where changes up to `told` are known.
-    pub fn is_later_than(&self, revision: u64, told: Option<u64>) -> bool {
+    pub(super) fn is_later_than(&self, revision: u64, told: Option<u64>) -> bool {
         let covered_to = told.filter(|_| self.covered).unwrap_or(0);
         self.revision.max(covered_to) > revision
     }
 
     /// Apply a pushed change; `None` removes the identity.
-    pub fn take(&mut self, revision: u64, access_key: &str, identity: Option<&Identity>) {
+    pub(super) fn take(&mut self, revision: u64, access_key: &str, identity: Option<&Identity>) {
         if revision <= self.revision {
             return;
         }
@@ -56,29 +56,29 @@ impl Roster {
     }
 
     /// Nothing is known of changes up to `revision`.
-    pub fn doubt(&mut self, revision: u64) {
+    pub(super) fn doubt(&mut self, revision: u64) {
         self.covered &= self.revision >= revision;
     }
 
     /// The answer to a watch request sent at `asked` was applied in full.
-    pub fn confirm(&mut self, asked: Instant) {
+    pub(super) fn confirm(&mut self, asked: Instant) {
         if self.covered {
             self.true_at = self.true_at.max(asked);
         }
     }
 
     /// A listing requested at `asked` had nothing newer.
-    pub fn confirm_as_listed(&mut self, asked: Instant) {
+    pub(super) fn confirm_as_listed(&mut self, asked: Instant) {
         self.true_at = self.true_at.max(asked);
     }
 
     /// The root cannot be asked at `now`.
-    pub fn excuse(&mut self, now: Instant) {
+    pub(super) fn excuse(&mut self, now: Instant) {
         self.excused = Some(now);
     }
 
     /// Look up an identity; the inner `None` means that there is none. `Absent` if the roster is too old. `live`: the watch is live.
-    pub fn get(&self, access_key: &str, now: Instant, live: bool) -> CacheLookup<Option<Identity>> {
+    pub(super) fn get(&self, access_key: &str, now: Instant, live: bool) -> CacheLookup<Option<Identity>> {
         let age = now.saturating_duration_since(self.true_at);
         if age >= IDENTITY_AGE_MAX {
             runtime::probe!("placement: what is known of identities became too old");
@@ -94,7 +94,7 @@ impl Roster {
     }
 
     /// All identities, if the roster is covered.
-    pub fn covered(&self) -> Option<Vec<Identity>> {
+    pub(super) fn covered(&self) -> Option<Vec<Identity>> {
         self.covered.then(|| self.rows.values().cloned().collect())
     }
 }

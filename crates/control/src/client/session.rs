@@ -31,7 +31,7 @@ pub(super) struct PendingCommand {
 
 impl Sessions {
     /// Number a command. `open` fetches the writer id, before the first.
-    pub async fn begin(&self, open: impl AsyncFnOnce() -> Result<WriterId, Error>) -> Result<PendingCommand, Error> {
+    pub(super) async fn begin(&self, open: impl AsyncFnOnce() -> Result<WriterId, Error>) -> Result<PendingCommand, Error> {
         if let Some(turn) = self.number() {
             return Ok(turn);
         }
@@ -61,7 +61,7 @@ impl Sessions {
 }
 
 impl PendingCommand {
-    pub fn session(&self) -> Session {
+    pub(super) fn session(&self) -> Session {
         self.session
     }
 }

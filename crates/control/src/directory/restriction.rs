@@ -24,7 +24,7 @@ struct HeldPolicy {
 
 impl<'a> Restriction<'a> {
     /// Leaves `user`, which need not exist, these attachments and its denials.
-    pub fn new(directory: &'a Directory, user: &'a Entity, entries: Vec<String>) -> Result<Restriction<'a>, Error> {
+    pub(crate) fn new(directory: &'a Directory, user: &'a Entity, entries: Vec<String>) -> Result<Restriction<'a>, Error> {
         directory.check_case(user)?;
         directory.check_attachments(user, &entries)?;
         let mut profile = Profile::clone(&directory.profile(user));
@@ -35,7 +35,7 @@ impl<'a> Restriction<'a> {
     }
 
     /// The key comes from `former`. Its path and tags come along, since the Deny of any bucket may select them.
-    pub fn inherit(&mut self, former: &Entity) -> Result<(), Error> {
+    pub(crate) fn inherit(&mut self, former: &Entity) -> Result<(), Error> {
         let (theirs, own) = (self.directory.profile(former), &mut self.profile);
         if !self.directory.has(self.user) {
             (own.path, own.tags) = (theirs.path.clone(), theirs.tags.clone());
@@ -50,12 +50,12 @@ impl<'a> Restriction<'a> {
     }
 
     /// Whether the user has exactly these rights already.
-    pub fn changes_nothing(&self) -> bool {
+    pub(crate) fn changes_nothing(&self) -> bool {
         self.directory.attachments(self.user).is_some_and(|present| present.iter().eq(&self.entries))
             && *self.directory.profile(self.user) == self.profile
     }
 
-    pub fn write(self, edit: &mut Edit) -> Result<(), Error> {
+    pub(crate) fn write(self, edit: &mut Edit) -> Result<(), Error> {
         edit.set_attachments(self.directory, self.user, self.entries.into_iter().collect())
             .map_err(|error| Error::Refused(format!("{error}, and each Deny of the key is kept: detach what it no longer needs")))?;
         if *self.directory.profile(self.user) != self.profile {

@@ -30,8 +30,8 @@ pub(crate) struct MapLimits {
 }
 
 impl MapLimits {
-    pub const BELOW_LEVEL_7: MapLimits = MapLimits { nodes: 2048, drives: 8192 };
-    pub const FROM_LEVEL_7: MapLimits = MapLimits { nodes: NODES_MAX, drives: DRIVES_MAX };
+    pub(crate) const BELOW_LEVEL_7: MapLimits = MapLimits { nodes: 2048, drives: 8192 };
+    pub(crate) const FROM_LEVEL_7: MapLimits = MapLimits { nodes: NODES_MAX, drives: DRIVES_MAX };
 }
 
 /// A change of the map. Variants are only appended.

@@ -130,7 +130,7 @@ pub(crate) struct Load<'a> {
 }
 
 impl<'a> Load<'a> {
-    pub fn add(&mut self, location: DriveLocation<'a>) {
+    pub(crate) fn add(&mut self, location: DriveLocation<'a>) {
         *self.zones.entry(location.zone).or_default() += 1;
         *self.racks.entry((location.zone, location.rack)).or_default() += 1;
         *self.nodes.entry(location.node).or_default() += 1;
@@ -138,7 +138,7 @@ impl<'a> Load<'a> {
     }
 
     /// Of the zone, the rack, the node and the drive of `seat`.
-    pub fn of(&self, location: &DriveLocation<'a>) -> [usize; 4] {
+    pub(crate) fn of(&self, location: &DriveLocation<'a>) -> [usize; 4] {
         let count = |found: Option<&usize>| found.copied().unwrap_or(0);
         [
             count(self.zones.get(location.zone)),

@@ -27,7 +27,7 @@ pub(super) struct BeyondRepair {
 }
 
 impl BeyondRepair {
-    pub fn remove(&mut self, blob: &BlobId) {
+    pub(super) fn remove(&mut self, blob: &BlobId) {
         self.remains.remove(blob);
         self.absent.remove(blob);
     }

@@ -131,7 +131,7 @@ impl PublicKey {
     }
 
     /// False also if the key is not meant for `algorithm`.
-    pub fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
+    pub(super) fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         let rsa = |n: &[u8], e: &[u8], scheme| RsaPublicKeyComponents { n, e }.verify(scheme, message, signature).is_ok();
         let curve = |point: &[u8], scheme: &'static schemes::EcdsaVerificationAlgorithm| {
             UnparsedPublicKey::new(scheme, point).verify(message, signature).is_ok()

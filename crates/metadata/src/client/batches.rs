@@ -17,20 +17,20 @@ pub(crate) struct KeyBatches {
 }
 
 impl KeyBatches {
-    pub fn new(lineage: GroupId, mut keys: Vec<(Position, usize)>, batch_max: usize) -> KeyBatches {
+    pub(crate) fn new(lineage: GroupId, mut keys: Vec<(Position, usize)>, batch_max: usize) -> KeyBatches {
         keys.sort();
         KeyBatches { lineage, keys, done: 0, batch_max }
     }
 
     /// Where to send the next batch, and the indexes of its keys. `None`: all are done.
-    pub fn next_batch(&self) -> Option<(Target<'_>, Vec<usize>)> {
+    pub(crate) fn next_batch(&self) -> Option<(Target<'_>, Vec<usize>)> {
         let (first, _) = self.batch().first()?;
         let owner = Target::Owner { lineage: self.lineage, bucket: first.bucket, key: &first.key };
         Some((owner, self.batch().iter().map(|(_, index)| *index).collect()))
     }
 
     /// That batch was answered for `range`. Its first key is done, because only its owner answers.
-    pub fn advance(&mut self, range: &Range) {
+    pub(crate) fn advance(&mut self, range: &Range) {
         self.done += self.batch().iter().take_while(|(at, _)| range.contains(at.bucket, &at.key)).count().max(1);
     }
 

@@ -30,7 +30,7 @@ pub(crate) struct ListedKeys<'a> {
 
 impl ListedKeys<'_> {
     /// As [`merge::page`]. `fetch` also gets a key. It asks that key's owner in the lineage, and returns the range of the reply.
-    pub async fn page<L, F>(
+    pub(crate) async fn page<L, F>(
         &self,
         lineages: usize,
         max: usize,

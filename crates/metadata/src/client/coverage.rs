@@ -46,7 +46,7 @@ pub(crate) struct Stretch {
 
 impl Stretch {
     /// The children of a `table`, sorted by lineage and `low`, that begin or end a stretch of `lineage` that touches `span`.
-    pub fn borders<'a>(lineage: GroupId, table: &'a [ActiveChild], span: &Range) -> &'a [ActiveChild] {
+    pub(crate) fn borders<'a>(lineage: GroupId, table: &'a [ActiveChild], span: &Range) -> &'a [ActiveChild] {
         let own = &table[table.partition_point(|child| child.lineage < lineage)..];
         let own = &own[..own.partition_point(|child| child.lineage == lineage)];
         let first = own.partition_point(|child| Some(&child.low) <= span.low.as_ref()).saturating_sub(1);
@@ -55,7 +55,7 @@ impl Stretch {
     }
 
     /// The stretches of `lineage` that touch `span`, in order.
-    pub fn all<'a>(lineage: GroupId, table: impl Iterator<Item = &'a ActiveChild>, span: &Range) -> Vec<Stretch> {
+    pub(crate) fn all<'a>(lineage: GroupId, table: impl Iterator<Item = &'a ActiveChild>, span: &Range) -> Vec<Stretch> {
         let mut children: Vec<&ActiveChild> = table.filter(|child| child.lineage == lineage).collect();
         children.sort_by(|one, other| one.low.cmp(&other.low));
         children.dedup_by(|later, earlier| later.low == earlier.low);
@@ -96,13 +96,13 @@ struct Replies {
 }
 
 impl Tally {
-    pub fn new(stretch: Stretch) -> Tally {
+    pub(crate) fn new(stretch: Stretch) -> Tally {
         Tally { stretch, replies: Mutex::default() }
     }
 
     /// Make a call, and repeat it until `deadline` while its reply does not count. Such a reply is never returned. `call` itself waits
     /// for a silent partition.
-    pub async fn count<T, Fut>(&self, deadline: Instant, call: impl Fn() -> Fut) -> Result<T, Error>
+    pub(crate) async fn count<T, Fut>(&self, deadline: Instant, call: impl Fn() -> Fut) -> Result<T, Error>
     where
         Fut: Future<Output = Result<(T, Extent), Error>>,
     {
@@ -116,7 +116,7 @@ impl Tally {
     }
 
     /// Count one reply. If that is not possible, the visit has failed.
-    pub fn note(&self, extent: Extent) -> Result<(), Error> {
+    pub(crate) fn note(&self, extent: Extent) -> Result<(), Error> {
         if !self.stretch.accepts(&extent) {
             let partition = self.stretch.partition;
             return Err(self.fail(Error::Unavailable(format!("partition {partition} does not answer for the range of keys that it owns"))));
@@ -129,7 +129,7 @@ impl Tally {
     }
 
     /// The positions that the visit stood for, whether it has answered for them, and where to go on.
-    pub fn end(&self) -> (Range, Result<(), Error>, Option<Stretch>) {
+    pub(crate) fn end(&self) -> (Range, Result<(), Error>, Option<Stretch>) {
         let Replies { narrowest, failure } = self.replies().clone();
         let Some(extent) = narrowest else {
             let unasked = || Error::Unavailable(format!("partition {} has not answered", self.stretch.partition));

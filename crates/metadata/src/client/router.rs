@@ -67,13 +67,13 @@ pub fn follow_table(groups: &consensus::Client, children: Vec<(ActiveChild, Chil
 }
 
 impl Router {
-    pub fn new(groups: consensus::Client) -> Router {
+    pub(crate) fn new(groups: consensus::Client) -> Router {
         Router { routes: groups.annex(), groups }
     }
 
     /// Send `request` until a partition serves it. It follows `Moved`, and waits out `Frozen` and `Inactive` until `deadline`.
     /// A frozen partition is at work. A range that nobody serves counts towards the client's limit for outages.
-    pub async fn call(&self, target: Target<'_>, delivery: Delivery<'_>, request: &Bytes, deadline: Instant) -> Result<Served, Error> {
+    pub(crate) async fn call(&self, target: Target<'_>, delivery: Delivery<'_>, request: &Bytes, deadline: Instant) -> Result<Served, Error> {
         let mut backoff = BACKOFF;
         let mut unserved_since = None;
         loop {
@@ -179,7 +179,7 @@ impl Router {
         self.routes().learn(target, partition, ownership);
     }
 
-    pub fn routes(&self) -> MutexGuard<'_, Routes> {
+    pub(crate) fn routes(&self) -> MutexGuard<'_, Routes> {
         self.routes.lock().expect("nothing panics under this lock")
     }
 }

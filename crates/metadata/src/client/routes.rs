@@ -38,7 +38,7 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    pub fn set_table(&mut self, mut table: Vec<ActiveChild>) {
+    pub(crate) fn set_table(&mut self, mut table: Vec<ActiveChild>) {
         table.sort_by(|one, other| place(one).cmp(&place(other)));
         if table[..] != self.table[..] {
             self.narrowed.extend(table.iter().flat_map(|child| [child.lineage, child.partition]));
@@ -48,15 +48,15 @@ impl Routes {
         }
     }
 
-    pub fn table(&self) -> Arc<[ActiveChild]> {
+    pub(crate) fn table(&self) -> Arc<[ActiveChild]> {
         self.table.clone()
     }
 
-    pub fn is_narrowed(&self, partition: GroupId) -> bool {
+    pub(crate) fn is_narrowed(&self, partition: GroupId) -> bool {
         self.narrowed.contains(&partition)
     }
 
-    pub fn find(&self, target: Target<'_>) -> Route {
+    pub(crate) fn find(&self, target: Target<'_>) -> Route {
         let partition = match target {
             Target::Partition(partition) => partition,
             Target::Owner { lineage, bucket, key } => {
@@ -69,13 +69,13 @@ impl Routes {
     }
 
     /// Whether the owner of `target` claims positions that the table gives to a child. Its rows for those are outdated.
-    pub fn contradicts(&self, target: Target<'_>, range: &Range) -> bool {
+    pub(crate) fn contradicts(&self, target: Target<'_>, range: &Range) -> bool {
         let Target::Owner { lineage, bucket, key } = target else { return false };
         around(&self.table, (lineage, bucket, key)).1.is_some_and(|next| range.high.as_ref().is_none_or(|high| *high > next.low))
     }
 
     /// Take in what `partition` has said of itself.
-    pub fn learn(&mut self, target: Target<'_>, partition: GroupId, Ownership { range, next }: &Ownership) {
+    pub(crate) fn learn(&mut self, target: Target<'_>, partition: GroupId, Ownership { range, next }: &Ownership) {
         if *range != Range::WHOLE {
             self.narrowed.insert(partition);
         }
@@ -90,7 +90,7 @@ impl Routes {
     }
 
     /// A restore may have abandoned a child that does not serve. Unless the table shows it, the partition before it tells the next request.
-    pub fn forget(&mut self, partition: GroupId) {
+    pub(crate) fn forget(&mut self, partition: GroupId) {
         self.learned.retain(|child| child.partition != partition);
     }
 }

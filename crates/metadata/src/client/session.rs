@@ -40,12 +40,12 @@ pub(crate) struct PendingCommand {
 }
 
 impl Sessions {
-    pub fn new(writer: WriterId, base: u64) -> Sessions {
+    pub(crate) fn new(writer: WriterId, base: u64) -> Sessions {
         Sessions { writer, base, groups: Mutex::default() }
     }
 
     /// The next number in `group`.
-    pub fn begin(&self, group: GroupId) -> Result<PendingCommand, Error> {
+    pub(crate) fn begin(&self, group: GroupId) -> Result<PendingCommand, Error> {
         let unused = || Arc::new(Mutex::new(Numbers { last: self.base, unfinished: BTreeSet::new() }));
         let numbers = Arc::clone(lock(&self.groups).entry(group).or_insert_with(unused));
         let mut state = lock(&numbers);

@@ -250,7 +250,7 @@ enum TermsTail {
 }
 
 impl EncodedTerms {
-    pub fn new(Terms { extra, guard, time, bypass, origin, replica }: Terms, naming: Naming) -> EncodedTerms {
+    pub(crate) fn new(Terms { extra, guard, time, bypass, origin, replica }: Terms, naming: Naming) -> EncodedTerms {
         let tail = match replica {
             _ if naming != Naming::default() => TermsTail::WithNaming(origin, replica, naming),
             Some(replica) => TermsTail::WithReplica(origin, replica),
@@ -259,7 +259,7 @@ impl EncodedTerms {
         EncodedTerms(extra, guard, time, bypass, tail)
     }
 
-    pub fn into_parts(self) -> (Terms, Naming) {
+    pub(crate) fn into_parts(self) -> (Terms, Naming) {
         let EncodedTerms(extra, guard, time, bypass, tail) = self;
         let (origin, replica, naming) = match tail {
             TermsTail::Empty => (None, None, Naming::default()),
@@ -270,7 +270,7 @@ impl EncodedTerms {
         (Terms { extra, guard, time, bypass, origin, replica }, naming)
     }
 
-    pub fn has_naming(&self) -> bool {
+    pub(crate) fn has_naming(&self) -> bool {
         matches!(self.4, TermsTail::WithNaming(..))
     }
 }

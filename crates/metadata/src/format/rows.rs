@@ -148,7 +148,7 @@ pub(crate) enum VersionHead<'a> {
 
 impl VersionHead<'_> {
     /// Of the local write, whatever the rank in the row's key.
-    pub fn revision(&self) -> Revision {
+    pub(crate) fn revision(&self) -> Revision {
         match self {
             VersionHead::Object(head) => head.revision,
             VersionHead::Marker(marker) => marker.revision,

@@ -38,11 +38,11 @@ pub(crate) struct SearchRow {
 }
 
 impl SearchRow {
-    pub fn of(rows: &impl Read) -> Result<SearchRow, Error> {
+    pub(crate) fn of(rows: &impl Read) -> Result<SearchRow, Error> {
         Ok(rows.row(&[keys::LOSS_SEARCH])?.unwrap_or_default())
     }
 
-    pub fn store(&self, rows: &mut RowsMut<'_>) {
+    pub(crate) fn store(&self, rows: &mut RowsMut<'_>) {
         write(rows, &[keys::LOSS_SEARCH], self);
     }
 }

@@ -63,7 +63,7 @@ pub(crate) fn of(rows: &impl Read, bucket: BucketId) -> Result<NamingRow, Error>
 impl NamingRow {
     /// The facts of a version as others are told them. A null version is an ordinary one at a remote, so it needs a unique id too. Storing
     /// that would enlarge the rows of all buckets without versioning.
-    pub fn completed(self, bucket: BucketId, key: &str, (revision, is_null): (Revision, bool), mut extra: Extra) -> Extra {
+    pub(crate) fn completed(self, bucket: BucketId, key: &str, (revision, is_null): (Revision, bool), mut extra: Extra) -> Extra {
         let facts = extra.rank_facts(bucket, revision);
         if self.has_keyed_nulls && is_null && facts.id == RankedId::of_revision(bucket, revision) {
             extra.ranked = Some(Box::new(RankFacts { id: keyed(bucket, key, revision), ..facts }));

@@ -23,12 +23,12 @@ pub(crate) struct OwnedRows<'a, R> {
 }
 
 impl<'a, R: Read> OwnedRows<'a, R> {
-    pub fn of(rows: &'a R) -> Result<OwnedRows<'a, R>, Error> {
+    pub(crate) fn of(rows: &'a R) -> Result<OwnedRows<'a, R>, Error> {
         Ok(OwnedRows::new(rows, SplitState::find(rows)?.as_ref()))
     }
 
     /// `state` is the row `B` of `rows`.
-    pub fn new(rows: &'a R, state: Option<&SplitState>) -> OwnedRows<'a, R> {
+    pub(crate) fn new(rows: &'a R, state: Option<&SplitState>) -> OwnedRows<'a, R> {
         let unpruned = state.filter(|state| state.pruning.is_some()).map(|state| state.ownership.range.clone());
         let mut hidden: Vec<_> =
             unpruned.iter().flat_map(|range| families::foreign_keys(range).chain(families::foreign_buckets(range))).collect();
@@ -37,12 +37,12 @@ impl<'a, R: Read> OwnedRows<'a, R> {
     }
 
     /// Whether the rows of a family that is not hidden may still hold something of this foreign key.
-    pub fn hides(&self, bucket: BucketId, key: &str) -> bool {
+    pub(crate) fn hides(&self, bucket: BucketId, key: &str) -> bool {
         self.unpruned.as_ref().is_some_and(|range| !range.contains(bucket, key))
     }
 
     /// Whether the counts of `bucket` may include foreign keys.
-    pub fn miscounts(&self, bucket: BucketId) -> bool {
+    pub(crate) fn miscounts(&self, bucket: BucketId) -> bool {
         self.unpruned.as_ref().is_some_and(|range| range.divides(bucket))
     }
 

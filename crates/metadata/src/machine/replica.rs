@@ -51,7 +51,7 @@ enum ReplicaEffect {
 
 impl ReplicaWrite<'_> {
     /// Store an object. The blobs of a repeat become garbage.
-    pub fn put(&self, rows: &mut RowsMut<'_>, record: Record) -> Result<AppliedWrite, Error> {
+    pub(crate) fn put(&self, rows: &mut RowsMut<'_>, record: Record) -> Result<AppliedWrite, Error> {
         let row = self.admit(rows)?;
         object::check_body(&record.body, record.bytes, self.terms.extra.encryption.is_some())?;
         tags::check(&record.tags)?;
@@ -69,7 +69,7 @@ impl ReplicaWrite<'_> {
     }
 
     /// Make an object of an upload. The upload of a repeat is aborted.
-    pub fn complete(&self, rows: &mut RowsMut<'_>, id: UploadId, completion: &Completion) -> Result<CompletedUpload, Error> {
+    pub(crate) fn complete(&self, rows: &mut RowsMut<'_>, id: UploadId, completion: &Completion) -> Result<CompletedUpload, Error> {
         let row = self.admit(rows)?;
         let versioned = row.versioning != Versioning::Unversioned;
         let Some((extra, record, unnamed)) = upload::assemble(rows, self.bucket, self.key, id, completion)? else {
@@ -95,7 +95,7 @@ impl ReplicaWrite<'_> {
     }
 
     /// Store a delete marker. With `version`, remove that version if an import wrote it.
-    pub fn delete(&self, rows: &mut RowsMut<'_>, version: Option<VersionId>) -> Result<AppliedWrite, Error> {
+    pub(crate) fn delete(&self, rows: &mut RowsMut<'_>, version: Option<VersionId>) -> Result<AppliedWrite, Error> {
         let row = self.admit(rows)?;
         if version.is_none() && row.versioning != Versioning::Unversioned {
             let marker = Marker { revision: Revision(0), null: self.replica.is_null, modified_ms: self.replica.modified_ms };
@@ -110,7 +110,7 @@ impl ReplicaWrite<'_> {
     }
 
     /// Merge tags and lock into a version that exists.
-    pub fn merge(&self, rows: &mut RowsMut<'_>, tags: Vec<(String, String)>, lock: Lock) -> Result<TaggedVersion, Error> {
+    pub(crate) fn merge(&self, rows: &mut RowsMut<'_>, tags: Vec<(String, String)>, lock: Lock) -> Result<TaggedVersion, Error> {
         let row = self.admit(rows)?;
         tags::check(&tags)?;
         let Some((extra, Version::Object(record))) = self.find(rows)? else { return Err(Error::NoSuchVersion) };

@@ -26,7 +26,7 @@ pub(crate) struct LoadMap {
 
 impl LoadMap {
     /// A voter that is being replaced counts at its successor's drive.
-    pub fn new<'a>(reported: BTreeMap<GroupId, PartitionLoad>, rows: impl IntoIterator<Item = &'a Group>, busy_from: u64) -> LoadMap {
+    pub(crate) fn new<'a>(reported: BTreeMap<GroupId, PartitionLoad>, rows: impl IntoIterator<Item = &'a Group>, busy_from: u64) -> LoadMap {
         let mut map = LoadMap { reported, drives: BTreeMap::new(), total: 0, busy_from };
         for row in rows {
             let (load, leaves) = (map.of(row.group), row.replacing.and_then(|one| one.leaves));
@@ -37,16 +37,16 @@ impl LoadMap {
         map
     }
 
-    pub fn of(&self, partition: GroupId) -> u64 {
+    pub(crate) fn of(&self, partition: GroupId) -> u64 {
         self.reported.get(&partition).map_or(0, |load| load.per_minute)
     }
 
-    pub fn on(&self, drive: DriveId) -> u64 {
+    pub(crate) fn on(&self, drive: DriveId) -> u64 {
         self.drives.get(&drive).copied().unwrap_or(0)
     }
 
     /// Take `load` off each of some drives, and put it on each of others.
-    pub fn shift(&mut self, load: u64, from: impl IntoIterator<Item = DriveId>, to: impl IntoIterator<Item = DriveId>) {
+    pub(crate) fn shift(&mut self, load: u64, from: impl IntoIterator<Item = DriveId>, to: impl IntoIterator<Item = DriveId>) {
         for drive in from {
             self.drives.entry(drive).and_modify(|sum| *sum = sum.saturating_sub(load));
         }
@@ -57,7 +57,7 @@ impl LoadMap {
 
     /// Whether a split would halve the load of `row`, that load is over twice the mean of one partition for each of `drives`, and one of
     /// those has a quarter less to do than the busiest drive of `row`.
-    pub fn calls_for_split(&self, row: &Group, mut drives: impl ExactSizeIterator<Item = DriveId>) -> bool {
+    pub(crate) fn calls_for_split(&self, row: &Group, mut drives: impl ExactSizeIterator<Item = DriveId>) -> bool {
         let Some(load) = self.reported.get(&row.group).filter(|load| load.is_divisible) else { return false };
         let busiest = self.busiest_drive(row);
         load.per_minute >= self.busy_from
@@ -66,12 +66,12 @@ impl LoadMap {
     }
 
     /// Whether load decides where the voters and the leader of `row` are. A move that only evens out their numbers would undo that.
-    pub fn governs(&self, row: &Group) -> bool {
+    pub(crate) fn governs(&self, row: &Group) -> bool {
         self.of(row.group) > 0 && self.busiest_drive(row) >= self.busy_from
     }
 
     /// A voter of `rows` that should leave a drive with a tenth over the mean. `fits` tells whether a drive has room for a partition.
-    pub fn next_voter(&self, rows: &[Group], targets: &VoterTargets<'_>, fits: impl Fn(GroupId, DriveId) -> bool) -> Option<VoterMove> {
+    pub(crate) fn next_voter(&self, rows: &[Group], targets: &VoterTargets<'_>, fits: impl Fn(GroupId, DriveId) -> bool) -> Option<VoterMove> {
         let usable = locations(targets.map).filter(|(at, state)| *state == DriveState::In && !targets.barred.contains(&at.drive));
         let mut drives: Vec<_> = usable.map(|(at, _)| (self.on(at.drive), at.node, at.drive)).collect();
         drives.sort_unstable();
@@ -89,7 +89,7 @@ impl LoadMap {
     }
 
     /// A group of `rows`, and the voter that should lead it because its node leads less load. `leaders` has all partitions with load.
-    pub fn next_leader(
+    pub(crate) fn next_leader(
         &self,
         rows: &[Group],
         leaders: &BTreeMap<GroupId, NodeId>,

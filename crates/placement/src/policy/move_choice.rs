@@ -16,7 +16,7 @@ const UNDERFILLED: u64 = 80;
 /// A target is chosen among this many nodes that spread the volume equally well and have a free drive.
 const SAMPLED_NODES: usize = 16;
 /// From this many nodes with drives on, works begin in batches, and go to the nodes that have the fewest.
-pub const MANY_NODES: usize = 16;
+pub(crate) const MANY_NODES: usize = 16;
 
 pub(crate) fn many_nodes() -> usize {
     runtime::shrinkable("many-nodes", MANY_NODES, 1)
@@ -24,7 +24,7 @@ pub(crate) fn many_nodes() -> usize {
 
 /// What can be done for a volume now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NextMove {
+pub(crate) enum NextMove {
     /// There is nothing to move, or no drive for it.
     Nothing,
     /// The best targets are busy. On any other drive the slot would have to move again later.
@@ -34,7 +34,7 @@ pub enum NextMove {
 
 /// Drives as targets of moves.
 #[derive(Clone, Default, Debug)]
-pub struct Targets {
+pub(crate) struct Targets {
     /// Drives whose slots must move away.
     pub gone: BTreeSet<DriveId>,
     /// Drives that take no slots.
@@ -55,7 +55,7 @@ pub struct Targets {
 
 /// A slot that may not fit on every drive, and that is costly to fill twice.
 #[derive(Clone, Copy, Debug)]
-pub struct LargeSlot {
+pub(crate) struct LargeSlot {
     pub bytes: u64,
     /// The drive with the partial file of an interrupted fill.
     pub begun_on: Option<DriveId>,
@@ -63,7 +63,7 @@ pub struct LargeSlot {
 
 impl Targets {
     /// The number of moves in progress onto the drives of a node.
-    pub fn coming_to(&self, node: &Node) -> usize {
+    pub(crate) fn coming_to(&self, node: &Node) -> usize {
         node.drives.iter().filter_map(|drive| self.coming.get(&drive.id)).sum()
     }
 
@@ -85,7 +85,7 @@ impl Targets {
 }
 
 /// The next move of a volume: a slot on a drive that is gone, or else a slot in an overfull domain.
-pub fn next_move(map: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove {
+pub(crate) fn next_move(map: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove {
     let plan = |slot: usize| best_move(map, volume, slot, targets);
     let chosen = if let Some(slot) = volume.slots.iter().position(|slot| targets.gone.contains(&slot.drive)) {
         plan(slot)
@@ -97,14 +97,14 @@ pub fn next_move(map: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove 
 }
 
 /// The next move of a slot off a drive that is being emptied. Unlike a rebuild it can wait, so it never adds to the [`excess`].
-pub fn drain_move(map: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove {
+pub(crate) fn drain_move(map: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove {
     let before = map.excess(volume.scheme, &volume.slots);
     let shed = targets.by_burden(volume).filter(|slot| targets.shedding.contains(&volume.slots[*slot].drive));
     when_free(shed.filter_map(|slot| best_move(map, volume, slot, targets)).find(|(_, left)| *left <= before), targets)
 }
 
 /// The next move that makes the zones, else the racks, else the nodes of a volume more even, and leaves it not at risk.
-pub fn spread_move(map: &MoveMap, domains: &Domains, volume: &Volume, targets: &Targets) -> NextMove {
+pub(crate) fn spread_move(map: &MoveMap, domains: &Domains, volume: &Volume, targets: &Targets) -> NextMove {
     let gains = |(Plan::Move { slot, to, .. }, left): &(Plan, usize)| {
         let from = volume.slots[usize::from(slot.0)].drive;
         let crowding = |drive| domains.crowding(drive, drives(&volume.slots).filter(|other| *other != from));
@@ -115,7 +115,7 @@ pub fn spread_move(map: &MoveMap, domains: &Domains, volume: &Volume, targets: &
 
 /// The next move of a volume that needs the stray slots `copies`. One slot moves back to the drive that still has its file, even if zones
 /// become less even. A drive that takes no slots, such as one declared lost, is only a source: the slot moves to another drive.
-pub fn way_back(map: &MoveMap, volume: &Volume, copies: &[(SlotIndex, SlotPlace)], targets: &Targets) -> NextMove {
+pub(crate) fn way_back(map: &MoveMap, volume: &Volume, copies: &[(SlotIndex, SlotPlace)], targets: &Targets) -> NextMove {
     let back = copies.iter().filter(|(_, place)| targets.take(volume, place.drive)).map(|(slot, to)| moved(map, volume, *slot, *to));
     let best = back.min_by_key(|(Plan::Move { slot, to, .. }, left)| (*left, targets.busy.contains(&to.drive), *slot));
     let elsewhere = || copies.iter().find_map(|(slot, _)| best_move(map, volume, usize::from(slot.0), targets));

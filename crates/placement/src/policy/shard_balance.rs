@@ -12,7 +12,7 @@ const TOLERANCE: f64 = 1.05;
 /// A move must leave the source the fuller drive after this share of the slot. At one half, moves would swap two fills and gain nothing.
 const GAINFUL_SHARE: f64 = 0.75;
 /// The volumes of a drive that a plan chooses from.
-pub const SAMPLE_MAX: usize = 64;
+pub(crate) const SAMPLE_MAX: usize = 64;
 /// A plan ends when a drive has given this many slots. With its sample used up, emptier drives would give in its place.
 const GIVEN_MAX: usize = 16;
 /// Most moves in a plan.
@@ -24,7 +24,7 @@ const FRUITLESS_MAX: usize = 256;
 
 /// A drive that takes part in a balance.
 #[derive(Clone, Debug)]
-pub struct DriveFill {
+pub(crate) struct DriveFill {
     pub place: SlotPlace,
     /// Living shards, as they will be when all moves under way have ended.
     pub shard_bytes: u64,
@@ -43,11 +43,11 @@ impl DriveFill {
 }
 
 /// The bytes in one slot, and the layout, of volumes that may move.
-pub type Layouts = BTreeMap<VolumeId, (u64, Vec<SlotPlace>)>;
+pub(crate) type Layouts = BTreeMap<VolumeId, (u64, Vec<SlotPlace>)>;
 
 /// One step of a plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BalanceMove {
+pub(crate) struct BalanceMove {
     pub volume: VolumeId,
     pub slot: SlotIndex,
     pub from: DriveId,
@@ -55,7 +55,7 @@ pub struct BalanceMove {
 }
 
 /// Moves that even out `fills`, in order. They are applied to `layouts`. Differences of under `ignored_bytes` stay.
-pub fn plan(domains: &Domains, mut fills: Vec<DriveFill>, layouts: &mut Layouts, ignored_bytes: u64) -> Vec<BalanceMove> {
+pub(crate) fn plan(domains: &Domains, mut fills: Vec<DriveFill>, layouts: &mut Layouts, ignored_bytes: u64) -> Vec<BalanceMove> {
     let (mut moves, mut sated) = (Vec::<BalanceMove>::new(), BTreeSet::new());
     let mut fruitless = Vec::new();
     while moves.len() < PLAN_MAX {

@@ -66,7 +66,7 @@ pub(crate) fn pause_after(abandoned: u32, limits: &SplitLimits) -> Duration {
 impl SplitPlanner<'_> {
     /// The verdicts on those `candidates` that should split. All that wait for nothing can split together. Requests go first, then
     /// partitions that are too large, then busy ones.
-    pub fn plan(mut self, mut candidates: Vec<SplitCandidate<'_>>) -> BTreeMap<GroupId, SplitVerdict> {
+    pub(crate) fn plan(mut self, mut candidates: Vec<SplitCandidate<'_>>) -> BTreeMap<GroupId, SplitVerdict> {
         let exceeds = |one: &SplitCandidate<'_>, bytes| one.report.is_some_and(|report| report.used_bytes > Some(bytes));
         candidates.sort_by_cached_key(|one| {
             let (is_large, bytes) = (exceeds(one, self.limits.large_bytes), one.report.map(PartitionReport::bytes));

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A voter that leaves, and the place of its successor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct VoterMove {
+pub(crate) struct VoterMove {
     pub group: GroupId,
     pub leaves: ReplicaId,
     pub node: NodeId,
@@ -20,7 +20,7 @@ pub struct VoterMove {
 }
 
 /// The drives that voters may move to.
-pub struct VoterTargets<'a> {
+pub(crate) struct VoterTargets<'a> {
     /// Those that take replicas are In.
     pub map: &'a ClusterMap,
     pub domains: &'a Domains,
@@ -32,7 +32,7 @@ pub struct VoterTargets<'a> {
 
 impl VoterTargets<'_> {
     /// Where `voter` goes; `None` if it has to wait. Its zone may get fuller only if no barred drive would avoid that.
-    pub fn evict(&self, row: &Group, voter: &ReplicaPlace) -> Option<VoterMove> {
+    pub(crate) fn evict(&self, row: &Group, voter: &ReplicaPlace) -> Option<VoterMove> {
         let best = |barred| replacement(self.map, &row.voters, Some(voter.replica), &self.all, barred);
         let crowding = |drive| self.domains.crowding(drive, row.voters.iter().filter(|other| *other != voter).map(|other| other.drive));
         let ((node, drive), none) = (best(&self.barred)?, BTreeSet::new());
@@ -42,7 +42,7 @@ impl VoterTargets<'_> {
 
     /// A move between nodes that differ by two voters, or else between two such drives of a node. The root group moves last, because a
     /// new root leader has to learn the cluster's health again.
-    pub fn even_out(&self, rows: &[Group]) -> Option<VoterMove> {
+    pub(crate) fn even_out(&self, rows: &[Group]) -> Option<VoterMove> {
         let (on_nodes, on_drives) = (tally(self.all.iter().map(|one| one.node)), tally(self.all.iter().map(|one| one.drive)));
         let load = |node, drive| (on_nodes.get(&node).copied().unwrap_or(0), on_drives.get(&drive).copied().unwrap_or(0));
         let usable = locations(self.map).filter(|(at, state)| *state == DriveState::In && !self.barred.contains(&at.drive));
@@ -65,7 +65,7 @@ impl VoterTargets<'_> {
 }
 
 /// A group of `rows` and the voter that should lead it, on a node that leads at least two groups fewer. `leaders` has all groups.
-pub fn next_leader(rows: &[Group], leaders: &BTreeMap<GroupId, NodeId>, barred: &BTreeSet<DriveId>) -> Option<(GroupId, ReplicaPlace)> {
+pub(crate) fn next_leader(rows: &[Group], leaders: &BTreeMap<GroupId, NodeId>, barred: &BTreeSet<DriveId>) -> Option<(GroupId, ReplicaPlace)> {
     let led = tally(leaders.values().copied());
     let gain = |group, voter: &ReplicaPlace| led[leaders.get(&group)?].checked_sub(led.get(&voter.node).copied().unwrap_or(0) + 2);
     let voters = rows.iter().filter(|row| row.group != ROOT).flat_map(|row| row.voters.iter().map(|voter| (row.group, *voter)));

@@ -23,7 +23,7 @@ pub(super) struct ClassDrives {
 }
 
 impl ClassDrives {
-    pub fn new(founding: &Bootstrap, live: &LiveMap, name: ClassName) -> ClassDrives {
+    pub(super) fn new(founding: &Bootstrap, live: &LiveMap, name: ClassName) -> ClassDrives {
         let (class, map) = (live.class(name), live.for_class(name));
         ClassDrives {
             allocator: Allocator::new(&map),
@@ -34,12 +34,12 @@ impl ClassDrives {
         }
     }
 
-    pub fn moves(&self) -> &MoveMap {
+    pub(super) fn moves(&self) -> &MoveMap {
         self.moves.get_or_init(|| MoveMap::new(self.bootstrap.map.clone()))
     }
 
     /// `targets` for a volume of this class, whose slots also leave drives of other media. That would be wasted on a retired volume.
-    pub fn targets<'a>(&self, targets: &'a Targets, volume: &Volume, used: VolumeUse) -> Cow<'a, Targets> {
+    pub(super) fn targets<'a>(&self, targets: &'a Targets, volume: &Volume, used: VolumeUse) -> Cow<'a, Targets> {
         let mut targets = Cow::Borrowed(targets);
         for slot in volume.slots.iter().filter(|slot| used.retired.is_none() && self.foreign.contains(&slot.drive)) {
             targets.to_mut().shedding.insert(slot.drive);
@@ -48,7 +48,7 @@ impl ClassDrives {
     }
 
     /// The next repair of a volume of this class. In `all` the drives of all media are In.
-    pub fn next_repair(&self, all: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove {
+    pub(super) fn next_repair(&self, all: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove {
         let own = next_move(self.moves(), volume, targets);
         if own != NextMove::Nothing || volume.slots.iter().all(|slot| !targets.gone.contains(&slot.drive)) {
             return own;

@@ -42,7 +42,7 @@ pub(super) struct StoredCluster {
 }
 
 impl StoredCluster {
-    pub fn new(founding: Bootstrap, live: LiveMap) -> StoredCluster {
+    pub(super) fn new(founding: Bootstrap, live: LiveMap) -> StoredCluster {
         let map = live.for_shards();
         StoredCluster {
             classes: live.defined_classes().map(|(name, _)| (name, ClassDrives::new(&founding, &live, name))).collect(),
@@ -59,21 +59,21 @@ impl StoredCluster {
     }
 
     /// The drives of all media, as targets of moves.
-    pub fn moves(&self) -> &MoveMap {
+    pub(super) fn moves(&self) -> &MoveMap {
         self.moves.get_or_init(|| MoveMap::new(self.bootstrap.map.clone()))
     }
 
-    pub fn class(&self, name: ClassName) -> &ClassDrives {
+    pub(super) fn class(&self, name: ClassName) -> &ClassDrives {
         &self.classes[&self.live.stored_as(name)]
     }
 
     /// Whether the root group stores the map. All nodes then know the requests that came with it.
-    pub fn is_seeded(&self) -> bool {
+    pub(super) fn is_seeded(&self) -> bool {
         self.live.head.mark.is_some()
     }
 
     /// Whether an operator has ever changed the cluster's shape. If not, only outages have made it uneven.
-    pub fn is_reshaped(&self) -> bool {
+    pub(super) fn is_reshaped(&self) -> bool {
         self.live.head.reshaped > 0
     }
 }
@@ -97,7 +97,7 @@ impl RootLeader {
     }
 
     /// Read the lost drives, and the map if it has changed.
-    pub async fn read_drives(&self, deadline: Instant) -> Result<(), Error> {
+    pub(crate) async fn read_drives(&self, deadline: Instant) -> Result<(), Error> {
         // One at a time, or a late answer could replace a newer map.
         let _turn = timeout_at(deadline, self.following.lock()).await.map_err(|_| Error::Busy)?;
         let (known, term) = (self.cluster()?, self.term());

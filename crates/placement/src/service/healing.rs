@@ -53,7 +53,7 @@ const DRIVE_PAUSE: Duration = Duration::from_secs(60);
 
 /// The kinds of work that compete for a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WorkKind {
+pub(crate) enum WorkKind {
     LastCopies,
     Move,
     InPlace,
@@ -61,7 +61,7 @@ pub enum WorkKind {
 
 /// The leader's soft state about rebuilds.
 #[derive(Default)]
-pub struct RebuildState {
+pub(crate) struct RebuildState {
     /// All work, as it was last read.
     pub(super) works: WorkList,
     /// When this leader first read the work rows.
@@ -209,7 +209,7 @@ impl RootLeader {
     }
 
     /// Record work on a volume. False if the state has changed since it was read; the next pass sees the change.
-    pub async fn begin_work(&self, volume: &Volume, plan: Plan) -> Result<bool, Error> {
+    pub(crate) async fn begin_work(&self, volume: &Volume, plan: Plan) -> Result<bool, Error> {
         match self.propose(Command::BeginWork { volume: volume.id, epoch: volume.epoch, plan }, now() + STEP).await {
             Ok((_, Reply::Work(work))) => {
                 self.state().slot_moves.note_begun(volume, plan);
@@ -229,7 +229,7 @@ impl RootLeader {
 
     /// The work for `node`, in the order in which it should begin. Fails until the rows were read in this term, because an empty answer
     /// makes the node cancel its work.
-    pub fn works_of(&self, node: NodeId, damaged: &[(DriveId, VolumeId, SlotIndex)], reading_ms: u64) -> Result<Vec<Work>, Error> {
+    pub(crate) fn works_of(&self, node: NodeId, damaged: &[(DriveId, VolumeId, SlotIndex)], reading_ms: u64) -> Result<Vec<Work>, Error> {
         let state = &mut *self.state();
         let healing = &mut state.healing;
         let defers_deletions = reading_ms == control::messages::leader::DEFERRING;
@@ -248,7 +248,7 @@ impl RootLeader {
     }
 
     /// A slot is complete on its target: switch the layout.
-    pub async fn filled(&self, volume: VolumeId, attempt: u64, deadline: Instant) -> Result<(), Error> {
+    pub(crate) async fn filled(&self, volume: VolumeId, attempt: u64, deadline: Instant) -> Result<(), Error> {
         match self.propose(Command::FinishWork { volume, attempt }, deadline).await? {
             (_, Reply::Volume(volume)) => {
                 runtime::probe!("placement: a slot came to another drive");
@@ -275,7 +275,7 @@ impl RootLeader {
     }
 
     /// A fill failed: abandon the work and back off from the volume, and from the target if it was at fault.
-    pub async fn not_filled(&self, volume: VolumeId, attempt: u64, refusal: &FillFailure, deadline: Instant) -> Result<(), Error> {
+    pub(crate) async fn not_filled(&self, volume: VolumeId, attempt: u64, refusal: &FillFailure, deadline: Instant) -> Result<(), Error> {
         let FillFailure { why, target, seen } = refusal;
         self.propose(Command::AbandonWork { volume, attempt, seen: *seen }, deadline).await?;
         if self.state().vacuum_failed(volume, attempt, why) {
@@ -289,7 +289,7 @@ impl RootLeader {
     }
 
     /// Replace `drive`, which must be gone. Repeating the call returns the same new drive.
-    pub async fn replace_drive(&self, drive: DriveId, by_its_node: bool, deadline: Instant) -> Result<NewDrive, Error> {
+    pub(crate) async fn replace_drive(&self, drive: DriveId, by_its_node: bool, deadline: Instant) -> Result<NewDrive, Error> {
         self.prepare(deadline).await?;
         // A node that starts again is silent for a while, too: only it knows whether its drive is there.
         let patience = if by_its_node { HEARTBEAT * 5 } else { TARGET_PATIENCE };
@@ -318,7 +318,7 @@ impl RootLeader {
 
 impl State {
     /// Which drives can be targets of moves, according to the soft state.
-    pub fn targets(&self, map: &ClusterMap, gone: &BTreeSet<DriveId>) -> Targets {
+    pub(crate) fn targets(&self, map: &ClusterMap, gone: &BTreeSet<DriveId>) -> Targets {
         let (unusable, healing) = (self.unusable(map), &self.healing);
         let mut targets = Targets { gone: gone.clone(), coming: healing.coming(), ..Targets::default() };
         if let Some(cluster) = &self.founded {
@@ -353,27 +353,27 @@ impl RebuildState {
     }
 
     /// Whether a slot of the volume's layout was reported damaged.
-    pub fn is_damaged(&self, volume: &Volume) -> bool {
+    pub(crate) fn is_damaged(&self, volume: &Volume) -> bool {
         self.damaged_drives(volume).next().is_some()
     }
 
     /// Whether work on a volume may begin now.
-    pub fn is_free(&self, volume: VolumeId) -> bool {
+    pub(crate) fn is_free(&self, volume: VolumeId) -> bool {
         !self.is_worked_on(volume) && self.pauses.get(&volume).is_none_or(|backoff| now() >= backoff.until)
     }
 
     /// The kind of work that goes first on a volume. It changes with each failure.
-    pub fn goes_first(&self, volume: VolumeId) -> WorkKind {
+    pub(crate) fn goes_first(&self, volume: VolumeId) -> WorkKind {
         self.pauses.get(&volume).map_or(WorkKind::LastCopies, |backoff| backoff.next)
     }
 
     /// The last target that failed a work on the volume. It is remembered with the backoff, which may outlast the drive's own pause.
-    pub fn refused_by(&self, volume: VolumeId) -> Option<DriveId> {
+    pub(crate) fn refused_by(&self, volume: VolumeId) -> Option<DriveId> {
         self.pauses.get(&volume)?.refused_by
     }
 
     /// Queue a volume that the survey leaves out, behind all others.
-    pub fn write_off(&mut self, volume: VolumeId, epoch: Epoch) {
+    pub(crate) fn write_off(&mut self, volume: VolumeId, epoch: Epoch) {
         if self.written_off.len() >= REMEMBERED_MAX {
             self.written_off.pop_first();
         }
@@ -382,7 +382,7 @@ impl RebuildState {
     }
 
     /// End the volume's backoff, because a retry may succeed now.
-    pub fn try_again(&mut self, volume: VolumeId) {
+    pub(crate) fn try_again(&mut self, volume: VolumeId) {
         self.pauses.remove(&volume);
     }
 
@@ -391,18 +391,18 @@ impl RebuildState {
         self.pauses.values_mut().for_each(|backoff| (backoff.failures, backoff.until) = (0, now()));
     }
 
-    pub fn note_wait(&mut self, volume: VolumeId, why: &str) {
+    pub(crate) fn note_wait(&mut self, volume: VolumeId, why: &str) {
         if self.waits.len() < REMEMBERED_MAX || self.waits.contains_key(&volume) {
             self.waits.insert(volume, why.to_owned());
         }
     }
 
     /// Blocked volumes, each with the reason.
-    pub fn waits(&self) -> Vec<(VolumeId, String)> {
+    pub(crate) fn waits(&self) -> Vec<(VolumeId, String)> {
         self.waits.iter().map(|(volume, why)| (*volume, why.clone())).collect()
     }
 
-    pub fn note_failure(&mut self, volume: VolumeId, attempt: u64, of_target: bool) {
+    pub(crate) fn note_failure(&mut self, volume: VolumeId, attempt: u64, of_target: bool) {
         let (mut refused_by, mut begun_on) = (self.refused_by(volume), None);
         if let Some(Work { plan: Plan::Move { to, .. }, .. }) = self.works.remove_attempt(volume, attempt) {
             begun_on = (!of_target).then_some(to.drive);

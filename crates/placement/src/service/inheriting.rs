@@ -45,7 +45,7 @@ impl State {
 
 impl StoredCluster {
     /// `targets` for the next move of `volume`. The replacement of its first gone drive is not barred for being nearly full.
-    pub fn with_heir<'a>(&self, targets: &'a Targets, able: &BTreeMap<DriveId, bool>, volume: &Volume) -> Cow<'a, Targets> {
+    pub(super) fn with_heir<'a>(&self, targets: &'a Targets, able: &BTreeMap<DriveId, bool>, volume: &Volume) -> Cow<'a, Targets> {
         let mut targets = Cow::Borrowed(targets);
         let from = volume.slots.iter().find(|slot| targets.gone.contains(&slot.drive));
         let heir = from.and_then(|from| able.get_key_value(&NewDrive::successor(&self.new_drives, from.drive)?.drive));

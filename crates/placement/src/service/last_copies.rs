@@ -33,12 +33,12 @@ impl LastCopies {
     }
 
     /// The last copies of a volume, at whatever epoch they were found.
-    pub fn of(&self, volume: VolumeId) -> Vec<(SlotIndex, SlotPlace)> {
+    pub(crate) fn of(&self, volume: VolumeId) -> Vec<(SlotIndex, SlotPlace)> {
         self.all().filter(|(_, slot)| slot.at.volume == volume).map(|(place, slot)| (slot.at.slot, place)).collect()
     }
 
     /// The volumes that have last copies.
-    pub fn volumes(&self) -> BTreeSet<VolumeId> {
+    pub(crate) fn volumes(&self) -> BTreeSet<VolumeId> {
         self.all().map(|(_, slot)| slot.at.volume).collect()
     }
 
@@ -61,7 +61,7 @@ impl LastCopies {
 
 impl RootLeader {
     /// Replace the report of `node`.
-    pub fn hear_of_last_copies(&self, node: NodeId, mut slots: Vec<LastCopy>) -> Result<(), Error> {
+    pub(crate) fn hear_of_last_copies(&self, node: NodeId, mut slots: Vec<LastCopy>) -> Result<(), Error> {
         let mut state = self.state();
         let its = state.drives_of(node)?;
         slots.retain(|slot| its.contains(&slot.drive));
@@ -76,7 +76,7 @@ impl RootLeader {
 
     /// Begin to move back one slot of each volume that has last copies. `chosen` selects volumes by the kind of work that goes first on
     /// them.
-    pub async fn bring_slots_back(&self, chosen: fn(WorkKind) -> bool) -> Result<(), Error> {
+    pub(crate) async fn bring_slots_back(&self, chosen: fn(WorkKind) -> bool) -> Result<(), Error> {
         let volumes = {
             let state = &mut *self.state();
             let healing = &state.healing;

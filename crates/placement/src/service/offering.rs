@@ -37,7 +37,7 @@ pub(super) struct VolumeOffer {
 }
 
 impl StoredCluster {
-    pub fn has_few_drives(&self) -> bool {
+    pub(super) fn has_few_drives(&self) -> bool {
         self.live.drives.len() <= runtime::shrinkable("many-drives", FEW_DRIVES_MAX, 0)
     }
 }

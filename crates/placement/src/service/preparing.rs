@@ -37,7 +37,7 @@ impl Freshness {
 
 impl RootLeader {
     /// Load the stored cluster, and refresh the list of volumes if it is too old.
-    pub async fn prepare(&self, deadline: Instant) -> Result<(), Error> {
+    pub(crate) async fn prepare(&self, deadline: Instant) -> Result<(), Error> {
         self.prepare_within(REFRESH, deadline).await
     }
 

@@ -34,7 +34,7 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(60);
 
 /// The leader's soft state about sealed volumes.
 #[derive(Default)]
-pub struct ReopenState {
+pub(crate) struct ReopenState {
     /// Nodes whose programs can reopen slots.
     able: BTreeSet<NodeId>,
     /// Slots with room, from each drive's last report. Reports do not expire: a sealed slot gets no fuller, and a missing drive is not used
@@ -56,11 +56,11 @@ pub struct ReopenState {
 
 impl ReopenState {
     /// Whether this node can reopen slots.
-    pub fn is_able(&self, node: NodeId) -> bool {
+    pub(crate) fn is_able(&self, node: NodeId) -> bool {
         self.able.contains(&node)
     }
 
-    pub fn hear(&mut self, node: NodeId, drives: Vec<DriveRoom>) {
+    pub(crate) fn hear(&mut self, node: NodeId, drives: Vec<DriveRoom>) {
         self.able.insert(node);
         for DriveRoom { drive, slots } in drives {
             self.room.insert(drive, slots.into_iter().take(ROOMY_MAX).collect());
@@ -68,12 +68,12 @@ impl ReopenState {
     }
 
     /// A slot of the volume may be full: drop the reports about it.
-    pub fn forget(&mut self, volume: VolumeId) {
+    pub(crate) fn forget(&mut self, volume: VolumeId) {
         self.room.values_mut().for_each(|slots| slots.retain(|slot| slot.at.volume != volume));
     }
 
     /// A slot failed for a reason other than its drive. A reopened volume backs off, twice as long for each failure within an hour.
-    pub fn note_failure(&mut self, volume: VolumeId, now: Instant) {
+    pub(crate) fn note_failure(&mut self, volume: VolumeId, now: Instant) {
         let Some((at, failures)) = self.reopened.get_mut(&volume) else { return };
         if now.saturating_duration_since(*at) >= COUNTS {
             *failures = 0;
@@ -83,14 +83,14 @@ impl ReopenState {
         self.set_aside(volume, now, wait);
     }
 
-    pub fn note_use(&mut self, volume: VolumeId, used: VolumeUse) {
+    pub(crate) fn note_use(&mut self, volume: VolumeId, used: VolumeUse) {
         if self.uses.len() >= REMEMBERED_MAX {
             self.uses.pop_first();
         }
         self.uses.insert(volume, used);
     }
 
-    pub fn note_reopened(&mut self, volume: VolumeId, now: Instant) {
+    pub(crate) fn note_reopened(&mut self, volume: VolumeId, now: Instant) {
         if self.reopened.len() >= REMEMBERED_MAX {
             self.reopened.retain(|_, (at, _)| now.saturating_duration_since(*at) < COUNTS);
         }
@@ -99,7 +99,7 @@ impl ReopenState {
         }
     }
 
-    pub fn set_aside(&mut self, volume: VolumeId, now: Instant, wait: Duration) {
+    pub(crate) fn set_aside(&mut self, volume: VolumeId, now: Instant, wait: Duration) {
         if self.aside.len() >= REMEMBERED_MAX {
             self.aside.retain(|_, until| now < *until);
         }
@@ -110,7 +110,7 @@ impl ReopenState {
     }
 
     /// Volumes of which every slot is said to have room, on drives that `takes` lets pass, the emptiest first.
-    pub fn candidates(&self, scheme: Scheme, takes: impl Fn(DriveId) -> bool, now: Instant) -> Vec<VolumeId> {
+    pub(crate) fn candidates(&self, scheme: Scheme, takes: impl Fn(DriveId) -> bool, now: Instant) -> Vec<VolumeId> {
         let mut known: BTreeMap<VolumeId, (u64, BTreeSet<SlotIndex>)> = BTreeMap::new();
         for slot in self.room.iter().filter(|(drive, _)| takes(**drive)).flat_map(|(_, slots)| slots) {
             if slot.scheme == scheme {
@@ -147,7 +147,7 @@ impl ReopenState {
 
 impl State {
     /// A gateway reported a failed slot. True if a seal was queued.
-    pub fn slot_failed(&mut self, volume: VolumeId, epoch: Option<Epoch>, slot: SlotIndex, reason: &str) -> bool {
+    pub(crate) fn slot_failed(&mut self, volume: VolumeId, epoch: Option<Epoch>, slot: SlotIndex, reason: &str) -> bool {
         let is_of_drive = reason == DRIVE_AWAY;
         if is_of_drive && self.volumes.is_new(volume) {
             return false;
@@ -173,7 +173,7 @@ impl State {
 
 impl State {
     /// Seal volumes whose reopening broke off: nothing compares or moves their slots meanwhile, and other volumes may serve all writers.
-    pub fn end_late_reopenings(&mut self) {
+    pub(crate) fn end_late_reopenings(&mut self) {
         let State { volumes, reopening, .. } = self;
         let present = volumes.reopening();
         let since = present.iter().map(|(id, _)| (*id, reopening.under_way.get(id).copied().unwrap_or_else(now)));
@@ -188,7 +188,7 @@ impl State {
 
 impl RootLeader {
     /// Record a room report. Only the drives of `node` count.
-    pub fn hear_of_room(&self, node: NodeId, drives: Vec<DriveRoom>) -> Result<(), Error> {
+    pub(crate) fn hear_of_room(&self, node: NodeId, drives: Vec<DriveRoom>) -> Result<(), Error> {
         let mut state = self.state();
         let its = state.drives_of(node)?;
         state.reopening.hear(node, drives.into_iter().filter(|room| its.contains(&room.drive)).collect());
@@ -197,7 +197,7 @@ impl RootLeader {
 
     /// Begin to reopen a sealed volume for a writer at `node`, if one fits. [`Error::Busy`] while room reports are awaited.
     /// `unusable` replaces the drives that get no new slots at present.
-    pub async fn reopen(
+    pub(crate) async fn reopen(
         &self,
         class: ClassName,
         choice: SchemeChoice,

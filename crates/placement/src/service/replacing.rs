@@ -96,7 +96,7 @@ pub(crate) async fn replace_lost(root_leader: Arc<RootLeader>) {
 type MisplacedReplicas = BTreeMap<GroupId, ReplicaId>;
 
 /// Runs work for a few groups at a time. A stuck group occupies one place and blocks no other.
-pub struct GroupQueue<F: Future> {
+pub(super) struct GroupQueue<F: Future> {
     under_way: FuturesUnordered<BoxFuture<'static, (GroupId, F::Output)>>,
     busy: BTreeSet<GroupId>,
     /// The others, as they were found last.
@@ -115,7 +115,7 @@ impl<F: Future> Default for GroupQueue<F> {
 impl<F: Future + Send + 'static> GroupQueue<F> {
     /// Replace the waiting work; running work continues. Groups that have had no turn go first, with the root group last among them.
     /// Changing the root group may move its leadership, which ends all work here.
-    pub fn line_up(&mut self, due: impl Iterator<Item = (GroupId, F)>) {
+    pub(super) fn line_up(&mut self, due: impl Iterator<Item = (GroupId, F)>) {
         let mut due: Vec<_> = due.filter(|(group, _)| !self.busy.contains(group)).collect();
         due.sort_by_key(|(group, _)| (self.ended.get(group).copied(), *group == ROOT, *group));
         self.waiting = due.into();
@@ -133,7 +133,7 @@ impl<F: Future + Send + 'static> GroupQueue<F> {
     }
 
     /// The next work to finish; `None` if none is running.
-    pub async fn next(&mut self) -> Option<(GroupId, F::Output)> {
+    pub(super) async fn next(&mut self) -> Option<(GroupId, F::Output)> {
         let (group, outcome) = self.under_way.next().await?;
         self.busy.remove(&group);
         self.count += 1;
@@ -142,7 +142,7 @@ impl<F: Future + Send + 'static> GroupQueue<F> {
         Some((group, outcome))
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.busy.is_empty() && self.waiting.is_empty()
     }
 }

@@ -33,7 +33,7 @@ pub(super) enum MoveReason {
 }
 
 impl MoveReason {
-    pub fn next_move(self, cluster: &StoredCluster, class: ClassName, volume: &Volume, targets: &Targets) -> NextMove {
+    pub(super) fn next_move(self, cluster: &StoredCluster, class: ClassName, volume: &Volume, targets: &Targets) -> NextMove {
         let map = cluster.class(class).moves();
         let BalanceMove { slot, from, to, .. } = match self {
             MoveReason::Spread => return spread_move(map, &cluster.domains, volume, targets),
@@ -80,7 +80,7 @@ pub(super) struct SlotCount {
 
 impl SlotCount {
     /// Living shards in one slot; 0 for a volume that is newer than the count.
-    pub fn slot_bytes(&self, volume: VolumeId) -> u64 {
+    pub(super) fn slot_bytes(&self, volume: VolumeId) -> u64 {
         self.sizes.binary_search_by_key(&volume, |(id, _)| *id).map_or(0, |at| self.sizes[at].1)
     }
 }
@@ -102,7 +102,7 @@ pub(super) struct DriveCount {
 }
 
 impl DriveCount {
-    pub fn block(&mut self, why: &str) {
+    pub(super) fn block(&mut self, why: &str) {
         if self.blocked.len() < BLOCKED_MAX {
             self.blocked.insert(why.to_owned());
         }
@@ -132,7 +132,7 @@ pub(super) struct SlotMoveState {
 
 impl SlotMoveState {
     /// Count a slot at its target from now on, so that the next choice does not overshoot.
-    pub fn note_begun(&mut self, volume: &Volume, Plan::Move { slot, to, .. }: Plan) {
+    pub(super) fn note_begun(&mut self, volume: &Volume, Plan::Move { slot, to, .. }: Plan) {
         let from = volume.slots[usize::from(slot.0)].drive;
         let bytes = if from == to.drive { 0 } else { self.counted.slot_bytes(volume.id) };
         self.counted.drives.entry(from).and_modify(|count| count.planned_bytes = count.planned_bytes.saturating_sub(bytes));
@@ -141,14 +141,14 @@ impl SlotMoveState {
         self.begun.remove(&(volume.id, volume.epoch));
     }
 
-    pub fn note_filled(&mut self, volume: VolumeId) {
+    pub(super) fn note_filled(&mut self, volume: VolumeId) {
         let bytes = self.carried.remove(&volume);
         self.filled += u64::from(bytes != Some(0));
         self.moved_bytes += bytes.unwrap_or(0);
     }
 
     /// The fill of each drive that takes slots, in percent of the cluster's. Empty while that is unknown or zero.
-    pub fn fills(&self, cluster: &StoredCluster) -> BTreeMap<DriveId, u64> {
+    pub(super) fn fills(&self, cluster: &StoredCluster) -> BTreeMap<DriveId, u64> {
         let sized = cluster.live.drives.values().filter(|drive| drive.takes_shards() && drive.bytes > 0);
         let counted = sized.map(|drive| (drive, self.counted.drives.get(&drive.id).map_or(0.0, |count| count.planned_bytes as f64)));
         let mean = counted.clone().map(|(_, bytes)| bytes).sum::<f64>() / counted.clone().map(|(drive, _)| drive.bytes as f64).sum::<f64>();

@@ -12,7 +12,7 @@ pub(super) struct SlotSizes {
 }
 
 impl SlotSizes {
-    pub fn insert(&mut self, drive: DriveId, mut files: Vec<(VolumeId, u64)>) {
+    pub(super) fn insert(&mut self, drive: DriveId, mut files: Vec<(VolumeId, u64)>) {
         files.retain(|(_, bytes)| *bytes > 0);
         files.sort_unstable();
         files.shrink_to_fit();
@@ -21,12 +21,12 @@ impl SlotSizes {
     }
 
     /// Whether any file of the volume has living shards, in its layout or not.
-    pub fn has_shards(&self, volume: VolumeId) -> bool {
+    pub(super) fn has_shards(&self, volume: VolumeId) -> bool {
         self.with_shards.get(&(volume.0 / 64)).is_some_and(|word| word & (1 << (volume.0 % 64)) != 0)
     }
 
     /// Living shards in one slot. Only its layout counts: the file that a move left behind learns of no deletions.
-    pub fn slot_bytes(&self, volume: &Volume) -> u64 {
+    pub(super) fn slot_bytes(&self, volume: &Volume) -> u64 {
         let lists = volume.slots.iter().filter_map(|slot| self.by_drive.get(&slot.drive));
         let largest = lists.filter_map(|files| files[..files.partition_point(|(id, _)| *id <= volume.id)].last());
         largest.filter(|(id, _)| *id == volume.id).map(|(_, bytes)| *bytes).max().unwrap_or(0)

@@ -134,19 +134,19 @@ impl SplitState {
     }
 
     /// Whether any partition has a load that counts.
-    pub fn has_load(&mut self) -> bool {
+    pub(super) fn has_load(&mut self) -> bool {
         !self.loads.current(&self.followed.table).is_empty()
     }
 
     /// The loads of `groups`, and of the children of open splits.
-    pub fn load_map(&mut self, groups: &[Group]) -> LoadMap {
+    pub(super) fn load_map(&mut self, groups: &[Group]) -> LoadMap {
         let table = &self.followed.table;
         let is_unlisted = |row: &&ChildRow| groups.binary_search_by_key(&row.child, |listed| listed.group).is_err();
         let future: Vec<Group> = table.open().filter(is_unlisted).map(|row| Group::founded(row.spec())).collect();
         LoadMap::new(self.loads.current(table), groups.iter().chain(&future), LoadLimits::present().busy_per_minute)
     }
 
-    pub fn report(&self, partition: GroupId) -> Option<(NodeId, &PartitionReport)> {
+    pub(super) fn report(&self, partition: GroupId) -> Option<(NodeId, &PartitionReport)> {
         self.reports.get(&partition).filter(|(at, ..)| since(*at) < REPORT_AGE_MAX).map(|(_, node, report)| (*node, report))
     }
 

@@ -47,7 +47,7 @@ pub(crate) struct ClockWatch {
 }
 
 impl Uptime {
-    pub fn now() -> Uptime {
+    pub(crate) fn now() -> Uptime {
         Uptime { monotonic: runtime::time::now(), since_boot: runtime::time::since_boot() }
     }
 
@@ -63,7 +63,7 @@ impl Uptime {
 
 impl ClockWatch {
     /// Take in a reading, or `None` if no majority of the clocks agrees.
-    pub fn observe(&mut self, shown_ms: Option<u64>, at: Uptime) {
+    pub(crate) fn observe(&mut self, shown_ms: Option<u64>, at: Uptime) {
         self.notice_resume(at);
         self.last = shown_ms.map(|shown_ms| (shown_ms, at));
         let Some(shown_ms) = shown_ms else {
@@ -97,21 +97,21 @@ impl ClockWatch {
     }
 
     /// If the last reading has jumped ahead by over [`JUMP_MS_MAX`], what the clocks would have shown otherwise.
-    pub fn jumped_from_ms(&self) -> Option<u64> {
+    pub(crate) fn jumped_from_ms(&self) -> Option<u64> {
         let (shown_ms, at) = self.last?;
         let expected_ms = at.shown_ms(self.baseline_offset_ms?);
         (shown_ms.saturating_sub(expected_ms) > JUMP_MS_MAX).then_some(expected_ms)
     }
 
     /// The jump of the last reading is stored: watch for the next one.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         if let Some((shown_ms, at)) = self.last {
             self.baseline_offset_ms = Some(at.offset_ms(shown_ms));
         }
     }
 
     /// What the last reading tells. `None` without one, and while its jump is not stored.
-    pub fn watched(&self) -> Option<WatchedClocks> {
+    pub(crate) fn watched(&self) -> Option<WatchedClocks> {
         let (shown_ms, at) = self.last.filter(|_| self.jumped_from_ms().is_none())?;
         let baseline_offset_ms = self.baseline_offset_ms?;
         let is_steady = self.steady.is_some_and(|(_, since)| at.monotonic.saturating_duration_since(since) >= STEADY_AFTER);

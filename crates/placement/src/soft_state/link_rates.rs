@@ -25,7 +25,7 @@ pub(crate) struct LinkRates {
 
 impl LinkRates {
     /// Modest claims get what they want, and the others equal parts of the rest. What another partition holds is free once it has renewed.
-    pub fn grant(&mut self, claim: RateClaim, at: Instant) -> u64 {
+    pub(crate) fn grant(&mut self, claim: RateClaim, at: Instant) -> u64 {
         let holds = |grant: &RateGrant| at < grant.at + GRANT_AGE_MAX;
         if self.swept.is_none_or(|swept| at >= swept + GRANT_AGE_MAX) {
             self.links.retain(|_, grants| grants.values().any(holds));

@@ -17,21 +17,21 @@ pub(crate) struct LoadBook {
 }
 
 impl LoadBook {
-    pub fn hear(&mut self, node: NodeId, loads: Vec<PartitionLoad>) {
+    pub(crate) fn hear(&mut self, node: NodeId, loads: Vec<PartitionLoad>) {
         if self.entries.is_empty() {
             self.first_heard = Some(now());
         }
         self.entries.extend(loads.into_iter().take(PARTITIONS_MAX).map(|load| (load.partition, (now(), node, load))));
     }
 
-    pub fn halve(&mut self, parent: GroupId, child: GroupId) {
+    pub(crate) fn halve(&mut self, parent: GroupId, child: GroupId) {
         let Some((_, node, load)) = self.entries.get(&parent).copied() else { return };
         self.entries.extend([parent, child].map(|half| (half, (now(), node, PartitionLoad::new(half, load.per_minute / 2)))));
         self.last_split = Some(now());
     }
 
     /// The loads that count. None until all nodes have had time to report: the first would look like the only busy one.
-    pub fn current(&mut self, table: &PartitionTable) -> BTreeMap<GroupId, PartitionLoad> {
+    pub(crate) fn current(&mut self, table: &PartitionTable) -> BTreeMap<GroupId, PartitionLoad> {
         let limits = LoadLimits::present();
         for half in table.open().flat_map(|row| [row.parent, row.child]) {
             self.entries.entry(half).and_modify(|(at, ..)| *at = now());
@@ -46,12 +46,12 @@ impl LoadBook {
         self.entries.iter().map(|(partition, (at, _, load))| (*partition, dated(*at, *load))).collect()
     }
 
-    pub fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
+    pub(crate) fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
         self.entries.iter().map(|(partition, (_, node, _))| (*partition, *node)).collect()
     }
 
     /// `node` was told to take over. Its report may take some seconds.
-    pub fn expect_leader(&mut self, partition: GroupId, node: NodeId) {
+    pub(crate) fn expect_leader(&mut self, partition: GroupId, node: NodeId) {
         self.entries.entry(partition).and_modify(|(_, leader, _)| *leader = node);
     }
 }

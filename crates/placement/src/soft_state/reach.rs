@@ -41,7 +41,7 @@ pub(crate) struct Reach {
 
 impl Reach {
     /// `from` could not reach the node. False if that says nothing about the node, because others reach it while `from` does not.
-    pub fn doubt(&mut self, from: NodeId) -> bool {
+    pub(crate) fn doubt(&mut self, from: NodeId) -> bool {
         if self.doubters.len() < DOUBTERS_MAX {
             self.doubters.insert(from);
         }
@@ -49,30 +49,30 @@ impl Reach {
     }
 
     /// Whether it needs a check.
-    pub fn is_doubted(&self) -> bool {
+    pub(crate) fn is_doubted(&self) -> bool {
         !self.doubters.is_empty() || self.cut_off.is_some()
     }
 
-    pub fn doubters(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn doubters(&self) -> impl Iterator<Item = NodeId> {
         self.doubters.iter().copied()
     }
 
-    pub fn since_check(&self) -> Duration {
+    pub(crate) fn since_check(&self) -> Duration {
         self.since_check
     }
 
     /// For how long it has been cut off, and why.
-    pub fn cut_off(&self) -> Option<(Duration, &str)> {
+    pub(crate) fn cut_off(&self) -> Option<(Duration, &str)> {
         self.cut_off.as_ref().map(|(lasted, why)| (*lasted, why.as_str()))
     }
 
     /// The diallers that keep failing to reach it although it is not cut off, and why.
-    pub fn broken_links(&self) -> impl Iterator<Item = (NodeId, &str)> {
+    pub(crate) fn broken_links(&self) -> impl Iterator<Item = (NodeId, &str)> {
         let lasting = self.failures.iter().filter(|(_, (checks, _))| *checks >= FAILED_CHECKS_MIN && self.cut_off.is_none());
         lasting.map(|(from, (_, why))| (*from, why.as_str()))
     }
 
-    pub fn tick(&mut self, elapsed: Duration) {
+    pub(crate) fn tick(&mut self, elapsed: Duration) {
         self.since_check = self.since_check.saturating_add(elapsed);
         self.since_outage = self.since_outage.saturating_add(elapsed);
         match &mut self.cut_off {
@@ -83,7 +83,7 @@ impl Reach {
     }
 
     /// Takes the outcome of a check for which `asked` diallers were asked.
-    pub fn checked(&mut self, asked: usize, findings: &Findings) {
+    pub(crate) fn checked(&mut self, asked: usize, findings: &Findings) {
         let checks = |from: &NodeId| self.failures.get(from).map_or(1, |(checks, _)| checks.saturating_add(1));
         self.failures = findings.iter().filter_map(|(from, found)| Some((*from, (checks(from), found.clone().err()?)))).collect();
         self.doubters = self.failures.keys().copied().take(DOUBTERS_MAX).collect();

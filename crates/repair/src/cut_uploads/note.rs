@@ -29,11 +29,11 @@ struct DatedRemains {
 }
 
 impl AuditNote {
-    pub async fn read(disks: Vec<Arc<dyn Disk>>) -> AuditNote {
+    pub(super) async fn read(disks: Vec<Arc<dyn Disk>>) -> AuditNote {
         NOTE.merge(read_copies(NOTE, disks).await).intact().unwrap_or_default()
     }
 
-    pub async fn keep(&self, disks: Vec<Arc<dyn Disk>>) {
+    pub(super) async fn keep(&self, disks: Vec<Arc<dyn Disk>>) {
         keep_copies(NOTE, disks, self.clone()).await;
     }
 
@@ -46,25 +46,25 @@ impl AuditNote {
         AuditNote { passed_ms: one.passed_ms.min(other.passed_ms), writers: one.writers.into_iter().filter_map(in_both).collect() }
     }
 
-    pub fn has_pass(&self) -> bool {
+    pub(super) fn has_pass(&self) -> bool {
         self.passed_ms > 0
     }
 
     /// A date in the future counts as old too.
-    pub fn is_pass_older_than(&self, age: Duration, now_ms: u64) -> bool {
+    pub(super) fn is_pass_older_than(&self, age: Duration, now_ms: u64) -> bool {
         Duration::from_millis(now_ms.abs_diff(self.passed_ms)) > age
     }
 
-    pub fn record_pass(&mut self, now_ms: u64) {
+    pub(super) fn record_pass(&mut self, now_ms: u64) {
         self.passed_ms = now_ms;
     }
 
-    pub fn has_writers(&self) -> bool {
+    pub(super) fn has_writers(&self) -> bool {
         !self.writers.is_empty()
     }
 
     /// Keeps only the writers that have `blobs` now. New ones get `date_ms`; without a date they stay out until a later call.
-    pub fn record_remains(&mut self, blobs: &BTreeMap<WriterId, u64>, date_ms: Option<u64>) {
+    pub(super) fn record_remains(&mut self, blobs: &BTreeMap<WriterId, u64>, date_ms: Option<u64>) {
         let dated = |(writer, blobs): (&WriterId, &u64)| {
             // A writer that has ended writes nothing. If it has more orphans than before, records were lost since, and those blobs
             // have not had their day.
@@ -76,12 +76,12 @@ impl AuditNote {
     }
 
     /// Drops the dates that were set since the note was `earlier`, because the clock that gave them was wrong.
-    pub fn forget_dates_since(&mut self, earlier: &AuditNote) {
+    pub(super) fn forget_dates_since(&mut self, earlier: &AuditNote) {
         self.writers.retain(|writer, dated| earlier.writers.get(writer).is_some_and(|before| before.found_ms == dated.found_ms));
     }
 
     /// The writers whose remains were found at least `wait` before `now_ms`.
-    pub fn expired_writers(&self, wait: Duration, now_ms: u64) -> BTreeSet<WriterId> {
+    pub(super) fn expired_writers(&self, wait: Duration, now_ms: u64) -> BTreeSet<WriterId> {
         let has_expired = |dated: &DatedRemains| Duration::from_millis(now_ms.saturating_sub(dated.found_ms)) >= wait;
         self.writers.iter().filter(|(_, dated)| has_expired(dated)).map(|(writer, _)| *writer).collect()
     }

@@ -28,7 +28,7 @@ struct VolumeRemains {
 }
 
 impl Remains {
-    pub fn new(found: Vec<VolumeFindings>, counted: &CountedOrphans) -> Remains {
+    pub(super) fn new(found: Vec<VolumeFindings>, counted: &CountedOrphans) -> Remains {
         let mut limit = BulkLimit::default();
         let mut volumes = BTreeMap::new();
         for VolumeFindings { volume, blobs, orphans } in found {
@@ -42,15 +42,15 @@ impl Remains {
         Remains { volumes, limit }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.volumes.is_empty()
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.volumes.values().flat_map(|volume| &volume.blobs).map(|(_, bytes)| bytes).sum()
     }
 
-    pub fn blobs_by_writer(&self) -> BTreeMap<WriterId, u64> {
+    pub(super) fn blobs_by_writer(&self) -> BTreeMap<WriterId, u64> {
         let mut counts = BTreeMap::new();
         for (blob, _) in self.volumes.values().flat_map(|volume| &volume.blobs) {
             *counts.entry(blob.writer).or_default() += 1;
@@ -59,12 +59,12 @@ impl Remains {
     }
 
     /// Whether they are too many or too large to delete unasked, beyond those that a confirmation has `counted`.
-    pub fn is_over_limit(&self, counted: &CountedOrphans) -> bool {
+    pub(super) fn is_over_limit(&self, counted: &CountedOrphans) -> bool {
         !self.is_empty() && self.limit.exceeded(counted, 0).is_some()
     }
 
     /// The blobs that meet the conditions 3 and 4, by volume. `expired` are the writers whose day is over.
-    pub fn due(
+    pub(super) fn due(
         &self,
         full_drives: &BTreeSet<DriveId>,
         counted: &CountedOrphans,
@@ -82,7 +82,7 @@ impl Remains {
     }
 
     /// These blobs are deleted, or have turned out to be referenced.
-    pub fn forget(&mut self, id: VolumeId, blobs: &[(BlobId, u64)]) {
+    pub(super) fn forget(&mut self, id: VolumeId, blobs: &[(BlobId, u64)]) {
         let settled: BTreeSet<BlobId> = blobs.iter().map(|(blob, _)| *blob).collect();
         if let Some(volume) = self.volumes.get_mut(&id) {
             volume.blobs.retain(|(blob, _)| !settled.contains(blob));

@@ -37,7 +37,7 @@ pub(super) struct WaitingMarks {
 }
 
 impl WaitingMarks {
-    pub async fn read_note_once(&mut self, disks: Vec<Arc<dyn Disk>>) {
+    pub(super) async fn read_note_once(&mut self, disks: Vec<Arc<dyn Disk>>) {
         if self.noted.is_none() {
             let copies = join_all(disks.iter().map(|disk| timeout(DRIVE_TIMEOUT, NOTE.read(disk)))).await;
             self.marks = NOTE.merge(copies.into_iter().flatten()).intact().unwrap_or_default();
@@ -45,19 +45,19 @@ impl WaitingMarks {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.marks.is_empty()
     }
 
     /// Raises a date that comes from the clocks to that of the latest waiting mark. The clocks may be slow now, and have been right then.
     /// The root leader notes its highest reading for the same reason, but cannot while its group takes no edits.
-    pub fn not_before_any(&self, date_ms: u64) -> u64 {
+    pub(super) fn not_before_any(&self, date_ms: u64) -> u64 {
         let dates = self.marks.iter().map(|(at_ms, ..)| *at_ms);
         dates.filter(|at_ms| at_ms.saturating_sub(date_ms) <= SLOW_CLOCK_MS_MAX).fold(date_ms, u64::max)
     }
 
     /// Takes in the present revisions of some partitions, and the date by which they were made, if that is known.
-    pub fn add(&mut self, seen: &[(GroupId, Revision)], date_ms: Option<u64>) {
+    pub(super) fn add(&mut self, seen: &[(GroupId, Revision)], date_ms: Option<u64>) {
         let present = BTreeMap::from_iter(seen.iter().copied());
         // A mark of a higher revision is about writes that were lost. One of a later date says less than the new mark.
         self.marks.retain(|(at_ms, partition, revision)| {
@@ -76,7 +76,7 @@ impl WaitingMarks {
     }
 
     /// Removes the marks that a walk at `now_ms` has reached, and returns them, oldest first.
-    pub fn take_reached(&mut self, now_ms: u64) -> Marks {
+    pub(super) fn take_reached(&mut self, now_ms: u64) -> Marks {
         let (reached, waiting): (Marks, Marks) = std::mem::take(&mut self.marks).into_iter().partition(|(at_ms, ..)| *at_ms <= now_ms);
         self.marks = waiting;
         reached
@@ -84,7 +84,7 @@ impl WaitingMarks {
 
     /// Stores the marks that are ahead of `cluster_ms`, and returns whether a drive has them. The others wait only for a slow clock on this
     /// node. They stay in memory, so that an idle store writes no note.
-    pub async fn keep_note(&mut self, cluster_ms: u64, disks: Vec<Arc<dyn Disk>>) -> bool {
+    pub(super) async fn keep_note(&mut self, cluster_ms: u64, disks: Vec<Arc<dyn Disk>>) -> bool {
         let ahead = Marks::from_iter(self.marks.iter().copied().filter(|(at_ms, ..)| *at_ms > cluster_ms));
         if self.noted.as_ref() == Some(&ahead) {
             return true;

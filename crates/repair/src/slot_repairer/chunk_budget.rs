@@ -36,7 +36,7 @@ pub(super) type ChunkPermit = [OwnedSemaphorePermit; 2];
 
 impl ChunkBudget {
     /// Within the memory of the machine and of the control group. A simulation knows neither.
-    pub fn of_process() -> ChunkBudget {
+    pub(super) fn of_process() -> ChunkBudget {
         ChunkBudget::within(runtime::process::memory_bytes().into_iter().chain(runtime::process::memory_limit_bytes()).min())
     }
 
@@ -50,12 +50,12 @@ impl ChunkBudget {
 
     /// How many fills may run at once. The root leader gives two to every drive, and each holds the lists and the catalog of its blobs:
     /// tens of MiB for a slot of small shards.
-    pub fn fills_max(&self) -> usize {
+    pub(super) fn fills_max(&self) -> usize {
         self.fills_max
     }
 
     /// Wait for a chunk. A caller that has one must go on writing it meanwhile, or all fills could wait for each other.
-    pub async fn acquire(&self, target: DriveId) -> ChunkPermit {
+    pub(super) async fn acquire(&self, target: DriveId) -> ChunkPermit {
         let of_drive = {
             let mut of_drives = self.of_drives.lock().expect("nothing panics under this lock");
             of_drives.entry(target).or_insert_with(|| Arc::new(Semaphore::new(self.chunks_of_drive))).clone()

@@ -7,22 +7,22 @@ use protocol::SlotIndex;
 pub(crate) struct Holders(pub u64);
 
 impl Holders {
-    pub const STRAY: Holders = Holders(1 << 63);
+    pub(crate) const STRAY: Holders = Holders(1 << 63);
 
-    pub fn of(slot: SlotIndex) -> Holders {
+    pub(crate) fn of(slot: SlotIndex) -> Holders {
         Holders(1 << slot.0)
     }
 
     /// How many of the layout.
-    pub fn slots(self) -> usize {
+    pub(crate) fn slots(self) -> usize {
         (self.0 & !Holders::STRAY.0).count_ones() as usize
     }
 
-    pub fn has(self, slot: SlotIndex) -> bool {
+    pub(crate) fn has(self, slot: SlotIndex) -> bool {
         self.0 & Holders::of(slot).0 != 0
     }
 
-    pub fn has_stray(self) -> bool {
+    pub(crate) fn has_stray(self) -> bool {
         self.0 & Holders::STRAY.0 != 0
     }
 }

@@ -60,12 +60,12 @@ impl Default for Passes {
 
 impl Passes {
     /// The number of the drive's present pass, and whether that has not ended.
-    pub fn present(&self, id: DriveId, drive: &Arc<Drive>) -> (u64, bool) {
+    pub(super) fn present(&self, id: DriveId, drive: &Arc<Drive>) -> (u64, bool) {
         self.of_mount(id, drive, |pass| (pass.number, pass.slots_left > 0))
     }
 
     /// Takes the outcome of a turn of pass `number`. The pass ends if no slot is `left`.
-    pub fn note_turn(&self, id: DriveId, number: u64, left: u64, got_on: bool, obstacle: Option<String>) {
+    pub(super) fn note_turn(&self, id: DriveId, number: u64, left: u64, got_on: bool, obstacle: Option<String>) {
         self.edit(|passes| {
             let Some(pass) = passes.get_mut(&id).filter(|pass| pass.number == number) else { return };
             let former = pass.obstacle.take().filter(|_| !got_on && left > 0);
@@ -76,7 +76,7 @@ impl Passes {
     }
 
     /// Counts a slot that lacks shards. A new one starts a pass on each drive that is not doubted already.
-    pub fn note_lacking(&self, id: DriveId, at: SlotAddress) {
+    pub(super) fn note_lacking(&self, id: DriveId, at: SlotAddress) {
         self.0.send_if_modified(|passes| {
             let is_news = passes.get_mut(&id).is_some_and(|pass| pass.lacking.insert(at) && !pass.is_doubted);
             passes.values_mut().filter(|pass| is_news && !pass.is_doubted).for_each(|pass| pass.begin(true));
@@ -85,7 +85,7 @@ impl Passes {
     }
 
     /// Waits for `pause`, or until a pass after `number` begins.
-    pub async fn pause(&self, id: DriveId, number: u64, pause: Duration) {
+    pub(super) async fn pause(&self, id: DriveId, number: u64, pause: Duration) {
         let mut passes = self.0.subscribe();
         let next = async { passes.wait_for(|passes| passes.get(&id).is_some_and(|pass| pass.number != number)).await.is_ok() };
         let _ = timeout(pause, next).await;

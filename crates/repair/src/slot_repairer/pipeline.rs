@@ -45,12 +45,12 @@ struct RebuiltChunk {
 }
 
 impl<'a> Pipeline<'a> {
-    pub fn new(repairer: &'a SlotRepairer, volume: &'a Volume, slot: SlotIndex, target: DriveId) -> Pipeline<'a> {
+    pub(super) fn new(repairer: &'a SlotRepairer, volume: &'a Volume, slot: SlotIndex, target: DriveId) -> Pipeline<'a> {
         Pipeline { repairer, volume, slot, target, unwritten: None }
     }
 
     /// Rebuild the shards of `chunk`, and write those of the chunk before. Returns the blobs to retry later.
-    pub async fn push(
+    pub(super) async fn push(
         &mut self,
         mut chunk: Vec<ListedBlob>,
         filling: &mut Filling,
@@ -73,13 +73,13 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Write the last chunk.
-    pub async fn flush(&mut self, filling: &mut Filling) -> Result<(), FillError> {
+    pub(super) async fn flush(&mut self, filling: &mut Filling) -> Result<(), FillError> {
         let last = self.unwritten.take();
         self.write(last, filling).await
     }
 
     /// Push any number of blobs, and flush.
-    pub async fn write_all(
+    pub(super) async fn write_all(
         &mut self,
         blobs: Vec<ListedBlob>,
         filling: &mut Filling,

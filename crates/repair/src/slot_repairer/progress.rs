@@ -24,7 +24,7 @@ pub(super) struct FillProgress {
 
 impl FillProgress {
     /// The node has work on these volumes.
-    pub fn note_works(&mut self, volumes: &[VolumeId], filled_bytes: u64, now: Instant) {
+    pub(super) fn note_works(&mut self, volumes: &[VolumeId], filled_bytes: u64, now: Instant) {
         self.written.retain(|volume, _| volumes.contains(volume));
         if !volumes.is_empty() {
             self.last_busy = Some(now);
@@ -37,7 +37,7 @@ impl FillProgress {
         }
     }
 
-    pub fn bytes_per_s(&self, filled_bytes: u64, now: Instant) -> u64 {
+    pub(super) fn bytes_per_s(&self, filled_bytes: u64, now: Instant) -> u64 {
         let Some((at, before)) = self.samples.front() else { return 0 };
         (filled_bytes.saturating_sub(*before) as f64 / now.saturating_duration_since(*at).as_secs_f64().max(1.0)) as u64
     }

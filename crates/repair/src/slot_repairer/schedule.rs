@@ -86,7 +86,7 @@ struct NextCheck {
 
 impl DriveSchedule {
     /// The next slots whose turn has come.
-    pub fn due(&mut self, drive: &Drive) -> Vec<(SlotAddress, Option<Arc<Slot>>)> {
+    pub(super) fn due(&mut self, drive: &Drive) -> Vec<(SlotAddress, Option<Arc<Slot>>)> {
         let mut all = drive.read_slots();
         self.slots.retain(|at, _| all.binary_search_by_key(at, |(at, _)| *at).is_ok());
         self.passed.retain(|at| self.slots.contains_key(at));
@@ -98,40 +98,40 @@ impl DriveSchedule {
     }
 
     /// No slot returns to a drive that is being emptied, and an operator waits for its files to go. Repeated failures still back off.
-    pub fn hasten(&mut self, schedule: ComparisonSchedule) -> ComparisonSchedule {
+    pub(super) fn hasten(&mut self, schedule: ComparisonSchedule) -> ComparisonSchedule {
         self.slots.values_mut().for_each(|next| next.due = next.due.min(now() + SHEDDING_LOOK * next.failures.clamp(1, 8)));
         ComparisonSchedule { strays_stay: SHEDDING_LOOK, ..schedule }
     }
 
-    pub fn is_to_be_compared(&self, at: SlotAddress) -> bool {
+    pub(super) fn is_to_be_compared(&self, at: SlotAddress) -> bool {
         self.slots.get(&at).is_none_or(|next| next.compared <= now())
     }
 
-    pub fn has_failed(&self, at: SlotAddress) -> bool {
+    pub(super) fn has_failed(&self, at: SlotAddress) -> bool {
         self.slots.get(&at).is_some_and(|next| next.failures > 0)
     }
 
-    pub fn stray_for(&self, at: SlotAddress) -> Duration {
+    pub(super) fn stray_for(&self, at: SlotAddress) -> Duration {
         self.slots.get(&at).and_then(|next| next.stray_since).map_or(Duration::ZERO, since)
     }
 
     /// All slots are due for a full comparison.
-    pub fn begin_pass(&mut self) {
+    pub(super) fn begin_pass(&mut self) {
         self.passed.clear();
         self.slots.values_mut().for_each(|next| (next.due, next.compared, next.failures) = (now(), now(), 0));
     }
 
-    pub fn is_passed(&self, at: SlotAddress) -> bool {
+    pub(super) fn is_passed(&self, at: SlotAddress) -> bool {
         self.passed.contains(&at)
     }
 
     /// The number of the drive's open slots that the present pass lacks.
-    pub fn left(&self, drive: &Drive) -> u64 {
+    pub(super) fn left(&self, drive: &Drive) -> u64 {
         drive.read_slots().iter().filter(|(at, _)| !self.is_passed(*at)).count() as u64
     }
 
     /// A read has missed a shard in this slot. Many such reads bring one comparison every [`PAUSE_MIN`].
-    pub fn note_missed(&mut self, at: SlotAddress) {
+    pub(super) fn note_missed(&mut self, at: SlotAddress) {
         self.missed.retain(|_, until| now() < *until);
         if let Some(next) = self.slots.get_mut(&at) {
             let due = self.missed.get(&at).copied().unwrap_or_else(now);
@@ -141,7 +141,7 @@ impl DriveSchedule {
     }
 
     /// `is_placed` is false if the slot is known not to be in the layout. No volume relies on it then.
-    pub fn note(&mut self, at: SlotAddress, seen: &Result<SlotFinding, String>, is_placed: bool, schedule: ComparisonSchedule) {
+    pub(super) fn note(&mut self, at: SlotAddress, seen: &Result<SlotFinding, String>, is_placed: bool, schedule: ComparisonSchedule) {
         self.last = Some(at);
         let has_just_passed = (seen.is_ok() || !is_placed) && self.passed.insert(at);
         let former = self.slots.get(&at);

@@ -21,7 +21,7 @@ pub(super) struct SuspectBlobs {
 }
 
 impl SuspectBlobs {
-    pub fn add(&mut self, blobs: Vec<BlobId>) {
+    pub(super) fn add(&mut self, blobs: Vec<BlobId>) {
         let room = BLOBS_MAX.saturating_sub(self.unchecked.len());
         self.unchecked.extend(blobs.into_iter().filter(|blob| !self.searched.contains(blob)).take(room));
     }

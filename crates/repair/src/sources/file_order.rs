@@ -51,7 +51,7 @@ struct Position {
 
 impl Sources {
     /// As [`open`](Self::open), for a fill of `slot`. The blobs come in file order, unless a source runs an older build.
-    pub async fn open_to_fill(
+    pub(crate) async fn open_to_fill(
         storage: storage::Client,
         volume: &Volume,
         slot: SlotIndex,
@@ -67,7 +67,7 @@ impl Sources {
     }
 
     /// Read from the slots of the layout whose drives have the fewest fills, and count this fill on them. Call it before the first blob.
-    pub fn prefer_idle<'a>(&mut self, loads: &'a DriveLoads, slot: SlotIndex, data: usize) -> FillLoad<'a> {
+    pub(crate) fn prefer_idle<'a>(&mut self, loads: &'a DriveLoads, slot: SlotIndex, data: usize) -> FillLoad<'a> {
         let has_asked = self.file_order.as_ref().is_some_and(|order| order.ahead.is_some());
         assert!(!has_asked, "the pages of a batch are matched to their sources by position");
         // Stray slots stay behind the layout.
@@ -77,7 +77,7 @@ impl Sources {
     }
 
     /// Have no shards prefetched for the first `bytes` of the slot.
-    pub fn expect_reuse(&mut self, bytes: u64) {
+    pub(crate) fn expect_reuse(&mut self, bytes: u64) {
         if let Some(order) = &mut self.file_order {
             order.reused_bytes = bytes;
         }

@@ -47,7 +47,7 @@ impl PendingCall {
 
 impl PendingCalls {
     /// Returns the id for [`end`](Self::end).
-    pub fn begin(&mut self, allowance: Duration) -> u64 {
+    pub(super) fn begin(&mut self, allowance: Duration) -> u64 {
         // A checkpoint must not hide a stall that began before it.
         let allowance = if allowance.is_zero() || self.stall() < STALLED_AFTER { allowance } else { Duration::ZERO };
         self.last_id += 1;
@@ -55,7 +55,7 @@ impl PendingCalls {
         self.last_id
     }
 
-    pub fn end(&mut self, id: u64, took: Duration) {
+    pub(super) fn end(&mut self, id: u64, took: Duration) {
         self.calls.retain(|call| call.id != id);
         for call in self.calls.iter_mut().filter(|call| call.ticks > 1) {
             call.excused = (call.excused + took).min(call.waited() * 3 / 4);
@@ -63,28 +63,28 @@ impl PendingCalls {
     }
 
     /// A sync has succeeded.
-    pub fn note_progress(&mut self) {
+    pub(super) fn note_progress(&mut self) {
         self.calls.iter_mut().for_each(|call| (call.ticks, call.excused) = (0, Duration::ZERO));
     }
 
-    pub fn count_tick(&mut self) {
+    pub(super) fn count_tick(&mut self) {
         self.calls.iter_mut().for_each(|call| call.ticks = call.ticks.saturating_add(1));
     }
 
-    pub fn count_second(&mut self) {
+    pub(super) fn count_second(&mut self) {
         self.calls.iter_mut().for_each(|call| call.age_s += 1);
     }
 
-    pub fn count(&self) -> u32 {
+    pub(super) fn count(&self) -> u32 {
         self.calls.len() as u32
     }
 
-    pub fn oldest_s(&self) -> u64 {
+    pub(super) fn oldest_s(&self) -> u64 {
         self.calls.first().map_or(0, |call| call.age_s)
     }
 
     /// The longest wait of a call that the drive's other work does not explain, to the nearest tick.
-    pub fn stall(&self) -> Duration {
+    pub(super) fn stall(&self) -> Duration {
         let allowances: Duration = self.calls.iter().map(|call| call.allowance).sum();
         let longest = self.calls.iter().map(|call| call.waited() - call.excused).max();
         let unexplained = longest.unwrap_or_default().saturating_sub(allowances.min(ALLOWANCE_MAX));
@@ -104,7 +104,7 @@ pub(super) struct Pace {
 
 impl Pace {
     /// The sync of `work` has succeeded after `took`.
-    pub fn learn(&mut self, work: SyncWork, took: Duration) {
+    pub(super) fn learn(&mut self, work: SyncWork, took: Duration) {
         if work.bytes >= PACED_BYTES_MIN {
             self.byte_nanos.rotate_right(1);
             self.byte_nanos[0] = (work.writing + took).saturating_sub(work.seeking).as_nanos() as u64 / work.bytes;
@@ -112,7 +112,7 @@ impl Pace {
     }
 
     /// How long the drive may take to read or write so many bytes in a row.
-    pub fn transfer_time(&self, bytes: u64) -> Duration {
+    pub(super) fn transfer_time(&self, bytes: u64) -> Duration {
         // The median: one sync may have hung, or have found its bytes flushed by another.
         let mut sorted = self.byte_nanos;
         sorted.sort_unstable();
@@ -120,7 +120,7 @@ impl Pace {
     }
 
     /// How long the sync of `work` may take.
-    pub fn sync_time(&self, work: SyncWork) -> Duration {
+    pub(super) fn sync_time(&self, work: SyncWork) -> Duration {
         work.seeking + self.transfer_time(work.bytes)
     }
 }
@@ -145,7 +145,7 @@ pub(super) struct UnsyncedWrites {
 }
 
 impl UnsyncedWrites {
-    pub fn note(&self, offset: u64, bytes: usize) {
+    pub(super) fn note(&self, offset: u64, bytes: usize) {
         if self.end.swap(offset.saturating_add(bytes as u64), Ordering::Relaxed) != offset {
             self.runs.fetch_add(1, Ordering::Relaxed);
         }
@@ -153,12 +153,12 @@ impl UnsyncedWrites {
     }
 
     /// An uncached write has succeeded after `took`.
-    pub fn note_time(&self, took: Duration) {
+    pub(super) fn note_time(&self, took: Duration) {
         self.writing_nanos.fetch_add(took.as_nanos() as u64, Ordering::Relaxed);
     }
 
     /// Forgets them, as their sync begins. No drive needs longer for a seek than for its usual sync.
-    pub fn take(&self, usual_sync: Option<Duration>) -> SyncWork {
+    pub(super) fn take(&self, usual_sync: Option<Duration>) -> SyncWork {
         let runs = u32::try_from(self.runs.swap(0, Ordering::Relaxed)).unwrap_or(u32::MAX);
         SyncWork {
             bytes: self.bytes.swap(0, Ordering::Relaxed),

@@ -44,24 +44,24 @@ pub struct OverdueWork {
 
 impl JobProgress {
     /// The round runs until the result is dropped.
-    pub fn begin_round(&mut self, now: Instant) -> Arc<Instant> {
+    pub(super) fn begin_round(&mut self, now: Instant) -> Arc<Instant> {
         enter(&mut self.rounds, now)
     }
 
-    pub fn note_page(&mut self, now: Instant) {
+    pub(super) fn note_page(&mut self, now: Instant) {
         self.last_page = Some(now);
     }
 
-    pub fn note_skipped(&mut self, reason: String) {
+    pub(super) fn note_skipped(&mut self, reason: String) {
         self.skipped = Some(reason);
     }
 
-    pub fn note_overdue(&mut self, reason: String, now: Instant) -> OverdueWork {
+    pub(super) fn note_overdue(&mut self, reason: String, now: Instant) -> OverdueWork {
         OverdueWork { _noted: enter(&mut self.overdue, (now, reason)) }
     }
 
     /// Returns whether the round has succeeded: it `is_ok`, and has skipped nothing.
-    pub fn end_round(&mut self, is_ok: bool, now: Instant) -> bool {
+    pub(super) fn end_round(&mut self, is_ok: bool, now: Instant) -> bool {
         let Some(last_reason) = self.skipped.take() else {
             self.skips.take_if(|_| is_ok);
             return is_ok;
@@ -72,7 +72,7 @@ impl JobProgress {
     }
 
     /// The longest stall, and its reason.
-    pub fn stall(&self, now: Instant) -> Option<(Duration, String)> {
+    pub(super) fn stall(&self, now: Instant) -> Option<(Duration, String)> {
         let hung = self.rounds.iter().filter_map(Weak::upgrade).map(|begun| self.last_page.map_or(*begun, |page| page.max(*begun)));
         let hung = hung.map(|since| (since, "its current round does not advance".to_owned()));
         let skips = self.skips.iter().filter(|skips| skips.count >= SKIPS_MIN).map(|skips| (skips.first_at, skips.last_reason.clone()));

@@ -51,7 +51,7 @@ pub(crate) fn syncs() -> u64 {
 }
 
 /// Open the folder at `path` as a drive. Fails if it is missing or another process has it open.
-pub fn open_folder(path: &Path) -> Result<Arc<dyn Disk>> {
+pub(crate) fn open_folder(path: &Path) -> Result<Arc<dyn Disk>> {
     Ok(Arc::new(FolderDisk::new(path, OFlags::RDWR)?))
 }
 

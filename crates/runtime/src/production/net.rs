@@ -18,7 +18,7 @@ pub(crate) struct TcpListener(tokio::net::TcpListener);
 pub(crate) struct TcpStream(tokio::net::TcpStream);
 
 impl TcpListener {
-    pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    pub(crate) async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
         let socket = if address.is_ipv4() { tokio::net::TcpSocket::new_v4() } else { tokio::net::TcpSocket::new_v6() }?;
         // A restart must not wait for the closed connections of the last process.
         socket.set_reuseaddr(true)?;
@@ -27,13 +27,13 @@ impl TcpListener {
     }
 
     /// Whether a listener on `[::]` gets the connections of both IPv4 and IPv6.
-    pub fn has_dual_stack() -> bool {
+    pub(crate) fn has_dual_stack() -> bool {
         let Ok(socket) = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None) else { return false };
         // Where IPv6 is switched off, as in most containers, the socket exists but the loopback address does not.
         matches!(socket.only_v6(), Ok(false)) && socket.bind(&SocketAddr::from((Ipv6Addr::LOCALHOST, 0)).into()).is_ok()
     }
 
-    pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+    pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         let (stream, mut peer) = self.0.accept().await?;
         // A listener on both families sees an IPv4 client as `::ffff:a.b.c.d`.
         peer.set_ip(peer.ip().to_canonical());
@@ -41,31 +41,31 @@ impl TcpListener {
         Ok((TcpStream(stream), peer))
     }
 
-    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
 }
 
 impl TcpStream {
-    pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    pub(crate) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         let stream = tokio::net::TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(TcpStream(stream))
     }
 
-    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         let mut address = self.0.local_addr()?;
         // As for the peer in `accept`.
         address.set_ip(address.ip().to_canonical());
         Ok(address)
     }
 
-    pub fn keep_queue_short(&self) {
+    pub(crate) fn keep_queue_short(&self) {
         // Some sandboxes lack the option, which costs only latency.
         let _ = socket2::SockRef::from(&self.0).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
     }
 
-    pub fn queued_bytes(&self) -> usize {
+    pub(crate) fn queued_bytes(&self) -> usize {
         let mut bytes: libc::c_int = 0;
         // SAFETY: the descriptor is open while `self` lives. On a socket this request is `SIOCOUTQ` of tcp(7), which writes one `int`.
         let result = unsafe { libc::ioctl(self.0.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };

@@ -37,7 +37,7 @@ pub(crate) struct PeerTls {
 }
 
 impl PeerTls {
-    pub fn new(seeds: &[[u8; 32]]) -> PeerTls {
+    pub(crate) fn new(seeds: &[[u8; 32]]) -> PeerTls {
         let keys = Arc::new(Keys::new(seeds));
         let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]).expect("ring has TLS 1.3");
         let mut config = builder.with_client_cert_verifier(keys.clone()).with_cert_resolver(keys.clone());
@@ -58,7 +58,7 @@ impl PeerTls {
 
     /// The dialling side, with the key at `index`. Returns the stream and its exporter value. `InvalidData`: the peer refused that key, or
     /// does not have it.
-    pub async fn connect(&self, stream: impl Duplex + 'static, index: usize) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
+    pub(crate) async fn connect(&self, stream: impl Duplex + 'static, index: usize) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
         let (name, connector) = &self.connectors[index];
         let stream = connector.connect(name.clone(), BufReader::with_capacity(READ_BUFFER_BYTES, stream)).await?;
         let binding = stream.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None).map_err(io::Error::other)?;
@@ -66,7 +66,7 @@ impl PeerTls {
     }
 
     /// The listening side, after the caller has read [`FIRST_BYTE`]. Results as for [`PeerTls::connect`].
-    pub async fn accept(&self, stream: impl Duplex + 'static) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
+    pub(crate) async fn accept(&self, stream: impl Duplex + 'static) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
         let accepting = self.acceptor.accept_with(BufReader::with_capacity(READ_BUFFER_BYTES, stream), |connection| {
             connection.read_tls(&mut [FIRST_BYTE].as_slice()).expect("an empty buffer takes a byte");
         });
@@ -76,12 +76,12 @@ impl PeerTls {
     }
 
     /// The first key, as a SubjectPublicKeyInfo.
-    pub fn public_key(&self) -> Vec<u8> {
+    pub(crate) fn public_key(&self) -> Vec<u8> {
         self.keys.accepted[0].clone()
     }
 
     /// The listening side of [`connect_pinned`]. The peer proves nothing.
-    pub async fn accept_anonymous(&self, stream: impl Duplex + 'static) -> io::Result<Box<dyn Duplex>> {
+    pub(crate) async fn accept_anonymous(&self, stream: impl Duplex + 'static) -> io::Result<Box<dyn Duplex>> {
         let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]).expect("ring has TLS 1.3");
         let mut config = builder.with_no_client_auth().with_cert_resolver(self.keys.clone());
         config.send_tls13_tickets = 0;

@@ -25,7 +25,7 @@ pub(crate) struct Certificate {
 }
 
 impl Certificate {
-    pub fn parse(chain: &str, key: &str) -> io::Result<Certificate> {
+    pub(crate) fn parse(chain: &str, key: &str) -> io::Result<Certificate> {
         let chain = certificates(chain)?;
         let leaf = chain[0].clone();
         let not_x509 = || invalid("the first certificate is not valid X.509 of version 3");
@@ -50,16 +50,16 @@ impl Certificate {
         Ok(Certificate { configs, leaf, valid_ms })
     }
 
-    pub fn valid_ms(&self) -> Range<u64> {
+    pub(crate) fn valid_ms(&self) -> Range<u64> {
         self.valid_ms.clone()
     }
 
-    pub fn covers(&self, name: &str) -> bool {
+    pub(crate) fn covers(&self, name: &str) -> bool {
         let (Ok(leaf), Ok(name)) = (ParsedCertificate::try_from(&self.leaf), server_name(name)) else { return false };
         rustls::client::verify_server_name(&leaf, &name).is_ok()
     }
 
-    pub async fn accept(&self, stream: Box<dyn Duplex>) -> io::Result<(Box<dyn Duplex>, &'static str)> {
+    pub(crate) async fn accept(&self, stream: Box<dyn Duplex>) -> io::Result<(Box<dyn Duplex>, &'static str)> {
         let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
         // A client sends a key of the group that it prefers.
         let with_group = |group: &NamedGroup| self.configs.iter().find(|(own, _)| own == group);

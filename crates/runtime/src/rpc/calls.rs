@@ -55,23 +55,23 @@ pub(crate) enum CallRefusal {
 
 impl Call {
     /// If false, writing has not begun and never will.
-    pub fn is_written(&self) -> bool {
+    pub(super) fn is_written(&self) -> bool {
         self.unsent.is_none()
     }
 
-    pub fn finish(self, result: Result<ReceivedReply, Error>) {
+    pub(super) fn finish(self, result: Result<ReceivedReply, Error>) {
         // The caller may have given up.
         let _ = self.reply.send(result);
     }
 }
 
 impl Calls {
-    pub fn new(to: NodeId) -> Calls {
+    pub(super) fn new(to: NodeId) -> Calls {
         Calls { to, table: Mutex::default() }
     }
 
     /// Enter a call: its id, and where its result comes.
-    pub fn enter(&self, unsent: UnsentRequest) -> Result<(u64, oneshot::Receiver<Result<ReceivedReply, Error>>), CallRefusal> {
+    pub(super) fn enter(&self, unsent: UnsentRequest) -> Result<(u64, oneshot::Receiver<Result<ReceivedReply, Error>>), CallRefusal> {
         let mut table = self.table();
         if table.ended {
             return Err(CallRefusal::Ended(unsent));
@@ -87,38 +87,38 @@ impl Calls {
     }
 
     /// Take the request of `id`, which counts as written from now on. `None` if the call was withdrawn or has expired by `at`.
-    pub fn begin_writing(&self, id: u64, at: Instant) -> Option<UnsentRequest> {
+    pub(super) fn begin_writing(&self, id: u64, at: Instant) -> Option<UnsentRequest> {
         self.table().waiting.get_mut(&id)?.unsent.take_if(|unsent| at < unsent.deadline)
     }
 
-    pub fn contains(&self, id: u64) -> bool {
+    pub(super) fn contains(&self, id: u64) -> bool {
         self.table().waiting.contains_key(&id)
     }
 
     /// Take `id` out: it is answered or withdrawn.
-    pub fn take(&self, id: u64) -> Option<Call> {
+    pub(super) fn take(&self, id: u64) -> Option<Call> {
         self.table().waiting.remove(&id)
     }
 
     /// No call is entered any more.
-    pub fn has_ended(&self) -> bool {
+    pub(super) fn has_ended(&self) -> bool {
         self.table().ended
     }
 
     /// No call waits.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.table().waiting.is_empty()
     }
 
     /// End if no call waits; whether it has ended.
-    pub fn end_if_empty(&self) -> bool {
+    pub(super) fn end_if_empty(&self) -> bool {
         let mut table = self.table();
         table.ended |= table.waiting.is_empty();
         table.ended
     }
 
     /// Fail all calls, and those to come.
-    pub fn end(&self, reason: &str) {
+    pub(super) fn end(&self, reason: &str) {
         let waiting = {
             let mut table = self.table();
             table.ended = true;
@@ -144,7 +144,7 @@ pub(crate) struct Entry<'a> {
 
 impl Entry<'_> {
     /// Stop waiting. None: the reply has come.
-    pub fn withdraw(self) -> Option<Call> {
+    pub(super) fn withdraw(self) -> Option<Call> {
         self.calls.take(self.id)
     }
 }

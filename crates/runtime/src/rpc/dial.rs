@@ -28,7 +28,7 @@ pub(crate) struct Dial<'a> {
 
 impl Dial<'_> {
     /// Makes at most one attempt for each secret, and one more for an older peer.
-    pub async fn connect(&self) -> Result<(Box<dyn Duplex>, Session), Error> {
+    pub(super) async fn connect(&self) -> Result<(Box<dyn Duplex>, Session), Error> {
         let trust = self.own.trust();
         let (mut index, mut plain) = (0, false);
         loop {

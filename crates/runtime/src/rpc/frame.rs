@@ -81,7 +81,7 @@ pub(crate) struct Header {
 
 impl Header {
     /// What follows it. Both lengths were checked.
-    pub fn bytes(&self) -> u32 {
+    pub(super) fn bytes(&self) -> u32 {
         self.meta_bytes + self.body_bytes
     }
 }
@@ -100,12 +100,12 @@ pub(crate) struct Frame {
 
 impl Frame {
     /// A frame without meta and body.
-    pub fn bare(kind: Kind, id: u64) -> Frame {
+    pub(super) fn bare(kind: Kind, id: u64) -> Frame {
         Frame { kind, method: 0, id, epoch: 0, remaining_ms: 0, meta: Bytes::new(), body: Vec::new() }
     }
 
     /// Whether the sections are within the limits.
-    pub fn check(&self) -> Result<(), Error> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         check_sizes(self.meta.len(), self.body.iter().map(Bytes::len).sum())
     }
 
@@ -173,12 +173,12 @@ pub(crate) struct Seal {
 }
 
 impl Seal {
-    pub fn new(key: &[u8; 32]) -> Seal {
+    pub(super) fn new(key: &[u8; 32]) -> Seal {
         Seal { mac: Hmac::new_from_slice(key).expect("HMAC takes keys of any length"), sequence: 0 }
     }
 
     /// The bytes of `header` as the next frame.
-    pub fn encode(&mut self, header: &Header) -> [u8; HEADER_BYTES] {
+    pub(super) fn encode(&mut self, header: &Header) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0..4].copy_from_slice(&MAGIC);
         bytes[4] = VERSION;
@@ -196,7 +196,7 @@ impl Seal {
     }
 
     /// The header of the next frame, if it is one and its lengths are within the limits.
-    pub fn decode(&mut self, bytes: &[u8; HEADER_BYTES]) -> Result<Header, Error> {
+    pub(super) fn decode(&mut self, bytes: &[u8; HEADER_BYTES]) -> Result<Header, Error> {
         if bytes[0..4] != MAGIC {
             return Err(Error::Magic);
         }
@@ -240,7 +240,7 @@ pub(crate) struct FrameBatch {
 
 impl FrameBatch {
     /// Let the tasks that are ready queue their frames first, if frames came together lately. A lone request would only lose time.
-    pub async fn linger(&mut self) {
+    pub(super) async fn linger(&mut self) {
         if self.lingers > 0 {
             self.lingers -= 1;
             crate::task::yield_now().await;
@@ -248,7 +248,7 @@ impl FrameBatch {
     }
 
     /// Add `frame` as the next one of the stream. Its sections are not copied.
-    pub fn push(&mut self, seal: &mut Seal, frame: Frame) -> Result<(), Error> {
+    pub(super) fn push(&mut self, seal: &mut Seal, frame: Frame) -> Result<(), Error> {
         let header = frame.header()?;
         let sealed = seal.encode(&header);
         crate::side::note("frame sent", &sealed[..COVERED_BYTES]);
@@ -261,12 +261,12 @@ impl FrameBatch {
     }
 
     /// Whether further frames should wait in their queue, where a caller can still withdraw them.
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.bytes >= BATCH_BYTES
     }
 
     /// Send all frames in vectored writes, and flush. The batch is empty afterwards.
-    pub async fn write<W: AsyncWrite + Unpin>(&mut self, target: &mut W, life: &Liveness) -> Result<(), Error> {
+    pub(super) async fn write<W: AsyncWrite + Unpin>(&mut self, target: &mut W, life: &Liveness) -> Result<(), Error> {
         let parts = std::mem::take(&mut self.parts);
         self.bytes = 0;
         let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();

@@ -71,7 +71,7 @@ pub(crate) enum Error {
 
 impl Error {
     /// What the failure of a TLS handshake means.
-    pub fn of_tls(error: io::Error) -> Error {
+    pub(super) fn of_tls(error: io::Error) -> Error {
         if error.kind() == io::ErrorKind::InvalidData { Error::Key(error) } else { Error::NoTls(error) }
     }
 }

@@ -80,7 +80,7 @@ struct Peers {
 }
 
 impl Listener {
-    pub fn new(own: Arc<Identity>, services: Arc<Services>) -> Listener {
+    pub(super) fn new(own: Arc<Identity>, services: Arc<Services>) -> Listener {
         Listener {
             own,
             services,
@@ -92,7 +92,7 @@ impl Listener {
         }
     }
 
-    pub async fn accept_all(self, socket: TcpListener) {
+    pub(super) async fn accept_all(self, socket: TcpListener) {
         let listener = Arc::new(self);
         // The tasks of connections must not keep the set alive that holds them.
         let _end = ListenerGuard(listener.clone());

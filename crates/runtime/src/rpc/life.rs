@@ -28,7 +28,7 @@ pub(crate) struct Liveness {
 }
 
 impl Liveness {
-    pub fn new() -> Liveness {
+    pub(super) fn new() -> Liveness {
         Liveness {
             start: now(),
             last_ms: AtomicU64::new(0),
@@ -40,12 +40,12 @@ impl Liveness {
     }
 
     /// It lives, though the peer may not have said anything.
-    pub fn touch(&self) {
+    pub(super) fn touch(&self) {
         self.last_ms.store(self.age_ms(), Ordering::Relaxed);
     }
 
     /// Bytes came in.
-    pub fn hear(&self, bytes: usize) {
+    pub(super) fn hear(&self, bytes: usize) {
         self.touch();
         self.unanswered_since_ms.store(NOTHING, Ordering::Relaxed);
         self.quiet_ticks.store(0, Ordering::Relaxed);
@@ -56,42 +56,42 @@ impl Liveness {
     }
 
     /// Waits until many bytes have come in since [`Liveness::forget_inflow`].
-    pub async fn await_inflow(&self) {
+    pub(super) async fn await_inflow(&self) {
         while self.inflow_bytes.load(Ordering::Relaxed) < INFLOW_BYTES {
             self.inflow.notified().await;
         }
     }
 
-    pub fn forget_inflow(&self) {
+    pub(super) fn forget_inflow(&self) {
         self.inflow_bytes.store(0, Ordering::Relaxed);
     }
 
     /// A tick has passed; `pings` if a ping is queued with it.
-    pub fn count_tick(&self, pings: bool) {
+    pub(super) fn count_tick(&self, pings: bool) {
         if pings || self.quiet_ticks.load(Ordering::Relaxed) > 0 {
             self.quiet_ticks.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// For how long no byte has followed a ping.
-    pub fn stall(&self) -> Duration {
+    pub(super) fn stall(&self) -> Duration {
         TICK * self.quiet_ticks.load(Ordering::Relaxed).saturating_sub(1)
     }
 
     /// Something is being written that the peer must answer.
-    pub fn ask(&self) {
+    pub(super) fn ask(&self) {
         if self.unanswered_since_ms.load(Ordering::Relaxed) == NOTHING {
             self.unanswered_since_ms.store(self.age_ms(), Ordering::Relaxed);
         }
     }
 
     /// How long there has been no sign of life.
-    pub fn silence(&self) -> Duration {
+    pub(super) fn silence(&self) -> Duration {
         self.after_ms(self.last_ms.load(Ordering::Relaxed))
     }
 
     /// How long an answer has been owed without any sign of life. None: none is owed.
-    pub fn unanswered(&self) -> Option<Duration> {
+    pub(super) fn unanswered(&self) -> Option<Duration> {
         let asked_ms = self.unanswered_since_ms.load(Ordering::Relaxed);
         // A large frame takes its time: while the socket drains, the peer takes it in.
         (asked_ms != NOTHING).then(|| self.after_ms(asked_ms.max(self.last_ms.load(Ordering::Relaxed))))

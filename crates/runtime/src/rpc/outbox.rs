@@ -24,7 +24,7 @@ pub(crate) enum Rank {
 
 impl Rank {
     /// That of a frame with so many bytes of meta and body.
-    pub fn of(bytes: usize) -> Rank {
+    pub(super) fn of(bytes: usize) -> Rank {
         if bytes <= SMALL_BYTES_MAX { Rank::Small } else { Rank::Large }
     }
 }
@@ -47,19 +47,19 @@ pub(crate) fn outbox<T>(frames_max: usize) -> (Outbox<T>, OutboxReader<T>) {
 
 impl<T> Outbox<T> {
     /// Queues a frame with so many bytes of meta and body. False if its rank is full, or the writer is gone.
-    pub fn push(&self, rank: Rank, bytes: usize, frame: T) -> bool {
+    pub(super) fn push(&self, rank: Rank, bytes: usize, frame: T) -> bool {
         self.0[rank as usize].try_send((frame, bytes)).is_ok()
     }
 
     /// How many more frames `rank` takes.
-    pub fn room(&self, rank: Rank) -> usize {
+    pub(super) fn room(&self, rank: Rank) -> usize {
         self.0[rank as usize].capacity()
     }
 }
 
 impl<T> OutboxReader<T> {
     /// Waits for a frame; for ever, if the [`Outbox`] is gone.
-    pub async fn next(&mut self) -> T {
+    pub(super) async fn next(&mut self) -> T {
         std::future::poll_fn(|context| {
             let taken = self.take(|rank| if let Poll::Ready(frame) = rank.poll_recv(context) { frame } else { None });
             taken.map_or(Poll::Pending, Poll::Ready)
@@ -67,7 +67,7 @@ impl<T> OutboxReader<T> {
         .await
     }
 
-    pub fn try_next(&mut self) -> Option<T> {
+    pub(super) fn try_next(&mut self) -> Option<T> {
         self.take(|rank| rank.try_recv().ok())
     }
 

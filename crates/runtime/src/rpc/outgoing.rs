@@ -117,7 +117,7 @@ pub(super) struct QueuedBytes {
 }
 
 impl QueuedBytes {
-    pub fn new(of: &Arc<AtomicUsize>, bytes: usize) -> QueuedBytes {
+    pub(super) fn new(of: &Arc<AtomicUsize>, bytes: usize) -> QueuedBytes {
         of.fetch_add(bytes, Ordering::Relaxed);
         QueuedBytes { of: of.clone(), bytes }
     }
@@ -130,17 +130,17 @@ impl Drop for QueuedBytes {
 }
 
 impl Link {
-    pub fn new(own: &Arc<Identity>, to: NodeId, class: Class, address: &str, dependents: Vec<Arc<Link>>) -> Arc<Link> {
+    pub(super) fn new(own: &Arc<Identity>, to: NodeId, class: Class, address: &str, dependents: Vec<Arc<Link>>) -> Arc<Link> {
         let state = Mutex::new(State { address: address.to_owned(), current: None, draining: Vec::new(), failed: None });
         Arc::new(Link { own: own.clone(), to, class, dependents, state })
     }
 
-    pub fn address(&self) -> String {
+    pub(super) fn address(&self) -> String {
         self.state().address.clone()
     }
 
     /// The peer is at `address` from now on.
-    pub fn set_address(&self, address: &str) {
+    pub(super) fn set_address(&self, address: &str) {
         let replaced = {
             let mut state = self.state();
             if state.address == address {
@@ -154,14 +154,14 @@ impl Link {
     }
 
     /// End the connection; its calls fail.
-    pub fn close(&self) {
+    pub(super) fn close(&self) {
         let current = self.state().current.take();
         let draining = std::mem::take(&mut self.state().draining);
         drop((current, draining));
     }
 
     /// Dial anew for the next call. Calls under way finish on their connection.
-    pub fn renew(&self) {
+    pub(super) fn renew(&self) {
         let mut state = self.state();
         state.draining.retain(|(connection, _)| !connection.calls.has_ended());
         if let Some(current) = state.current.take() {
@@ -171,27 +171,27 @@ impl Link {
     }
 
     /// False if the last attempt failed, or the connection broke and was not established again.
-    pub fn is_up(&self) -> bool {
+    pub(super) fn is_up(&self) -> bool {
         self.state().failed.is_none()
     }
 
     /// Whether a call would get a connection that is established and not stalled.
-    pub fn is_working(&self) -> bool {
+    pub(super) fn is_working(&self) -> bool {
         self.state().current.as_ref().is_some_and(|(connection, _)| connection.is_working() && !connection.calls.has_ended())
     }
 
     /// Whether a connection from before a renewal is still open.
-    pub fn is_draining(&self) -> bool {
+    pub(super) fn is_draining(&self) -> bool {
         self.state().draining.iter().any(|(connection, _)| !connection.calls.has_ended())
     }
 
     /// Connect in the background, unless there is a connection or an attempt has just failed.
-    pub fn dial(self: &Arc<Self>) {
+    pub(super) fn dial(self: &Arc<Self>) {
         let _ = self.connection();
     }
 
     /// For how long the newest connection, or `drive` behind it, has stood still, for a call that is `waited` old.
-    pub fn stall(&self, drive: Option<DriveId>, waited: Duration) -> Duration {
+    pub(super) fn stall(&self, drive: Option<DriveId>, waited: Duration) -> Duration {
         let state = self.state();
         let newest = state.draining.iter().chain(&state.current).rfind(|(connection, _)| !connection.calls.has_ended());
         let Some((connection, _)) = newest else { return Duration::ZERO };
@@ -200,14 +200,14 @@ impl Link {
     }
 
     /// What the peer's last pong said of `drive`.
-    pub fn reported_stall(&self, drive: DriveId) -> Option<Duration> {
+    pub(super) fn reported_stall(&self, drive: DriveId) -> Option<Duration> {
         let state = self.state();
         let (connection, _) = state.current.as_ref().filter(|(connection, _)| !connection.calls.has_ended())?;
         connection.drives().as_ref().map(|stalls| stalls.of(drive))
     }
 
     /// Call and wait for the reply until `deadline`.
-    pub async fn call(
+    pub(super) async fn call(
         self: &Arc<Self>,
         method: Method,
         epoch: u64,
@@ -252,7 +252,7 @@ impl Link {
     }
 
     /// Send without waiting; dropped if it cannot be queued.
-    pub fn cast(self: &Arc<Self>, method: Method, meta: Bytes, body: Vec<Bytes>) {
+    pub(super) fn cast(self: &Arc<Self>, method: Method, meta: Bytes, body: Vec<Bytes>) {
         if let Ok(connection) = self.connection() {
             let bytes = frame::section_bytes(&meta, &body);
             let queued = QueuedBytes::new(&connection.casts, bytes);
@@ -262,7 +262,7 @@ impl Link {
     }
 
     /// Bytes of one-way messages that are not written yet.
-    pub fn queued_bytes(&self) -> usize {
+    pub(super) fn queued_bytes(&self) -> usize {
         self.state().current.as_ref().map_or(0, |(connection, _)| connection.casts.load(Ordering::Relaxed))
     }
 

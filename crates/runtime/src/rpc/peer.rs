@@ -94,7 +94,7 @@ impl BulkLink {
 }
 
 impl Peer {
-    pub fn new(own: &Arc<Identity>, to: NodeId, address: &str) -> Peer {
+    pub(super) fn new(own: &Arc<Identity>, to: NodeId, address: &str) -> Peer {
         let link = |class, dependents| Link::new(own, to, class, address, dependents);
         let second = link(Class::Bulk, Vec::new());
         let third = link(Class::Bulk, Vec::new());
@@ -105,7 +105,7 @@ impl Peer {
     }
 
     /// Call and wait for the reply until `deadline`.
-    pub async fn call(
+    pub(super) async fn call(
         &self,
         class: Class,
         method: Method,
@@ -157,7 +157,7 @@ impl Peer {
     }
 
     /// The longest [stall](Link::stall) among the links that a call of `class` may be on.
-    pub fn stall(&self, class: Class, drive: Option<DriveId>, waited: Duration) -> Duration {
+    pub(super) fn stall(&self, class: Class, drive: Option<DriveId>, waited: Duration) -> Duration {
         if class == Class::Control {
             return self.control.stall(drive, waited);
         }
@@ -166,11 +166,11 @@ impl Peer {
     }
 
     /// Whether both classes are [up](Link::is_up).
-    pub fn is_up(&self) -> bool {
+    pub(super) fn is_up(&self) -> bool {
         self.control.is_up() && self.bulk[0].link.is_up()
     }
 
-    pub fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
+    pub(super) fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
         std::iter::once(&self.control).chain(self.bulk.iter().map(|bulk| &bulk.link))
     }
 }

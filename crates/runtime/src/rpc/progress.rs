@@ -16,15 +16,15 @@ const ENTRY_BYTES: usize = 12;
 pub(crate) struct DriveStalls(BTreeMap<DriveId, Duration>);
 
 impl DriveStalls {
-    pub fn of(&self, drive: DriveId) -> Duration {
+    pub(super) fn of(&self, drive: DriveId) -> Duration {
         self.0.get(&drive).copied().unwrap_or_default()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn encode(&self) -> Bytes {
+    pub(super) fn encode(&self) -> Bytes {
         let mut meta = vec![VERSION];
         for (drive, stall) in &self.0 {
             meta.put_u64_le(drive.0);
@@ -34,7 +34,7 @@ impl DriveStalls {
     }
 
     /// `None` for the empty pong of an older release, and for any other form.
-    pub fn decode(meta: &[u8]) -> Option<DriveStalls> {
+    pub(super) fn decode(meta: &[u8]) -> Option<DriveStalls> {
         let entries = meta.strip_prefix(&[VERSION]).filter(|entries| entries.len().is_multiple_of(ENTRY_BYTES))?;
         let decode = |mut entry: &[u8]| (DriveId(entry.get_u64_le()), Duration::from_millis(entry.get_u32_le().into()));
         Some(DriveStalls(entries.chunks(ENTRY_BYTES).map(decode).collect()))
@@ -47,16 +47,16 @@ pub(crate) struct WatchedDrives(Mutex<BTreeMap<DriveId, Arc<dyn Disk>>>);
 
 impl WatchedDrives {
     /// Reports `disk` until the result is dropped, or another one is entered as `drive`.
-    pub fn enter(&self, drive: DriveId, disk: Arc<dyn Disk>) -> WatchedDrive<'_> {
+    pub(super) fn enter(&self, drive: DriveId, disk: Arc<dyn Disk>) -> WatchedDrive<'_> {
         self.disks().insert(drive, disk.clone());
         WatchedDrive { drives: self, disk }
     }
 
-    pub fn stall(&self, drive: DriveId) -> Duration {
+    pub(super) fn stall(&self, drive: DriveId) -> Duration {
         self.disks().get(&drive).map_or(Duration::ZERO, crate::disk::stall)
     }
 
-    pub fn stalls(&self) -> DriveStalls {
+    pub(super) fn stalls(&self) -> DriveStalls {
         let disks = self.disks();
         DriveStalls(disks.iter().map(|(drive, disk)| (*drive, crate::disk::stall(disk))).filter(|(_, stall)| !stall.is_zero()).collect())
     }

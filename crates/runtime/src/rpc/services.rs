@@ -65,7 +65,7 @@ pub(crate) enum Outcome {
 pub(crate) struct Answer(Option<Box<dyn FnOnce(Outcome) + Send>>);
 
 impl Answer {
-    pub fn new(deliver: impl FnOnce(Outcome) + Send + 'static) -> Answer {
+    pub(super) fn new(deliver: impl FnOnce(Outcome) + Send + 'static) -> Answer {
         Answer(Some(Box::new(deliver)))
     }
 
@@ -85,7 +85,7 @@ impl Drop for Answer {
 }
 
 impl Services {
-    pub fn new(own: NodeId) -> Services {
+    pub(super) fn new(own: NodeId) -> Services {
         Services {
             own,
             drives: WatchedDrives::default(),
@@ -99,18 +99,18 @@ impl Services {
     }
 
     /// Bytes of requests that are under way here.
-    pub fn held_bytes(&self) -> usize {
+    pub(super) fn held_bytes(&self) -> usize {
         let free = self.control_bytes.available_permits() + self.bulk_bytes.available_permits();
         CONTROL_BYTES_MAX + self.bulk_units.load(Ordering::SeqCst) * BUDGET_UNIT - free * BUDGET_UNIT
     }
 
-    pub fn raise_bulk_limit(&self, bytes: usize) {
+    pub(super) fn raise_bulk_limit(&self, bytes: usize) {
         let units = bytes.min(usize::MAX / 2) / BUDGET_UNIT;
         let before = self.bulk_units.fetch_max(units, Ordering::SeqCst);
         self.bulk_bytes.add_permits(units.saturating_sub(before));
     }
 
-    pub fn register(&self, service: u8, serve: Service) {
+    pub(super) fn register(&self, service: u8, serve: Service) {
         let mut registered = self.registered();
         assert!(!registered.services.contains_key(&service), "service {service} is registered once");
         if !registered.stopped {
@@ -119,7 +119,7 @@ impl Services {
     }
 
     /// End all work and forget the services, which hold clones of the `Rpc` that holds us.
-    pub fn stop(&self) {
+    pub(super) fn stop(&self) {
         let forgotten = {
             let mut registered = self.registered();
             registered.stopped = true;
@@ -130,7 +130,7 @@ impl Services {
     }
 
     /// The service of `method`, or why there is none.
-    pub fn find(&self, method: Method) -> Result<Service, String> {
+    pub(super) fn find(&self, method: Method) -> Result<Service, String> {
         let registered = self.registered();
         if registered.stopped {
             return Err("this node stops".to_string());
@@ -140,7 +140,7 @@ impl Services {
     }
 
     /// Reserve room for `bytes` of a request: control requests at once or not at all, bulk requests until `deadline`.
-    pub async fn reserve(&self, class: Class, bytes: u32, deadline: Instant) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn reserve(&self, class: Class, bytes: u32, deadline: Instant) -> Option<OwnedSemaphorePermit> {
         let units = bytes.div_ceil(BUDGET_UNIT as u32);
         match class {
             Class::Control => self.control_bytes.clone().try_acquire_many_owned(units).ok(),
@@ -152,7 +152,7 @@ impl Services {
     }
 
     /// Begin `request` as a task of its own; `held` is given back when it ends. False: too many are under way.
-    pub fn begin(&self, serve: Service, request: Request, answer: Answer, held: OwnedSemaphorePermit) -> bool {
+    pub(super) fn begin(&self, serve: Service, request: Request, answer: Answer, held: OwnedSemaphorePermit) -> bool {
         self.running.spawn(async move {
             let _held = held;
             let reply = serve(request).await;
@@ -161,7 +161,7 @@ impl Services {
     }
 
     /// Hand a one-way message to its service, in the order of the calls; what it does not finish at once becomes a task.
-    pub fn deliver(&self, request: Request) {
+    pub(super) fn deliver(&self, request: Request) {
         let Ok(serve) = self.find(request.method) else { return };
         let mut work = serve(request);
         if (&mut work).now_or_never().is_none() {
@@ -171,7 +171,7 @@ impl Services {
     }
 
     /// A call of this node to itself: the same limits, deadline, admission and task, but no socket.
-    pub async fn call_own(&self, method: Method, epoch: u64, meta: Bytes, body: Vec<Bytes>, deadline: Instant) -> Result<Reply, Error> {
+    pub(super) async fn call_own(&self, method: Method, epoch: u64, meta: Bytes, body: Vec<Bytes>, deadline: Instant) -> Result<Reply, Error> {
         let to = self.own;
         let unreachable = |reason: String| Error::Unreachable { to, reason };
         let body_bytes = body.iter().map(Bytes::len).sum();
@@ -203,7 +203,7 @@ impl Services {
     }
 
     /// A one-way message of this node to itself.
-    pub fn cast_own(self: &Arc<Self>, method: Method, meta: Bytes, body: Vec<Bytes>) {
+    pub(super) fn cast_own(self: &Arc<Self>, method: Method, meta: Bytes, body: Vec<Bytes>) {
         let deadline = now() + CAST_DEADLINE;
         let request = Request { from: self.own, method, epoch: 0, deadline, meta, body: concat(body) };
         let mut registered = self.registered();

@@ -69,12 +69,12 @@ impl HandshakeTable {
 }
 
 impl Strangers {
-    pub fn new(limit: usize) -> Arc<Strangers> {
+    pub(super) fn new(limit: usize) -> Arc<Strangers> {
         Arc::new(Strangers { limit, places: Mutex::default() })
     }
 
     /// Admit a new connection. Also returns whether another was evicted for it.
-    pub fn take(self: &Arc<Self>, address: IpAddr) -> (HandshakePermit, bool) {
+    pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> (HandshakePermit, bool) {
         let mut places = self.lock();
         let gone = if places.taken.len() >= self.limit { places.weakest().and_then(|key| places.remove(key)) } else { None };
         if let Some(gone) = &gone {
@@ -94,14 +94,14 @@ impl Strangers {
 
 impl HandshakePermit {
     /// Record a valid hello.
-    pub fn greeted(&self) {
+    pub(super) fn greeted(&self) {
         if let Some(taken) = self.strangers.lock().taken.get_mut(&self.key) {
             taken.greeted = true;
         }
     }
 
     /// Ready with the reason when the connection is to end.
-    pub async fn asked(&self) -> &'static str {
+    pub(super) async fn asked(&self) -> &'static str {
         crate::select! {
             () = self.leave.notified() => "others wait for its place",
             () = self.overdue() => "it said nothing while many connect",

@@ -42,7 +42,7 @@ pub(crate) struct Trust {
 
 impl Trust {
     /// Whether both ends have a mark, and not the same.
-    pub fn contradicts(&self, shown: Option<u128>) -> bool {
+    pub(super) fn contradicts(&self, shown: Option<u128>) -> bool {
         self.mark.zip(shown).is_some_and(|(own, shown)| own != shown)
     }
 }
@@ -60,7 +60,7 @@ pub(crate) struct Admission {
 }
 
 impl Identity {
-    pub fn new(node: NodeId, cluster: ClusterId, secret: Secret) -> Identity {
+    pub(super) fn new(node: NodeId, cluster: ClusterId, secret: Secret) -> Identity {
         let secrets = vec![secret];
         let tls = tls(cluster, &secrets);
         let trust = Trust { tls, secrets, plain: true, level_min: 0, mark: None, mark_required: false, expelled: Arc::default() };
@@ -68,28 +68,28 @@ impl Identity {
     }
 
     /// Another end that trusts what this one does now.
-    pub fn renamed(&self, node: NodeId) -> Identity {
+    pub(super) fn renamed(&self, node: NodeId) -> Identity {
         Identity { node, cluster: self.cluster, trust: watch::channel(self.trust()).0 }
     }
 
-    pub fn set_mark(&self, mark: u128, required: bool) {
+    pub(super) fn set_mark(&self, mark: u128, required: bool) {
         self.trust.send_modify(|trust| (trust.mark, trust.mark_required) = (Some(mark), trust.mark_required || required));
     }
 
-    pub fn accept_unmarked(&self) {
+    pub(super) fn accept_unmarked(&self) {
         self.trust.send_modify(|trust| trust.mark_required = false);
     }
 
-    pub fn expel(&self, node: NodeId) {
+    pub(super) fn expel(&self, node: NodeId) {
         self.trust.send_if_modified(|trust| Arc::make_mut(&mut trust.expelled).insert(node));
     }
 
-    pub fn trust(&self) -> Trust {
+    pub(super) fn trust(&self) -> Trust {
         self.trust.borrow().clone()
     }
 
     /// Returns whether they differ from the former ones.
-    pub fn set_secrets(&self, secrets: &[Secret]) -> bool {
+    pub(super) fn set_secrets(&self, secrets: &[Secret]) -> bool {
         self.trust.send_if_modified(|trust| {
             let differs = trust.secrets != secrets;
             if differs {
@@ -99,16 +99,16 @@ impl Identity {
         })
     }
 
-    pub fn refuse_plain(&self) {
+    pub(super) fn refuse_plain(&self) {
         self.trust.send_if_modified(|trust| std::mem::take(&mut trust.plain));
     }
 
-    pub fn refuse_below(&self, level: u8) {
+    pub(super) fn refuse_below(&self, level: u8) {
         self.trust.send_modify(|trust| trust.level_min = trust.level_min.max(level));
     }
 
     /// Waits until a connection with this admission must end, and returns the reason.
-    pub async fn revoked(&self, admission: Admission) -> String {
+    pub(super) async fn revoked(&self, admission: Admission) -> String {
         let mut trust = self.trust.subscribe();
         let is_older = |trust: &Trust| (admission.plain && !trust.plain) || admission.level < trust.level_min;
         let is_foreign = |trust: &Trust| trust.expelled.contains(&admission.peer) || trust.contradicts(admission.mark);

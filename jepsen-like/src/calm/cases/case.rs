@@ -60,23 +60,23 @@ pub(super) fn unsupported(request: Request) -> Case {
 
 impl Case {
     /// The answer has this header. An empty value means that it is missing.
-    pub fn header(mut self, name: &str, value: impl ToString) -> Case {
+    pub(super) fn header(mut self, name: &str, value: impl ToString) -> Case {
         self.headers.push((name.to_owned(), value.to_string()));
         self
     }
 
     /// The document has these [`texts`] at `path`.
-    pub fn text(mut self, path: &str, value: impl ToString) -> Case {
+    pub(super) fn text(mut self, path: &str, value: impl ToString) -> Case {
         self.texts.push((path.to_owned(), value.to_string()));
         self
     }
 
     /// The error names this argument and its value.
-    pub fn argument(self, name: &str, value: &str) -> Case {
+    pub(super) fn argument(self, name: &str, value: &str) -> Case {
         self.text("ArgumentName", name).text("ArgumentValue", value)
     }
 
-    pub fn body(self, bytes: impl AsRef<[u8]>) -> Case {
+    pub(super) fn body(self, bytes: impl AsRef<[u8]>) -> Case {
         Case { body: Some(bytes.as_ref().to_vec()), ..self }
     }
 
@@ -130,49 +130,49 @@ pub(super) struct Place {
 }
 
 impl Place {
-    pub async fn new(calm: &mut Calm, topic: &str) -> Place {
+    pub(super) async fn new(calm: &mut Calm, topic: &str) -> Place {
         let place = Place { name: calm.bucket(&format!("cases-{topic}")).await };
         calm.case(good(place.put(KEY, DIGITS)).header("etag", ETAG)).await;
         place
     }
 
-    pub fn object(&self, method: &str, key: &str) -> Request {
+    pub(super) fn object(&self, method: &str, key: &str) -> Request {
         Request::object(method, &self.name, key)
     }
 
-    pub fn get(&self, key: &str) -> Request {
+    pub(super) fn get(&self, key: &str) -> Request {
         self.object("GET", key)
     }
 
-    pub fn put(&self, key: &str, body: &str) -> Request {
+    pub(super) fn put(&self, key: &str, body: &str) -> Request {
         self.object("PUT", key).source(body.to_owned())
     }
 
     /// A copy of [`KEY`].
-    pub fn copy_to(&self, key: &str) -> Request {
+    pub(super) fn copy_to(&self, key: &str) -> Request {
         self.object("PUT", key).header("x-amz-copy-source", format!("/{}/{KEY}", self.name))
     }
 
-    pub fn bucket(&self, method: &str) -> Request {
+    pub(super) fn bucket(&self, method: &str) -> Request {
         Request::bucket(method, &self.name)
     }
 
-    pub fn setting(&self, method: &str, subresource: &str) -> Request {
+    pub(super) fn setting(&self, method: &str, subresource: &str) -> Request {
         self.bucket(method).query(subresource, "")
     }
 
     /// DeleteObjects with these children of its document.
-    pub fn delete(&self, entries: &str) -> Request {
+    pub(super) fn delete(&self, entries: &str) -> Request {
         self.setting("POST", "delete").source(format!("<Delete>{entries}</Delete>"))
     }
 
     /// No refused request has changed [`KEY`].
-    pub fn untouched(&self) -> Case {
+    pub(super) fn untouched(&self) -> Case {
         good(self.get(KEY)).body(DIGITS).header("etag", ETAG).header("x-amz-tagging-count", "")
     }
 
     /// Begin an upload of `key`, and return its id.
-    pub async fn begin(&self, calm: &mut Calm, key: &str) -> String {
+    pub(super) async fn begin(&self, calm: &mut Calm, key: &str) -> String {
         calm.case(good(self.object("POST", key).query("uploads", ""))).await.xml().text_of("UploadId").to_owned()
     }
 }

@@ -106,7 +106,7 @@ pub(super) fn version(id: &str, is_marker: bool, is_latest: bool) -> String {
 
 impl Listing {
     /// Ask for all pages, as a paginator does.
-    pub async fn follow(&self, calm: &mut Calm, place: &Place, mut expected: Vec<Line>) {
+    pub(super) async fn follow(&self, calm: &mut Calm, place: &Place, mut expected: Vec<Line>) {
         let (mut found, mut next) = (Vec::new(), self.beginning());
         // A page may be short or empty, but not for ever.
         for pages_left in (0..expected.len() + 20).rev() {

@@ -270,7 +270,7 @@ fn document(request: Request, body: String) -> Request {
 }
 
 impl Ask {
-    pub fn request(&self) -> Request {
+    pub(super) fn request(&self) -> Request {
         let object = |method: &str| Request::object(method, &self.bucket, &self.key);
         let of_upload = |method: &str, upload: &str| object(method).query("uploadId", upload);
         match &self.what {

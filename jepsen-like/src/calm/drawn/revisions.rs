@@ -11,7 +11,7 @@ pub(super) struct Revisions(BTreeMap<(String, String), u64>);
 
 impl Revisions {
     /// Note the revision in the right answer to `ask`. Returns what is wrong with it.
-    pub fn follow(&mut self, ask: &Ask, answer: &Answer) -> Option<String> {
+    pub(super) fn follow(&mut self, ask: &Ask, answer: &Answer) -> Option<String> {
         let is_judged = answer.is_good() || matches!(answer.status, 304 | 412) || answer.code == "NoSuchKey";
         let must_rise = match &ask.what {
             _ if !is_judged => return None,

@@ -73,7 +73,7 @@ pub(super) struct Document {
 pub(super) type Row = Vec<(&'static str, Text)>;
 
 impl Text {
-    pub fn is(text: impl ToString) -> Text {
+    pub(super) fn is(text: impl ToString) -> Text {
         Text::Is(text.to_string())
     }
 
@@ -96,30 +96,30 @@ impl Text {
 }
 
 impl ExpectedReply {
-    pub fn good(status: u16) -> ExpectedReply {
+    pub(super) fn good(status: u16) -> ExpectedReply {
         ExpectedReply { ends: vec![(status, "")], ..ExpectedReply::default() }
     }
 
-    pub fn refused(status: u16, code: &'static str) -> ExpectedReply {
+    pub(super) fn refused(status: u16, code: &'static str) -> ExpectedReply {
         ExpectedReply { ends: vec![(status, code)], ..ExpectedReply::default() }
     }
 
-    pub fn with(mut self, name: &str, value: impl ToString) -> ExpectedReply {
+    pub(super) fn with(mut self, name: &str, value: impl ToString) -> ExpectedReply {
         self.headers.insert(name.to_owned(), Text::is(value));
         self
     }
 
-    pub fn with_text(mut self, name: &str, text: Text) -> ExpectedReply {
+    pub(super) fn with_text(mut self, name: &str, text: Text) -> ExpectedReply {
         self.headers.insert(name.to_owned(), text);
         self
     }
 
-    pub fn is_good(&self) -> bool {
+    pub(super) fn is_good(&self) -> bool {
         self.ends.iter().all(|(status, code)| (200..300).contains(status) && code.is_empty())
     }
 
     /// What of an answer is not as it must be, for people. Replies to HEAD have no codes.
-    pub fn differences(&self, head: bool, (status, code): (u16, &str), headers: &BTreeMap<String, String>, body: &[u8]) -> Vec<String> {
+    pub(super) fn differences(&self, head: bool, (status, code): (u16, &str), headers: &BTreeMap<String, String>, body: &[u8]) -> Vec<String> {
         let fits = |(right, name): &(u16, &str)| *right == status && (head || *name == code);
         if !self.ends.iter().any(fits) {
             let ends: Vec<String> = self.ends.iter().map(|(status, code)| format!("{status} {code}").trim_end().to_owned()).collect();

@@ -54,22 +54,22 @@ pub(super) struct Answer {
 
 impl Answer {
     /// Empty if it is missing.
-    pub fn header(&self, name: &str) -> &str {
+    pub(super) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
 
     /// The headers whose names begin so.
-    pub fn headers_of(&self, start: &str) -> BTreeMap<String, String> {
+    pub(super) fn headers_of(&self, start: &str) -> BTreeMap<String, String> {
         self.headers.iter().filter(|(name, _)| name.starts_with(start)).map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
     /// An empty element if the body is no XML.
-    pub fn xml(&self) -> Element {
+    pub(super) fn xml(&self) -> Element {
         Element::parse(&self.body).unwrap_or_default()
     }
 
     /// The cluster could not decide it. Copy and Complete may say so after a 200.
-    pub fn is_trouble(&self) -> bool {
+    pub(super) fn is_trouble(&self) -> bool {
         matches!(self.status, 0 | 503 | 507)
             || matches!(&*self.code, "RequestTimeout" | "ServiceUnavailable" | "SlowDown" | "OperationAborted" | "InsufficientStorage")
     }

@@ -56,7 +56,7 @@ struct Expected {
 }
 
 impl Events {
-    pub fn expect_one_more(&mut self, bucket: &str, key: &str) {
+    pub(super) fn expect_one_more(&mut self, bucket: &str, key: &str) {
         self.one_more.insert((bucket.to_owned(), form_encoded(key)));
     }
 

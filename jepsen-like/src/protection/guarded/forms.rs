@@ -60,12 +60,12 @@ pub(super) struct DefaultForm {
 
 impl Form {
     /// Adds the customer's key, if there is one, in headers that begin with `prefix`.
-    pub fn opening(self, request: Request, prefix: &str) -> Request {
+    pub(super) fn opening(self, request: Request, prefix: &str) -> Request {
         if let Form::Customer(byte) = self { with_key(request, prefix, byte) } else { request }
     }
 
     /// All headers about encryption in an answer to `request`.
-    pub fn told(self, request: &Request) -> BTreeMap<String, String> {
+    pub(super) fn told(self, request: &Request) -> BTreeMap<String, String> {
         let mut told = Vec::new();
         match self {
             Form::Plain => {}
@@ -85,13 +85,13 @@ impl Form {
     }
 
     /// Whether ETags are MD5s.
-    pub fn shows_md5(self) -> bool {
+    pub(super) fn shows_md5(self) -> bool {
         matches!(self, Form::Plain | Form::S3)
     }
 }
 
 impl Wish {
-    pub fn asking(self, mut request: Request) -> Request {
+    pub(super) fn asking(self, mut request: Request) -> Request {
         match self {
             Wish::Nothing => request,
             Wish::S3 => request.header(SSE, "AES256"),
@@ -118,7 +118,7 @@ impl Wish {
 }
 
 impl DefaultForm {
-    pub fn document(self) -> String {
+    pub(super) fn document(self) -> String {
         let applied = match self.kms {
             None => "<SSEAlgorithm>AES256</SSEAlgorithm>".to_owned(),
             Some(("", _)) => "<SSEAlgorithm>aws:kms</SSEAlgorithm>".to_owned(),

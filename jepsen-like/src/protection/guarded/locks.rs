@@ -48,7 +48,7 @@ pub(super) struct DefaultRetention {
 }
 
 impl Lock {
-    pub fn asking(&self, mut request: Request) -> Request {
+    pub(super) fn asking(&self, mut request: Request) -> Request {
         if let Some(Retention { mode, until_ms }) = &self.retention {
             request = request.header(MODE, *mode).header(UNTIL, date_text(*until_ms.start()));
         }

@@ -61,7 +61,7 @@ pub(super) const fn rule(id: &'static str, target: &'static str, events: &'stati
 }
 
 impl Rule {
-    pub fn matches(&self, event: &str, key: &str) -> bool {
+    pub(super) fn matches(&self, event: &str, key: &str) -> bool {
         let names = |pattern: &&str| pattern.strip_suffix('*').map_or(*pattern == event, |family| event.starts_with(family));
         key.starts_with(self.prefix.1) && key.ends_with(self.suffix.1) && self.events.iter().any(names)
     }

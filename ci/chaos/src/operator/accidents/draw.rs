@@ -30,14 +30,14 @@ const KINDS: [AccidentKind; 16] = [
     FirstDiskPulled,
 ];
 
-pub struct Draw {
+pub(super) struct Draw {
     pub shape: StoreShape,
     /// The accidents of an episode happen together. A recovery follows each episode.
     pub episodes: Vec<Vec<Accident>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StoreShape {
+pub(super) enum StoreShape {
     /// `keepstone server` on so many folders.
     Folders(usize),
     TwoAndWitness,
@@ -46,7 +46,7 @@ pub enum StoreShape {
 
 /// Machines and disks are counted from 0 here, and from 1 in paths and messages. Not every kind uses them.
 #[derive(Clone, Copy, Debug)]
-pub struct Accident {
+pub(super) struct Accident {
     pub kind: AccidentKind,
     pub machine: usize,
     pub disk: usize,
@@ -54,7 +54,7 @@ pub struct Accident {
 
 /// `docs/testing/chaos.md` describes each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AccidentKind {
+pub(super) enum AccidentKind {
     PowerCut,
     DiskUnmounted,
     DiskReadOnly,
@@ -77,7 +77,7 @@ pub enum AccidentKind {
 
 impl Draw {
     /// `has_release` changes only the accidents that need an earlier binary.
-    pub fn of(seed: u64, has_release: bool) -> Draw {
+    pub(super) fn of(seed: u64, has_release: bool) -> Draw {
         let mut draws = Draws::new(seed, "accidents");
         let kind = KINDS[seed as usize % KINDS.len()];
         let shapes = Vec::from_iter(SHAPES.into_iter().filter(|shape| kind.fits(*shape)));
@@ -106,7 +106,7 @@ impl Draw {
 
 impl StoreShape {
     /// How many disks each machine has.
-    pub fn disks(self) -> Vec<usize> {
+    pub(super) fn disks(self) -> Vec<usize> {
         match self {
             Folders(count) => vec![count],
             TwoAndWitness => vec![2, 2, 1],
@@ -114,7 +114,7 @@ impl StoreShape {
         }
     }
 
-    pub fn is_cluster(self) -> bool {
+    pub(super) fn is_cluster(self) -> bool {
         !matches!(self, Folders(_))
     }
 }

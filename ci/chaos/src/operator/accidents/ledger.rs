@@ -35,7 +35,7 @@ const BATCH: [(&str, &str, u64, Headers); 9] = [
 ];
 
 #[derive(Default)]
-pub struct Ledger {
+pub(super) struct Ledger {
     written: Vec<WrittenVersion>,
     batches: u64,
     /// Some metadata survives of all that was acknowledged up to this time, in milliseconds since 1970.
@@ -51,7 +51,7 @@ struct WrittenVersion {
 
 impl Ledger {
     /// Creates the buckets, and writes a first batch.
-    pub fn create(site: &Site) -> Result<Ledger, Failure> {
+    pub(super) fn create(site: &Site) -> Result<Ledger, Failure> {
         let client = site.client(0)?;
         block_on(async {
             for request in
@@ -71,23 +71,23 @@ impl Ledger {
     }
 
     /// How many versions the store must have.
-    pub fn versions(&self) -> usize {
+    pub(super) fn versions(&self) -> usize {
         self.written.len()
     }
 
     /// Has the store make the metadata copy that it would make within the hour.
-    pub fn copy_metadata(&mut self, site: &Site) -> Result<(), Failure> {
+    pub(super) fn copy_metadata(&mut self, site: &Site) -> Result<(), Failure> {
         self.insist_on_all();
         site.insist(0, "backup copy").map(drop)
     }
 
     /// Metadata of all writes so far will survive, so no announcement excuses their loss.
-    pub fn insist_on_all(&mut self) {
+    pub(super) fn insist_on_all(&mut self) {
         self.kept_ms = wall_ms();
     }
 
     /// Writes a batch of new keys through `machine`.
-    pub fn write(&mut self, site: &Site, machine: usize) -> Result<(), Failure> {
+    pub(super) fn write(&mut self, site: &Site, machine: usize) -> Result<(), Failure> {
         self.batches += 1;
         let batch = self.batches;
         let client = site.client(machine)?;
@@ -124,7 +124,7 @@ impl Ledger {
     }
 
     /// Reads every version, and forgets those whose loss one of the `accepted` plans has announced.
-    pub fn check(&mut self, site: &Site, accepted: &[PrintedPlan]) -> Result<(), Failure> {
+    pub(super) fn check(&mut self, site: &Site, accepted: &[PrintedPlan]) -> Result<(), Failure> {
         let lost_from_ms = announced_from_ms(accepted, self.kept_ms);
         let client = site.client(0)?;
         block_on(async {

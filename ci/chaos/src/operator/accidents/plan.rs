@@ -7,7 +7,7 @@ use crate::error::Result;
 
 #[derive(Clone, Default, Debug, Deserialize)]
 #[serde(default)]
-pub struct PrintedPlan {
+pub(super) struct PrintedPlan {
     pub well: bool,
     pub causes: Vec<String>,
     pub diagnosis: Vec<PrintedCause>,
@@ -22,7 +22,7 @@ pub struct PrintedPlan {
 
 #[derive(Clone, Default, Debug, Deserialize)]
 #[serde(default)]
-pub struct PrintedStep {
+pub(super) struct PrintedStep {
     pub kind: String,
     pub by: String,
     pub text: String,
@@ -33,7 +33,7 @@ pub struct PrintedStep {
 
 #[derive(Clone, Default, Debug, Deserialize)]
 #[serde(default)]
-pub struct PrintedCause {
+pub(super) struct PrintedCause {
     pub kind: String,
     pub text: String,
     pub node: Option<usize>,
@@ -42,14 +42,14 @@ pub struct PrintedCause {
 
 #[derive(Clone, Default, Debug, Deserialize)]
 #[serde(default)]
-pub struct PrintedLoss {
+pub(super) struct PrintedLoss {
     pub kind: String,
     pub after_ms: u64,
 }
 
 impl PrintedPlan {
     /// Runs `keepstone LINE` on `machine`. If that prints no plan, the result has no steps, and the error as its cause.
-    pub fn ask(site: &Site, machine: usize, line: &str) -> Result<PrintedPlan> {
+    pub(super) fn ask(site: &Site, machine: usize, line: &str) -> Result<PrintedPlan> {
         let ran = site.run(machine, &format!("{line} --json"))?;
         let plan = match ran.output.as_str() {
             "" => PrintedPlan { causes: vec![ran.errors], ..PrintedPlan::default() },
@@ -59,30 +59,30 @@ impl PrintedPlan {
     }
 
     /// The step that the command itself takes.
-    pub fn own_step(&self) -> Option<&PrintedStep> {
+    pub(super) fn own_step(&self) -> Option<&PrintedStep> {
         self.steps.iter().find(|step| step.by != "operator")
     }
 
     /// The command line that takes that step.
-    pub fn line_to_apply(&self) -> String {
+    pub(super) fn line_to_apply(&self) -> String {
         format!("{} --apply{}", self.line, self.digest.as_ref().map(|digest| format!(" --accept {digest}")).unwrap_or_default())
     }
 }
 
 impl PrintedStep {
     /// Whether it is about this kind of cause on `machine`.
-    pub fn names(&self, kind: &str, machine: usize) -> bool {
+    pub(super) fn names(&self, kind: &str, machine: usize) -> bool {
         self.causes.iter().any(|cause| cause.kind == kind && cause.node == Some(machine + 1))
     }
 
     /// Whether it names `folder`, or a drive in it.
-    pub fn names_folder(&self, folder: &str) -> bool {
+    pub(super) fn names_folder(&self, folder: &str) -> bool {
         let mut texts = self.causes.iter().flat_map(|cause| cause.folder.iter().chain([&cause.text])).chain([&self.text]);
         texts.any(|text| text.contains(folder))
     }
 
     /// Its commands, without the program's name.
-    pub fn lines(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn lines(&self) -> impl Iterator<Item = &str> {
         self.commands.iter().map(|command| command.trim_start_matches("keepstone "))
     }
 }

@@ -21,7 +21,7 @@ const ROUNDS_MAX: usize = 5;
 
 /// A recovery that has ended well.
 #[derive(Default)]
-pub struct FinishedRescue {
+pub(super) struct FinishedRescue {
     pub rounds: usize,
     /// The plans whose own steps were run.
     pub accepted: Vec<PrintedPlan>,
@@ -38,7 +38,7 @@ struct Rescue<'a> {
 }
 
 /// Returns once `recover` and `status` say that all is well.
-pub fn follow_plans(site: &mut Site) -> Result<FinishedRescue, Failure> {
+pub(super) fn follow_plans(site: &mut Site) -> Result<FinishedRescue, Failure> {
     let mut rescue =
         Rescue { site, outcome: FinishedRescue::default(), taken: BTreeSet::new(), needless_loss: None, has_imported_copy: false };
     let mut waits_since = Instant::now();

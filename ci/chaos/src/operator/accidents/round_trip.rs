@@ -8,7 +8,7 @@ use super::site::{InstalledRelease, Site};
 use crate::operator::failure::{Failure, violation};
 
 /// `first` is well, and has at least so many `versions`. `second` is not bootstrapped yet. Both end stopped.
-pub fn check(first: &Site, mut second: Site, versions: usize) -> Result<(), Failure> {
+pub(super) fn check(first: &Site, mut second: Site, versions: usize) -> Result<(), Failure> {
     let exported = export(first)?;
     second.bootstrap(false)?;
     run_once(&second, &format!("import {exported}"))?;

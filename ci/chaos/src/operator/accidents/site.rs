@@ -23,11 +23,11 @@ use crate::operator::failure::{Failure, violation};
 use crate::operator::machines::Binaries;
 use crate::wait;
 
-pub const TRANSCRIPT: &str = "transcript.txt";
+pub(super) const TRANSCRIPT: &str = "transcript.txt";
 /// The longest wait for a command, or for what the store does by itself.
-pub const PATIENCE: Duration = Duration::from_secs(180);
+pub(super) const PATIENCE: Duration = Duration::from_secs(180);
 /// Between two tries.
-pub const PAUSE: Duration = Duration::from_secs(2);
+pub(super) const PAUSE: Duration = Duration::from_secs(2);
 /// A node without a quorum does not listen for S3. It counts as started after this time.
 const START_MAX: Duration = Duration::from_secs(8);
 const STOP_MAX: Duration = Duration::from_secs(60);
@@ -37,7 +37,7 @@ const ROOT_PASSWORD: &str = "a-long-secret";
 const LOG_LINES: usize = 8;
 
 /// Dropping it kills all nodes.
-pub struct Site {
+pub(super) struct Site {
     pub shape: StoreShape,
     pub machines: Vec<Machine>,
     /// The folder of all machines and disks. It has no spaces, so command lines are split at those.
@@ -52,7 +52,7 @@ pub struct Site {
     begun: Instant,
 }
 
-pub struct Machine {
+pub(super) struct Machine {
     pub home: String,
     /// In the order of the command line.
     pub disks: Vec<MountedDisk>,
@@ -64,7 +64,7 @@ pub struct Machine {
     process: Process,
 }
 
-pub struct MountedDisk {
+pub(super) struct MountedDisk {
     pub folder: String,
     pub state: DiskState,
     /// Where its file system stays while it is not mounted at `folder`.
@@ -72,7 +72,7 @@ pub struct MountedDisk {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DiskState {
+pub(super) enum DiskState {
     Sound,
     Unmounted,
     ReadOnly,
@@ -83,7 +83,7 @@ pub enum DiskState {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum InstalledRelease {
+pub(super) enum InstalledRelease {
     Tested,
     /// The earlier release, for the node and for commands.
     NotUpgraded,
@@ -93,7 +93,7 @@ pub enum InstalledRelease {
 
 impl Site {
     /// Machines with empty disks in the new folder `root`. Transcript and logs go to the folder `logs`.
-    pub fn new(shape: StoreShape, root: &Path, logs: &Path, binaries: &Binaries) -> Result<Site> {
+    pub(super) fn new(shape: StoreShape, root: &Path, logs: &Path, binaries: &Binaries) -> Result<Site> {
         Namespace::of_run()?;
         let name = root.file_name().unwrap_or_default().display();
         let is_plain = |path: &&str| path.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-".contains(letter));
@@ -130,7 +130,7 @@ impl Site {
     }
 
     /// Sets the store up as the manual does, and waits until it is well.
-    pub fn bootstrap(&mut self, with_release: bool) -> std::result::Result<(), Failure> {
+    pub(super) fn bootstrap(&mut self, with_release: bool) -> std::result::Result<(), Failure> {
         for machine in self.all() {
             if with_release {
                 self.machines[machine].release = InstalledRelease::NotUpgraded;
@@ -164,45 +164,45 @@ impl Site {
     }
 
     /// Returns the file's path.
-    pub fn save_invitation(&self, invitation: &str) -> Result<String> {
+    pub(super) fn save_invitation(&self, invitation: &str) -> Result<String> {
         let path = format!("{}/invitation", self.root);
         fs::write(&path, invitation)?;
         Ok(path)
     }
 
-    pub fn all(&self) -> Range<usize> {
+    pub(super) fn all(&self) -> Range<usize> {
         0..self.machines.len()
     }
 
     /// The IP address for other nodes.
-    pub fn address(&self, machine: usize) -> String {
+    pub(super) fn address(&self, machine: usize) -> String {
         format!("10.0.{}.{}", self.subnet, machine + 1)
     }
 
     /// The machine's drive folders, as words of a command line.
-    pub fn folders(&self, machine: usize) -> String {
+    pub(super) fn folders(&self, machine: usize) -> String {
         Vec::from_iter(self.machines[machine].disks.iter().map(|disk| disk.folder.as_str())).join(" ")
     }
 
     /// The same for all machines.
-    pub fn all_folders(&self) -> String {
+    pub(super) fn all_folders(&self) -> String {
         Vec::from_iter(self.all().map(|machine| self.folders(machine))).join(" ")
     }
 
-    pub fn node_file(&self, machine: usize) -> String {
+    pub(super) fn node_file(&self, machine: usize) -> String {
         format!("{}/etc/node.toml", self.machines[machine].home)
     }
 
-    pub fn is_configured(&self, machine: usize) -> bool {
+    pub(super) fn is_configured(&self, machine: usize) -> bool {
         !self.shape.is_cluster() || Path::new(&self.node_file(machine)).exists()
     }
 
-    pub fn runs(&self, machine: usize) -> bool {
+    pub(super) fn runs(&self, machine: usize) -> bool {
         self.machines[machine].process.id().is_some()
     }
 
     /// What an operator could still put right without a loss, for people.
-    pub fn mendable_faults(&self) -> Vec<String> {
+    pub(super) fn mendable_faults(&self) -> Vec<String> {
         let mut faults = Vec::from_iter((self.subnet != self.configured_subnet).then(|| "the addresses have changed".to_owned()));
         for (index, Machine { home, disks, release, is_off, .. }) in self.machines.iter().enumerate() {
             faults.extend(is_off.then(|| format!("{home} is off")));
@@ -218,14 +218,14 @@ impl Site {
     }
 
     /// New disks now hold drives.
-    pub fn note_well(&mut self) {
+    pub(super) fn note_well(&mut self) {
         self.machines.iter_mut().for_each(|machine| machine.swaps_disks_running = false);
         let disks = self.machines.iter_mut().flat_map(|machine| &mut machine.disks);
         disks.filter(|disk| disk.state == DiskState::New).for_each(|disk| disk.state = DiskState::Sound);
     }
 
     /// Changes what is mounted at a folder. A node that runs then closes its drive there.
-    pub fn set_disk(&mut self, machine: usize, disk: usize, wanted: DiskState) -> Result<()> {
+    pub(super) fn set_disk(&mut self, machine: usize, disk: usize, wanted: DiskState) -> Result<()> {
         let MountedDisk { folder, state, shelf } = &self.machines[machine].disks[disk];
         let clear = if *state == DiskState::Unmounted { format!("mkdir -p {folder} {shelf}") } else { format!("umount -c -l {folder}") };
         let bind = format!("mount --bind {shelf} {folder}");
@@ -243,7 +243,7 @@ impl Site {
     }
 
     /// Starts those of `machines` that do not run, and waits until each listens or has ended.
-    pub fn start(&mut self, machines: &[usize]) -> Result<()> {
+    pub(super) fn start(&mut self, machines: &[usize]) -> Result<()> {
         let machines = Vec::from_iter(machines.iter().copied().filter(|machine| !self.runs(*machine) && self.is_configured(*machine)));
         let mut endpoints = Vec::new();
         for &machine in &machines {
@@ -266,12 +266,12 @@ impl Site {
     }
 
     /// Starts all nodes that are not off.
-    pub fn boot(&mut self) -> Result<()> {
+    pub(super) fn boot(&mut self) -> Result<()> {
         self.start(&Vec::from_iter(self.all().filter(|machine| !self.machines[*machine].is_off)))
     }
 
     /// Sends `signal` to all of `machines` at once, and waits for their ends.
-    pub fn stop(&self, machines: impl IntoIterator<Item = usize>, signal: libc::c_int) -> Result<()> {
+    pub(super) fn stop(&self, machines: impl IntoIterator<Item = usize>, signal: libc::c_int) -> Result<()> {
         let machines = Vec::from_iter(machines.into_iter().filter(|machine| self.runs(*machine)));
         for &machine in &machines {
             self.note(&format!("m{} gets signal {signal}", machine + 1));
@@ -282,7 +282,7 @@ impl Site {
     }
 
     /// Runs `keepstone LINE` on `machine`.
-    pub fn run(&self, machine: usize, line: &str) -> Result<ProcessOutput> {
+    pub(super) fn run(&self, machine: usize, line: &str) -> Result<ProcessOutput> {
         let Machine { disks, release, .. } = &self.machines[machine];
         let data = disks.iter().find(|disk| matches!(disk.state, DiskState::Sound | DiskState::ReadOnly)).unwrap_or(&disks[0]);
         self.note(&format!("m{}$ keepstone {line}", machine + 1));
@@ -293,7 +293,7 @@ impl Site {
     }
 
     /// Repeats the command until it succeeds, and returns its output.
-    pub fn insist(&self, machine: usize, line: &str) -> std::result::Result<String, Failure> {
+    pub(super) fn insist(&self, machine: usize, line: &str) -> std::result::Result<String, Failure> {
         let begun = Instant::now();
         loop {
             let ran = self.run(machine, line)?;
@@ -319,14 +319,14 @@ impl Site {
         command
     }
 
-    pub fn shell(&self, script: &str) -> Result<()> {
+    pub(super) fn shell(&self, script: &str) -> Result<()> {
         self.note(&format!("$ {script}"));
         run_tool(Command::new("sh").args(["-ec", script]).current_dir(&self.root), "")?;
         Ok(())
     }
 
     /// Its connections belong to the first executor that uses it.
-    pub fn client(&self, machine: usize) -> Result<Client> {
+    pub(super) fn client(&self, machine: usize) -> Result<Client> {
         let (endpoint, credentials) = self.s3_settings(machine)?;
         Ok(Client::new(endpoint, credentials, "us-east-1"))
     }
@@ -344,14 +344,14 @@ impl Site {
     }
 
     /// Adds `text` to the transcript.
-    pub fn note(&self, text: &str) {
+    pub(super) fn note(&self, text: &str) {
         let lines = Vec::from_iter(text.lines().filter(|line| !line.is_empty())).join("\n        | ");
         // No verdict depends on it.
         let _ = writeln!(&self.transcript, "{:4} s  {}", self.begun.elapsed().as_secs(), lines.replace(&self.root, ""));
     }
 
     /// Ends the transcript with the status, the end of each log, and `verdict`.
-    pub fn note_failure(&self, verdict: &str) {
+    pub(super) fn note_failure(&self, verdict: &str) {
         if let Some(machine) = self.all().find(|machine| self.runs(*machine)) {
             let _ = self.run(machine, "status");
         }
@@ -359,13 +359,13 @@ impl Site {
         self.note(verdict);
     }
 
-    pub fn end_of_log(&self, machine: usize) -> String {
+    pub(super) fn end_of_log(&self, machine: usize) -> String {
         let log = self.log(machine);
         let lines = Vec::from_iter(log.lines());
         lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
     }
 
-    pub fn first_panic(&self) -> Option<String> {
+    pub(super) fn first_panic(&self) -> Option<String> {
         self.all().find_map(|machine| self.log(machine).lines().find(|line| line.contains("panicked at")).map(str::to_owned))
     }
 

@@ -11,7 +11,7 @@ use crate::operator::failure::{Failure, violation};
 use crate::wait;
 
 /// The store must be well before.
-pub fn cause(episode: &[Accident], site: &mut Site, ledger: &mut Ledger) -> Result<(), Failure> {
+pub(super) fn cause(episode: &[Accident], site: &mut Site, ledger: &mut Ledger) -> Result<(), Failure> {
     for accident in episode {
         site.note(&format!("ACCIDENT: {accident}"));
         cause_one(*accident, site, ledger)?;

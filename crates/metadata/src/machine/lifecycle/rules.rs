@@ -60,7 +60,7 @@ const ALL: Revision = Revision(u64::MAX);
 
 impl<'a> Judge<'a> {
     /// When cluster time is `now_ms`.
-    pub fn new(lifecycle: &'a Lifecycle, ages: &Ages, now_ms: u64, weaker: Option<&'a [ClassName]>, accepts_replicas: bool) -> Judge<'a> {
+    pub(super) fn new(lifecycle: &'a Lifecycle, ages: &Ages, now_ms: u64, weaker: Option<&'a [ClassName]>, accepts_replicas: bool) -> Judge<'a> {
         // Days end at midnight: what was made at t goes at the first midnight that is no earlier than t and so many days.
         let days_ago = |days: u32| {
             let midnight_ms = now_ms - now_ms % lifecycle.day_ms.max(1);
@@ -93,18 +93,18 @@ impl<'a> Judge<'a> {
     }
 
     /// Whether this lock keeps its version, whatever the rules say.
-    pub fn is_kept_by(&self, lock: Lock) -> bool {
+    pub(super) fn is_kept_by(&self, lock: Lock) -> bool {
         lock.check_removal(Some(Time::of_cluster(self.now_ms)), false).is_err()
     }
 
     /// Whether some rule dooms this version.
-    pub fn dooms(&self, seen: &VersionFacts<'_>) -> bool {
+    pub(super) fn dooms(&self, seen: &VersionFacts<'_>) -> bool {
         let is_kept = seen.standing == (VersionRank::Current { alone: true }) && self.lone_markers < Some(seen.revision);
         !is_kept && self.rules.iter().any(|timed| timed.dooms(seen))
     }
 
     /// The class that a version of class `present` is due for. Permission to set rules must not be a way to weaken a locked version.
-    pub fn next_class(&self, seen: &VersionFacts<'_>, present: ClassName, lock: Lock) -> Option<ClassName> {
+    pub(super) fn next_class(&self, seen: &VersionFacts<'_>, present: ClassName, lock: Lock) -> Option<ClassName> {
         let (weaker, (bytes, _)) = (self.weaker?, seen.object?);
         let due = self.rules.iter().flat_map(|timed| {
             let Filter { larger_than, smaller_than, .. } = timed.rule.filter;
@@ -115,7 +115,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Whether some rule dooms an upload that was begun at this revision.
-    pub fn dooms_upload(&self, key: &str, begun: Revision) -> bool {
+    pub(super) fn dooms_upload(&self, key: &str, begun: Revision) -> bool {
         self.rules.iter().any(|timed| timed.upload >= Some(begun) && !timed.rule.filter.is_of_objects() && has_prefix(timed.rule, key))
     }
 }

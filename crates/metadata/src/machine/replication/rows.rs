@@ -194,21 +194,21 @@ pub(super) struct PlacedVersion {
 
 impl PlacedVersion {
     /// Read a version that exists.
-    pub fn read(rows: &impl Read, bucket: BucketId, place: VersionPlace) -> Result<PlacedVersion, Error> {
+    pub(super) fn read(rows: &impl Read, bucket: BucketId, place: VersionPlace) -> Result<PlacedVersion, Error> {
         let row = place.object_row(bucket);
         let (extra, version) = rows.row_with(&row)?.ok_or_else(|| unreadable(&row, "a replication task has no version"))?;
         Ok(PlacedVersion { bucket, key: place.key()?, place, extra, version })
     }
 
     /// `None` for a delete marker.
-    pub fn tags(&self) -> Option<&[(String, String)]> {
+    pub(super) fn tags(&self) -> Option<&[(String, String)]> {
         match &self.version {
             Version::Object(record) => Some(&record.tags),
             Version::Marker(_) => None,
         }
     }
 
-    pub fn is_current(&self, rows: &impl Read) -> bool {
+    pub(super) fn is_current(&self, rows: &impl Read) -> bool {
         rows.first_in(&keys::versions(self.bucket, &self.key).start, &self.place.object_row(self.bucket)).is_none()
     }
 }

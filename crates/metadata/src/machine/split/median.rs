@@ -137,7 +137,7 @@ impl Median {
 }
 
 impl MedianSearch {
-    pub fn new() -> MedianSearch {
+    pub(crate) fn new() -> MedianSearch {
         let last = Median::uncounted(Position::new(BucketId(0), ""));
         MedianSearch {
             samples: Vec::new(),
@@ -146,7 +146,7 @@ impl MedianSearch {
     }
 
     /// Take in a step. Returns whether it was the last.
-    pub fn take(&mut self, page: MedianPage) -> bool {
+    pub(crate) fn take(&mut self, page: MedianPage) -> bool {
         self.samples.extend(page.samples);
         self.cursor = page.cursor;
         if self.samples.len() > SAMPLES_MAX {
@@ -164,18 +164,18 @@ impl MedianSearch {
     }
 
     /// Whether the walk has left `at` behind.
-    pub fn has_passed(&self, at: &Position) -> bool {
+    pub(crate) fn has_passed(&self, at: &Position) -> bool {
         self.cursor.last.at > *at
     }
 
     /// A split at `at`, with the counts of the nearest sample below it.
-    pub fn counted_to(self, at: Position) -> Median {
+    pub(crate) fn counted_to(self, at: Position) -> Median {
         let below = self.samples.into_iter().map(|(_, sample)| sample).chain([self.cursor.last]).rfind(|sample| sample.at <= at);
         Median { lower: below.filter(|sample| sample.at.bucket == at.bucket).map(|sample| sample.lower).unwrap_or_default(), at }
     }
 
     /// `None` if one part would get less than a tenth.
-    pub fn median(self) -> Option<Median> {
+    pub(crate) fn median(self) -> Option<Median> {
         let total = self.cursor.bytes;
         let (bytes, median) = self.samples.into_iter().min_by_key(|(bytes, _)| bytes.abs_diff(total / 2))?;
         (bytes.min(total - bytes) >= total.div_ceil(10)).then_some(median)

@@ -18,14 +18,14 @@ const NO_DRIVE: &str = "no drive is free (it needs 5% free space and no slot of 
 
 impl StoredCluster {
     /// The volumes in one batch.
-    pub fn batch_size(&self) -> usize {
+    pub(crate) fn batch_size(&self) -> usize {
         if self.moves().node_count() >= many_nodes() { CHOSEN_MAX } else { 1 }
     }
 }
 
 impl State {
     /// `None` unless the last count found the volume's slots large.
-    pub fn large_slot(&self, volume: VolumeId) -> Option<LargeSlot> {
+    pub(crate) fn large_slot(&self, volume: VolumeId) -> Option<LargeSlot> {
         let bytes = self.slot_moves.counted.slot_bytes(volume);
         (bytes > runtime::shrinkable("large-slot", SLOT_BYTES_MAX, 128 << 10))
             .then(|| LargeSlot { bytes, begun_on: self.healing.pauses.get(&volume).and_then(|backoff| backoff.begun_on) })
@@ -34,7 +34,7 @@ impl State {
 
 impl RootLeader {
     /// The root group's limit on works.
-    pub fn works_max(&self) -> usize {
+    pub(crate) fn works_max(&self) -> usize {
         works_max(self.version().unwrap_or(0))
     }
 

@@ -28,7 +28,7 @@ fn takes_lesser(to_drive: usize, to_node: usize) -> bool {
 
 impl State {
     /// As [`targets`](Self::targets), with half the places of each drive and node kept for repair.
-    pub fn lesser_targets(&self, map: &ClusterMap, gone: &BTreeSet<DriveId>) -> Targets {
+    pub(crate) fn lesser_targets(&self, map: &ClusterMap, gone: &BTreeSet<DriveId>) -> Targets {
         let mut targets = self.targets(map, gone);
         map.nodes.iter().for_each(|node| targets.mark_busy(node, takes_lesser));
         targets
@@ -37,12 +37,12 @@ impl State {
 
 impl Targets {
     /// Count a repair that is about to begin.
-    pub fn add_repair(&mut self, map: &MoveMap, plan: Plan) {
+    pub(crate) fn add_repair(&mut self, map: &MoveMap, plan: Plan) {
         self.add(map, plan, |to_drive, _| takes_repair(to_drive));
     }
 
     /// Count a lesser move that is about to begin.
-    pub fn add_lesser(&mut self, map: &MoveMap, plan: Plan) {
+    pub(crate) fn add_lesser(&mut self, map: &MoveMap, plan: Plan) {
         self.add(map, plan, takes_lesser);
     }
 
@@ -87,45 +87,45 @@ impl RebuildState {
     }
 
     /// How many more lesser moves may begin, if the root group takes `works_max` works.
-    pub fn lesser_places(&self, works_max: usize) -> usize {
+    pub(crate) fn lesser_places(&self, works_max: usize) -> usize {
         (works_max / LESSER_SHARE).saturating_sub(self.works.all().len())
     }
 
-    pub fn note_choice(&mut self, next: NextMove) {
+    pub(crate) fn note_choice(&mut self, next: NextMove) {
         if next != NextMove::Nothing {
             self.progressed = Some(now());
         }
     }
 
     /// Whether due volumes are being given targets, or wait for busy ones. Those that have no target hold up nothing.
-    pub fn is_waiting_for_targets(&self) -> bool {
+    pub(crate) fn is_waiting_for_targets(&self) -> bool {
         self.progressed.is_some_and(|at| since(at) < 3 * PASS_INTERVAL)
     }
 
     /// The drives on which a slot of the volume's layout was reported damaged.
-    pub fn damaged_drives(&self, volume: &Volume) -> impl Iterator<Item = DriveId> {
+    pub(crate) fn damaged_drives(&self, volume: &Volume) -> impl Iterator<Item = DriveId> {
         let reports = self.damaged.values().flatten().filter(|(_, damaged, _)| *damaged == volume.id);
         reports.filter_map(|(drive, _, slot)| Some(volume.slots.get(usize::from(slot.0))?.drive).filter(|placed| placed == drive))
     }
 
     /// Why the last work on the volume failed, while its backoff lasts.
-    pub fn last_failure(&self, volume: VolumeId) -> Option<&str> {
+    pub(crate) fn last_failure(&self, volume: VolumeId) -> Option<&str> {
         let backs_off = self.pauses.get(&volume).is_some_and(|backoff| now() < backoff.until);
         backs_off.then(|| self.waits.get(&volume).map_or("see the root leader's log", String::as_str))
     }
 
     /// Queue the volume if it is at risk or has a slot on a drive that is gone.
-    pub fn queue(&mut self, volume: &Volume) {
+    pub(crate) fn queue(&mut self, volume: &Volume) {
         self.survey.take(volume);
     }
 
     /// The map has changed: a volume that had no target may have one now.
-    pub fn survey_soon(&mut self) {
+    pub(crate) fn survey_soon(&mut self) {
         self.survey.begins = None;
     }
 
     /// The work on the volume was abandoned without having failed.
-    pub fn note_abandoned(&mut self, volume: &Volume) {
+    pub(crate) fn note_abandoned(&mut self, volume: &Volume) {
         self.works.remove(volume.id);
         self.queue(volume);
     }

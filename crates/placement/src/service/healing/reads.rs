@@ -31,13 +31,13 @@ impl StartCopy {
 }
 
 impl RootLeader {
-    pub fn hear_of_reads(&self, node: NodeId, report: ReadReport) {
+    pub(crate) fn hear_of_reads(&self, node: NodeId, report: ReadReport) {
         let reads = ReadAges::new(report.reads.all(), KEYS_OF_NODE_MAX);
         self.state().healing.read_reports.insert(node, (now(), ReadReport { reads, ..report }));
     }
 
     /// The longest of all holds, or `None` while deletions are deferred.
-    pub fn reading_ms(&self) -> Result<Option<u64>, Error> {
+    pub(crate) fn reading_ms(&self) -> Result<Option<u64>, Error> {
         let holds = self.garbage_holds(false)?;
         let longest = holds.copy_age.max(holds.reads.oldest());
         Ok((!holds.is_deferred).then(|| u64::try_from(longest.as_millis()).expect("at most a day")))
@@ -47,7 +47,7 @@ impl RootLeader {
     ///
     /// Deletions are deferred until all nodes have had time to report, and while a live node does not report. Such a node runs an older
     /// build, which would also take deleted shards for damage. Without `uses_reports`, which is cheaper, no key is named.
-    pub fn garbage_holds(&self, uses_reports: bool) -> Result<GarbageHolds, Error> {
+    pub(crate) fn garbage_holds(&self, uses_reports: bool) -> Result<GarbageHolds, Error> {
         let cluster = self.cluster()?;
         let state = self.state();
         let healing = &state.healing;

@@ -110,7 +110,7 @@ impl Survey {
     }
 
     /// Give a volume that has changed its place in the queue.
-    pub fn take(&mut self, volume: &Volume) {
+    pub(super) fn take(&mut self, volume: &Volume) {
         match urgency(volume.scheme, volume.state, volume.at_risk, drives(&volume.slots).map(|drive| self.presence(drive))) {
             Some(spare) => self.queue(spare, volume.id),
             None if self.spares.get(&volume.id) == Some(&LAST) => {}
@@ -120,7 +120,7 @@ impl Survey {
 
     /// [`take`](Self::take) a volume with a slot that was just filled. If that empties the queue, the next pass scans: a replacement or
     /// removal is complete only when a scan has found the drive empty.
-    pub fn take_filled(&mut self, volume: &Volume) {
+    pub(super) fn take_filled(&mut self, volume: &Volume) {
         self.take(volume);
         if self.due.is_empty() && self.left.as_ref().is_some_and(|left| !left.is_empty()) {
             self.begins = None;
@@ -128,11 +128,11 @@ impl Survey {
     }
 
     /// Queue a volume behind all others, unless it is queued.
-    pub fn queue_last(&mut self, volume: VolumeId) {
+    pub(super) fn queue_last(&mut self, volume: VolumeId) {
         self.queue(self.spares.get(&volume).copied().unwrap_or(LAST), volume);
     }
 
-    pub fn remove(&mut self, volume: VolumeId) {
+    pub(super) fn remove(&mut self, volume: VolumeId) {
         if let Some(spare) = self.spares.remove(&volume) {
             self.due.remove(&(spare, volume));
         }
@@ -157,7 +157,7 @@ impl Survey {
 
 impl RebuildState {
     /// All due volumes on which work may begin, the most urgent first.
-    pub fn all_due(&self) -> Vec<VolumeId> {
+    pub(crate) fn all_due(&self) -> Vec<VolumeId> {
         self.survey.due.iter().map(|(_, volume)| *volume).filter(|volume| self.is_free(*volume)).collect()
     }
 
@@ -167,7 +167,7 @@ impl RebuildState {
     }
 
     /// The due volumes for this pass: the most urgent ones, and then those after the last one of the previous pass.
-    pub fn due(&mut self) -> Vec<VolumeId> {
+    pub(crate) fn due(&mut self) -> Vec<VolumeId> {
         let may_begin = |(_, volume): &&(usize, VolumeId)| self.is_free(*volume);
         let Survey { due, sought, .. } = &self.survey;
         let behind = |one: &&(usize, VolumeId)| sought.is_none_or(|sought| **one > sought);
@@ -181,7 +181,7 @@ impl RebuildState {
     }
 
     /// Whether the volume is queued for a rebuild, or to be spread.
-    pub fn is_due(&self, volume: VolumeId) -> bool {
+    pub(crate) fn is_due(&self, volume: VolumeId) -> bool {
         self.survey.spares.contains_key(&volume)
     }
 
@@ -191,7 +191,7 @@ impl RebuildState {
     }
 
     /// Slots that are still on a drive which is gone; `None` while they are not counted.
-    pub fn left_on(&self, drive: DriveId) -> Option<u64> {
+    pub(crate) fn left_on(&self, drive: DriveId) -> Option<u64> {
         let left = self.survey.left.as_ref().filter(|_| self.survey.gone.contains(&drive))?;
         Some(left.get(&drive).copied().unwrap_or(0))
     }

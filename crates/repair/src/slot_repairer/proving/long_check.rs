@@ -51,7 +51,7 @@ pub(super) struct LongCheck<'a> {
 
 impl LongCheck<'_> {
     /// Never returns.
-    pub async fn run(&self) {
+    pub(super) async fn run(&self) {
         join(self.walk_whenever_due(), self.follow_refusals()).await;
     }
 

@@ -27,12 +27,12 @@ struct State {
 }
 
 impl Ballast {
-    pub fn new(disk: Arc<dyn Disk>) -> Ballast {
+    pub(super) fn new(disk: Arc<dyn Disk>) -> Ballast {
         Ballast { disk, state: Mutex::default() }
     }
 
     /// Finds the pieces of earlier processes, once. Blocks.
-    pub fn load(&self) -> Result<()> {
+    pub(super) fn load(&self) -> Result<()> {
         // A drive without a file system hides no quota, and never did.
         if self.state().pieces.is_some() || self.disk.file_system().is_none() {
             return Ok(());
@@ -61,12 +61,12 @@ impl Ballast {
     }
 
     /// Does no I/O.
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.state().pieces.as_ref().map_or(0, |pieces| pieces.len() as u64 * PIECE_BYTES)
     }
 
     /// Adds a piece. False if there is no room for it. Blocks.
-    pub fn grow(&self) -> Result<bool> {
+    pub(super) fn grow(&self) -> Result<bool> {
         self.load()?;
         let number = {
             let mut state = self.state();
@@ -83,7 +83,7 @@ impl Ballast {
     }
 
     /// Gives a piece back to the file system. False if none is left, or the drive does not let go of it. Blocks.
-    pub fn release(&self) -> bool {
+    pub(super) fn release(&self) -> bool {
         if self.load().is_err() {
             return false;
         }
@@ -96,7 +96,7 @@ impl Ballast {
     }
 
     /// Whether the drive has room for `bytes` more. For one caller at a time. Blocks.
-    pub fn fits(&self, bytes: u64) -> Result<bool> {
+    pub(super) fn fits(&self, bytes: u64) -> Result<bool> {
         let allocated = self.allocate(TRIAL_FILE, bytes);
         has_fitted(allocated.and(discard(&*self.disk, TRIAL_FILE)))
     }

@@ -77,7 +77,7 @@ pub(super) struct DescriptorTable {
 }
 
 impl DescriptorTable {
-    pub fn new(root: Root) -> DescriptorTable {
+    pub(super) fn new(root: Root) -> DescriptorTable {
         DescriptorTable { root: Some(Arc::new(root)), ..DescriptorTable::default() }
     }
 

@@ -39,13 +39,13 @@ pub(super) struct BufferPool {
 }
 
 impl BufferPool {
-    pub fn within(memory_limit_bytes: Option<u64>) -> BufferPool {
+    pub(super) fn within(memory_limit_bytes: Option<u64>) -> BufferPool {
         let count = if memory_limit_bytes.is_some_and(|bytes| bytes < POOL_LIMIT_BYTES_MIN) { 1 } else { BUFFERS_MAX };
         BufferPool { buffers: (0..count).map(|_| Mutex::new(None)).collect(), is_quick: AtomicBool::new(false) }
     }
 
     /// As [`Buffer::write`]. `None` if the system has no memory for a buffer.
-    pub fn write(&self, file: &File, offset: u64, bytes: &[u8]) -> Option<io::Result<()>> {
+    pub(super) fn write(&self, file: &File, offset: u64, bytes: &[u8]) -> Option<io::Result<()>> {
         let mut buffer = self.try_take().unwrap_or_else(|| super::lock(&self.buffers[0]));
         if buffer.is_none() {
             *buffer = Buffer::new();

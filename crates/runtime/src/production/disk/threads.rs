@@ -48,7 +48,7 @@ struct Queue {
 
 impl Threads {
     /// The first job starts the threads.
-    pub fn new(lane: Lane, cores: usize) -> Arc<Threads> {
+    pub(super) fn new(lane: Lane, cores: usize) -> Arc<Threads> {
         let threads_max = match lane {
             Lane::Work => (cores * THREADS_A_CORE).clamp(lane.threads(), WORK_THREADS_MAX),
             Lane::Log | Lane::Metadata => lane.threads(),
@@ -57,7 +57,7 @@ impl Threads {
         Arc::new(Threads { lane, threads_max, queue, wake: Condvar::new() })
     }
 
-    pub fn submit(self: &Arc<Self>, job: Job) {
+    pub(super) fn submit(self: &Arc<Self>, job: Job) {
         let mut queue = lock(&self.queue);
         while queue.threads < self.lane.threads() {
             self.add_thread(&mut queue).expect("the system gives threads");
@@ -68,7 +68,7 @@ impl Threads {
     }
 
     /// Returns the threads, which end once no job is left.
-    pub fn end(&self) -> Vec<JoinHandle<()>> {
+    pub(super) fn end(&self) -> Vec<JoinHandle<()>> {
         let mut queue = lock(&self.queue);
         queue.ended = true;
         self.wake.notify_all();

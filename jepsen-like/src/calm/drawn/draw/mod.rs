@@ -37,16 +37,16 @@ pub(super) struct Drawer {
 }
 
 impl Drawer {
-    pub fn new(seed: u64, borders: Borders) -> Drawer {
+    pub(super) fn new(seed: u64, borders: Borders) -> Drawer {
         Drawer { draws: Draws::new(seed, "calm, drawn"), borders, contents: 0, large_parts: LARGE_PARTS_BYTES / part_bytes_min() }
     }
 
-    pub fn gateway(&mut self, gateways: usize) -> usize {
+    pub(super) fn gateway(&mut self, gateways: usize) -> usize {
         self.draws.one_of(gateways)
     }
 
     /// A request of a bucket of `model`. `clock` is what the gateway that is asked takes for the time, or a little earlier.
-    pub fn next(&mut self, model: &Model, clock: Option<OffsetDateTime>) -> Ask {
+    pub(super) fn next(&mut self, model: &Model, clock: Option<OffsetDateTime>) -> Ask {
         let bucket = &model.buckets[self.draws.one_of(model.buckets.len())];
         let key = self.key();
         let what = match self.draws.below(100) {

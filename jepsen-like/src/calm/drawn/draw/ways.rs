@@ -12,7 +12,7 @@ const READ_BYTES_MAX: u64 = 256 << 10;
 impl Drawer {
     /// Reads of some objects of `bucket`: by GET and HEAD, each with every range and with a part, with and without checksums. Every other one names the version,
     /// and of some the range counts for another object only.
-    pub fn ways(&mut self, bucket: &Bucket) -> Vec<Ask> {
+    pub(crate) fn ways(&mut self, bucket: &Bucket) -> Vec<Ask> {
         let long = |key: &&String| bucket.current(key).is_some_and(|object| object.bytes() > 2);
         let mut keys: Vec<&String> = bucket.keys.keys().filter(long).collect();
         let mut all = Vec::new();

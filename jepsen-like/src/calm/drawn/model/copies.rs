@@ -13,7 +13,7 @@ pub(super) struct ResolvedSource {
 
 impl ResolvedSource {
     /// On an answer that tells which version was copied.
-    pub fn on(&self, right: ExpectedReply) -> ExpectedReply {
+    pub(super) fn on(&self, right: ExpectedReply) -> ExpectedReply {
         match &self.id {
             Some(id) => right.with_text("x-amz-copy-source-version-id", id.clone()),
             None => right,

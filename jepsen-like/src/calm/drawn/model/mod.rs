@@ -103,7 +103,7 @@ enum AbsenceReason {
 impl Model {
     /// The right answer to `ask`, after which the model is as the bucket is; `None` if S3's documents do not settle it: then it must not
     /// be asked.
-    pub fn answer(&mut self, ask: &Ask) -> Option<ExpectedReply> {
+    pub(super) fn answer(&mut self, ask: &Ask) -> Option<ExpectedReply> {
         let source = match &ask.what {
             RequestKind::Copy(copy) => Some(self.source(&copy.source)),
             RequestKind::PartCopy { source, .. } => Some(self.source(source)),
@@ -137,7 +137,7 @@ impl Model {
     }
 
     /// Take over what only the server knew, from the right answer to `ask`; says what it should have told.
-    pub fn learn(&mut self, ask: &Ask, headers: &BTreeMap<String, String>, root: &Element) -> Result<(), String> {
+    pub(super) fn learn(&mut self, ask: &Ask, headers: &BTreeMap<String, String>, root: &Element) -> Result<(), String> {
         let bucket = self.bucket_mut(&ask.bucket);
         let header = |name: &str| headers.get(name).cloned().unwrap_or_default();
         for learning in std::mem::take(&mut bucket.learning) {
@@ -171,7 +171,7 @@ impl Model {
         Ok(())
     }
 
-    pub fn bucket(&self, name: &str) -> &Bucket {
+    pub(super) fn bucket(&self, name: &str) -> &Bucket {
         self.buckets.iter().find(|bucket| bucket.name == name).expect("only buckets of the model are asked")
     }
 
@@ -181,7 +181,7 @@ impl Model {
 }
 
 impl Bucket {
-    pub fn new(name: &str) -> Bucket {
+    pub(super) fn new(name: &str) -> Bucket {
         Bucket {
             name: name.to_owned(),
             versioning: Versioning::Never,
@@ -195,7 +195,7 @@ impl Bucket {
     }
 
     /// The id of a version of `key`; empty if it was never told.
-    pub fn id(&self, key: &str, version: &Version) -> String {
+    pub(super) fn id(&self, key: &str, version: &Version) -> String {
         if version.null { "null".to_owned() } else { self.ids.get(&(key.to_owned(), version.number)).cloned().unwrap_or_default() }
     }
 
@@ -212,12 +212,12 @@ impl Bucket {
     }
 
     /// What a key shows to those that name no version.
-    pub fn current(&self, key: &str) -> Option<&StoredObject> {
+    pub(super) fn current(&self, key: &str) -> Option<&StoredObject> {
         self.keys.get(key)?.last()?.object.as_ref()
     }
 
     /// The version that a read finds.
-    pub fn shown(&self, key: &str, version: &Option<String>) -> Option<&Version> {
+    pub(super) fn shown(&self, key: &str, version: &Option<String>) -> Option<&Version> {
         self.find(key, version).ok()
     }
 
@@ -275,7 +275,7 @@ impl StoredObject {
         StoredObject { etag: etag(&contents), contents, dress, sum, parts: Vec::new() }
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.contents.iter().map(|content| content.length).sum()
     }
 }

@@ -48,7 +48,7 @@ pub(in super::super) struct Part {
 }
 
 impl Part {
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.contents.iter().map(|content| content.length).sum()
     }
 }
@@ -96,13 +96,13 @@ impl Upload {
     }
 
     /// The part as a client names it that knows its checksum, if the upload has any.
-    pub fn named(&self, number: u16) -> NamedPart {
+    pub(crate) fn named(&self, number: u16) -> NamedPart {
         let part = &self.parts[&number];
         NamedPart { number, etag: part.etag.clone(), sum: self.kind.map(|kind| (kind, part.sum.clone())) }
     }
 
     /// The checksum of the whole object that these parts make, if that is what the upload has.
-    pub fn sum_of(&self, named: &[NamedPart]) -> Option<(Checksum, String)> {
+    pub(crate) fn sum_of(&self, named: &[NamedPart]) -> Option<(Checksum, String)> {
         let kind = self.kind.filter(|_| self.whole && !named.is_empty())?;
         Some((kind, self.made_of(named).sum.value))
     }
