@@ -37,7 +37,7 @@ pub fn encode(rules: &[CORSRule]) -> S3Result<Vec<u8>> {
     let rules =
         rules.iter().enumerate().map(|(index, rule)| Rule::of_document(rule).map_err(|error| in_rule(error, index, rule.id.as_deref())));
     let rules = rules.collect::<S3Result<Vec<_>>>()?;
-    let stored = protocol::wire::encode_as(FORMAT_VERSION, rules);
+    let stored = protocol::wire::encode_as(FORMAT_VERSION, &rules);
     if stored.len() > STORED_BYTES_MAX {
         return Err(s3_error!(MaxMessageLengthExceeded, "A CORS configuration has at most {STORED_BYTES_MAX} bytes."));
     }

@@ -68,7 +68,7 @@ pub fn take(headers: &mut HeaderMap) -> Vec<(String, String)> {
 /// The error with its summary.
 pub(crate) fn with_summary(error: S3Error) -> S3Error {
     let summary = format!("{}={}", escaped(error.code().as_str()), escaped(error.message().unwrap_or_default()));
-    revision::with_headers(error, HeaderMap::from_iter([(SUMMARY, HeaderValue::try_from(summary).expect("it is escaped"))]))
+    with_headers(error, HeaderMap::from_iter([(SUMMARY, HeaderValue::try_from(summary).expect("it is escaped"))]))
 }
 
 /// Take the code and the message out of the headers of a reply.

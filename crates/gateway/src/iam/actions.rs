@@ -33,7 +33,7 @@ type Verb = fn(&mut Call<'_>, &Entity) -> Answer;
 
 /// The XML of the result, and what is to happen to an identity.
 pub(super) fn run(mut call: Call<'_>, values: &dyn Values) -> Result<(String, Option<KeyChange>), Fault> {
-    let (subject, verb) = plan(call.action).ok_or_else(|| Fault::bad("InvalidAction", "The action is not implemented."))?;
+    let (subject, verb) = plan(call.action);
     let (entity, resource) = resolve(&mut call, subject)?;
     for path in paths(&call, subject, &entity) {
         authorize(&call, &resource, &path, values)?;
@@ -106,14 +106,14 @@ fn authorize(call: &Call<'_>, resource: &str, resource_path: &str, values: &dyn 
     Err(Fault::forbidden("AccessDenied", format!("User: {who} is not authorized to perform: iam:{action} on resource: {resource}{hint}")))
 }
 
-fn plan(action: IamAction) -> Option<(Subject, Verb)> {
+fn plan(action: IamAction) -> (Subject, Verb) {
     use EntityKind::{Group, Policy, Role, User};
     use IamAction::*;
     use Subject::{Every, KeyHolder, Named, New, Others, PolicyArn, ProviderArn, UserOrCaller};
     // For the actions that users, groups and roles share.
     let kind = [("User", User), ("Group", Group), ("Role", Role)].into_iter().find(|(word, _)| action.name().contains(word));
     let kind = kind.map_or(Policy, |(_, kind)| kind);
-    let row = |subject: Subject, verb: Verb| Some((subject, verb));
+    let row = |subject: Subject, verb: Verb| (subject, verb);
     match action {
         CreateUser | CreateGroup | CreateRole => row(New(kind), entities::create),
         GetUser => row(UserOrCaller, entities::get),
@@ -178,6 +178,5 @@ fn plan(action: IamAction) -> Option<(Subject, Verb)> {
             call.listing("ServiceSpecificCredentials", Vec::new())
         }),
         GetLoginProfile | DeleteLoginProfile => row(UserOrCaller, |_, _| Err(missing("No user has a login profile."))),
-        _ => None,
     }
 }
