@@ -8,7 +8,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use node_local::settings::DefaultMemory;
+use node_local::memory::DefaultMemory;
 
 use crate::servers;
 

@@ -31,10 +31,6 @@ pub struct ChildGroup {
 }
 
 impl ChildGroup {
-    pub fn new(spec: GroupSpec, parent: GroupId, phase: ChildPhase) -> ChildGroup {
-        ChildGroup { spec, parent, phase }
-    }
-
     /// The keys of a first voter: as the parent's learner, and in the child.
     pub(crate) fn keys(&self, voter: &ReplicaPlace) -> [Key; 2] {
         [self.parent, self.spec.group].map(|group| Key { group, replica: voter.replica })

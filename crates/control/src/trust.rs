@@ -223,7 +223,7 @@ mod tests {
     fn each_cause_stops_what_it_endangers_and_nothing_else() {
         let went_back = |group| raised(Doubt::went_back(group, NodeId(1), 0, 9));
         let diverged = |group| with(DivergedReplica::of_copy(group, NodeId(1), DriveId(2)));
-        let missed = |is_confirmed| with(MissedRestoreRow::new([(OWN, 5)].into(), is_confirmed));
+        let missed = |is_confirmed| with(MissedRestoreRow { fences: [(OWN, 5)].into(), is_confirmed });
         for (directory, expected) in [
             (went_back(OWN), "gEUFBRSL"),
             (went_back(PARENT), "gEUFBRSL"),

@@ -40,7 +40,7 @@ impl MissedRestore {
     pub fn confirm(&self, directory: &Directory, edit: &mut Edit) {
         let name = self.node.0.to_string();
         if directory.get::<MissedRestoreRow>(&name).is_some_and(|row| row.fences == self.fences) {
-            edit.put(&name, &MissedRestoreRow::new(self.fences.clone(), true));
+            edit.put(&name, &MissedRestoreRow { fences: self.fences.clone(), is_confirmed: true });
         }
     }
 
@@ -58,7 +58,7 @@ impl MissedRestore {
             let mut fences = known.clone();
             consensus::restore::merge_fences(&mut fences, self.fences.clone());
             if fences != known {
-                edit.put(&name, &MissedRestoreRow::new(fences, false));
+                edit.put(&name, &MissedRestoreRow { fences, is_confirmed: false });
             }
             Ok(())
         };
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_the_row_stay_as_documented() {
-        let row = MissedRestoreRow::new([(protocol::GroupId(3), 300)].into(), true);
+        let row = MissedRestoreRow { fences: [(protocol::GroupId(3), 300)].into(), is_confirmed: true };
         assert_eq!(protocol::wire::encode(&row), [1, 1, 3, 0xac, 2, 1]);
     }
 }

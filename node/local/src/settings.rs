@@ -15,8 +15,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use crate::memory::DefaultMemory;
-
 /// How often lifecycle rules are applied. The rules count in days.
 pub const LIFECYCLE_EVERY: Duration = Duration::from_hours(1);
 

@@ -159,7 +159,7 @@ pub fn child_group(row: &ChildRow) -> ChildGroup {
         ChildState::Active => ChildPhase::Active,
         ChildState::Abandoned => ChildPhase::Abandoned,
     };
-    ChildGroup::new(row.spec(), row.parent, phase)
+    ChildGroup { spec: row.spec(), parent: row.parent, phase }
 }
 
 pub fn child(row: &ChildRow) -> Child {

@@ -70,7 +70,7 @@ pub struct AccessKeyRow {
     /// `None` for a root key.
     pub user: Option<String>,
     pub policies: Vec<String>,
-    /// When it stops working, if its account has set that. Filled in by [`AccessKeyRow::with_expiry`].
+    /// When it stops working, if its account has set that. Filled in by [`AccessKeyRow::with_details`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
     /// What the key is for, or empty. This and the following are filled in by [`AccessKeyRow::with_details`].
@@ -92,13 +92,9 @@ impl AccessKeyRow {
             last_used_ms: used.map(|used| used.at_ms),
             last_used_service: used.map(|used| used.api.name()),
             last_use_known: uses.is_some_and(|uses| uses.silent_nodes.is_empty()),
-            ..self.with_expiry(directory)
+            expires_ms: directory.key_expiry(&self.access_key).at_ms,
+            ..self
         }
-    }
-
-    /// The same, with the expiry that `directory` has for it.
-    pub fn with_expiry(self, directory: &Directory) -> AccessKeyRow {
-        AccessKeyRow { expires_ms: directory.key_expiry(&self.access_key).at_ms, ..self }
     }
 
     /// `rights` are those that its account lists for it.

@@ -91,11 +91,6 @@ struct RestorePass<'a> {
 }
 
 impl BucketRestore {
-    /// A preview for the whole bucket.
-    pub fn new(bucket: &str, time_ms: u64) -> BucketRestore {
-        BucketRestore { bucket: bucket.to_owned(), prefix: String::new(), time_ms, keep_new: false, apply: false }
-    }
-
     /// Works through the S3 port of `node`, which must run on this machine, as the root of the bucket's account. It stores no key.
     /// [`Error::Invalid`] for a time in the future, or unless versioning is enabled. [`Error::Incomplete`] if a key has failed, if the store
     /// stops answering, or once `stop` completes.

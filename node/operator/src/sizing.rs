@@ -12,9 +12,8 @@ pub use hardware::{Hardware, SurvivedLosses};
 pub use speeds::{DriveKind, Speeds};
 
 use control::default_scheme;
-use control::partitions::SPLIT_BYTES;
+use control::partitions::{PARTITIONS_MAX, SPLIT_BYTES};
 use control::root::buckets::PARTITIONS_PER_BUCKET;
-use control::root::map::PARTITIONS_MAX;
 use node_local::settings::REBUILD_AFTER;
 use placement::liveness::CLOSED_MAX;
 use protocol::Scheme;

@@ -16,7 +16,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use node_health::overview::{ClusterView, Overview};
-use node_health::usage::{Usage, UsageReport, UsageScope};
+use node_health::usage::{UsageReport, UsageScope};
 use node_local::config::{METRICS, MetricsAddress};
 use node_local::report::Reporter;
 use node_local::split_figures::SplitFigures;

@@ -50,10 +50,6 @@ pub enum LearnerCondition {
 }
 
 impl LearnerReport {
-    pub fn new(place: ReplicaPlace, condition: LearnerCondition, phase: Option<ChildPhase>) -> LearnerReport {
-        LearnerReport { place, condition, phase }
-    }
-
     /// Whether it hears its leader, and lacks at most 128 entries.
     pub fn is_caught_up(&self) -> bool {
         matches!(self.condition, LearnerCondition::Running { lag, silence } if lag <= LAG_MAX && silence <= SILENCE_MAX)

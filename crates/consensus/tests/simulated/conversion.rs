@@ -49,7 +49,7 @@ fn strike(boundary: u64, draw: u64) -> bool {
 
 fn child(phase: ChildPhase) -> ChildGroup {
     let voters = (1..=NODES).map(|node| ReplicaPlace { replica: ReplicaId(10 + node), ..place(node) }).collect();
-    ChildGroup::new(GroupSpec { group: CHILD, voters }, PARENT, phase)
+    ChildGroup { spec: GroupSpec { group: CHILD, voters }, parent: PARENT, phase }
 }
 
 fn within(seconds: u64) -> Instant {

@@ -195,10 +195,6 @@ impl AccountPolicy {
 }
 
 impl KeyExpiry {
-    pub fn new(at_ms: Option<u64>) -> KeyExpiry {
-        KeyExpiry { at_ms }
-    }
-
     /// Whether the key has stopped working at `now_ms`.
     pub fn has_passed(self, now_ms: u64) -> bool {
         self.at_ms.is_some_and(|at_ms| at_ms <= now_ms)
@@ -218,7 +214,7 @@ mod tests {
         assert_eq!(EncodedRow::of(&UserGroup { id: [7; 8], policies: vec!["p".into()] }).0, [1, 7, 7, 7, 7, 7, 7, 7, 7, 1, 1, b'p']);
         let policy = AccountPolicy { id: [7; 8], default: 2, latest: 3, versions: [(2, (300, "t".to_owned()))].into() };
         assert_eq!(EncodedRow::of(&policy).0, [1, 7, 7, 7, 7, 7, 7, 7, 7, 2, 3, 1, 2, 0xac, 2, 1, b't']);
-        assert_eq!(EncodedRow::of(&KeyExpiry::new(Some(300))).0, [1, 1, 0xac, 2]);
+        assert_eq!(EncodedRow::of(&KeyExpiry { at_ms: Some(300) }).0, [1, 1, 0xac, 2]);
         let ann = Entity::new(AccountId::FIRST, EntityKind::User, "ann");
         assert_eq!(key::<Profile>(&ann.profile_row()), "profile/000000000001/user/ann");
         let entries = [Attachment::Operator("bucket:b"), Attachment::Account("a"), Attachment::Group("g"), Attachment::Inline("i")];

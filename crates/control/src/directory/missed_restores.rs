@@ -17,10 +17,3 @@ impl Row for MissedRestoreRow {
     const TABLE: &'static str = "missed-restore";
     const ROWS_MAX: usize = 10_000;
 }
-
-impl MissedRestoreRow {
-    /// The row with these fields.
-    pub fn new(fences: RecoveryNumbers, is_confirmed: bool) -> MissedRestoreRow {
-        MissedRestoreRow { fences, is_confirmed }
-    }
-}

@@ -5,7 +5,7 @@
 
 use super::{Verdict, decode_row, map, map_rows, numbered};
 use crate::commands::{Reply, VERSION_2};
-use crate::live_map::{MapDrive, Membership};
+use crate::live_map::{FIRST_ORDINAL, MapDrive, Membership};
 use crate::rows::NewDrive;
 use crate::{Bootstrap, Error};
 use consensus::{Rows, RowsMut};
@@ -16,8 +16,6 @@ const PREFIX_END: &[u8] = b"drive0";
 /// Drives that will not come back with what they held; empty values.
 const LOST: &[u8] = b"lost/";
 const LOST_END: &[u8] = b"lost0";
-
-pub use crate::live_map::FIRST_ORDINAL;
 
 /// Most replacement drives that a cluster ever has.
 pub const NEW_DRIVES_MAX: usize = 16_384;

@@ -66,7 +66,7 @@ mod tests {
     const KEY: &str = "KSAAAAAAAAAAAAAAAA";
 
     fn uses(access_key: &str, at_ms: u64) -> BTreeMap<String, KeyUse> {
-        [(access_key.to_owned(), KeyUse::new(at_ms, SignedApi::Sts))].into()
+        [(access_key.to_owned(), KeyUse { at_ms, api: SignedApi::Sts })].into()
     }
 
     #[test]

@@ -4,14 +4,13 @@
 
 use super::{Verdict, decode_row, map_rows};
 use crate::commands::Reply;
+use crate::partitions::PARTITIONS_MAX;
 use crate::policy::durability::durability;
 use crate::{Bootstrap, Error};
 use consensus::RowsMut;
 use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::{ClusterMap, Node, ROOT, wire};
 use std::collections::BTreeSet;
-
-pub use crate::partitions::PARTITIONS_MAX;
 
 pub(super) const BOOTSTRAP: &[u8] = b"bootstrap";
 

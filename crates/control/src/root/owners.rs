@@ -270,7 +270,7 @@ mod tests {
             model.apply(Command::EnterEighthLevel).result.unwrap();
             let rows = [
                 (key::<KeyOwner>(&access_key), Some(EncodedRow::of(&owner))),
-                (key::<KeyExpiry>(&access_key), Some(EncodedRow::of(&KeyExpiry::new(Some(5))))),
+                (key::<KeyExpiry>(&access_key), Some(EncodedRow::of(&KeyExpiry { at_ms: Some(5) }))),
                 (key::<User>(&user), Some(EncodedRow::of(&User { policies: Vec::new() }))),
                 (key::<Profile>(&Profile::row_name("user", &user)), Some(EncodedRow::of(&Profile::default()))),
             ];

@@ -18,12 +18,6 @@ pub enum SignedApi {
     Sts,
 }
 
-impl KeyUse {
-    pub fn new(at_ms: u64, api: SignedApi) -> KeyUse {
-        KeyUse { at_ms, api }
-    }
-}
-
 impl SignedApi {
     /// AWS's name of the service.
     pub fn name(self) -> &'static str {

@@ -169,7 +169,7 @@ impl Identities {
         if control.last_directory().is_some_and(|directory| directory.key_expiry(access_key).has_passed(now_ms)) {
             return Err(s3_error!(InvalidAccessKeyId, "The access key has expired."));
         }
-        control.note_key_use(access_key, KeyUse::new(now_ms, api));
+        control.note_key_use(access_key, KeyUse { at_ms: now_ms, api });
         Ok(caller)
     }
 

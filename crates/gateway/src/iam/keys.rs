@@ -135,7 +135,7 @@ fn given_expiry(call: &mut Call<'_>) -> Result<Option<KeyExpiry>, Fault> {
     let at_s = OffsetDateTime::parse(&text, &Rfc3339).ok().and_then(|at| u64::try_from(at.unix_timestamp()).ok());
     match at_s.map(|at_s| at_s * 1000).filter(|at_ms| !format_iso(*at_ms).is_empty()) {
         None if !text.is_empty() => Err(Fault::invalid("Expiration must be a time such as 2030-01-31T12:00:00Z, or empty for none.")),
-        at_ms => Ok(Some(KeyExpiry::new(at_ms))),
+        at_ms => Ok(Some(KeyExpiry { at_ms })),
     }
 }
 

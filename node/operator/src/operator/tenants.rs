@@ -4,7 +4,7 @@ use super::{Error, Operator};
 use access::AccountId;
 use control::directory::tenants::{Quota, RateLimit};
 use control::{Directory, Edit, Row, feature};
-use node_health::usage::{Usage, UsageReport, UsageScope};
+use node_health::usage::{UsageReport, UsageScope};
 use protocol::BucketId;
 use runtime::time::Instant;
 use std::collections::BTreeSet;

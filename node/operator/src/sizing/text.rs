@@ -5,10 +5,10 @@ use super::{
     Sizing, Speeds,
 };
 use control::changes::WATCHERS_MAX;
-use control::partitions::SPLIT_BYTES;
+use control::partitions::{PARTITIONS_MAX, SPLIT_BYTES};
 use control::policy::durability::ToleratedLosses;
 use control::root::buckets::{PARTITIONS_PER_BUCKET, PARTITIONS_PER_WIDE_BUCKET, WIDE_FROM_NODES};
-use control::root::map::{DRIVES_MAX, PARTITIONS_MAX};
+use control::root::map::DRIVES_MAX;
 use node_local::plural::count;
 use node_local::settings::REBUILD_AFTER;
 use node_local::units::size;

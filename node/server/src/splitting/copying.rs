@@ -99,8 +99,10 @@ mod tests {
         let (members, begun) = (Members::founding(&GroupSpec { group: GroupId(1), voters: vec![place(1)] }), now());
         let mut watch = LearnerWatch::new(GroupId(5), begun);
         let mut judge = |condition, phase, seconds| {
-            let reports =
-                [LearnerReport::new(place(2), running(0), Some(ChildPhase::Forking)), LearnerReport::new(place(3), condition, phase)];
+            let reports = [
+                LearnerReport { place: place(2), condition: running(0), phase: Some(ChildPhase::Forking) },
+                LearnerReport { place: place(3), condition, phase },
+            ];
             watch.judge(ChildState::Forking, &members, &reports, begun + Duration::from_secs(seconds))
         };
         assert_eq!(judge(Missing, None, 0), CopyProgress::Missing);
@@ -114,7 +116,9 @@ mod tests {
 
     #[test]
     fn silent_drives_do_not_prove_that_a_child_was_never_formed() {
-        let proves = |conditions: [LearnerCondition; 3]| has_no_quorum(&conditions.map(|it| LearnerReport::new(place(2), it, None)));
+        let proves = |conditions: [LearnerCondition; 3]| {
+            has_no_quorum(&conditions.map(|it| LearnerReport { place: place(2), condition: it, phase: None }))
+        };
         assert!(proves([Missing, running(0), Converted]));
         assert!(!proves([Missing, Unreachable(String::new()), Unreachable(String::new())]));
     }
@@ -122,7 +126,8 @@ mod tests {
     /// A failover stops the learner on the drive that is left.
     #[test]
     fn one_drive_of_two_proves_that_a_child_was_never_formed() {
-        let proves = |own| has_no_quorum(&[own, Unreachable(String::new())].map(|it| LearnerReport::new(place(2), it, None)));
+        let proves =
+            |own| has_no_quorum(&[own, Unreachable(String::new())].map(|it| LearnerReport { place: place(2), condition: it, phase: None }));
         assert_eq!([LearnerCondition::Stopped(String::new()), Converted].map(proves), [true, false]);
     }
 }

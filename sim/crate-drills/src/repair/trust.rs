@@ -35,7 +35,7 @@ impl Bench {
             Cause::RootWentBack => self.store_row(&Doubt::went_back(ROOT, NODE, 0, 1)),
             Cause::MissingShards => self.store_row(&Doubt::missing_shards(partition)),
             Cause::Divergence => self.store_row(&DivergedReplica::of_copy(partition, NODE, HOME)),
-            Cause::MissedRestore => self.store_row(&MissedRestoreRow::new([(partition, 1)].into(), false)),
+            Cause::MissedRestore => self.store_row(&MissedRestoreRow { fences: [(partition, 1)].into(), is_confirmed: false }),
             Cause::OthersDeferral => self.refuse(Call::Reading),
             Cause::OwnDeferral => {}
         }

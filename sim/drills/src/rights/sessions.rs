@@ -114,7 +114,7 @@ async fn uses_are_noted(asker: &mut Asker, home: &Tenant) -> Option<()> {
     }
     // As the hourly write of a node, which has also seen a key that is removed by now. The model of the root group judges it.
     for access_key in [idle.access_key(), "KSREMOVEDMEANWHILE"] {
-        control.note_key_use(access_key, KeyUse::new(time::wall_ms(), SignedApi::Sts));
+        control.note_key_use(access_key, KeyUse { at_ms: time::wall_ms(), api: SignedApi::Sts });
     }
     asker.done("noting the uses of keys", control.write_key_uses(soon()).await)
 }

@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::driver::study;
 use crate::plan::{Knobs, Shape};
 use clap::{Args, value_parser};
-use node_local::settings::DefaultMemory;
+use node_local::memory::DefaultMemory;
 use protocol::Scheme;
 use runtime::side::{self, Link};
 use std::sync::Arc;

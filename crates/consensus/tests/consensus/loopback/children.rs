@@ -19,7 +19,7 @@ fn place(replica: u64, node: u64) -> ReplicaPlace {
 }
 
 fn child_on(nodes: u64, phase: ChildPhase) -> ChildGroup {
-    ChildGroup::new(GroupSpec { group: CHILD, voters: (1..=nodes).map(|node| place(10 + node, node)).collect() }, GROUP, phase)
+    ChildGroup { spec: GroupSpec { group: CHILD, voters: (1..=nodes).map(|node| place(10 + node, node)).collect() }, parent: GROUP, phase }
 }
 
 /// All nodes note the child in this phase.

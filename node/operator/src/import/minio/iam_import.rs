@@ -304,7 +304,7 @@ impl IamImport<'_> {
     async fn create_key(&self, keys: ExistingKeys, expiry_ms: Option<u64>) -> Result<(), Error> {
         let control = self.operator.control();
         let access_key = keys.access_key.as_str();
-        let expiry = KeyExpiry::new(expiry_ms);
+        let expiry = KeyExpiry { at_ms: expiry_ms };
         // An interruption must not leave a working key that never expires.
         let at_first = ExistingKeys { enabled: keys.enabled && expiry_ms.is_none(), ..keys.clone() };
         if !self.operator.import_identity(&at_first, now() + REPLY_TIMEOUT).await? {

@@ -51,7 +51,7 @@ pub async fn run(
     let admin = first_login::add_to(admin, &first_login);
     let slots = startup::open_folders(node, &folders.drives());
     if !config.sets_body_memory {
-        settings.gateway.bytes_max = settings::DefaultMemory::of_node(slots.len()).body_bytes;
+        settings.gateway.bytes_max = node_local::memory::DefaultMemory::of_node(slots.len()).body_bytes;
     }
     settings.state = folders.state_for_node();
     // One listener for all phases: a signal between two listeners would be lost.

@@ -47,8 +47,7 @@ struct RestoreEnding {
 
 pub async fn run(RestoreFlags { name, time, prefix, keep_new, mode, json, store }: RestoreFlags) -> Result<(), Failure> {
     let apply = mode.apply;
-    let mut restore = BucketRestore::new(&name, time);
-    (restore.prefix, restore.keep_new, restore.apply) = (prefix.unwrap_or_default(), keep_new, apply);
+    let restore = BucketRestore { bucket: name, prefix: prefix.unwrap_or_default(), time_ms: time, keep_new, apply };
     let (operator, node) = (store.connect()?, store.node()?);
     let ending = Mutex::new(RestoreEnding { applied: apply, ..RestoreEnding::default() });
     let observer = |event: RestoreEvent<'_>| match event {

@@ -352,7 +352,7 @@ impl Store {
         let gateway = gateway::Settings {
             tls: certificate.as_ref().map(CertificateFiles::acceptor),
             presigned_v2: !self.flags.no_presigned_v2,
-            bytes_max: settings::DefaultMemory::of_node(slots.len()).body_bytes,
+            bytes_max: node_local::memory::DefaultMemory::of_node(slots.len()).body_bytes,
             connections_max: self.flags.connections_max,
             domains: self.flags.domains,
             trusted_proxies: self.flags.trusted_proxies,
@@ -369,7 +369,7 @@ impl Store {
         let settings = Settings {
             listens,
             metrics: self.flags.metrics.unwrap_or_default(),
-            consensus: consensus::Settings::within(settings::DefaultMemory::of_process().metadata_bytes),
+            consensus: consensus::Settings::within(node_local::memory::DefaultMemory::of_process().metadata_bytes),
             lifecycle_every: self.flags.lifecycle_every,
             scrub_within: self.flags.scrub_within.map_or(settings::SCRUB_WITHIN, |time| time.max(Duration::from_secs(1))),
             state,

@@ -96,7 +96,7 @@ async fn child_inherits_a_missed_restore(store: &mut Store) -> Verdict {
     let child = done("the split", operator.split_partition(parent, |_| {}, soon()).await)?.child.ok_or("it has no child")?;
     for is_confirmed in [false, true] {
         let record = |_: &Directory, edit: &mut Edit| {
-            edit.put("99", &MissedRestoreRow::new([(parent, 1)].into(), is_confirmed));
+            edit.put("99", &MissedRestoreRow { fences: [(parent, 1)].into(), is_confirmed });
             Ok(())
         };
         done("recording a missed restore", operator.control().edit(soon(), record).await)?;
