@@ -198,10 +198,10 @@ const NUMBERS: [&str; 13] = [
     "Years",
 ];
 
-/// Elements whose text is a boolean, a date or one of a few words. As with numbers, white space around it is only layout.
+/// Elements whose text is a boolean, a date, an ETag or one of a few words. As with numbers, white space around it is only layout.
 const TOKENS: &str = "AllowedMethod BlockPublicAcls BlockPublicPolicy BucketKeyEnabled Date EncryptionType Event ExpiredObjectDeleteMarker \
     IgnorePublicAcls LocationConstraint MfaDelete Mode Name ObjectLockEnabled ObjectOwnership PartitionDateSource Payer Permission Quiet \
-    RestrictPublicBuckets RetainUntilDate SSEAlgorithm Status AllowQuotedRecordDelimiter Enabled StorageClass Tier";
+    RestrictPublicBuckets RetainUntilDate SSEAlgorithm Status AllowQuotedRecordDelimiter Enabled StorageClass Tier ETag";
 
 /// Attributes of XML itself that may stand anywhere, beside namespaces. S3 reads only `xsi:type`, of a `Grantee`.
 const ATTRIBUTES: [&str; 5] = ["xml:lang", "xml:space", "xsi:type", "xsi:schemaLocation", "xsi:noNamespaceSchemaLocation"];
@@ -391,6 +391,21 @@ mod tests {
         assert_eq!(check(b"a<!-- f\xfcr -->"), Ok(document(b"a").into()));
         assert_eq!(check(b"f\xfcr"), Err(S3ErrorCode::MalformedXML));
         assert_eq!(check("\u{fffd}".as_bytes()), Ok(document("\u{fffd}".as_bytes()).into()));
+    }
+
+    #[test]
+    fn white_space_around_an_etag_is_layout() {
+        let parts = |etag: &str| format!("<CompleteMultipartUpload><Part><ETag>{etag}</ETag></Part></CompleteMultipartUpload>");
+        let objects = |etag: &str| format!("<Delete><Object><Key>a</Key><ETag>{etag}</ETag></Object></Delete>");
+        for etag in ["abc", "\"abc\""] {
+            let indented = format!("\r\n\t {etag}\n  ");
+            for (operation, pretty, plain) in [
+                (Operation::CompleteMultipartUpload, parts(&indented), parts(etag)),
+                (Operation::DeleteObjects, objects(&indented), objects(etag)),
+            ] {
+                assert_eq!(restated(operation, &pretty).unwrap(), restated(operation, &plain).unwrap());
+            }
+        }
     }
 
     #[test]

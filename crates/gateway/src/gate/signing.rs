@@ -213,11 +213,14 @@ fn check_header_v4(request: &SignedRequest<'_>, region: &str, now_ms: u64) -> Re
 }
 
 /// Put what was checked where s3s looks for it: the fields of `Authorization` in one order, and the date in `x-amz-date`. Neither is
-/// covered by the signature as it stands there.
+/// covered by the signature as it stands there. The names of the signed headers are sorted, because a canonical request has them so, and
+/// s3s takes them as they come.
 pub fn restate(headers: &mut HeaderMap) {
     let stated = text(headers, &header::AUTHORIZATION).and_then(|text| Fields::parse(text).ok()).map(|fields| {
         let Fields { credential, signed_headers, signature } = fields;
-        format!("{ALGORITHM} Credential={credential}, SignedHeaders={signed_headers}, Signature={signature}")
+        let mut names = Vec::from_iter(signed_headers.split(';'));
+        names.sort_unstable();
+        format!("{ALGORITHM} Credential={credential}, SignedHeaders={}, Signature={signature}", names.join(";"))
     });
     if let Some(stated) = stated.and_then(|stated| HeaderValue::try_from(stated.into_bytes()).ok()) {
         headers.insert(header::AUTHORIZATION, stated);
@@ -548,7 +551,8 @@ mod tests {
             assert_eq!(judge(&headers, "", NOW_MS + 2 * WINDOW_MS), Err(S3ErrorCode::RequestTimeTooSkewed), "{signed}");
             restate(&mut headers);
             assert_eq!(headers["x-amz-date"], "20130524T000000Z");
-            assert_eq!(headers["authorization"], stated.replace("date;host", &format!("host;{name}")).as_str());
+            let sorted = if name == "date" { "date;host" } else { "host;x-amz-date" };
+            assert_eq!(headers["authorization"], stated.replace("date;host", sorted).as_str());
         }
         let undated = headers(&[("host", "h"), ("authorization", &v4("20130524/us-east-1/s3", "host")), ("date", "today")]);
         assert_eq!(judge(&undated, "", NOW_MS), Err(S3ErrorCode::AccessDenied));
