@@ -67,10 +67,10 @@ pub fn read_secret_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T
     syntax::parse_secret(&read(path)?).map_err(|reason| unusable(path, reason))
 }
 
-/// The text of a file that holds secrets.
+/// The text of a file that holds secrets, as [`decode_unquoted`] gives it.
 pub fn read_secret_text(path: &Path) -> Result<DecodedText, Error> {
     check_private(path)?;
-    decode_text(path, &read_bytes(path)?)
+    decode_unquoted(path, &read_bytes(path)?)
 }
 
 /// A secret that is all of its file but the blanks and line ends around it.
@@ -447,16 +447,21 @@ fn within(path: &Path, text: String, bytes_max: usize) -> Result<String, Error> 
 }
 
 fn read(path: &Path) -> Result<String, Error> {
-    Ok(decode_text(path, &read_bytes(path)?)?.text)
+    decode_text(path, &read_bytes(path)?)
 }
 
 /// The text in what [`read_bytes`] has returned for `path`.
-pub fn decode_text(path: &Path, bytes: &[u8]) -> Result<DecodedText, Error> {
+pub fn decode_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
     syntax::decode(bytes).map_err(|reason| unusable(path, reason))
 }
 
+/// As [`decode_text`], for a command's input whose values need no quotes. The caller must refuse the values that are damaged.
+pub fn decode_unquoted(path: &Path, bytes: &[u8]) -> Result<DecodedText, Error> {
+    syntax::decode_unquoted(bytes).map_err(|reason| unusable(path, reason))
+}
+
 /// As [`decode_text`], for a file without comments or layout. Fails at any invalid byte.
-pub fn decode_exactly(path: &Path, bytes: &[u8]) -> Result<String, Error> {
+fn decode_exactly(path: &Path, bytes: &[u8]) -> Result<String, Error> {
     let decoded = text::decode(bytes);
     if decoded.is_lossy {
         return Err(unusable(path, "it is not UTF-8 text: save the file as UTF-8".to_owned()));

@@ -64,11 +64,9 @@ pub fn read(folder: &Path) -> Result<Vec<PathBuf>, Error> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Layout::Within(None).drives(folder)),
         Err(error) => return Err(Error::File(format!("cannot read {}: {error}", path.display()))),
     };
+    // An invalid byte spoils at most the path that it is in. The node can still start with its other drives.
     let text = runtime::text::trim_lines(&decoded.text);
     let DriveList { drives } = crate::config::parse(&path, &text).map_err(|error| Error::File(error.to_string()))?;
-    if drives.iter().any(|drive| decoded.is_damaged(&drive.to_string_lossy())) {
-        return Err(Error::File(format!("{}: the path of a drive is not UTF-8 text: save the file as UTF-8", path.display())));
-    }
     if !(1..=FOLDERS_MAX.into()).contains(&drives.len()) {
         return Err(Error::File(format!("{}: it must list 1 to {FOLDERS_MAX} drives", path.display())));
     }

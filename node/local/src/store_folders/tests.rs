@@ -89,14 +89,14 @@ fn no_slip_leaves_a_store_or_one_of_its_drives_behind() {
 }
 
 #[test]
-fn the_list_of_drives_may_have_latin_1_in_a_comment_but_not_in_a_path() {
+fn the_list_of_drives_still_reads_with_latin_1_in_a_comment_or_a_path() {
     let folder = tempfile::tempdir().unwrap();
     let listed = |list: &[u8]| {
         fs::write(folder.path().join(LIST), list).unwrap();
         layout::read(folder.path()).map_err(|error| error.to_string())
     };
     assert_eq!(listed(b"drives = ['a'] # f\xfcr"), Ok(vec![folder.path().join("a")]));
-    assert!(listed(b"drives = ['f\xfcr']").unwrap_err().contains("is not UTF-8"));
+    assert_eq!(listed(b"drives = ['f\xfcr']"), Ok(vec![folder.path().join("f\u{fffd}r")]));
 }
 
 #[test]

@@ -4,41 +4,63 @@
 
 use runtime::text::{self, DecodedText, is_blank};
 
-const QUOTES: [char; 2] = ['"', '\''];
+const QUOTES: [&str; 4] = ["\"\"\"", "'''", "\"", "'"];
 
-/// Decodes a file, and replaces the blanks and line ends that parsers refuse. Only a comment may be in another encoding.
-/// In formats without quotes a `#` can also be part of a value, so their readers must still ask [`DecodedText::is_damaged`].
-pub fn decode(bytes: &[u8]) -> Result<DecodedText, String> {
+/// Decodes a file, and replaces the blanks and line ends that parsers refuse. Only a comment may be in another encoding: its invalid bytes
+/// become spaces.
+///
+/// Nodes read other formats through this too, such as a mounted secret, where quotes and `#` are plain characters. A change in what counts
+/// as a string or a comment would change those values, and could stop a node after an upgrade.
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let decoded = text::decode(bytes);
-    let mut plain = String::with_capacity(decoded.text.len());
-    let mut rest = decoded.text.as_str();
-    while !rest.is_empty() {
-        let (piece, after) = rest.split_at(piece_bytes(rest));
-        let start = plain.len();
-        plain.push_str(&if piece.starts_with(QUOTES) { piece.to_owned() } else { with_plain_blanks(piece) });
-        let is_damaged = !piece.starts_with('#') && decoded.is_damaged(piece);
-        // UTF-16 without a byte order mark can be valid UTF-8, but has zeros.
-        if let Some(offset) = plain[start..].find(|character| character == '\0' || (is_damaged && character == char::REPLACEMENT_CHARACTER))
-        {
-            return Err(format!("line {} is not UTF-8 text: save the file as UTF-8", line_at(&plain, start + offset)));
+    let plain = with_plain_blanks(&decoded.text, ' ');
+    let invalid = plain.find(char::REPLACEMENT_CHARACTER).filter(|_| decoded.is_lossy);
+    // UTF-16 without a byte order mark can be valid UTF-8, but has zeros.
+    match invalid.or_else(|| plain.find('\0')) {
+        Some(offset) => Err(format!("line {} is not UTF-8 text: save the file as UTF-8", line_at(&plain, offset))),
+        None => Ok(plain),
+    }
+}
+
+/// As [`decode`], for a command's input in which a `#` can also be part of a value. Invalid bytes behind it stay visible, and the caller
+/// asks [`DecodedText::is_damaged`] about each value.
+pub fn decode_unquoted(bytes: &[u8]) -> Result<DecodedText, String> {
+    decode(bytes)?;
+    let DecodedText { text, is_lossy } = text::decode(bytes);
+    Ok(DecodedText { text: with_plain_blanks(&text, char::REPLACEMENT_CHARACTER), is_lossy })
+}
+
+/// `filler` takes the place of each U+FFFD in a comment.
+fn with_plain_blanks(mut rest: &str, filler: char) -> String {
+    let (mut plain, mut in_comment) = (String::with_capacity(rest.len()), false);
+    while let Some(character) = rest.chars().next() {
+        if let Some(quote) = QUOTES.iter().find(|quote| !in_comment && rest.starts_with(**quote)) {
+            let (string, after) = rest.split_at(string_bytes(rest.as_bytes(), quote.as_bytes()));
+            plain.push_str(string);
+            rest = after;
+            continue;
         }
-        rest = after;
+        rest = &rest[character.len_utf8()..];
+        in_comment = (in_comment || character == '#') && !matches!(character, '\r' | '\n');
+        plain.push(match character {
+            '\r' if !rest.starts_with('\n') => '\n',
+            '\r' | '\n' | '\t' => character,
+            char::REPLACEMENT_CHARACTER if in_comment => filler,
+            _ if is_blank(character) => ' ',
+            _ => character,
+        });
     }
-    Ok(DecodedText { text: plain, is_lossy: decoded.is_lossy })
+    plain
 }
 
-/// The length of the string or comment that `text` begins with, or else of all that precedes the next one.
-fn piece_bytes(text: &str) -> usize {
-    match text.find(|character| character == '#' || QUOTES.contains(&character)) {
-        // TOML's lexer also finds the end of a JSON string. It starts anew each time, because it would take `:"a` for one word.
-        Some(0) => toml_parser::Source::new(text).lex().next().expect("the text is not empty").span().end(),
-        next => next.unwrap_or(text.len()),
+/// The length of the string that `text` begins with, both quotes included.
+fn string_bytes(text: &[u8], quote: &[u8]) -> usize {
+    let mut at = quote.len();
+    while at < text.len() && !text[at..].starts_with(quote) {
+        at += if text[at] == b'\\' && quote[0] == b'"' { 2 } else { 1 };
     }
-}
-
-fn with_plain_blanks(text: &str) -> String {
-    let is_unusual = |character: char| is_blank(character) && !matches!(character, '\n' | '\t');
-    Vec::from_iter(text.split("\r\n").map(|part| part.replace('\r', "\n").replace(is_unusual, " "))).join("\r\n")
+    let at = at.min(text.len());
+    at + text[at..].iter().take_while(|byte| **byte == quote[0]).count()
 }
 
 /// Parses TOML whose values are secret strings. The parser's own messages quote lines, keys and values.
@@ -69,8 +91,9 @@ mod tests {
             ("a~=~'b~' # Jo's~\r~c = \"\\\"#~\"\r\n", "a = 'b~' # Jo's \n c = \"\\\"#~\"\r\n"),
             ("a = '''\n'~'''~", "a = '''\n'~''' "),
             ("{\"a\":\"b ~\",~\"\":\"\\\\\"~}", "{\"a\":\"b ~\", \"\":\"\\\\\" }"),
+            ("it's\n~", "it's\n~"),
         ] {
-            assert_eq!(decode(saved.replace('~', "\u{a0}").as_bytes()).unwrap().text, plain.replace('~', "\u{a0}"));
+            assert_eq!(decode(saved.replace('~', "\u{a0}").as_bytes()).unwrap(), plain.replace('~', "\u{a0}"));
         }
     }
 
@@ -79,7 +102,14 @@ mod tests {
         for saved in [&b"# f\xfcr\ra = '#\xfc'"[..], b"a = '''\n\xfc'''", b"\r\n\xfc = 1", b"\na\0"] {
             assert!(decode(saved).is_err_and(|why| why.starts_with("line 2 is not UTF-8")), "{saved:?}");
         }
-        let unquoted = decode(b"secret_key=hunter#\xfc").unwrap();
+        let unquoted = decode_unquoted(b"secret_key=hunter#\xfc").unwrap();
         assert!(unquoted.is_damaged(&unquoted.text));
+    }
+
+    #[test]
+    fn a_mounted_secret_reads_as_release_0_5_0_read_it() {
+        for saved in [&b"hunter#\xfc2"[..], "hunter#\u{fffd}2".as_bytes()] {
+            assert_eq!(decode(saved).unwrap(), "hunter# 2");
+        }
     }
 }

@@ -248,7 +248,7 @@ async fn import(store: &StoreFlags, file: &Path, minio_root: Option<&str>, defau
     if minio_root.is_some() {
         return Err("--minio-root is only for the zip of `mc admin cluster iam export`".into());
     }
-    let decoded = files::decode_text(file, &bytes)?;
+    let decoded = files::decode_unquoted(file, &bytes)?;
     let entries = key_file::parse(&decoded.text).map_err(unusable)?;
     if let Some(entry) = entries.iter().find(|entry| entry.values().any(|value| decoded.is_damaged(value))) {
         return Err(unusable(format!("{} is not UTF-8 text: save the file as UTF-8", entry.place)).into());

@@ -37,7 +37,12 @@ impl Inputs<'_> {
         if !path.starts_with(files::MOUNTED_SECRETS) {
             files::check_private(&path)?;
         }
-        Ok(files::decode_exactly(&path, &self.bytes(&path)?)?)
+        let decoded = runtime::text::decode(&self.bytes(&path)?);
+        // A node reads its declaration at each start. It must go on starting, and with the secret that it had before an upgrade.
+        if decoded.is_lossy {
+            tracing::warn!("{} is not UTF-8 text, so its invalid bytes are read as U+FFFD", path.display());
+        }
+        Ok(decoded.text)
     }
 
     fn variable(&mut self, stem: &str, name: &str) -> Result<String, Failure> {
@@ -47,11 +52,11 @@ impl Inputs<'_> {
             let value = variables::get(name).ok_or_else(|| format!("the variable that `{stem}_variable` names is not set"))?;
             self.read.insert(sent_as.clone(), value.into_bytes());
         }
-        Ok(String::from_utf8(self.bytes(Path::new(&sent_as))?)?)
+        Ok(String::from_utf8_lossy(&self.bytes(Path::new(&sent_as))?).into_owned())
     }
 
     pub fn text(&mut self, path: &Path) -> Result<String, Failure> {
-        Ok(files::decode_text(path, &self.bytes(path)?)?.text)
+        Ok(files::decode_text(path, &self.bytes(path)?)?)
     }
 
     fn bytes(&mut self, path: &Path) -> Result<Vec<u8>, Failure> {
@@ -65,4 +70,18 @@ impl Inputs<'_> {
 /// Fails with `rule` unless it holds.
 pub(super) fn require(holds: bool, rule: &str) -> Result<(), Failure> {
     holds.ok_or_else(|| rule.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_byte_in_a_secret_is_read_as_the_replacement_character() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), b"hunter#\xfc2\n").unwrap();
+        let mut inputs = Inputs { path: Path::new("store.toml"), read: BTreeMap::new() };
+        let secret = inputs.secret_text("secret", Some(file.path()), None).map_err(|error| error.to_string());
+        assert_eq!(secret, Ok(Some("hunter#\u{fffd}2".to_owned())));
+    }
 }

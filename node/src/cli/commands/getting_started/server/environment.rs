@@ -52,9 +52,9 @@ impl Environment {
     /// The value of the first of `names` that is set.
     pub fn take<T>(&mut self, names: &[&str], parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
         let found = names.iter().find_map(|name| self.0.remove_entry(*name));
-        // Invalid bytes were replaced when the variables were read. That is harmless only in those that are ignored.
+        // Invalid bytes were replaced when the variables were read. A refusal would stop a node that ran before its upgrade.
         if let Some((name, _)) = found.as_ref().filter(|(_, value)| value.contains(char::REPLACEMENT_CHARACTER)) {
-            return Err(format!("{name}: its value is not UTF-8 text"));
+            tracing::warn!("{name} contains U+FFFD, which usually stands for a byte that is not UTF-8");
         }
         found.map(|(name, value)| parse(&value).map_err(|why| format!("{name}: {why}"))).transpose()
     }
@@ -196,10 +196,10 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_byte_is_refused_only_in_a_variable_that_is_used() {
+    fn an_invalid_byte_in_a_variable_is_read_as_the_replacement_character() {
         let decoded = runtime::text::decode(b"# f\xfcr\nMINIO_A=/f\xfcr\nMINIO_B=b\nMINIO_IGNORED=\xfc");
         let mut environment = Environment(parse_file(&decoded.text).unwrap());
-        assert_eq!(environment.take(&["MINIO_A"], |_| Ok(())).unwrap_err(), "MINIO_A: its value is not UTF-8 text");
+        assert_eq!(environment.take(&["MINIO_A"], |value| Ok(value.to_owned())), Ok(Some("/f\u{fffd}r".to_owned())));
         assert_eq!(environment.take(&["MINIO_B"], |value| Ok(value.len())), Ok(Some(1)));
         assert_eq!(environment.judge_rest(false), Ok(()));
     }
