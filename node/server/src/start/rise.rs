@@ -7,7 +7,6 @@
 //! older release, the handshake keeps it away from this node.
 
 use super::Error;
-use control::Bootstrap;
 use control::level::{BASE_LEVEL, BaseObjection, HOLD_VARIABLE, fetch_base_objection, why_base_is_awaited};
 use futures::future::join_all;
 use node_local::discovery::Contacts;
@@ -23,7 +22,7 @@ use std::time::Duration;
 
 /// The longest wait for the peers. It covers all steps of a slow handshake.
 const PEERS_WAIT: Duration = Duration::from_secs(4);
-/// The longest wait for the root group before a refusal.
+/// The longest wait for the root group to show its level.
 const ROOT_WAIT: Duration = Duration::from_secs(2);
 /// The longest wait for the state folder.
 const STATE_WAIT: Duration = Duration::from_secs(2);
@@ -62,24 +61,32 @@ pub(super) async fn check(settings: &Settings, mut contacts: Contacts, folders: 
     let mut peers = rpc.known_peers();
     peers.retain(|peer| *peer != settings.node);
     let until = now() + PEERS_WAIT;
-    let objections = join_all(peers.iter().map(|peer| fetch_base_objection(&rpc, *peer, until))).await;
+    let asking = join_all(peers.iter().map(|peer| fetch_base_objection(&rpc, *peer, until)));
+    // A node without drives never has a note of the level, so a silent peer would delay each of its starts.
+    let is_member = contacts.note.is_some();
+    let objections = runtime::select! {
+        objections = asking => objections,
+        true = has_risen(&rpc, &contacts), if is_member => return Ok(()),
+    };
     let answers = Vec::from_iter(peers.into_iter().zip(objections));
     let Some(why) = level_note::check_hold(hold).err().or_else(|| refusal(&answers)) else { return Ok(()) };
 
     // The store may have risen while this node was away, or before it joined. No objection can bring the way back then.
-    let founding = contacts.note.as_ref().map_or(&contacts.configured, |note| &note.founding);
-    if !answers.is_empty() && !founding.map.nodes.is_empty() && fetch_level(&rpc, founding).await >= Some(BASE_LEVEL) {
+    if !answers.is_empty() && has_risen(&rpc, &contacts).await {
         return Ok(());
     }
     Err(Error::Rise(why))
 }
 
-/// `None` if the root group does not answer in time.
-async fn fetch_level(rpc: &Rpc, founding: &Bootstrap) -> Option<u32> {
+/// False also if the root group does not answer in time.
+async fn has_risen(rpc: &Rpc, contacts: &Contacts) -> bool {
+    let founding = contacts.note.as_ref().map_or(&contacts.configured, |note| &note.founding);
+    if founding.map.nodes.is_empty() {
+        return false;
+    }
     let groups = consensus::Client::new(rpc.clone(), raft_groups::groups(founding));
     let control = control::Client::new(rpc.clone(), groups);
-    let standing = control.standing(now() + ROOT_WAIT).await.ok()?;
-    Some(standing.level)
+    control.standing(now() + ROOT_WAIT).await.is_ok_and(|standing| standing.level >= BASE_LEVEL)
 }
 
 /// An older release comes first, because the stop of all nodes that it needs also ends the holds.
