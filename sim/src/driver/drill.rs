@@ -14,6 +14,8 @@ pub const HANDOVER_OPERATIONS: u64 = 128;
 
 /// The seeds of [`Drill::SmallLife`] from 1 to this one are its fixed stories.
 pub const SMALL_LIFE_STORIES: u64 = 10;
+/// The seeds of [`Drill::Rise`] below this one run each of its trials once.
+pub const RISE_TRIALS: u64 = 10;
 
 /// The program of the drills, which lies beside this one. Fails if it was not built.
 pub fn program() -> Result<PathBuf, String> {

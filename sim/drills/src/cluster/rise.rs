@@ -25,6 +25,7 @@ use runtime::note::Note;
 use runtime::side::{Machine, SimDrive};
 use runtime::time::{now, sleep};
 use sim::cluster::{Cluster, OfflineTask, Outsider, Site};
+use sim::drill::RISE_TRIALS;
 use sim::first_buckets::create_buckets;
 use sim::nemesis::transient::progress;
 use sim::plan::{Knobs, Shape};
@@ -68,7 +69,7 @@ const MACHINE: Layout = (1, 4, Scheme::ReedSolomon { k: 2, m: 2 });
 const DRIVE: Layout = (1, 1, Scheme::Replicas { n: 1 });
 
 /// Each trial, with the levels that it takes in turn, and the layouts of which it draws one.
-const TRIALS: [(Trial, &[u32], &[Layout]); 10] = [
+const TRIALS: [(Trial, &[u32], &[Layout]); RISE_TRIALS as usize] = [
     (Trial::AllStart, &[1, 2, 3, 4, 5, 6, 7, 8, 9], &[ZONES, COPIES, MACHINE, DRIVE]),
     (Trial::LeaderIsOlder, &[9], &[ZONES, COPIES]),
     (Trial::ZoneIsAbsent, &[1, 7, 9, 2, 8, 4], &[ZONES, COPIES]),

@@ -5,20 +5,24 @@ use rand::RngExt;
 use runtime::side::stream_for;
 
 use super::schedule::{NextRun, Purpose};
-use crate::driver::drill::{Drill, HANDOVER_OPERATIONS, HANDOVER_VICTIMS, SMALL_LIFE_STORIES};
+use crate::driver::drill::{Drill, HANDOVER_OPERATIONS, HANDOVER_VICTIMS, RISE_TRIALS, SMALL_LIFE_STORIES};
 use crate::driver::processes::Source;
 use crate::driver::{bug_table, scenarios};
 
 const DRILL_SEED: u64 = 1;
 const HANDOVER_SEEDS: u64 = HANDOVER_VICTIMS * HANDOVER_OPERATIONS;
+/// The further trials of the drill `rise` in the quick suite: a zone is absent, and the power fails.
+const QUICK_RISE_SEEDS: [u64; 2] = [2, 3];
+/// Under this seed, the drill `failover` upgrades a paused mirror.
+const PAUSED_RISE_SEED: u64 = 2;
 
 /// Which scenarios run. Both suites also run past failures, the canaries, some seeds of the swarm, each drill, the stories of
-/// `small-life`, the cheap runs that find planted bugs, and one seed a second time.
+/// `small-life`, three trials of `rise`, the cheap runs that find planted bugs, and one seed a second time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Suite {
     /// The scenarios in chaos-scenarios/quick.txt
     Quick,
-    /// Every scenario of `all`, those in chaos-scenarios/large.txt, and a power cut at each operation of a split's handover
+    /// Every scenario of `all`, those in chaos-scenarios/large.txt, every trial of the rise to level 10, and a power cut at each operation of a split's handover
     Full,
 }
 
@@ -43,7 +47,20 @@ impl Suite {
         let cuts = cuts.map(|seed| NextRun::Fixed(Purpose::Drill, Source::Drill { drill: Drill::Handover, seed }));
         let stories = (1..=SMALL_LIFE_STORIES).filter(|seed| *seed != DRILL_SEED);
         let stories = stories.map(|seed| NextRun::Fixed(Purpose::Drill, Source::Drill { drill: Drill::SmallLife, seed }));
-        Ok(seeds.chain(mixes).chain(again).chain(drills).chain(stories).chain(cuts).collect())
+        let rises = self.further_rises().into_iter().map(|source| NextRun::Fixed(Purpose::Drill, source));
+        Ok(seeds.chain(mixes).chain(again).chain(drills).chain(stories).chain(rises).chain(cuts).collect())
+    }
+
+    /// The trials of the rise to the base level that [`DRILL_SEED`] does not choose.
+    fn further_rises(self) -> Vec<Source> {
+        let rise = |seed| Source::Drill { drill: Drill::Rise, seed };
+        match self {
+            Suite::Quick => QUICK_RISE_SEEDS.map(rise).into(),
+            Suite::Full => {
+                let paused = Source::Drill { drill: Drill::Failover, seed: PAUSED_RISE_SEED };
+                (0..RISE_TRIALS).filter(|seed| *seed != DRILL_SEED).map(rise).chain([paused]).collect()
+            }
+        }
     }
 }
 
@@ -68,7 +85,8 @@ mod tests {
         let (quick, full) = (Suite::Quick.listed_runs(&all).unwrap(), Suite::Full.listed_runs(&all).unwrap());
         let count = |purpose| full.iter().filter(|run| run.purpose() == purpose).count();
         let seeds = all.len() + scenarios::swarm_seeds().unwrap().len();
-        let drills = Drill::value_variants().len() + (HANDOVER_SEEDS - 1 + SMALL_LIFE_STORIES - 1) as usize;
+        // The paused mirror makes up for the first seed of `rise`, which is counted among the variants.
+        let drills = Drill::value_variants().len() + (HANDOVER_SEEDS - 1 + SMALL_LIFE_STORIES - 1 + RISE_TRIALS) as usize;
         assert_eq!([Purpose::Seed, Purpose::Again, Purpose::Drill].map(count), [seeds, 1, drills]);
         assert!(quick.len() < full.len() && quick.iter().all(|run| full.contains(run)));
     }
