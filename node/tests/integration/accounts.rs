@@ -26,13 +26,6 @@ pub fn becomes(client: &Client, request: &Request, expected: u16) {
     });
 }
 
-/// Waits until all groups apply this release's commands, as a bucket with Object Lock needs. Until then keys have no owners, and
-/// a lost replica holds up every replacement.
-pub fn await_newest_commands(client: &Client) {
-    becomes(client, &Request::bucket("PUT", "upgraded").header("x-amz-bucket-object-lock-enabled", "true"), 200);
-    block_on(async { client.delete_bucket("upgraded").await.unwrap() });
-}
-
 /// The commands for the `up` in this folder. Arguments are separated by spaces.
 pub struct Commands<'a>(pub &'a Path);
 

@@ -1,6 +1,5 @@
 //! Identities that an operator makes and ends, and what all nodes share, on six real processes.
 
-use crate::accounts::await_newest_commands;
 use crate::three_zones::Zones;
 use jepsen_like::s3::{Auth, Client, Credentials, Error, Request};
 use runtime::process::block_on;
@@ -76,7 +75,6 @@ mod slow {
         zones.script(&["up"]);
         let clients = zones.clients();
         block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
-        await_newest_commands(&clients[0]);
         let identity = |node: u16, arguments: &[&str]| zones.keepstone(node, &[&["access-key"], arguments].concat());
 
         let made = identity(2, &["create", "--name", "nightly backup"]);

@@ -208,7 +208,6 @@ mod slow {
         new.change(object("DELETE", "key"));
         new.change(Request::bucket("DELETE", BUCKET));
         new.run("account create other", 0, "");
-        crate::accounts::await_newest_commands(&old.up.client());
         old.set("", "policy", &PUBLIC.replace(r#""*""#, r#"{"AWS":"000000000001"}"#));
         new.import(&old, "--bucket moved --account other --finish", 1, "it names account 000000000001");
         assert_eq!(new.ask(&object("GET", "key")), Err(Some(403)));
@@ -217,7 +216,6 @@ mod slow {
     #[test]
     fn an_import_keeps_versions_and_finishes_only_once_both_sides_serve_the_same() {
         let (old, new) = (Site::start(), Site::start());
-        crate::accounts::await_newest_commands(&old.up.client());
         old.change(Request::bucket("PUT", BUCKET));
         let key = "a//../b +%?\u{1}ü";
         let mut ids = vec![old.change(put(key, 1))];

@@ -1,6 +1,5 @@
 //! Disks die and are swapped, one after another, and so are whole machines: nothing is lost, though more die than any parity has.
 
-use crate::accounts::await_newest_commands;
 use crate::process::Process;
 use crate::released::archive;
 use crate::released::want::ExpectedContent;
@@ -74,7 +73,6 @@ mod slow {
         let mut up = Up::start(folder.path());
         block_on(async { up.client().create_bucket(BUCKET).await.unwrap() });
         write(&up.client(), 0..12);
-        await_newest_commands(&up.client());
         let folders = folders(folder.path());
         // Bytes that are to come back until the end.
         let passing = Content::new(99, 64 << 20);
@@ -119,7 +117,6 @@ mod slow {
         let clients = zones.clients();
         block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
         write(&clients[0], 0..8);
-        await_newest_commands(&clients[0]);
         for node in 1..=6u16 {
             zones.kill(node);
             let drives: Vec<_> = (1..=2).map(|drive| zones.drive(node, drive)).collect();
@@ -154,7 +151,6 @@ mod slow {
         let data = folder.path().join("data");
         let want = ExpectedContent::read(&release.join("want.json"));
         let up = Up::start(&data);
-        await_newest_commands(&up.client());
         let _renewing = keep_renewing_copies(&data);
         // As many as the parity has, and one more.
         for lost in folders(&data).iter().take(3) {

@@ -1,6 +1,5 @@
 //! The cluster secret of six real processes is changed while they serve, first in wrong ways and then as the manual says.
 
-use crate::accounts::await_newest_commands;
 use crate::three_zones::{Zones, said};
 use jepsen_like::s3::{Client, Content, Credentials};
 use runtime::process::block_on;
@@ -46,7 +45,6 @@ mod slow {
         let folder = tempfile::tempdir().unwrap();
         let zones = Zones::new(folder.path());
         zones.script(&["up"]);
-        await_newest_commands(&zones.clients()[0]);
         let made = zones.keepstone(1, &["access-key", "create"]).stdout;
         let keys = Credentials::new(made.split('"').nth(1).unwrap(), made.split('"').nth(3).unwrap());
         let clients = || zones.clients().iter().map(|client| client.with_credentials(keys.clone())).collect::<Vec<_>>();

@@ -3,10 +3,8 @@
 mod slow {
     use crate::export::Exported;
     use crate::import::{BUCKET, Site, object, put};
-    use crate::machines::eventually;
     use crate::process::Process;
     use crate::server::{Up, keepstone};
-    use crate::three_zones::said;
     use jepsen_like::s3::{Content, Request};
     use runtime::process::block_on;
     use serde_json::Value;
@@ -18,16 +16,6 @@ mod slow {
 
     const ENCRYPTION: &str = "x-amz-server-side-encryption";
     const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-
-    fn at_last_level() -> Site {
-        let site = Site::start();
-        eventually(|| {
-            let status = said(&["status", "--data", site.folder.path().join("data").to_str().unwrap()]).stdout;
-            if status.contains(&format!("\nlevel {}\n", control::level::LEVEL)) { Ok(()) } else { Err(status) }
-        });
-        crate::accounts::await_newest_commands(&site.up.client());
-        site
-    }
 
     /// Gives `work` the folder that holds `data`.
     fn while_stopped<T>(Site { up, folder }: Site, work: impl FnOnce(&Path) -> T) -> (Site, T) {
@@ -76,7 +64,7 @@ mod slow {
 
     #[test]
     fn export_import_and_export_again_give_the_same_tree() {
-        let old = at_last_level();
+        let old = Site::start();
         old.run("encryption-key create named", 0, "");
         old.change(Request::bucket("PUT", "empty"));
         old.change(Request::bucket("PUT", BUCKET));
@@ -98,7 +86,7 @@ mod slow {
         old.up.stop();
         let first = export(old.folder.path(), &["--versions"]);
 
-        let new = at_last_level();
+        let new = Site::start();
         let out = old.folder.path().join("out");
         let import = |flags: &str, code, expected| new.run(&format!("import {} {flags}", out.display()), code, expected);
         import("--dry-run", 1, "its encryption key \"named\" does not exist here");
@@ -119,7 +107,7 @@ mod slow {
 
     #[test]
     fn an_import_goes_on_after_a_kill_of_node_and_command_and_no_older_version_passes_for_the_current_one() {
-        let old = at_last_level();
+        let old = Site::start();
         old.change(Request::bucket("PUT", BUCKET));
         old.set("", "versioning", VERSIONING);
         for seed in [1, 2] {
@@ -133,7 +121,7 @@ mod slow {
         let out = old.folder.path().join("out");
         flip_a_bit(&out.join("moved/k49"));
 
-        let new = at_last_level();
+        let new = Site::start();
         let import = format!("import {}", out.display());
         let one_by_one = format!("{import} --parallel 1 --data data");
         let command = Process::start(keepstone().current_dir(&new.folder).args(one_by_one.split_whitespace()));
@@ -160,7 +148,7 @@ mod slow {
 
     #[test]
     fn an_export_of_a_backup_fills_the_gaps_of_a_live_store_and_spares_its_later_writes() {
-        let site = at_last_level();
+        let site = Site::start();
         for bucket in [BUCKET, "deleted", "unchosen"] {
             site.change(Request::bucket("PUT", bucket));
             site.change(Request::object("PUT", bucket, "k/same").source(Content::new(1, 20_000)));
@@ -192,8 +180,8 @@ mod slow {
 
     #[test]
     fn an_index_of_the_last_release_enters_a_finished_import_and_replaces_only_on_request() {
-        let old = at_last_level();
-        let new = at_last_level();
+        let old = Site::start();
+        let new = Site::start();
         old.change(Request::bucket("PUT", BUCKET));
         new.import(&old, "--finish", 0, "");
         new.change(put("key", 1));
@@ -222,7 +210,7 @@ mod slow {
 
     #[test]
     fn an_export_that_an_editor_and_a_mac_have_saved_is_imported() {
-        let site = at_last_level();
+        let site = Site::start();
         site.change(Request::bucket("PUT", BUCKET));
         for key in ["a", "caf\u{e9}/x", "nai\u{308}ve"] {
             site.change(put(key, 1));
@@ -251,8 +239,8 @@ mod slow {
 
     #[test]
     fn a_replacement_yields_to_the_later_write_of_a_second_export() {
-        let old = at_last_level();
-        let new = at_last_level();
+        let old = Site::start();
+        let new = Site::start();
         for (site, seed) in [(&new, 1), (&old, 2)] {
             site.change(Request::bucket("PUT", BUCKET));
             site.change(put("key", seed));
