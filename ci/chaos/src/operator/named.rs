@@ -14,7 +14,7 @@ const NAMED: [(&str, Steps); 7] = [
     ("upgrade", || upgrade(&MEMBERS, TRIED_MAX)),
 ];
 
-/// Most nodes that try the new binary and go back. The others keep the level, and the command versions of all groups, from rising.
+/// Most nodes that try the new binary and go back. The others keep a level above 10, and its command versions, from being reached.
 pub(super) const TRIED_MAX: usize = 4;
 
 /// All names.
