@@ -23,7 +23,7 @@ pub(crate) use error::Error;
 pub(crate) use namespace::Namespace;
 pub(crate) use needs::lacks;
 #[cfg(test)]
-pub use needs::{report_skipped, skipped};
+pub(crate) use needs::{report_skipped, skipped};
 pub(crate) use system::{poll, run_tool};
 
 use std::os::unix::process::parent_id;

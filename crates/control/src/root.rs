@@ -345,35 +345,35 @@ pub(crate) mod testing {
     use consensus::rows::MemoryRows;
 
     #[derive(Default)]
-    pub struct Model(pub MemoryRows);
+    pub(crate) struct Model(pub MemoryRows);
 
     impl Model {
-        pub fn founded(zones: u64, nodes: u64, drives: u16) -> Model {
+        pub(crate) fn founded(zones: u64, nodes: u64, drives: u16) -> Model {
             let mut model = Model::default();
             model.apply(Command::Bootstrap(bootstrap(zones, nodes, drives))).result.unwrap();
             model
         }
 
-        pub fn at_second_level() -> Model {
+        pub(crate) fn at_second_level() -> Model {
             let mut model = Model::founded(1, 1, 6);
             model.0.set_version(crate::commands::VERSION_4);
             model.apply(Command::EnterSecondLevel).result.unwrap();
             model
         }
 
-        pub fn apply(&mut self, command: Command) -> Answer {
+        pub(crate) fn apply(&mut self, command: Command) -> Answer {
             wire::decode(&Root.apply(&mut self.0.rows_mut(), &wire::encode(&command))).unwrap()
         }
 
-        pub fn apply_root(&mut self, command: RootCommand) -> RootAnswer {
+        pub(crate) fn apply_root(&mut self, command: RootCommand) -> RootAnswer {
             wire::decode(&Root.apply(&mut self.0.rows_mut(), &command.encode())).unwrap()
         }
 
-        pub fn query_root(&self, query: RootQuery) -> RootAnswer {
+        pub(crate) fn query_root(&self, query: RootQuery) -> RootAnswer {
             wire::decode(&Root.query(&self.0.rows(), &query.encode())).unwrap()
         }
 
-        pub fn query(&self, query: Query) -> Answer {
+        pub(crate) fn query(&self, query: Query) -> Answer {
             wire::decode(&Root.query(&self.0.rows(), &wire::encode(&query))).unwrap()
         }
     }

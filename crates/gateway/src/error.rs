@@ -14,7 +14,7 @@ pub(crate) const LOCKED: &str = "Access Denied because object protected by objec
 pub(crate) const INVALID_VERSION: &str = "Invalid version id specified";
 
 /// A partition refused, or could not be asked.
-pub fn of_metadata(error: metadata::Error) -> S3Error {
+pub(crate) fn of_metadata(error: metadata::Error) -> S3Error {
     use metadata::Error::*;
     match error {
         NotOpen => s3_error!(ServiceUnavailable, "The bucket is being created or deleted. Please try again."),
@@ -111,14 +111,14 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
 }
 
 /// An error with one of the [codes of replicas](remote::replica::codes).
-pub fn of_replica(code: &'static str, status: http::StatusCode, message: &'static str) -> S3Error {
+pub(crate) fn of_replica(code: &'static str, status: http::StatusCode, message: &'static str) -> S3Error {
     let mut error = S3Error::with_message(s3s::S3ErrorCode::Custom(code.into()), message);
     error.set_status_code(status);
     error
 }
 
 /// The root group refused, or could not be asked.
-pub fn of_control(error: control::Error) -> S3Error {
+pub(crate) fn of_control(error: control::Error) -> S3Error {
     use control::Error::*;
     match error {
         BucketExists { .. } => s3_error!(BucketAlreadyExists, "The requested bucket name is not available. Select a different name."),
@@ -160,7 +160,7 @@ pub fn of_control(error: control::Error) -> S3Error {
 }
 
 /// The cluster has not reached the level that a setting needs.
-pub fn of_level(error: control::Error) -> S3Error {
+pub(crate) fn of_level(error: control::Error) -> S3Error {
     match error {
         control::Error::Refused(why) => s3_error!(NotImplemented, "This cannot be set until every node is upgraded: {why}."),
         control::Error::Unavailable(why) => s3_error!(ServiceUnavailable, "This cannot be set yet: {why}. Please try again."),
@@ -170,50 +170,50 @@ pub fn of_level(error: control::Error) -> S3Error {
 
 /// Part of the message of each 400 that refuses a reader without the object's key, or without the right to that key. S3 has no code
 /// for these errors, so the website port recognises them by these words.
-pub const SERVER_SIDE_ENCRYPTION: &str = "Server Side Encryption";
+pub(crate) const SERVER_SIDE_ENCRYPTION: &str = "Server Side Encryption";
 
 /// 404 for a bucket that is no website.
-pub fn no_such_website() -> S3Error {
+pub(crate) fn no_such_website() -> S3Error {
     s3_error!(NoSuchWebsiteConfiguration, "The specified bucket does not have a website configuration")
 }
 
 /// 403. It never says why: that would tell of policies, and of what exists.
-pub fn access_denied() -> S3Error {
+pub(crate) fn access_denied() -> S3Error {
     s3_error!(AccessDenied, "Access Denied")
 }
 
 /// 403 for an action of S3 Control, such as `TagResource`. On this text, Terraform falls back to S3's own tagging calls.
-pub fn not_authorized(action: &str) -> S3Error {
+pub(crate) fn not_authorized(action: &str) -> S3Error {
     s3_error!(AccessDenied, "Access Denied: the caller is not authorized to perform: s3:{action} on this bucket")
 }
 
 /// 400 for an ACL in a bucket whose ownership is `BucketOwnerEnforced`.
-pub fn acls_disabled() -> S3Error {
+pub(crate) fn acls_disabled() -> S3Error {
     s3_error!(AccessControlListNotSupported, "The bucket does not allow ACLs")
 }
 
 /// 400 for `BucketOwnerEnforced` on a bucket whose ACL grants to others.
-pub fn acl_against_ownership() -> S3Error {
+pub(crate) fn acl_against_ownership() -> S3Error {
     s3_error!(InvalidBucketAclWithObjectOwnership, "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting")
 }
 
 /// 404.
-pub fn no_such_key() -> S3Error {
+pub(crate) fn no_such_key() -> S3Error {
     s3_error!(NoSuchKey, "The specified key does not exist.")
 }
 
 /// 404.
-pub fn no_such_version() -> S3Error {
+pub(crate) fn no_such_version() -> S3Error {
     s3_error!(NoSuchVersion, "The specified version does not exist.")
 }
 
 /// 404.
-pub fn no_such_bucket() -> S3Error {
+pub(crate) fn no_such_bucket() -> S3Error {
     s3_error!(NoSuchBucket, "The specified bucket does not exist")
 }
 
 /// 404.
-pub fn no_such_upload() -> S3Error {
+pub(crate) fn no_such_upload() -> S3Error {
     s3_error!(
         NoSuchUpload,
         "The specified upload does not exist. The upload ID may be invalid, or the upload may have been aborted or completed."
@@ -226,7 +226,7 @@ fn outcome_unknown(detail: String) -> S3Error {
     store_fault_because(error, detail)
 }
 
-pub fn slow_down() -> S3Error {
+pub(crate) fn slow_down() -> S3Error {
     s3_error!(SlowDown, "Please reduce your request rate.")
 }
 

@@ -39,7 +39,7 @@ struct Report {
 
 impl Reports {
     /// It happened once more; `last` describes it.
-    pub fn note(&self, kind: Kind, last: String) {
+    pub(crate) fn note(&self, kind: Kind, last: String) {
         {
             let mut report = self.of(kind);
             report.count += 1;
@@ -51,7 +51,7 @@ impl Reports {
     }
 
     /// Log the suppressed events when their interval ends. Runs for ever.
-    pub async fn tell_late(&self) {
+    pub(crate) async fn tell_late(&self) {
         loop {
             match self.tell_due() {
                 Some(wait) => time::sleep(wait).await,

@@ -77,7 +77,7 @@ pub(crate) struct AccountCounters {
 }
 
 impl AccountFigures {
-    pub fn of(&self, account: access::AccountId) -> AccountCounters {
+    pub(crate) fn of(&self, account: access::AccountId) -> AccountCounters {
         let label = ("account", account.to_string());
         let line = |family: &AccountFamily| family.get_or_create(&vec![label.clone()]).clone();
         let [requests, read_bytes, written_bytes] = [&self.requests, &self.read_bytes, &self.written_bytes].map(line);

@@ -74,12 +74,12 @@ pub(crate) enum Comparison {
 
 impl LinkFacts {
     /// Whether a restore may be the reason that this cluster lacks `entry`.
-    pub fn may_have_lost(&self, entry: &Entry) -> bool {
+    pub(crate) fn may_have_lost(&self, entry: &Entry) -> bool {
         self.restored_ms.is_some_and(|restored_ms| entry.modified_ms <= restored_ms.saturating_add(CLOCK_ERROR_MS))
     }
 
     /// Whether the remote's current version is none of a key's `versions`, and may be one that a restore has lost.
-    pub fn serves_lost_version(&self, versions: &[LocalVersion], theirs: &[Entry]) -> bool {
+    pub(crate) fn serves_lost_version(&self, versions: &[LocalVersion], theirs: &[Entry]) -> bool {
         let Some(latest) = latest(theirs).filter(|latest| self.may_have_lost(latest)) else { return false };
         let content = (!latest.is_marker).then(|| (latest.size, latest.etag.clone()));
         !versions.iter().any(|it| if it.remote_id(self.kind).is_some() { it.is_named_by(latest, self.kind) } else { it.object == content })
@@ -87,7 +87,7 @@ impl LinkFacts {
 
     /// How the tags and the lock of a copy differ: if possible, in a way that is not accepted.
     /// A retention that has ended counts as none.
-    pub fn compare_details(&self, ours: &VersionDetails, theirs: &VersionDetails) -> Option<GapKind> {
+    pub(crate) fn compare_details(&self, ours: &VersionDetails, theirs: &VersionDetails) -> Option<GapKind> {
         // Some stores keep whole seconds.
         let covers = |one: Retention, other: Retention| {
             one.until_ms.saturating_add(1000) > other.until_ms && (one.mode == other.mode || one.mode == LockMode::Compliance)
@@ -115,7 +115,7 @@ pub(crate) fn latest(theirs: &[Entry]) -> Option<&Entry> {
 
 impl LocalVersion {
     /// The id that the remote lists it under, as far as is known.
-    pub fn remote_id(&self, kind: RemoteKind) -> Option<String> {
+    pub(crate) fn remote_id(&self, kind: RemoteKind) -> Option<String> {
         match &self.state {
             _ if kind == RemoteKind::Keepstone => Some(self.ranked.to_string()),
             VersionState::Completed { remote_version } => remote_version.clone(),
@@ -124,17 +124,17 @@ impl LocalVersion {
     }
 
     /// Whether a plain remote got it and should have it, but could not take it again.
-    pub fn is_older_and_sent(&self, kind: RemoteKind) -> bool {
+    pub(crate) fn is_older_and_sent(&self, kind: RemoteKind) -> bool {
         kind == RemoteKind::Plain && self.remote_id(kind).is_some() && self.is_selected && !self.is_current
     }
 
     /// Whether it is this cluster's own, and the link has never had a task for it.
-    pub fn was_never_queued(&self) -> bool {
+    pub(crate) fn was_never_queued(&self) -> bool {
         self.state == VersionState::Excluded && matches!(self.source, VersionSource::Client | VersionSource::Import)
     }
 
     /// What the listings say. `theirs` are the remote's entries of this key: at least the current one, the null version and its copy.
-    pub fn compare(&self, theirs: &[Entry], facts: &LinkFacts) -> Comparison {
+    pub(crate) fn compare(&self, theirs: &[Entry], facts: &LinkFacts) -> Comparison {
         let is_keepstone = facts.kind == RemoteKind::Keepstone;
         let served = latest(theirs).filter(|entry| !entry.is_marker);
         let is_due = |since_ms: u64| {
@@ -181,7 +181,7 @@ impl LocalVersion {
     }
 
     /// The entry that a client of the remote gets in its place. If no id leads there, it is the current one, whatever its content.
-    pub fn find_copy<'a>(&self, theirs: &'a [Entry], kind: RemoteKind) -> Option<&'a Entry> {
+    pub(crate) fn find_copy<'a>(&self, theirs: &'a [Entry], kind: RemoteKind) -> Option<&'a Entry> {
         // Also if it was sent: MinIO keeps no versions of a key that ends in a slash.
         if kind == RemoteKind::Unversioned || self.remote_id(kind).is_none() {
             return latest(theirs).filter(|_| self.is_current);

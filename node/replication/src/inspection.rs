@@ -102,7 +102,7 @@ impl ComparedVersion {
 
 impl KeyInspector<'_> {
     /// `versions` are of one key, newest first. `listed` is `None` if an earlier call has taken the key's entries.
-    pub async fn compare_key(&self, mut versions: Vec<LocalVersion>, listed: Option<ListedKey>) -> Result<Vec<ComparedVersion>, Error> {
+    pub(crate) async fn compare_key(&self, mut versions: Vec<LocalVersion>, listed: Option<ListedKey>) -> Result<Vec<ComparedVersion>, Error> {
         let (slice, slices) = self.slice;
         if let Some(listed) = listed.as_ref().filter(|_| key_hash(self.link.bucket.id, &versions[0].key) / 65_536 % slices != slice) {
             let compared: Vec<_> = versions.iter().map(|version| self.look_at_listing(version, &listed.entries)).collect();
@@ -141,7 +141,7 @@ impl KeyInspector<'_> {
     }
 
     /// The page behind `last`. Empty at the end of the bucket. An object counts as selected until its tags are read.
-    pub async fn fetch_versions(&self, last: Option<&LocalVersion>) -> Result<Vec<LocalVersion>, Error> {
+    pub(crate) async fn fetch_versions(&self, last: Option<&LocalVersion>) -> Result<Vec<LocalVersion>, Error> {
         let KeyInspector { link, metadata, rules, .. } = self;
         let (after_key, after) = last.map(|last| (last.key.clone(), VersionId::Ranked(last.ranked))).unzip();
         let query = VersionQuery { after_key, max: runtime::shrinkable("replication-verify-page", 1000, 3), ..VersionQuery::default() };
@@ -183,12 +183,12 @@ impl KeyInspector<'_> {
         Ok(())
     }
 
-    pub fn listing(&self, prefix: &str) -> Listing {
+    pub(crate) fn listing(&self, prefix: &str) -> Listing {
         if self.facts.kind == RemoteKind::Unversioned { self.remote.objects(prefix) } else { self.remote.versions(prefix) }
     }
 
     /// Takes all entries of the key of `versions`. Returns those that their comparison needs, and how many there were.
-    pub async fn take_entries(&self, listing: &mut Listing, versions: &[LocalVersion]) -> Result<(Vec<Entry>, u64), Error> {
+    pub(crate) async fn take_entries(&self, listing: &mut Listing, versions: &[LocalVersion]) -> Result<(Vec<Entry>, u64), Error> {
         let mut wanted: BTreeSet<String> = versions.iter().filter_map(|version| version.remote_id(self.facts.kind)).collect();
         wanted.insert("null".to_owned());
         let mut names: BTreeSet<u64> = versions.iter().map(|version| version.ranked.name).collect();

@@ -23,13 +23,13 @@ struct ExpiryRule {
 
 impl RemoteRules {
     /// From the documents `LifecycleConfiguration` and `ObjectLockConfiguration`, which may be empty.
-    pub fn of(lifecycle: &Element, lock: &Element) -> RemoteRules {
+    pub(crate) fn of(lifecycle: &Element, lock: &Element) -> RemoteRules {
         let has_default_retention = lock.child("Rule").is_some_and(|rule| rule.child("DefaultRetention").is_some());
         RemoteRules { expiries: lifecycle.all("Rule").filter_map(ExpiryRule::of).collect(), has_default_retention }
     }
 
     /// Whether a rule has come due for a version of `key` that was written, and perhaps replaced, at these times.
-    pub fn may_have_expired(&self, key: &str, modified_ms: u64, replaced_ms: Option<u64>, now_ms: u64) -> bool {
+    pub(crate) fn may_have_expired(&self, key: &str, modified_ms: u64, replaced_ms: Option<u64>, now_ms: u64) -> bool {
         let is_over = |since_ms: u64, days: u64| since_ms.saturating_add(days.saturating_mul(DAY_MS)) <= now_ms;
         self.expiries.iter().filter(|rule| key.starts_with(&rule.prefix)).any(|rule| match replaced_ms {
             Some(replaced_ms) => rule.noncurrent_days.is_some_and(|days| is_over(replaced_ms, days)),

@@ -71,7 +71,7 @@ fn named<T>(name: &str, trial: Result<T, impl std::fmt::Display>) -> Option<Stri
 
 /// Whether this machine lacks something for a run. If so, reports the calling test as skipped.
 #[cfg(test)]
-pub fn skipped() -> bool {
+pub(crate) fn skipped() -> bool {
     static LACKS: std::sync::LazyLock<Vec<String>> = std::sync::LazyLock::new(lacks);
     if !LACKS.is_empty() {
         report_skipped(&format!("this machine lacks {}", LACKS.join(", ")));
@@ -81,7 +81,7 @@ pub fn skipped() -> bool {
 
 /// Writes the line that `cargo ci test` collects, in one piece and past the harness's capture of output.
 #[cfg(test)]
-pub fn report_skipped(reason: &str) {
+pub(crate) fn report_skipped(reason: &str) {
     use std::io::Write;
     let line = format!("SKIPPED TEST {}: {}\n", std::thread::current().name().unwrap(), reason.replace('\n', " "));
     std::io::stderr().write_all(line.as_bytes()).unwrap();

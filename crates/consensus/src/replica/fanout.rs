@@ -87,7 +87,7 @@ pub(super) mod tests {
     use runtime::time::now;
 
     /// What a driver would send, on a drive that syncs at once.
-    pub fn turn(leader: &mut Replica) -> Vec<Message> {
+    pub(crate) fn turn(leader: &mut Replica) -> Vec<Message> {
         let mut messages = Vec::new();
         while leader.poll_ready() {
             let mut ready = leader.raw.ready();
@@ -104,12 +104,12 @@ pub(super) mod tests {
         messages
     }
 
-    pub fn response(leader: &Replica, msg_type: MessageType, from: u64) -> Message {
+    pub(crate) fn response(leader: &Replica, msg_type: MessageType, from: u64) -> Message {
         Message { msg_type, from, to: 1, term: leader.raw.raft.term, index: leader.raw.raft.raft_log.last_index(), ..Message::default() }
     }
 
     /// Append a command that these followers acknowledge. Returns what the leader sends afterwards.
-    pub fn commit(leader: &mut Replica, followers: &[u64]) -> Vec<Message> {
+    pub(crate) fn commit(leader: &mut Replica, followers: &[u64]) -> Vec<Message> {
         let (waiter, _caller) = oneshot::channel();
         leader.propose(vec![1], waiter);
         turn(leader);
@@ -132,7 +132,7 @@ pub(super) mod tests {
         leader.raw.step(message).unwrap();
     }
 
-    pub fn settled_leader() -> Replica {
+    pub(crate) fn settled_leader() -> Replica {
         let mut leader = lonely_leader();
         commit(&mut leader, &[2, 3]);
         leader.flush_fanout();

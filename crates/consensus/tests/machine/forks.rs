@@ -6,15 +6,15 @@ use consensus::{Rows, RowsMut, StateMachine};
 use protocol::GroupId;
 
 /// Its reply is the state hash. The child is group 2.
-pub const FREEZE: Bytes = Bytes::from_static(b"freeze");
+pub(crate) const FREEZE: Bytes = Bytes::from_static(b"freeze");
 /// Ends the parent's freeze, or activates the child.
-pub const SERVE: Bytes = Bytes::from_static(b"serve");
-pub const CHILD: GroupId = GroupId(2);
+pub(crate) const SERVE: Bytes = Bytes::from_static(b"serve");
+pub(crate) const CHILD: GroupId = GroupId(2);
 
 /// The row of a group that takes no numbers: the hash of its freeze, or empty in an inactive child.
 const PHASE: &[u8] = b"phase";
 
-pub struct Forks;
+pub(crate) struct Forks;
 
 impl StateMachine for Forks {
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {

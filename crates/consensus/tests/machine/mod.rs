@@ -1,18 +1,18 @@
 //! A state machine for tests: named lists of numbers that are appended to.
 
-pub mod forks;
+pub(crate) mod forks;
 
 use bytes::Bytes;
 use consensus::{Rows, RowsMut, StateMachine};
 
 /// A command for this list is a bug of the machine: it panics.
-pub const BROKEN_LIST: u8 = 255;
+pub(crate) const BROKEN_LIST: u8 = 255;
 
 /// `append` replies how long the list is then; `query` returns the whole list. A number that is appended twice shows.
-pub struct Lists;
+pub(crate) struct Lists;
 
 /// The command that appends `number` to `list`, with padding.
-pub fn append(list: u8, number: u64, padding: usize) -> Bytes {
+pub(crate) fn append(list: u8, number: u64, padding: usize) -> Bytes {
     let mut command = vec![list];
     command.extend_from_slice(&number.to_le_bytes());
     command.resize(9 + padding, 0xa5);
@@ -20,7 +20,7 @@ pub fn append(list: u8, number: u64, padding: usize) -> Bytes {
 }
 
 /// The numbers of a list, from a query's reply.
-pub fn numbers(reply: &[u8]) -> Vec<u64> {
+pub(crate) fn numbers(reply: &[u8]) -> Vec<u64> {
     reply.chunks(8).map(|bytes| u64::from_le_bytes(bytes.try_into().expect("eight bytes"))).collect()
 }
 

@@ -43,7 +43,7 @@ pub(super) struct Line {
 
 impl Line {
     /// With its newline. `owner` is the canonical id of the bucket's account.
-    pub fn text(&self, owner: &str, bucket: &str, at: OffsetDateTime) -> String {
+    pub(super) fn text(&self, owner: &str, bucket: &str, at: OffsetDateTime) -> String {
         let time = at.format(format_description!("[day]/[month repr:short]/[year]:[hour]:[minute]:[second]")).unwrap_or_default();
         let request = format!("{} {} {}", self.method, without_secrets(&self.uri), self.protocol);
         let (cipher, access_point, acl_required) = (word(""), word(""), word(""));

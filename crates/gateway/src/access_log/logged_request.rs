@@ -61,7 +61,7 @@ struct Reply {
 }
 
 impl LoggedRequest {
-    pub fn begin(recorder: Arc<Recorder>, head: &request::Parts, source: IpAddr, begun: Instant) -> LoggedRequest {
+    pub(crate) fn begin(recorder: Arc<Recorder>, head: &request::Parts, source: IpAddr, begun: Instant) -> LoggedRequest {
         let request_line = (head.method.clone(), head.uri.clone(), head.version);
         let headers = [header::REFERER, header::USER_AGENT, header::HOST].map(|name| head.headers.get(name).cloned());
         LoggedRequest {
@@ -80,22 +80,22 @@ impl LoggedRequest {
     }
 
     /// The request is answered without an operation.
-    pub fn stopped(&mut self, head: &request::Parts, hosts: &Hosts) {
+    pub(crate) fn stopped(&mut self, head: &request::Parts, hosts: &Hosts) {
         self.path = read_target(hosts, &head.uri, &head.headers).ok().map(|target| Arc::new(target.path));
     }
 
     /// The request is a call of STS or IAM, which fills in the result.
-    pub fn called(&mut self) -> Arc<CallNotes> {
+    pub(crate) fn called(&mut self) -> Arc<CallNotes> {
         self.call.get_or_insert_default().clone()
     }
 
     /// The request passed the gate.
-    pub fn admitted(&mut self, facts: &RequestFacts) {
+    pub(crate) fn admitted(&mut self, facts: &RequestFacts) {
         (self.path, self.facts) = (Some(facts.path.clone()), Some(facts.clone()));
     }
 
     /// The head of the answer is ready.
-    pub fn answered(&mut self, response: &HttpResponse) {
+    pub(crate) fn answered(&mut self, response: &HttpResponse) {
         let headers =
             ["x-amz-request-id", "x-amz-id-2", "content-range", "content-length"].map(|name| response.headers().get(name).cloned());
         let status = response.status().as_u16();
@@ -104,7 +104,7 @@ impl LoggedRequest {
     }
 
     /// The same for a request to the website port.
-    pub fn answered_as_website(&mut self, path: S3Path, response: &HttpResponse) {
+    pub(crate) fn answered_as_website(&mut self, path: S3Path, response: &HttpResponse) {
         self.path = Some(Arc::new(path));
         self.website_error = Some(response.extensions().get::<PageError>().map(|error| error.code.clone()).unwrap_or_default());
         self.answered(response);

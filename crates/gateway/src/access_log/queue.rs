@@ -29,7 +29,7 @@ struct Waiting {
 }
 
 impl Queue {
-    pub fn new(figures: LogFigures) -> Queue {
+    pub(crate) fn new(figures: LogFigures) -> Queue {
         Queue { waiting: Mutex::default(), filled: Notify::new(), figures }
     }
 

@@ -26,7 +26,7 @@ pub(super) struct SpoolFile {
 
 impl SpoolFile {
     /// The files that are on `disk`.
-    pub async fn list(disk: &Arc<dyn Disk>) -> disk::Result<Vec<SpoolFile>> {
+    pub(super) async fn list(disk: &Arc<dyn Disk>) -> disk::Result<Vec<SpoolFile>> {
         let listed = disk.clone();
         let entries = disk::run(disk, move || listed.list(FOLDER)).await?;
         let files = entries.into_iter().map(|it| SpoolFile { disk: disk.clone(), name: format!("{FOLDER}/{}", it.name), bytes: it.bytes });
@@ -34,7 +34,7 @@ impl SpoolFile {
     }
 
     /// A new file with its first lines, durable.
-    pub async fn create(disk: Arc<dyn Disk>, object: &LogObject, lines: &str) -> disk::Result<SpoolFile> {
+    pub(super) async fn create(disk: Arc<dyn Disk>, object: &LogObject, lines: &str) -> disk::Result<SpoolFile> {
         let frames = [frame(&wire::encode(object)), frame(lines.as_bytes())].concat();
         let file = SpoolFile { disk, name: format!("{FOLDER}/{:016x}.spool", runtime::entropy::u64()), bytes: frames.len() as u64 };
         let create = move |disk: &dyn Disk, name: &str| {
@@ -47,7 +47,7 @@ impl SpoolFile {
     }
 
     /// Add lines, durably.
-    pub async fn append(&mut self, lines: &str) -> disk::Result<()> {
+    pub(super) async fn append(&mut self, lines: &str) -> disk::Result<()> {
         let (offset, frame) = (self.bytes, frame(lines.as_bytes()));
         let bytes = offset + frame.len() as u64;
         self.run(move |disk, name| write(disk, name, Open::Existing, offset, &frame)).await?;
@@ -56,13 +56,13 @@ impl SpoolFile {
     }
 
     /// The object and its lines, unless the first frame is damaged; and whether all of the file was sound.
-    pub async fn read(&self) -> disk::Result<(Option<(LogObject, Vec<u8>)>, bool)> {
+    pub(super) async fn read(&self) -> disk::Result<(Option<(LogObject, Vec<u8>)>, bool)> {
         let mut bytes = vec![0; usize::try_from(self.bytes.min(READ_BYTES_MAX)).expect("at most 32 MiB")];
         self.run(move |disk, name| disk.open(name, Open::Existing)?.read_at(0, &mut bytes).map(|()| decode(&bytes))).await
     }
 
     /// Not synced: a file that comes back after a crash finds its object there.
-    pub async fn remove(&self) -> disk::Result<()> {
+    pub(super) async fn remove(&self) -> disk::Result<()> {
         self.run(|disk, name| disk.remove(name)).await
     }
 

@@ -48,7 +48,7 @@ pub(crate) struct Delivery {
 
 impl Delivery {
     /// Serve the partitions that `led` names, for ever.
-    pub async fn run(self: Arc<Self>, led: impl Fn() -> Vec<GroupId>) {
+    pub(crate) async fn run(self: Arc<Self>, led: impl Fn() -> Vec<GroupId>) {
         let mut partitions: BTreeMap<GroupId, Task<()>> = BTreeMap::new();
         let budget = Arc::new(Semaphore::new(EXTRA_CONNECTIONS_MAX));
         let mut looked = time::now();

@@ -102,13 +102,13 @@ impl MoveProgress {
 }
 
 impl Mover {
-    pub fn new(cluster: &Cluster, copier: Copier) -> Arc<Mover> {
+    pub(crate) fn new(cluster: &Cluster, copier: Copier) -> Arc<Mover> {
         let (control, walks) = (cluster.control.clone(), cluster.metadata.walks());
         Arc::new(Mover { control, walks, copier, copying: Semaphore::new(COPYING_BYTES as usize), state: Mutex::default() })
     }
 
     /// Serve the partitions that `led` names, for ever.
-    pub async fn run(self: Arc<Self>, led: impl Fn() -> Vec<GroupId>) {
+    pub(crate) async fn run(self: Arc<Self>, led: impl Fn() -> Vec<GroupId>) {
         let mut copying_short: Option<Task<()>> = None;
         let mut asked_for_short = now();
         let mut tasks: BTreeMap<GroupId, Task<()>> = BTreeMap::new();

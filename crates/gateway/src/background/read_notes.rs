@@ -47,19 +47,19 @@ impl UnsentNotes {
 }
 
 impl ReadNotes {
-    pub fn new(control: control::Client, walks: Walks, day_ms: u64) -> ReadNotes {
+    pub(crate) fn new(control: control::Client, walks: Walks, day_ms: u64) -> ReadNotes {
         ReadNotes { control, walks, day_ms, unsent: Mutex::default() }
     }
 
     /// A client reads the bytes of this version.
-    pub fn note(&self, bucket: &BucketRef, key: &str, record: &Record, extra: &Extra) {
+    pub(crate) fn note(&self, bucket: &BucketRef, key: &str, record: &Record, extra: &Extra) {
         if let Some((partition, row)) = Walks::locate_read(bucket, key, record, extra) {
             self.unsent().add(partition, row);
         }
     }
 
     /// Send batches for ever.
-    pub async fn run(&self) {
+    pub(crate) async fn run(&self) {
         let job = self.control.job("note-reads");
         loop {
             sleep(PAUSE).await;

@@ -19,11 +19,11 @@ pub(super) struct Surroundings {
 }
 
 impl Surroundings {
-    pub fn of(cluster: &Cluster) -> Surroundings {
+    pub(super) fn of(cluster: &Cluster) -> Surroundings {
         Surroundings { own: cluster.storage.rpc().node(), map: cluster.control.known_map() }
     }
 
-    pub fn distance(&self, place: SlotPlace) -> Distance {
+    pub(super) fn distance(&self, place: SlotPlace) -> Distance {
         match place.node {
             node if node == self.own => Distance::OwnNode,
             node if self.zone(node) == self.zone(self.own) => Distance::OwnZone,
@@ -33,7 +33,7 @@ impl Surroundings {
 
     /// Whether a link may be why `place`, one of the `silent` slots, is late: all that have answered are nearer, or several in its node or
     /// zone are silent and none there has answered.
-    pub fn may_be_link(&self, place: SlotPlace, silent: &[SlotPlace], answered: &[SlotPlace]) -> bool {
+    pub(super) fn may_be_link(&self, place: SlotPlace, silent: &[SlotPlace], answered: &[SlotPlace]) -> bool {
         let are_all_silent = |is_beside: &dyn Fn(NodeId) -> bool| {
             silent.iter().filter(|other| is_beside(other.node)).count() > 1 && !answered.iter().any(|other| is_beside(other.node))
         };
@@ -44,7 +44,7 @@ impl Surroundings {
     }
 
     /// Whether the zone of each `silent` one of a volume's `slots` has another drive for it. If not, a stand-in scheme may be needed.
-    pub fn has_spares(&self, silent: &[SlotPlace], slots: &[SlotPlace]) -> bool {
+    pub(super) fn has_spares(&self, silent: &[SlotPlace], slots: &[SlotPlace]) -> bool {
         let Some(map) = &self.map else { return true };
         silent.iter().all(|place| {
             let is_beside = |node: NodeId| self.zone(node) == self.zone(place.node);

@@ -22,7 +22,7 @@ fn of_volumes(error: volumes::Error) -> S3Error {
 }
 
 /// The bytes could not be made safe.
-pub fn of_write(error: write::Error) -> S3Error {
+pub(crate) fn of_write(error: write::Error) -> S3Error {
     match error {
         write::Error::Body(error) => error,
         write::Error::Busy => slow_down(),
@@ -40,7 +40,7 @@ pub fn of_write(error: write::Error) -> S3Error {
 }
 
 /// The bytes could not be read.
-pub fn of_read(error: read::Error) -> S3Error {
+pub(crate) fn of_read(error: read::Error) -> S3Error {
     match error {
         read::Error::Busy => slow_down(),
         read::Error::Gone => no_such_key(),

@@ -19,21 +19,21 @@ pub(super) struct OutageClock {
 }
 
 impl OutageClock {
-    pub fn start() -> OutageClock {
+    pub(super) fn start() -> OutageClock {
         OutageClock { next_tick: now() + TICK, age: Duration::ZERO, outage: Duration::ZERO, was_out: false }
     }
 
-    pub fn next_tick(&self) -> Instant {
+    pub(super) fn next_tick(&self) -> Instant {
         self.next_tick
     }
 
     /// The time of all ticks so far.
-    pub fn age(&self) -> Duration {
+    pub(super) fn age(&self) -> Duration {
         self.age
     }
 
     /// Count a tick, if one is due.
-    pub fn tick(&mut self) -> bool {
+    pub(super) fn tick(&mut self) -> bool {
         let now = now();
         let is_due = now >= self.next_tick;
         if is_due {
@@ -46,23 +46,23 @@ impl OutageClock {
     }
 
     /// Whether a call for a shard at `place` is stalled. It began at the [`age`](Self::age) `begun`.
-    pub fn is_stalled(&self, rpc: &Rpc, place: SlotPlace, begun: Duration) -> bool {
+    pub(super) fn is_stalled(&self, rpc: &Rpc, place: SlotPlace, begun: Duration) -> bool {
         rpc.is_call_stalled(Target::drive(place.node, Class::Bulk, place.drive), self.age - begun)
     }
 
     /// Too few slots worked at this tick. A stall began before it was noticed.
-    pub fn count_outage(&mut self, is_stall: bool) {
+    pub(super) fn count_outage(&mut self, is_stall: bool) {
         self.was_out = true;
         self.outage = (self.outage + TICK).max(if is_stall { STALLED_AFTER.min(self.age) } else { Duration::ZERO });
     }
 
     /// Whether the blob waits for a fault to end, and should leave its place in the window to others.
-    pub fn is_stuck(&self) -> bool {
+    pub(super) fn is_stuck(&self) -> bool {
         self.outage >= STALLED_AFTER
     }
 
     /// Whether to give up, so that the client has its answer within [`STALL_MAX`]. A stall is noticed up to two ticks late.
-    pub fn has_run_out(&self) -> bool {
+    pub(super) fn has_run_out(&self) -> bool {
         self.outage + 3 * TICK >= STALL_MAX
     }
 }

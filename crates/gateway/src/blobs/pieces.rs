@@ -19,7 +19,7 @@ use std::task::{Context, Poll, ready};
 use tracing::{Instrument, Span};
 
 /// The bytes of a response.
-pub struct Pieces {
+pub(crate) struct Pieces {
     window: Arc<Window>,
     /// What is left of the chunk that was taken last.
     chunk: std::vec::IntoIter<Bytes>,

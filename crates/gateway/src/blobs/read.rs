@@ -13,7 +13,7 @@ mod loads;
 mod shards;
 mod slow_start;
 
-pub use cursor::Cursor;
+pub(crate) use cursor::Cursor;
 
 use super::reads::{ActiveRead, Reads};
 use super::suspects::Suspects;
@@ -35,7 +35,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 /// Reads bodies.
-pub struct ReadPath {
+pub(crate) struct ReadPath {
     cluster: Cluster,
     /// For the first read of a whole blob.
     unverified: storage::Client,
@@ -54,7 +54,7 @@ pub struct ReadPath {
 
 /// Where a version's bytes are.
 #[derive(Clone)]
-pub struct Source {
+pub(crate) struct Source {
     pub bucket: BucketRef,
     pub key: String,
     pub body: Body,
@@ -74,7 +74,7 @@ struct Flight<'a> {
 
 /// Why bytes could not be read.
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// The version was replaced or deleted meanwhile.
     #[error("gone")]
     Gone,
@@ -101,7 +101,7 @@ pub enum Error {
 }
 
 impl ReadPath {
-    pub fn new(cluster: Cluster, admission: Arc<Admission>, suspects: Arc<Suspects>) -> Arc<ReadPath> {
+    pub(crate) fn new(cluster: Cluster, admission: Arc<Admission>, suspects: Arc<Suspects>) -> Arc<ReadPath> {
         let unverified = cluster.storage.leaving_verification();
         Arc::new(ReadPath {
             cluster,
@@ -119,22 +119,22 @@ impl ReadPath {
     }
 
     /// Reads that are under way.
-    pub fn under_way(&self) -> &Arc<Reads> {
+    pub(crate) fn under_way(&self) -> &Arc<Reads> {
         &self.under_way
     }
 
     /// Walk over `range` of the source, in memory that the caller has.
-    pub fn cursor(self: &Arc<Self>, source: Source, range: Range<u64>) -> Cursor {
+    pub(crate) fn cursor(self: &Arc<Self>, source: Source, range: Range<u64>) -> Cursor {
         Cursor::new(self.clone(), source, range)
     }
 
     /// The share of memory that a read of `bytes` draws on.
-    pub fn share(&self, bytes: u64) -> Share {
+    pub(crate) fn share(&self, bytes: u64) -> Share {
         self.admission.share_of_read(bytes)
     }
 
     /// `range` of one blob, as pieces that follow one another. [`Error::Busy`] if the window has no room for it by `launch_by`.
-    pub async fn fetch(&self, home: Home, blob: &BlobRef, range: Range<usize>, launch_by: Instant) -> Result<Vec<Bytes>, Error> {
+    pub(crate) async fn fetch(&self, home: Home, blob: &BlobRef, range: Range<usize>, launch_by: Instant) -> Result<Vec<Bytes>, Error> {
         let layout = self.cluster.control.volume(blob.volume, now() + STALL_MAX).await.map_err(Error::Placement)?;
         let ticket = self.throttle.launch(range.len(), launch_by).await.ok_or(Error::Busy)?;
         self.hedges.earn();

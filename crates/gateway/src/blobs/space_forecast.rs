@@ -109,7 +109,7 @@ pub(super) mod tests {
     const MIB: u64 = 1 << 20;
 
     /// For six large drives with `rs(4,2)`, which are full below 320 MiB. The last of `free_mib` stands for all further drives.
-    pub fn forecast(free_mib: &[u64], returning_bytes: u64) -> SpaceForecast {
+    pub(crate) fn forecast(free_mib: &[u64], returning_bytes: u64) -> SpaceForecast {
         let live = LiveMap::founded(&bootstrap(1, 1, 6), &[], &[]);
         let free = |at: usize| free_mib[at.min(free_mib.len() - 1)] * MIB;
         let spaces = live.drives.keys().enumerate().map(|(at, drive)| (*drive, (free(at), 1 << 40))).collect();

@@ -132,7 +132,7 @@ pub(crate) struct RefusedWrite<'a> {
 
 impl SpaceWait {
     /// The waiting bodies may hold `memory_bytes_max` together. One body may always wait.
-    pub fn new(memory_bytes_max: usize) -> SpaceWait {
+    pub(crate) fn new(memory_bytes_max: usize) -> SpaceWait {
         SpaceWait {
             source: OnceLock::new(),
             latest: Default::default(),
@@ -143,12 +143,12 @@ impl SpaceWait {
     }
 
     /// Sets the source of outlooks, once.
-    pub fn follow(&self, source: OutlookSource) {
+    pub(crate) fn follow(&self, source: OutlookSource) {
         self.source.get_or_init(|| source);
     }
 
     /// Notes the first refusal of a write. `None` if the gateway has no source of outlooks: the refusal is final then.
-    pub fn note_refusal(&self, body: RefusedBody) -> Option<RefusedWrite<'_>> {
+    pub(crate) fn note_refusal(&self, body: RefusedBody) -> Option<RefusedWrite<'_>> {
         self.source.get()?;
         let mut waiters = self.waiters();
         let has_room = self.has_room(&waiters, body.memory_bytes);
@@ -163,7 +163,7 @@ impl SpaceWait {
     }
 
     /// Whether `class` refuses writes, and a further body that holds `memory_bytes` could not wait.
-    pub fn is_crowded(&self, class: ClassName, memory_bytes: impl FnOnce() -> usize) -> bool {
+    pub(crate) fn is_crowded(&self, class: ClassName, memory_bytes: impl FnOnce() -> usize) -> bool {
         if !self.has_waiters.load(Ordering::Relaxed) {
             return false;
         }
@@ -200,7 +200,7 @@ impl SpaceWait {
 
 impl RefusedWrite<'_> {
     /// Returns when the write should be tried again, or with the verdict if it must give up.
-    pub async fn await_next_attempt(&mut self) -> Result<(), SpaceVerdict> {
+    pub(crate) async fn await_next_attempt(&mut self) -> Result<(), SpaceVerdict> {
         if let Some(verdict) = self.pending.take() {
             return Err(verdict);
         }

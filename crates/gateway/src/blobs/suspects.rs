@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 /// How long a suspicion lasts.
-pub const SUSPICION: Duration = Duration::from_secs(10);
+pub(crate) const SUSPICION: Duration = Duration::from_secs(10);
 
 /// Present suspicions.
 #[derive(Default)]

@@ -84,28 +84,28 @@ impl Default for Throttle {
 
 impl Throttle {
     /// Join the backlog with the first blob of a request. `None` if it has no room by `deadline`.
-    pub async fn admit(&self, bytes: usize, deadline: Instant) -> Option<Ticket<'_>> {
+    pub(super) async fn admit(&self, bytes: usize, deadline: Instant) -> Option<Ticket<'_>> {
         self.lane(bytes).enter(Stage::Backlog, bytes, deadline).await
     }
 
     /// Join the backlog whether or not it has room.
-    pub fn admit_at_once(&self, bytes: usize) -> Ticket<'_> {
+    pub(super) fn admit_at_once(&self, bytes: usize) -> Ticket<'_> {
         let lane = self.lane(bytes);
         lane.ticket(&mut lane.load(), Stage::Backlog, bytes)
     }
 
     /// Put a blob in flight. `None` if the window has no room by `deadline`.
-    pub async fn launch(&self, bytes: usize, deadline: Instant) -> Option<Ticket<'_>> {
+    pub(super) async fn launch(&self, bytes: usize, deadline: Instant) -> Option<Ticket<'_>> {
         self.lane(bytes).enter(Stage::Flight, bytes, deadline).await
     }
 
     /// Whether a blob of `bytes` could be launched now.
-    pub fn has_room(&self, bytes: usize) -> bool {
+    pub(super) fn has_room(&self, bytes: usize) -> bool {
         self.lane(bytes).load().is_open(Stage::Flight)
     }
 
     /// Whether new requests wait for a backlog.
-    pub fn is_crowded(&self) -> bool {
+    pub(super) fn is_crowded(&self) -> bool {
         [&self.small, &self.large].iter().any(|lane| lane.load().waiting[Stage::Backlog as usize] > 0)
     }
 
@@ -191,12 +191,12 @@ impl Load {
 
 impl Ticket<'_> {
     /// The blob in flight has arrived.
-    pub fn finish(self) {
+    pub(super) fn finish(self) {
         self.lane.load().finish(self.bytes, now());
     }
 
     /// The blob in flight ran out of time although its slots worked. That lowers the rate.
-    pub fn expire(self) {
+    pub(super) fn expire(self) {
         self.lane.load().finish(0, now());
     }
 }

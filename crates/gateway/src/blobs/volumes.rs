@@ -53,7 +53,7 @@ pub struct Volumes {
 }
 
 /// Has every class.
-pub type ClassVolumes = std::collections::BTreeMap<ClassName, Arc<Volumes>>;
+pub(crate) type ClassVolumes = std::collections::BTreeMap<ClassName, Arc<Volumes>>;
 
 #[derive(Default)]
 struct State {
@@ -511,12 +511,12 @@ fn is_new(volume: &Volume) -> bool {
 }
 
 /// A slot's number. Volumes have at most [`protocol::limits::SLOTS_MAX`] slots.
-pub fn slot_index(index: usize) -> SlotIndex {
+pub(crate) fn slot_index(index: usize) -> SlotIndex {
     SlotIndex(u8::try_from(index).expect("a volume has at most 32 slots"))
 }
 
 /// Drives by label and node, for error messages.
-pub fn drive_names(map: Option<&protocol::ClusterMap>, places: &[SlotPlace]) -> String {
+pub(crate) fn drive_names(map: Option<&protocol::ClusterMap>, places: &[SlotPlace]) -> String {
     let name = |place: &SlotPlace| match map.and_then(|map| map.drive(place.drive)) {
         // Its label now means another disk.
         Some((node, drive)) if drive.state == protocol::DriveState::Out => format!("the former drive {} of node {}", drive.id, node.id),
@@ -527,6 +527,6 @@ pub fn drive_names(map: Option<&protocol::ClusterMap>, places: &[SlotPlace]) -> 
 }
 
 /// The code of a scheme.
-pub fn code_of(scheme: Scheme) -> Code {
+pub(crate) fn code_of(scheme: Scheme) -> Code {
     Code { data: scheme.data(), parity: scheme.parity() }
 }

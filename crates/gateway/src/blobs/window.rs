@@ -80,7 +80,7 @@ pub(crate) struct Fetched {
 impl Fetched {
     /// `are_chunks`: each piece has a buffer of its own, of at most [`CHUNK_BYTES`]. If not, they are slices of shards, which are freed
     /// with the last.
-    pub fn new(pieces: Vec<Bytes>, are_chunks: bool, admitted: AdmittedMemory, admission: Admission) -> Fetched {
+    pub(crate) fn new(pieces: Vec<Bytes>, are_chunks: bool, admitted: AdmittedMemory, admission: Admission) -> Fetched {
         let fetched_bytes = pieces.iter().map(Bytes::len).sum();
         Fetched { pieces: pieces.into(), fetched_bytes, are_chunks, admitted, lent: None, admission }
     }
@@ -205,7 +205,7 @@ impl State {
 
 impl Window {
     /// For `range` of an object. `connection` is its client's.
-    pub fn open(range: Range<u64>, share: Share, connection: Option<Arc<ConnectionHandle>>) -> Arc<Window> {
+    pub(crate) fn open(range: Range<u64>, share: Share, connection: Option<Arc<ConnectionHandle>>) -> Arc<Window> {
         let state = State {
             start: range.start,
             entries: VecDeque::new(),
@@ -224,18 +224,18 @@ impl Window {
     }
 
     /// Place in the object of the first byte that may be fetched again.
-    pub fn start(&self) -> u64 {
+    pub(crate) fn start(&self) -> u64 {
         self.lock().start
     }
 
     /// Place in the object of the next byte to fetch.
-    pub fn next(&self) -> u64 {
+    pub(crate) fn next(&self) -> u64 {
         let state = self.lock();
         state.start + state.waiting
     }
 
     /// How much to fetch at a time.
-    pub fn piece_bytes_max(&self) -> usize {
+    pub(crate) fn piece_bytes_max(&self) -> usize {
         let mut state = self.lock();
         if state.in_steps && state.pace.judge().is_some_and(|pace| pace >= PACE_EASY) {
             state.in_steps = false;
@@ -244,7 +244,7 @@ impl Window {
     }
 
     /// Add what lies at `at` of an inline body, for which no memory is admitted. Dropped if something else is next by now.
-    pub fn push_inline(&self, at: u64, pieces: Vec<Bytes>) {
+    pub(crate) fn push_inline(&self, at: u64, pieces: Vec<Bytes>) {
         let mut state = self.lock();
         if state.accept(at, pieces.iter().map(Bytes::len).sum(), self.end) {
             state.entries.extend(pieces.into_iter().map(Entry::Inline));
@@ -252,7 +252,7 @@ impl Window {
     }
 
     /// Add what lies at `at` of a blob. Dropped if something else is next by now.
-    pub fn push(self: &Arc<Self>, at: u64, mut fetched: Fetched) {
+    pub(crate) fn push(self: &Arc<Self>, at: u64, mut fetched: Fetched) {
         let bytes = fetched.bytes();
         // The shards of a short range can be much larger than the range.
         if !fetched.are_chunks && bytes <= STEP_BYTES {
@@ -275,14 +275,14 @@ impl Window {
     }
 
     /// Whether it is time to fetch: at most one piece waits beside the one that is being sent, and none for a slow client.
-    pub fn wants_more(&self) -> bool {
+    pub(crate) fn wants_more(&self) -> bool {
         let state = self.lock();
         let ahead = if state.in_steps { 0 } else { state.last };
         state.waiting <= ahead && state.start + state.waiting < self.end
     }
 
     /// The pieces of the next chunk, if it was fetched.
-    pub fn take(self: &Arc<Self>) -> Option<Vec<Bytes>> {
+    pub(crate) fn take(self: &Arc<Self>) -> Option<Vec<Bytes>> {
         let mut state = self.lock();
         let (chunk, bytes) = match state.entries.pop_front()? {
             Entry::Inline(piece) => {
@@ -314,7 +314,7 @@ impl Window {
 
     /// Drop what waits, and return its number of bytes; it is counted as not taken. Unless the response is closed, shards stay of which
     /// the connection has a slice: dropping them would free nothing.
-    pub fn clear(&self, close: bool) -> usize {
+    pub(crate) fn clear(&self, close: bool) -> usize {
         let mut state = self.lock();
         state.closed |= close;
         let kept_bytes = match state.entries.front() {

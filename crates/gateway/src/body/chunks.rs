@@ -14,14 +14,14 @@ use std::ops::Range;
 use s3s::S3ErrorCode;
 
 /// Largest signed chunk.
-pub const CHUNK_BYTES_MAX: u64 = 16 << 20;
+pub(super) const CHUNK_BYTES_MAX: u64 = 16 << 20;
 /// Longest line that announces a chunk: size, name and hex of a signature.
 const SIZE_LINE_BYTES_MAX: usize = 128;
 /// Most bytes of trailers.
 const TRAILER_BYTES_MAX: usize = 4096;
 
 /// What is wrong with a body.
-pub type Fault = (S3ErrorCode, &'static str);
+pub(super) type Fault = (S3ErrorCode, &'static str);
 
 /// Where in the framing we are.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ enum State {
 
 /// Watches one body.
 #[derive(Debug)]
-pub struct ChunkWatch {
+pub(super) struct ChunkWatch {
     state: State,
     /// The line that is being read.
     line: Vec<u8>,
@@ -59,7 +59,7 @@ pub struct ChunkWatch {
 
 impl ChunkWatch {
     /// A body of `length` decoded bytes, with a trailer `trailer` if one is announced.
-    pub fn new(length: u64, signed: bool, trailer: Option<String>) -> ChunkWatch {
+    pub(super) fn new(length: u64, signed: bool, trailer: Option<String>) -> ChunkWatch {
         ChunkWatch {
             state: State::SizeLine,
             line: Vec::new(),
@@ -74,32 +74,32 @@ impl ChunkWatch {
     }
 
     /// The size of the chunk under way; 0 between chunks.
-    pub fn chunk_bytes(&self) -> u64 {
+    pub(super) fn chunk_bytes(&self) -> u64 {
         self.chunk_bytes
     }
 
-    pub fn is_signed(&self) -> bool {
+    pub(super) fn is_signed(&self) -> bool {
         self.signed
     }
 
     /// The checksum trailer as it came, `name:value`; empty without one.
-    pub fn trailer_line(&self) -> &str {
+    pub(super) fn trailer_line(&self) -> &str {
         &self.trailer_line
     }
 
     /// How many bytes have followed the last chunk.
-    pub fn trailer_bytes(&self) -> usize {
+    pub(super) fn trailer_bytes(&self) -> usize {
         self.trailer_bytes
     }
 
     /// Those bytes as s3s reads them.
-    pub fn ending(&self) -> String {
+    pub(super) fn ending(&self) -> String {
         let lines = [&self.trailer_line, &self.signature_line].into_iter().filter(|line| !line.is_empty());
         lines.flat_map(|line| [line.as_str(), "\r\n"]).chain(["\r\n"]).collect()
     }
 
     /// The next bytes of the body. `data` gets those of them that are data.
-    pub fn feed(&mut self, all: &[u8], mut data: impl FnMut(Range<usize>)) -> Result<(), Fault> {
+    pub(super) fn feed(&mut self, all: &[u8], mut data: impl FnMut(Range<usize>)) -> Result<(), Fault> {
         let mut bytes = all;
         while let Some(&byte) = bytes.first() {
             match &mut self.state {
@@ -147,7 +147,7 @@ impl ChunkWatch {
     }
 
     /// The body has ended.
-    pub fn finish(&mut self) -> Result<(), Fault> {
+    pub(super) fn finish(&mut self) -> Result<(), Fault> {
         if !matches!(self.state, State::Trailers) {
             return Err((S3ErrorCode::IncompleteBody, "The body ends before its last chunk, the one of size 0."));
         }

@@ -18,10 +18,10 @@ const KINDS: [ChecksumKind; 5] =
     [ChecksumKind::Crc32, ChecksumKind::Crc32C, ChecksumKind::Crc64Nvme, ChecksumKind::Sha1, ChecksumKind::Sha256];
 
 /// What is computed and stored where a client asks for none.
-pub const DEFAULT: ChecksumKind = ChecksumKind::Crc64Nvme;
+pub(crate) const DEFAULT: ChecksumKind = ChecksumKind::Crc64Nvme;
 
 /// The kind as S3 spells it in `x-amz-checksum-algorithm`.
-pub fn name(kind: ChecksumKind) -> &'static str {
+pub(crate) fn name(kind: ChecksumKind) -> &'static str {
     match kind {
         ChecksumKind::Crc32 => ChecksumAlgorithm::CRC32,
         ChecksumKind::Crc32C => ChecksumAlgorithm::CRC32C,
@@ -32,7 +32,7 @@ pub fn name(kind: ChecksumKind) -> &'static str {
 }
 
 /// The kind that S3 spells so.
-pub fn kind(algorithm: &ChecksumAlgorithm) -> S3Result<ChecksumKind> {
+pub(crate) fn kind(algorithm: &ChecksumAlgorithm) -> S3Result<ChecksumKind> {
     let named = KINDS.into_iter().find(|kind| name(*kind) == algorithm.as_str());
     named.ok_or_else(|| s3_error!(InvalidRequest, "The algorithm type you specified in x-amz-checksum- header is invalid."))
 }
@@ -68,12 +68,12 @@ fn crc(kind: ChecksumKind) -> Option<Polynomial> {
 }
 
 /// Whether the checksum of a multipart object of this kind can be of the full object.
-pub fn can_be_of_full_object(kind: ChecksumKind) -> bool {
+pub(crate) fn can_be_of_full_object(kind: ChecksumKind) -> bool {
     crc(kind).is_some()
 }
 
 /// Whether it can be of the parts' checksums.
-pub fn can_be_composite(kind: ChecksumKind) -> bool {
+pub(crate) fn can_be_composite(kind: ChecksumKind) -> bool {
     kind != ChecksumKind::Crc64Nvme
 }
 
@@ -86,7 +86,7 @@ fn parse(kind: ChecksumKind, text: &str) -> S3Result<Vec<u8>> {
 }
 
 /// One checksum under way.
-pub enum Hasher {
+pub(crate) enum Hasher {
     Crc(crc_fast::Digest),
     Crc64(u64),
     Sha1(Sha1),
@@ -94,7 +94,7 @@ pub enum Hasher {
 }
 
 impl Hasher {
-    pub fn new(kind: ChecksumKind) -> Hasher {
+    pub(crate) fn new(kind: ChecksumKind) -> Hasher {
         match kind {
             ChecksumKind::Crc32 => Hasher::Crc(crc_fast::Digest::new(CrcAlgorithm::Crc32IsoHdlc)),
             ChecksumKind::Crc32C => Hasher::Crc(crc_fast::Digest::new(CrcAlgorithm::Crc32Iscsi)),
@@ -104,7 +104,7 @@ impl Hasher {
         }
     }
 
-    pub fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         match self {
             Hasher::Crc(digest) => digest.update(bytes),
             Hasher::Crc64(sum) => *sum = erasure::extend_checksum(*sum, bytes),
@@ -113,7 +113,7 @@ impl Hasher {
         }
     }
 
-    pub fn finish(self, kind: ChecksumKind) -> Vec<u8> {
+    pub(crate) fn finish(self, kind: ChecksumKind) -> Vec<u8> {
         match self {
             // CRCs are big endian; the narrow ones lie in the low bytes.
             Hasher::Crc(digest) => digest.finalize().to_be_bytes()[8 - value_bytes(kind)..].to_vec(),
@@ -222,7 +222,7 @@ impl ExpectedDigests {
 }
 
 /// Digests of a body under way.
-pub struct Digests {
+pub(crate) struct Digests {
     expected: ExpectedDigests,
     md5: Md5,
     checksum: Option<Hasher>,
@@ -241,14 +241,14 @@ pub struct VerifiedDigests {
 }
 
 impl Digests {
-    pub fn new(expected: ExpectedDigests) -> Digests {
+    pub(crate) fn new(expected: ExpectedDigests) -> Digests {
         let checksum = expected.kind.map(Hasher::new);
         let beside = expected.beside.then(|| Hasher::new(DEFAULT));
         Digests { expected, md5: Md5::default(), checksum, beside }
     }
 
     /// The next bytes of the body.
-    pub fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.md5.update(bytes);
         self.update_checksums(bytes);
     }
@@ -266,7 +266,7 @@ impl Digests {
     }
 
     /// The body has ended, `trailers` came after it: compare.
-    pub fn finish(self, trailers: Option<&HeaderMap>) -> S3Result<VerifiedDigests> {
+    pub(crate) fn finish(self, trailers: Option<&HeaderMap>) -> S3Result<VerifiedDigests> {
         let md5 = self.md5.finish();
         if let Some(expected) = self.expected.content_md5.filter(|expected| *expected != md5) {
             return Err(bad_md5(&expected, &md5));
@@ -307,25 +307,25 @@ impl Digests {
 }
 
 /// The `Content-MD5` that the client sent is not the body's.
-pub fn bad_md5(expected: &[u8], calculated: &[u8]) -> S3Error {
+pub(crate) fn bad_md5(expected: &[u8], calculated: &[u8]) -> S3Error {
     let error = s3_error!(BadDigest, "The Content-MD5 you specified did not match what we received.");
     let (expected, calculated) = (STANDARD.encode(expected), STANDARD.encode(calculated));
     details::with(error, &[("ExpectedDigest", &expected), ("CalculatedDigest", &calculated)])
 }
 
 /// The value that the client sent is not the body's.
-pub fn bad_digest(kind: ChecksumKind) -> S3Error {
+pub(crate) fn bad_digest(kind: ChecksumKind) -> S3Error {
     s3_error!(BadDigest, "The {} you specified did not match the calculated checksum.", name(kind))
 }
 
 /// The checksum of the parts' checksums.
-pub fn composite<'a>(kind: ChecksumKind, parts: impl IntoIterator<Item = &'a [u8]>) -> Checksum {
+pub(crate) fn composite<'a>(kind: ChecksumKind, parts: impl IntoIterator<Item = &'a [u8]>) -> Checksum {
     let joined: Vec<u8> = parts.into_iter().flatten().copied().collect();
     Checksum { kind, value: of(kind, &joined), composite: true }
 }
 
 /// The checksum of the full object from those of its parts, each with its length; none for SHA, which cannot be combined.
-pub fn combined<'a>(kind: ChecksumKind, parts: impl IntoIterator<Item = (&'a [u8], u64)>) -> Option<Checksum> {
+pub(crate) fn combined<'a>(kind: ChecksumKind, parts: impl IntoIterator<Item = (&'a [u8], u64)>) -> Option<Checksum> {
     let polynomial = crc(kind)?;
     let number = |value: &[u8]| value.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
     let whole = parts.into_iter().fold(0, |before, (value, bytes)| polynomial.join(before, number(value), bytes));
@@ -333,7 +333,7 @@ pub fn combined<'a>(kind: ChecksumKind, parts: impl IntoIterator<Item = (&'a [u8
 }
 
 /// As S3 shows a checksum; a composite one names the number of its parts.
-pub fn show(checksum: Option<&Checksum>, parts: usize) -> s3s::dto::Checksum {
+pub(crate) fn show(checksum: Option<&Checksum>, parts: usize) -> s3s::dto::Checksum {
     let mut shown = s3s::dto::Checksum::default();
     let Some(checksum) = checksum else { return shown };
     let text = STANDARD.encode(&checksum.value);
@@ -350,13 +350,13 @@ pub fn show(checksum: Option<&Checksum>, parts: usize) -> s3s::dto::Checksum {
 }
 
 /// `COMPOSITE` or `FULL_OBJECT`.
-pub fn checksum_type(composite: bool) -> ChecksumType {
+pub(crate) fn checksum_type(composite: bool) -> ChecksumType {
     ChecksumType::from_static(if composite { ChecksumType::COMPOSITE } else { ChecksumType::FULL_OBJECT })
 }
 
 /// The checksum that a part of CompleteMultipartUpload, or the request itself, names: of at most one kind. A `-N` suffix, as
 /// composite checksums are shown, must name `parts` if that is given.
-pub fn named(values: [(ChecksumKind, Option<&str>); 5], parts: Option<usize>) -> S3Result<Option<Checksum>> {
+pub(crate) fn named(values: [(ChecksumKind, Option<&str>); 5], parts: Option<usize>) -> S3Result<Option<Checksum>> {
     let mut found = None;
     for (kind, text) in values {
         let Some(text) = text else { continue };

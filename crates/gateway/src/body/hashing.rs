@@ -214,23 +214,23 @@ impl QueuedBody {
 
 impl OffloadedMd5 {
     /// The best size of a piece, and the largest.
-    pub fn piece_bytes(&self) -> usize {
+    pub(super) fn piece_bytes(&self) -> usize {
         self.threads.piece_bytes
     }
 
     /// Whether asking for the digest later is likely to save processor time.
-    pub fn is_in_crowd(&self) -> bool {
+    pub(super) fn is_in_crowd(&self) -> bool {
         self.threads.schedule().is_crowded()
     }
 
     /// Add the next bytes, which fill their buffer. The caller must [`flush`](Self::flush) before it reads more.
-    pub fn push(&mut self, piece: Bytes) {
+    pub(super) fn push(&mut self, piece: Bytes) {
         assert!(piece.len() <= self.piece_bytes(), "a larger piece might never get room");
         self.unqueued.push_back(piece);
     }
 
     /// Wait until all pieces are queued. Can be cancelled without loss.
-    pub async fn flush(&mut self) {
+    pub(super) async fn flush(&mut self) {
         while let Some(piece) = self.unqueued.front().cloned() {
             let room = self.threads.room.clone().acquire_many_owned(piece.len() as u32).await.expect("it is never closed");
             self.unqueued.pop_front();
@@ -239,7 +239,7 @@ impl OffloadedMd5 {
     }
 
     /// The MD5 of all pieces. Call it once.
-    pub async fn finish(&mut self) -> Md5 {
+    pub(super) async fn finish(&mut self) -> Md5 {
         self.flush().await;
         let (awaited, md5) = oneshot::channel();
         self.threads.change(|schedule| {

@@ -136,7 +136,7 @@ impl BodyWatch {
 
 /// The error that the reader of a failed body gets.
 #[derive(Debug)]
-pub struct BodyError(pub Refusal);
+pub(crate) struct BodyError(pub Refusal);
 
 impl fmt::Display for BodyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -147,7 +147,7 @@ impl fmt::Display for BodyError {
 impl std::error::Error for BodyError {}
 
 /// A body as the client sends it, guarded before anything is decoded.
-pub struct GuardedBody<B> {
+pub(crate) struct GuardedBody<B> {
     inner: Option<B>,
     watch: Arc<BodyWatch>,
     chunks: Option<ChunkWatch>,
@@ -345,7 +345,7 @@ where
 
 /// A body as the operation reads it: decoded, and exactly as long as announced. The last bytes are held back until the end is verified. So
 /// a reader that only counts bytes cannot miss a bad signature or digest.
-pub struct DecodedBody {
+pub(crate) struct DecodedBody {
     inner: StreamingBlob,
     watch: Arc<BodyWatch>,
     /// Bytes that `inner` has yet to deliver.
@@ -357,7 +357,7 @@ pub struct DecodedBody {
 
 impl DecodedBody {
     /// A body of exactly `length` decoded bytes. Any other length fails with `IncompleteBody`. Failures are also recorded in `watch`.
-    pub fn new(inner: StreamingBlob, length: u64, watch: Arc<BodyWatch>) -> DecodedBody {
+    pub(crate) fn new(inner: StreamingBlob, length: u64, watch: Arc<BodyWatch>) -> DecodedBody {
         DecodedBody { inner, watch, remaining_bytes: length, last: None, ended: false }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use runtime::time::{self, Instant};
 
 /// A limit on waiting for `bytes_min` bytes.
-pub struct Patience {
+pub(crate) struct Patience {
     limit: Duration,
     bytes_min: usize,
     /// Waited for the bytes of this window, in waits that are over.
@@ -20,12 +20,12 @@ pub struct Patience {
 }
 
 impl Patience {
-    pub fn new(limit: Duration, bytes_min: usize) -> Patience {
+    pub(crate) fn new(limit: Duration, bytes_min: usize) -> Patience {
         Patience { limit, bytes_min, waited: Duration::ZERO, bytes: 0, waiting_since: None, alarm: None }
     }
 
     /// The peer has moved `bytes`.
-    pub fn progress(&mut self, bytes: usize) {
+    pub(crate) fn progress(&mut self, bytes: usize) {
         if let Some(since) = self.waiting_since.take() {
             self.waited += time::now().saturating_duration_since(since);
         }
@@ -37,7 +37,7 @@ impl Patience {
     }
 
     /// Call while waiting for the peer. Ready when the limit is used up.
-    pub fn poll_exhausted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_exhausted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let now = time::now();
         let since = *self.waiting_since.get_or_insert(now);
         loop {

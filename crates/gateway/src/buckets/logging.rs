@@ -46,13 +46,13 @@ pub(crate) struct LogObject {
 
 impl Log {
     /// `None` if the bucket is not logged.
-    pub fn of(view: &BucketView) -> Option<Log> {
+    pub(crate) fn of(view: &BucketView) -> Option<Log> {
         let logging = wire::decode(view.access.logging.as_deref()?).ok()?;
         Some(Log { bucket: view.bucket.name.clone(), owner: view.owner(), logging })
     }
 
     /// A new object, for lines of one day from `begun` on.
-    pub fn object(&self, region: &str, begun: OffsetDateTime) -> LogObject {
+    pub(crate) fn object(&self, region: &str, begun: OffsetDateTime) -> LogObject {
         let Log { bucket, owner, logging: Logging { target, target_id, prefix, format } } = self;
         let at = if *format == KeyFormat::ByEventTime { begun.replace_time(time::Time::MIDNIGHT) } else { begun };
         let folders = match format {

@@ -51,7 +51,7 @@ struct Steps {
 }
 
 impl Buckets {
-    pub fn new(cluster: &Cluster) -> Buckets {
+    pub(crate) fn new(cluster: &Cluster) -> Buckets {
         let steps = Steps { control: cluster.control.clone(), metadata: cluster.metadata.clone() };
         let ending = steps.clone();
         let _abandoned = runtime::task::spawn(cluster.control.job("end-bucket-changes").keep(move || abandoned::end_all(ending.clone())));
@@ -59,25 +59,25 @@ impl Buckets {
     }
 
     /// Create a bucket that is not there. It has `settings` from its first moment, and `tags` before this succeeds.
-    pub async fn create(&self, name: &str, owner: access::AccountId, settings: BucketAccess, tags: Vec<(String, String)>) -> S3Result<()> {
+    pub(crate) async fn create(&self, name: &str, owner: access::AccountId, settings: BucketAccess, tags: Vec<(String, String)>) -> S3Result<()> {
         let (steps, name) = (self.steps.clone(), name.to_owned());
         self.to_the_end(async move { steps.create(&name, owner, &settings, tags).await }).await
     }
 
     /// Delete an empty bucket.
-    pub async fn delete(&self, bucket: &Bucket) -> S3Result<()> {
+    pub(crate) async fn delete(&self, bucket: &Bucket) -> S3Result<()> {
         let (steps, name) = (self.bound_to(bucket), bucket.name.clone());
         self.to_the_end(async move { steps.delete(&name).await }).await
     }
 
     /// Set `versioning`, or with `None` finish the pending setting. Returns the resulting setting.
-    pub async fn set_versioning(&self, bucket: &Bucket, versioning: Option<Versioning>) -> S3Result<Versioning> {
+    pub(crate) async fn set_versioning(&self, bucket: &Bucket, versioning: Option<Versioning>) -> S3Result<Versioning> {
         let (steps, name) = (self.bound_to(bucket), bucket.name.clone());
         self.to_the_end(async move { steps.set_versioning(&name, versioning, now() + REPLY_TIMEOUT).await }).await
     }
 
     /// Set `lifecycle`, or with `None` finish the pending setting. Returns the resulting setting.
-    pub async fn set_lifecycle(&self, bucket: &Bucket, lifecycle: Option<Lifecycle>) -> S3Result<Lifecycle> {
+    pub(crate) async fn set_lifecycle(&self, bucket: &Bucket, lifecycle: Option<Lifecycle>) -> S3Result<Lifecycle> {
         let (steps, name) = (self.bound_to(bucket), bucket.name.clone());
         self.to_the_end(async move { steps.set_lifecycle(&name, lifecycle, now() + REPLY_TIMEOUT).await }).await
     }

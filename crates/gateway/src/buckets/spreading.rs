@@ -16,7 +16,7 @@ use s3s::{S3ErrorCode, S3Result};
 
 impl Buckets {
     /// Set a part of the bucket `id` that partitions keep. 501 while a node runs an older release.
-    pub async fn spread(&self, name: &str, id: BucketId, part: AccessPart) -> S3Result<()> {
+    pub(crate) async fn spread(&self, name: &str, id: BucketId, part: AccessPart) -> S3Result<()> {
         let (steps, name) = (self.steps.clone(), name.to_owned());
         self.to_the_end(async move {
             steps.control.require_level_of(feature::BUCKET_ACCESS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
@@ -27,7 +27,7 @@ impl Buckets {
     }
 
     /// Wait until every partition has the settings of `view`, or later ones. A read calls this before it shows them.
-    pub async fn finish_spreading(&self, view: BucketView) -> S3Result<()> {
+    pub(crate) async fn finish_spreading(&self, view: BucketView) -> S3Result<()> {
         self.steps.finish_spreading(view).await
     }
 }

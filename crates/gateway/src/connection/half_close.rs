@@ -26,7 +26,7 @@ pub(crate) struct HalfClose {
 
 impl HalfClose {
     /// After the client's EOF, a request has `closed_wait` to begin its answer.
-    pub fn new(stream: Box<dyn Duplex>, handle: Arc<ConnectionHandle>, closed_wait: Duration) -> HalfClose {
+    pub(crate) fn new(stream: Box<dyn Duplex>, handle: Arc<ConnectionHandle>, closed_wait: Duration) -> HalfClose {
         HalfClose { stream, handle, closed: None, closed_wait, closed_pause: None }
     }
 

@@ -50,7 +50,7 @@ struct Linger {
 
 impl Socket {
     /// Writes fail after `write_idle` almost without progress. Unless `is_clean` is set, a shutdown reads on for up to `linger_wait`.
-    pub fn new(
+    pub(crate) fn new(
         stream: TcpStream,
         is_clean: Arc<AtomicBool>,
         write_idle: Duration,

@@ -76,22 +76,22 @@ impl ConnectionHandle {
     }
 
     /// A request of this connection was verified.
-    pub fn keep(&self) {
+    pub(crate) fn keep(&self) {
         self.proved.store(true, Ordering::Relaxed);
     }
 
     /// Count the request under way for a tenant, until its response has ended.
-    pub fn set_request(&self, request: Option<TenantRequest>) {
+    pub(crate) fn set_request(&self, request: Option<TenantRequest>) {
         *self.request.lock().expect("nothing panics under this lock") = request;
     }
 
     /// The tenant of the request under way, once it is known.
-    pub fn tenant(&self) -> Option<Arc<Tenant>> {
+    pub(crate) fn tenant(&self) -> Option<Arc<Tenant>> {
         self.request.lock().expect("nothing panics under this lock").as_ref().map(|request| request.tenant().clone())
     }
 
     /// Bytes have come.
-    pub fn heard(&self) {
+    pub(crate) fn heard(&self) {
         let mut stage = self.stage();
         if matches!(*stage, Stage::Idle(_)) {
             *stage = Stage::Heard;
@@ -99,14 +99,14 @@ impl ConnectionHandle {
     }
 
     /// The head of a request has come; it is under way until its answer was taken over for sending.
-    pub fn begin(self: &Arc<Self>, body: Arc<BodyWatch>) -> ActiveRequest {
+    pub(crate) fn begin(self: &Arc<Self>, body: Arc<BodyWatch>) -> ActiveRequest {
         *self.stage() = Stage::Working(body);
         ActiveRequest(self.clone())
     }
 
     /// Whether a client that closed its sending side `closed` ago still gets its answer. The client may be waiting, or gone. Sending would
     /// reveal that it is gone, but a request with nothing to send yet must be ended after `patience`.
-    pub fn is_owed_an_answer(&self, closed: Duration, patience: Duration) -> bool {
+    pub(crate) fn is_owed_an_answer(&self, closed: Duration, patience: Duration) -> bool {
         match &*self.stage() {
             Stage::Idle(_) | Stage::Heard => self.writing.load(Ordering::Relaxed),
             _ if self.ends_at_eof.load(Ordering::Relaxed) => false,
@@ -116,27 +116,27 @@ impl ConnectionHandle {
     }
 
     /// For the rest of the request under way, a client that closes its sending side counts as gone.
-    pub fn end_request_at_eof(&self) {
+    pub(crate) fn end_request_at_eof(&self) {
         self.ends_at_eof.store(true, Ordering::Relaxed);
     }
 
     /// Whether the client lets bytes wait that were to be sent.
-    pub fn set_writing(&self, writing: bool) {
+    pub(crate) fn set_writing(&self, writing: bool) {
         self.writing.store(writing, Ordering::Relaxed);
     }
 
     /// The response's next piece is at hand, and is to be written together with the one that is being yielded.
-    pub fn cork(&self) {
+    pub(crate) fn cork(&self) {
         self.is_corked.store(true, Ordering::Relaxed);
     }
 
     /// End the connection, whatever is under way.
-    pub fn end(&self, reason: &'static str) {
+    pub(crate) fn end(&self, reason: &'static str) {
         self.ask(Eviction::AtOnce(reason));
     }
 
     /// Ready when the connection is to give way.
-    pub async fn asked(&self) -> Eviction {
+    pub(crate) async fn asked(&self) -> Eviction {
         loop {
             self.asked.notified().await;
             if let Some(leave) = self.leave.lock().expect("nothing panics under this lock").take() {
@@ -155,7 +155,7 @@ impl ConnectionHandle {
     }
 
     /// How much longer the next request may well be on its way; zero unless the connection is between requests.
-    pub fn grace_left(&self) -> Duration {
+    pub(crate) fn grace_left(&self) -> Duration {
         let Stage::Idle(since) = *self.stage() else { return Duration::ZERO };
         IDLE_GRACE.saturating_sub(time::since(since))
     }
@@ -178,12 +178,12 @@ pub(crate) struct ActiveRequest(Arc<ConnectionHandle>);
 
 impl ActiveRequest {
     /// The answer is on its way. From now on the client is there as long as it takes something.
-    pub fn answering(&self) {
+    pub(crate) fn answering(&self) {
         *self.0.stage() = Stage::Answering;
     }
 
     /// Whether [`ConnectionHandle::cork`] was called since the last call of this.
-    pub fn uncork(&self) -> bool {
+    pub(crate) fn uncork(&self) -> bool {
         self.0.is_corked.swap(false, Ordering::Relaxed)
     }
 }
@@ -207,12 +207,12 @@ pub(crate) struct ConnectionTable {
 }
 
 impl ConnectionTable {
-    pub fn new(limit: usize) -> ConnectionTable {
+    pub(crate) fn new(limit: usize) -> ConnectionTable {
         ConnectionTable { limit, handles: VecDeque::new(), is_shortage_told: false, is_of_s3: true }
     }
 
     /// Add a connection. `connections` others are open.
-    pub fn add(&mut self, connections: usize) -> Arc<ConnectionHandle> {
+    pub(crate) fn add(&mut self, connections: usize) -> Arc<ConnectionHandle> {
         if self.handles.len() >= 2 * self.limit {
             self.handles.retain(|handle| handle.strong_count() > 0);
         }
@@ -225,7 +225,7 @@ impl ConnectionTable {
     }
 
     /// The limit is reached and a client waits: evict the most dispensable connection, if any.
-    pub fn make_room(&mut self) {
+    pub(crate) fn make_room(&mut self) {
         if self.is_of_s3 && !std::mem::replace(&mut self.is_shortage_told, true) {
             tracing::warn!(
                 limit = self.limit,

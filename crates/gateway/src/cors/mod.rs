@@ -6,7 +6,7 @@
 //! - Of a request's text, only an origin and header names that were parsed come back in headers.
 //! - Its look-ups share the bound of anonymous callers, because no signature was verified for them.
 
-pub mod rules;
+pub(crate) mod rules;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ const ORIGIN_BYTES_MAX: usize = 512;
 const VARY: &str = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
 
 /// What CORS needs to know of a request to a bucket or an object.
-pub struct CrossOrigin<'a> {
+pub(crate) struct CrossOrigin<'a> {
     control: &'a control::Client,
     screen: &'a Screen,
     path: S3Path,
@@ -45,7 +45,7 @@ pub struct CrossOrigin<'a> {
 
 impl<'a> CrossOrigin<'a> {
     /// `None`: the request addresses no bucket, or no rule could change its answer.
-    pub fn of(head: &request::Parts, hosts: &Hosts, control: &'a control::Client, screen: &'a Screen) -> Option<CrossOrigin<'a>> {
+    pub(crate) fn of(head: &request::Parts, hosts: &Hosts, control: &'a control::Client, screen: &'a Screen) -> Option<CrossOrigin<'a>> {
         if !head.headers.contains_key(header::ORIGIN) && !matches!(head.method, Method::OPTIONS | Method::GET | Method::HEAD) {
             return None;
         }
@@ -55,19 +55,19 @@ impl<'a> CrossOrigin<'a> {
     }
 
     /// Of a request for `path`, which must name a bucket.
-    pub fn at(head: &request::Parts, path: S3Path, control: &'a control::Client, screen: &'a Screen) -> CrossOrigin<'a> {
+    pub(crate) fn at(head: &request::Parts, path: S3Path, control: &'a control::Client, screen: &'a Screen) -> CrossOrigin<'a> {
         let origin = head.headers.get(header::ORIGIN).cloned();
         let asked = head.headers.get(header::ACCESS_CONTROL_REQUEST_METHOD).and_then(|value| Method::from_bytes(value.as_bytes()).ok());
         let (method, headers) = (asked.unwrap_or_else(|| head.method.clone()), asked_headers(&head.headers));
         CrossOrigin { control, screen, path, is_preflight: head.method == Method::OPTIONS, origin, method, headers }
     }
 
-    pub fn is_preflight(&self) -> bool {
+    pub(crate) fn is_preflight(&self) -> bool {
         self.is_preflight
     }
 
     /// The answer to a preflight. It needs no signature. A bucket without rules allows `default_origins`.
-    pub async fn preflight(&self, default_origins: &[String]) -> HttpResponse {
+    pub(crate) async fn preflight(&self, default_origins: &[String]) -> HttpResponse {
         let mut response = self.judge_preflight(default_origins).await.unwrap_or_else(Refusal::into_response);
         response.headers_mut().insert(header::VARY, HeaderValue::from_static(VARY));
         response
@@ -95,7 +95,7 @@ impl<'a> CrossOrigin<'a> {
     }
 
     /// Add the headers of the rule that fits to the answer of any other request, also to an error.
-    pub async fn complete(&self, response: &mut HttpResponse, default_origins: &[String]) {
+    pub(crate) async fn complete(&self, response: &mut HttpResponse, default_origins: &[String]) {
         if self.is_preflight {
             return;
         }

@@ -7,7 +7,7 @@ use s3s::{S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 
 /// The methods that a rule can allow.
-pub const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
+pub(crate) const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 const RULES_MAX: usize = 100;
 /// Most bytes of all rules as they are stored.
 const STORED_BYTES_MAX: usize = 64 << 10;
@@ -16,7 +16,7 @@ const FORMAT_VERSION: u8 = 1;
 
 /// One rule. Its fields and their order are a stored format.
 #[derive(Serialize, Deserialize, Debug)]
-pub struct Rule<'a> {
+pub(crate) struct Rule<'a> {
     id: Option<&'a str>,
     /// Patterns with at most one `*`.
     origins: Vec<&'a str>,
@@ -30,7 +30,7 @@ pub struct Rule<'a> {
 }
 
 /// The stored form of a configuration. Fails with S3's 400 for one that is not valid or too large.
-pub fn encode(rules: &[CORSRule]) -> S3Result<Vec<u8>> {
+pub(crate) fn encode(rules: &[CORSRule]) -> S3Result<Vec<u8>> {
     if !(1..=RULES_MAX).contains(&rules.len()) {
         return Err(s3_error!(MalformedXML, "A CORS configuration has 1 to {RULES_MAX} rules."));
     }
@@ -45,14 +45,14 @@ pub fn encode(rules: &[CORSRule]) -> S3Result<Vec<u8>> {
 }
 
 /// What [`encode`] was given. Fails with 500 for other bytes.
-pub fn decode(stored: &[u8]) -> S3Result<Vec<Rule<'_>>> {
+pub(crate) fn decode(stored: &[u8]) -> S3Result<Vec<Rule<'_>>> {
     let rules = stored.strip_prefix(&[FORMAT_VERSION]).and_then(|rules| postcard::from_bytes(rules).ok());
     rules.ok_or_else(|| s3_error!(InternalError, "The CORS configuration cannot be read by this release."))
 }
 
 impl<'a> Rule<'a> {
     /// Allows these origins every method and header. It is never stored.
-    pub fn allowing(origins: &'a [String]) -> Rule<'a> {
+    pub(crate) fn allowing(origins: &'a [String]) -> Rule<'a> {
         // Browsers ignore the wildcard for a request with cookies.
         let exposed = vec!["ETag", "Accept-Ranges", "Content-Disposition", "Content-Range", "Location", "x-amz-version-id", "*"];
         let origins = origins.iter().map(String::as_str).collect();
@@ -94,7 +94,7 @@ impl<'a> Rule<'a> {
     }
 
     /// As GetBucketCors shows it.
-    pub fn to_document(&self) -> CORSRule {
+    pub(crate) fn to_document(&self) -> CORSRule {
         let list = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
         CORSRule {
             id: self.id.map(str::to_owned),
@@ -107,7 +107,7 @@ impl<'a> Rule<'a> {
     }
 
     /// The pattern that admits `origin`, if the rule also allows `method` and all of `headers`.
-    pub fn admits(&self, origin: &str, method: &str, headers: &[HeaderName]) -> Option<&'a str> {
+    pub(crate) fn admits(&self, origin: &str, method: &str, headers: &[HeaderName]) -> Option<&'a str> {
         let pattern = self.origins.iter().find(|pattern| fits(pattern, origin, <[u8]>::eq))?;
         let is_allowed = |name: &HeaderName| self.headers.iter().any(|pattern| fits(pattern, name.as_str(), <[u8]>::eq_ignore_ascii_case));
         (self.methods.contains(&method) && headers.iter().all(is_allowed)).then_some(pattern)

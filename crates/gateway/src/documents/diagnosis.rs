@@ -29,7 +29,7 @@ struct OpenElement {
 
 /// Replace the general message that s3s gives the refusal of `document`, which `normal_form::restate` has accepted. That message is a
 /// passage from AWS's manual, and not what S3 answers.
-pub fn explain(response: &mut HttpResponse, document: &[u8]) {
+pub(crate) fn explain(response: &mut HttpResponse, document: &[u8]) {
     let error = response.body().bytes().unwrap_or_default();
     let error = String::from_utf8_lossy(&error);
     let Some((start, given)) = error.strip_suffix("</Message></Error>").and_then(|error| error.split_once("<Message>")) else { return };

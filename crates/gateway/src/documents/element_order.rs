@@ -81,7 +81,7 @@ struct OpenElement<'a> {
 }
 
 /// `document` with its elements in order. It must be as s3s writes it: texts escaped, and nothing between two elements.
-pub fn sorted(document: &str) -> Vec<u8> {
+pub(crate) fn sorted(document: &str) -> Vec<u8> {
     let mut sorted = document.as_bytes().to_vec();
     let (mut open, mut children): (Vec<OpenElement<'_>>, Vec<(&str, Range<usize>)>) = (Vec::new(), Vec::new());
     let (mut scratch, mut orders) = (Vec::<u8>::new(), BTreeMap::<&str, Vec<&str>>::new());

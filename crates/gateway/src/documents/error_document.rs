@@ -14,7 +14,7 @@ const ECHO_BYTES_MAX: usize = 1024;
 const GAP: &str = "[...]";
 
 /// Add `about` to an error document, as far as it is not there. `None`: it is not an error of S3.
-pub fn complete(document: &str, about: &[(&str, &str)]) -> Option<String> {
+pub(crate) fn complete(document: &str, about: &[(&str, &str)]) -> Option<String> {
     let mut xml = document.strip_suffix("</Error>")?.to_owned();
     for (name, value) in about {
         if !xml.contains(&format!("<{name}>")) {
@@ -26,7 +26,7 @@ pub fn complete(document: &str, about: &[(&str, &str)]) -> Option<String> {
 }
 
 /// The document with its long texts shortened.
-pub fn bounded(document: &str) -> String {
+pub(crate) fn bounded(document: &str) -> String {
     let bound = |piece: &str| {
         let (name, escaped) = piece.split_once('>')?;
         let text = unescape(escaped).ok()?;

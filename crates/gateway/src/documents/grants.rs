@@ -36,7 +36,7 @@ pub(crate) enum Name {
 
 impl StatedAcl {
     /// `None`: the headers state none.
-    pub fn of_headers(headers: &HeaderMap) -> S3Result<Option<StatedAcl>> {
+    pub(crate) fn of_headers(headers: &HeaderMap) -> S3Result<Option<StatedAcl>> {
         let header =
             |name: &str| headers.get(name).filter(|value| !value.is_empty()).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let mut grants = Vec::new();
@@ -66,7 +66,7 @@ impl StatedAcl {
     }
 
     /// Of PutBucketAcl or PutObjectAcl, which must state it in exactly one way.
-    pub fn of_request(headers: &HeaderMap, document: Option<AccessControlPolicy>) -> S3Result<StatedAcl> {
+    pub(crate) fn of_request(headers: &HeaderMap, document: Option<AccessControlPolicy>) -> S3Result<StatedAcl> {
         match (StatedAcl::of_headers(headers)?, document) {
             (Some(stated), None) => Ok(stated),
             (None, None) => Err(s3_error!(MissingSecurityHeader, "The request needs x-amz-acl, x-amz-grant-* or an AccessControlPolicy.")),
@@ -85,12 +85,12 @@ impl StatedAcl {
         Ok(StatedAcl::Listed { owner, grants })
     }
 
-    pub fn canned(&self) -> Option<CannedAcl> {
+    pub(crate) fn canned(&self) -> Option<CannedAcl> {
         if let StatedAcl::Canned(canned) = self { Some(*canned) } else { None }
     }
 
     /// The grants for something of `owner`. 400 for an unknown name; 403 for a document that names another owner.
-    pub fn resolve(&self, owners: &Owners, owner: AccountId, bucket_owner: AccountId) -> S3Result<Vec<Grant>> {
+    pub(crate) fn resolve(&self, owners: &Owners, owner: AccountId, bucket_owner: AccountId) -> S3Result<Vec<Grant>> {
         let (named_owner, grants) = match self {
             StatedAcl::Canned(canned) => return Ok(canned.grants(owner, bucket_owner)),
             StatedAcl::Listed { owner, grants } => (owner, grants),

@@ -21,14 +21,14 @@ const NEWER_MAX: i32 = 100;
 const MIDNIGHT_MS: u64 = 24 * 3600 * 1000;
 
 /// Keep the minimum size for transitions with the rules.
-pub fn keep_minimum(lifecycle: &mut Lifecycle, minimum: Option<&TransitionDefaultMinimumObjectSize>) {
+pub(crate) fn keep_minimum(lifecycle: &mut Lifecycle, minimum: Option<&TransitionDefaultMinimumObjectSize>) {
     if minimum.is_some_and(|minimum| minimum.as_str() == TransitionDefaultMinimumObjectSize::VARIES_BY_STORAGE_CLASS) {
         lifecycle.rules.push(Rule { id: VARIES_ID.into(), ..Rule::default() });
     }
 }
 
 /// Take it out of the rules.
-pub fn take_minimum(lifecycle: &mut Lifecycle) -> TransitionDefaultMinimumObjectSize {
+pub(crate) fn take_minimum(lifecycle: &mut Lifecycle) -> TransitionDefaultMinimumObjectSize {
     let rules = lifecycle.rules.len();
     lifecycle.rules.retain(|rule| rule.id != VARIES_ID);
     TransitionDefaultMinimumObjectSize::from_static(if lifecycle.rules.len() < rules {
@@ -39,7 +39,7 @@ pub fn take_minimum(lifecycle: &mut Lifecycle) -> TransitionDefaultMinimumObject
 }
 
 /// A document's rules. `make_id` names those that come without an id.
-pub fn of_document(rules: Vec<LifecycleRule>, day_ms: u64, make_id: impl Fn() -> String) -> S3Result<Lifecycle> {
+pub(crate) fn of_document(rules: Vec<LifecycleRule>, day_ms: u64, make_id: impl Fn() -> String) -> S3Result<Lifecycle> {
     if rules.is_empty() {
         return Err(malformed("there must be a Rule"));
     }
@@ -173,7 +173,7 @@ fn days(days: Option<i32>, what: &str) -> S3Result<u32> {
 }
 
 /// The rules as a document has them.
-pub fn to_document(lifecycle: Lifecycle) -> Vec<LifecycleRule> {
+pub(crate) fn to_document(lifecycle: Lifecycle) -> Vec<LifecycleRule> {
     lifecycle.rules.into_iter().map(to_rule).collect()
 }
 

@@ -13,7 +13,7 @@ use crate::gate::query::Query;
 
 /// What a request says beyond the input that s3s parses.
 #[derive(Clone, Debug, Default)]
-pub struct Supplement {
+pub(crate) struct Supplement {
     /// Of TagResource.
     pub tags: Vec<Tag>,
     /// Of UntagResource.
@@ -26,7 +26,7 @@ pub struct Supplement {
 
 impl Supplement {
     /// What the head says.
-    pub fn of_head(operation: Operation, uri: &Uri, headers: &HeaderMap) -> Supplement {
+    pub(crate) fn of_head(operation: Operation, uri: &Uri, headers: &HeaderMap) -> Supplement {
         let mut supplement = Supplement::default();
         if operation.is_of_control() {
             supplement.account_id = Some(headers.get(ACCOUNT_ID.0).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned());
@@ -39,7 +39,7 @@ impl Supplement {
     }
 
     /// Read what s3s does not from a restated `document`, and add what s3s would miss in it. Fails with `MalformedXML`.
-    pub fn take_from(&mut self, operation: Operation, document: &mut Bytes) -> S3Result<()> {
+    pub(crate) fn take_from(&mut self, operation: Operation, document: &mut Bytes) -> S3Result<()> {
         match operation {
             Operation::TagResource => self.tags = read_tags(document)?,
             Operation::PutBucketTagging | Operation::PutObjectTagging => *document = with_tag_set(std::mem::take(document)),
@@ -54,7 +54,7 @@ impl Supplement {
 }
 
 /// A restated `Tagging`. Without a `TagSet` it has no tags, as in S3.
-pub fn with_tag_set(document: Bytes) -> Bytes {
+pub(crate) fn with_tag_set(document: Bytes) -> Bytes {
     let is_bare = document.ends_with(b"</Tagging>") && memmem::find(&document, b"</TagSet>").is_none();
     if is_bare { Bytes::from_static(b"<Tagging><TagSet></TagSet></Tagging>") } else { document }
 }

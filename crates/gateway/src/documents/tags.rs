@@ -12,7 +12,7 @@ const RESERVED: &str = "aws:";
 const MARKS: &str = "+-=._:/@";
 
 /// Those of the header `x-amz-tagging`, which is encoded like a form; none without it.
-pub fn of_header(header: Option<&str>) -> S3Result<Vec<(String, String)>> {
+pub(crate) fn of_header(header: Option<&str>) -> S3Result<Vec<(String, String)>> {
     let malformed = || {
         s3_error!(
             InvalidArgument,
@@ -41,12 +41,12 @@ pub fn of_header(header: Option<&str>) -> S3Result<Vec<(String, String)>> {
 }
 
 /// An object's tags, from a document.
-pub fn of_document(tags: Vec<Tag>) -> S3Result<Vec<(String, String)>> {
+pub(crate) fn of_document(tags: Vec<Tag>) -> S3Result<Vec<(String, String)>> {
     of_set(tags, "Object", TAGS_MAX)
 }
 
 /// A bucket's tags, from a document.
-pub fn of_bucket(tags: Vec<Tag>) -> S3Result<Vec<(String, String)>> {
+pub(crate) fn of_bucket(tags: Vec<Tag>) -> S3Result<Vec<(String, String)>> {
     of_set(tags, "Bucket", BUCKET_TAGS_MAX)
 }
 
@@ -82,7 +82,7 @@ fn judged(mut tags: Vec<(String, String)>, what: &str, most: usize) -> S3Result<
 }
 
 /// 400 for more than `most` tags. `what` is `Object` or `Bucket`.
-pub fn too_many(what: &str, most: usize) -> S3Error {
+pub(crate) fn too_many(what: &str, most: usize) -> S3Error {
     let mut error = S3Error::with_message(S3ErrorCode::Custom("BadRequest".into()), format!("{what} tags cannot be greater than {most}"));
     error.set_status_code(http::StatusCode::BAD_REQUEST);
     error

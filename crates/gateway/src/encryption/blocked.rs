@@ -13,7 +13,7 @@ const CUSTOMER: &str = "SSE-C";
 const TYPES: [&str; 2] = ["NONE", CUSTOMER];
 
 /// `default` as it is stored with the `types` of a document. Fails with `MalformedXML` for an unknown type, or for both.
-pub fn join(mut default: BucketEncryption, types: &[String]) -> S3Result<BucketEncryption> {
+pub(crate) fn join(mut default: BucketEncryption, types: &[String]) -> S3Result<BucketEncryption> {
     let Some(first) = types.first() else { return Ok(default) };
     if !TYPES.contains(&first.as_str()) || types.iter().any(|other| other != first) {
         return Err(malformed("the EncryptionType of BlockedEncryptionTypes must be either NONE or SSE-C"));
@@ -23,7 +23,7 @@ pub fn join(mut default: BucketEncryption, types: &[String]) -> S3Result<BucketE
 }
 
 /// The default and the type that [`join`] was given.
-pub fn split(stored: &BucketEncryption) -> (BucketEncryption, Option<&'static str>) {
+pub(crate) fn split(stored: &BucketEncryption) -> (BucketEncryption, Option<&'static str>) {
     let id = stored.key_id.as_deref().unwrap_or_default();
     let marked = TYPES.into_iter().find_map(|blocked| Some((id.strip_suffix(blocked)?.strip_suffix(MARK)?, Some(blocked))));
     let (id, blocked) = marked.unwrap_or((id, None));
@@ -31,7 +31,7 @@ pub fn split(stored: &BucketEncryption) -> (BucketEncryption, Option<&'static st
 }
 
 /// 403 if the bucket takes no writes with a customer's key.
-pub fn check_customer_write(stored: Option<&BucketEncryption>) -> S3Result<()> {
+pub(crate) fn check_customer_write(stored: Option<&BucketEncryption>) -> S3Result<()> {
     if stored.is_none_or(|stored| split(stored).1 != Some(CUSTOMER)) {
         return Ok(());
     }

@@ -13,39 +13,39 @@ use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-pub const METHOD: &str = "x-amz-server-side-encryption";
-pub const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
-pub const CONTEXT: &str = "x-amz-server-side-encryption-context";
-pub const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
+pub(crate) const METHOD: &str = "x-amz-server-side-encryption";
+pub(crate) const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+pub(crate) const CONTEXT: &str = "x-amz-server-side-encryption-context";
+pub(crate) const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
 /// Algorithm, key and the key's MD5, for the object that a request addresses.
-pub const CUSTOMER: [&str; 3] = [
+pub(crate) const CUSTOMER: [&str; 3] = [
     "x-amz-server-side-encryption-customer-algorithm",
     "x-amz-server-side-encryption-customer-key",
     "x-amz-server-side-encryption-customer-key-md5",
 ];
 /// The same for the source of a copy.
-pub const SOURCE_CUSTOMER: [&str; 3] = [
+pub(crate) const SOURCE_CUSTOMER: [&str; 3] = [
     "x-amz-copy-source-server-side-encryption-customer-algorithm",
     "x-amz-copy-source-server-side-encryption-customer-key",
     "x-amz-copy-source-server-side-encryption-customer-key-md5",
 ];
 
-pub const AES256: &str = "AES256";
-pub const KMS: &str = "aws:kms";
+pub(crate) const AES256: &str = "AES256";
+pub(crate) const KMS: &str = "aws:kms";
 /// Most bytes of an encryption context, as JSON.
 const CONTEXT_BYTES_MAX: usize = 2048;
 /// Most bytes of a key's id, alias or ARN.
 const KEY_ID_BYTES_MAX: usize = 256;
 
 /// How a new object is to be encrypted.
-pub enum Wish {
+pub(crate) enum Wish {
     S3,
     Kms { name: String, context: Vec<(String, String)>, bucket_key: bool },
     Customer(Key),
 }
 
 /// What the headers of a write ask for, or else the bucket's default. `None`: no encryption.
-pub fn wish(headers: &HeaderMap, default: Option<&BucketEncryption>) -> S3Result<Option<Wish>> {
+pub(crate) fn wish(headers: &HeaderMap, default: Option<&BucketEncryption>) -> S3Result<Option<Wish>> {
     let (method, key_id, context) = (text(headers, METHOD)?, text(headers, KEY_ID)?, text(headers, CONTEXT)?);
     if method.is_some() && has_any(headers, &CUSTOMER) {
         return Err(invalid(
@@ -77,7 +77,7 @@ pub fn wish(headers: &HeaderMap, default: Option<&BucketEncryption>) -> S3Result
 }
 
 /// Whether `method` is SSE-KMS rather than SSE-S3. Fails for any other.
-pub fn is_kms(method: &str) -> S3Result<bool> {
+pub(crate) fn is_kms(method: &str) -> S3Result<bool> {
     match method {
         AES256 => Ok(false),
         KMS => Ok(true),
@@ -87,12 +87,12 @@ pub fn is_kms(method: &str) -> S3Result<bool> {
 }
 
 /// Whether the request has one of the headers `names`.
-pub fn has_any(headers: &HeaderMap, names: &[&str]) -> bool {
+pub(crate) fn has_any(headers: &HeaderMap, names: &[&str]) -> bool {
     names.iter().any(|name| headers.get(*name).is_some_and(|value| !value.is_empty()))
 }
 
 /// The key in the headers `names`: [`CUSTOMER`] or [`SOURCE_CUSTOMER`]. Fails unless all three agree or all are absent.
-pub fn customer_key(headers: &HeaderMap, names: [&str; 3]) -> S3Result<Option<Key>> {
+pub(crate) fn customer_key(headers: &HeaderMap, names: [&str; 3]) -> S3Result<Option<Key>> {
     let lacks = |what: &str| {
         invalid(METHOD, &format!("Requests specifying Server Side Encryption with Customer provided keys must provide {what}."))
     };
@@ -118,7 +118,7 @@ pub fn customer_key(headers: &HeaderMap, names: [&str; 3]) -> S3Result<Option<Ke
 }
 
 /// The name in `NAME`, `alias/NAME`, `arn:aws:kms:REGION:ACCOUNT:key/NAME` or `...:alias/NAME`. Without an id, that of the default key.
-pub fn key_name(id: Option<&str>) -> S3Result<&str> {
+pub(crate) fn key_name(id: Option<&str>) -> S3Result<&str> {
     let Some(id) = id else { return Ok(DEFAULT_KEY) };
     let resource = id.strip_prefix("arn:aws:kms:").and_then(|rest| rest.splitn(3, ':').nth(2)).unwrap_or(id);
     match resource.strip_prefix("alias/").or_else(|| resource.strip_prefix("key/")).unwrap_or(resource) {
@@ -130,7 +130,7 @@ pub fn key_name(id: Option<&str>) -> S3Result<&str> {
 }
 
 /// 400 for a key that the key ring does not have.
-pub fn no_such_key(id: &str) -> S3Error {
+pub(crate) fn no_such_key(id: &str) -> S3Error {
     let message = format!("Invalid keyId '{}'. The operator creates keys with `keepstone encryption-key create`.", id.escape_debug());
     let mut error = S3Error::with_message(S3ErrorCode::Custom("KMS.NotFoundException".into()), message);
     error.set_status_code(StatusCode::BAD_REQUEST);
@@ -138,7 +138,7 @@ pub fn no_such_key(id: &str) -> S3Error {
 }
 
 /// What the answer to `request` tells of an object of `form`.
-pub fn told(form: &Form, request: &HeaderMap, region: &str) -> HeaderMap {
+pub(crate) fn told(form: &Form, request: &HeaderMap, region: &str) -> HeaderMap {
     let echo = |name: &'static str| Some((name, request.get(name).filter(|value| !value.is_empty())?.clone()));
     let fixed = |name: &'static str, value| Some((name, HeaderValue::from_static(value)));
     let told = match form {
@@ -169,7 +169,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> S3Result<Option<&'a str>> {
 }
 
 /// 400 that names the header, but not its value.
-pub fn invalid(name: &str, message: &str) -> S3Error {
+pub(crate) fn invalid(name: &str, message: &str) -> S3Error {
     details::with(S3Error::with_message(S3ErrorCode::InvalidArgument, message.to_owned()), &[("ArgumentName", name)])
 }
 

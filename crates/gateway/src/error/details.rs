@@ -11,12 +11,12 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use s3s::{S3Error, S3ErrorCode};
 
 /// S3's message for `MalformedXML`.
-pub const MALFORMED: &str = "The XML you provided was not well-formed or did not validate against our published schema";
+pub(crate) const MALFORMED: &str = "The XML you provided was not well-formed or did not validate against our published schema";
 const HEADER: HeaderName = HeaderName::from_static("x-keepstone-error-details");
 const SUMMARY: HeaderName = HeaderName::from_static("x-keepstone-error-summary");
 
 /// The error with these elements, after those that it has.
-pub fn with(error: S3Error, details: &[(&str, &str)]) -> S3Error {
+pub(crate) fn with(error: S3Error, details: &[(&str, &str)]) -> S3Error {
     let known = error.headers().and_then(|headers| headers.get(HEADER)?.to_str().ok()).unwrap_or_default().to_owned();
     let mut all: Vec<String> = known.split('&').filter(|pair| !pair.is_empty()).map(str::to_owned).collect();
     all.extend(details.iter().map(|(name, value)| format!("{}={}", escaped(name), escaped(value))));
@@ -27,7 +27,7 @@ pub fn with(error: S3Error, details: &[(&str, &str)]) -> S3Error {
 }
 
 /// The error, with these headers beside its own.
-pub fn with_headers(mut error: S3Error, more: HeaderMap) -> S3Error {
+pub(crate) fn with_headers(mut error: S3Error, more: HeaderMap) -> S3Error {
     // Headers of an error take the place of all others.
     let own = error.headers().cloned();
     let mut all = own.unwrap_or_else(|| HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/xml"))]));
@@ -37,31 +37,31 @@ pub fn with_headers(mut error: S3Error, more: HeaderMap) -> S3Error {
 }
 
 /// 400 for a parameter or header `name` whose `value` is not possible.
-pub fn invalid_argument(name: &str, value: &str, message: impl Into<String>) -> S3Error {
+pub(crate) fn invalid_argument(name: &str, value: &str, message: impl Into<String>) -> S3Error {
     let error = S3Error::with_message(S3ErrorCode::InvalidArgument, message.into());
     with(error, &[("ArgumentName", name), ("ArgumentValue", value)])
 }
 
 /// 400 `MalformedXML`. `why` names the element.
-pub fn malformed(why: &str) -> S3Error {
+pub(crate) fn malformed(why: &str) -> S3Error {
     S3Error::with_message(S3ErrorCode::MalformedXML, format!("{MALFORMED}: {why}."))
 }
 
 /// The error, naming the rule at `index` of its document. S3's own message stays in front, as clients may match it.
-pub fn in_rule(mut error: S3Error, index: usize, id: Option<&str>) -> S3Error {
+pub(crate) fn in_rule(mut error: S3Error, index: usize, id: Option<&str>) -> S3Error {
     let id = id.filter(|id| !id.is_empty()).map(|id| format!(", ID '{id}'")).unwrap_or_default();
     error.set_message(format!("{} (rule {}{id})", error.message().unwrap_or_default(), index + 1));
     error
 }
 
 /// An element that the error has.
-pub fn of(error: &S3Error, name: &str) -> Option<String> {
+pub(crate) fn of(error: &S3Error, name: &str) -> Option<String> {
     let told = parse(error.headers()?.get(HEADER)?);
     told.into_iter().find(|(other, _)| other == name).map(|(_, value)| value)
 }
 
 /// Take the elements out of the headers of a reply.
-pub fn take(headers: &mut HeaderMap) -> Vec<(String, String)> {
+pub(crate) fn take(headers: &mut HeaderMap) -> Vec<(String, String)> {
     headers.remove(HEADER).map(|value| parse(&value)).unwrap_or_default()
 }
 

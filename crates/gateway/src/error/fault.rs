@@ -15,18 +15,18 @@ struct StoreFault {
 }
 
 /// Marks `error`. Its message is what the operator reads too.
-pub fn store_fault(error: S3Error) -> S3Error {
+pub(crate) fn store_fault(error: S3Error) -> S3Error {
     let cause = error.message().unwrap_or_default().to_owned();
     store_fault_because(error, cause)
 }
 
 /// Marks `error`, whose message would not help the operator, or must not tell `cause` to clients.
-pub fn store_fault_because(mut error: S3Error, cause: String) -> S3Error {
+pub(crate) fn store_fault_because(mut error: S3Error, cause: String) -> S3Error {
     error.set_source(Box::new(StoreFault { cause }));
     error
 }
 
 /// The cause for the operator, if `error` is marked.
-pub fn cause_of(error: &S3Error) -> Option<&str> {
+pub(crate) fn cause_of(error: &S3Error) -> Option<&str> {
     Some(&error.source()?.downcast_ref::<StoreFault>()?.cause)
 }

@@ -17,20 +17,20 @@ use crate::gate::operation::Operation;
 use crate::gate::refusal::Refusal;
 
 /// Most fields before the file, besides metadata: S3 limits that only by its bytes.
-pub const FIELDS_MAX: usize = 100;
+pub(super) const FIELDS_MAX: usize = 100;
 /// Most bytes before the file, and of all values once the file's name is put in.
-pub const FIELD_BYTES_MAX: usize = 64 << 10;
+pub(super) const FIELD_BYTES_MAX: usize = 64 << 10;
 /// Begins the name of a field of user metadata.
-pub const METADATA: &str = "x-amz-meta-";
+pub(super) const METADATA: &str = "x-amz-meta-";
 const FILENAME: &str = "${filename}";
 
 /// Values by their names in lower case. It has no `Debug`: values can be tokens and customer keys.
 #[derive(Default)]
-pub struct Fields(BTreeMap<String, String>);
+pub(crate) struct Fields(BTreeMap<String, String>);
 
 impl Fields {
     /// Join the values of a repeated name by commas, as S3 does, and put `filename` without its folders in for `${filename}`.
-    pub fn new(pairs: Vec<(String, String)>, filename: Option<&str>) -> Result<Fields, Refusal> {
+    pub(crate) fn new(pairs: Vec<(String, String)>, filename: Option<&str>) -> Result<Fields, Refusal> {
         let filename = filename.and_then(|path| path.rsplit(['/', '\\']).next()).unwrap_or(FILENAME);
         let (mut fields, mut bytes) = (Fields::default(), 0);
         for (name, value) in pairs {
@@ -49,34 +49,34 @@ impl Fields {
     }
 
     /// The value of `name`, which is in lower case.
-    pub fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
     /// Replace the value of `name`, which is in lower case.
-    pub fn set(&mut self, name: &str, value: String) {
+    pub(crate) fn set(&mut self, name: &str, value: String) {
         self.0.insert(name.to_owned(), value);
     }
 
     /// The value of a field that must be there. `name` is spelt as the error shows it.
-    pub fn required(&self, name: &str) -> Result<&str, Refusal> {
+    pub(crate) fn required(&self, name: &str) -> Result<&str, Refusal> {
         self.get(&name.to_ascii_lowercase()).ok_or_else(|| {
             let advice = "If it is specified, please check the order of the fields.";
             invalid(name, format!("Bucket POST must contain a field named '{name}'.  {advice}")).detail("ArgumentValue", "")
         })
     }
 
-    pub fn names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
 
     /// The user metadata, without the prefix of its names. As in a header, ASCII white space around a value is no part of it.
-    pub fn metadata(&self) -> Vec<(String, String)> {
+    pub(crate) fn metadata(&self) -> Vec<(String, String)> {
         self.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(METADATA)?.to_owned(), value.trim_ascii().to_owned()))).collect()
     }
 
     /// The headers of the PUT that asks for the same, except for [`Fields::metadata`]. The gate still has to check them.
-    pub fn headers(&self) -> Result<HeaderMap, Refusal> {
+    pub(crate) fn headers(&self) -> Result<HeaderMap, Refusal> {
         let mut headers = HeaderMap::new();
         // Browsers send the inputs that were left empty, too.
         for (name, value) in self.0.iter().filter(|(name, value)| !value.is_empty() && !name.starts_with(METADATA)) {
@@ -123,12 +123,12 @@ fn tagging_header(xml: &str) -> Result<String, Refusal> {
 }
 
 /// 400 for the field `name`.
-pub fn invalid(name: &str, message: impl Into<String>) -> Refusal {
+pub(super) fn invalid(name: &str, message: impl Into<String>) -> Refusal {
     Refusal::new(S3ErrorCode::InvalidArgument, message).detail("ArgumentName", name)
 }
 
 /// 400 beyond [`FIELDS_MAX`] or [`FIELD_BYTES_MAX`].
-pub fn too_long() -> Refusal {
+pub(super) fn too_long() -> Refusal {
     let message = format!("At most {FIELDS_MAX} fields and {FIELD_BYTES_MAX} bytes may precede the file of a POST request.");
     Refusal::new(S3ErrorCode::MaxPostPreDataLengthExceededError, message)
 }

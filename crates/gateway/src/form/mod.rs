@@ -34,7 +34,7 @@ use crate::request::facts::{FormMetadata, FormSigner};
 use fields::{FIELD_BYTES_MAX, Fields, invalid};
 use reader::Reader;
 use signature::Signature;
-pub use success::Success;
+pub(crate) use success::Success;
 
 /// The largest file, with fields before and behind it.
 const FORM_BYTES_MAX: u64 = PUT_BYTES_MAX + 2 * FIELD_BYTES_MAX as u64;
@@ -42,7 +42,7 @@ const FORM_BYTES_MAX: u64 = PUT_BYTES_MAX + 2 * FIELD_BYTES_MAX as u64;
 const OF_THE_SENDER: [&str; 5] = ["host", "referer", "user-agent", "x-forwarded-for", "x-forwarded-proto"];
 
 /// A form of which only the request's head was read.
-pub struct Form {
+pub(crate) struct Form {
     bucket: String,
     /// What stands before the key in the path of an object.
     folder: String,
@@ -51,7 +51,7 @@ pub struct Form {
 }
 
 /// The PutObject that a form became.
-pub struct Upload {
+pub(crate) struct Upload {
     pub admitted: AdmittedRequest,
     pub file: Body,
     pub success: Success,
@@ -59,7 +59,7 @@ pub struct Upload {
 
 impl Form {
     /// `None`: the request is no POST of a body to a bucket itself, and is left to the gate.
-    pub fn of(head: &request::Parts, hosts: &Hosts) -> Result<Option<Form>, Refusal> {
+    pub(crate) fn of(head: &request::Parts, hosts: &Hosts) -> Result<Option<Form>, Refusal> {
         if head.method != Method::POST {
             return Ok(None);
         }
@@ -92,12 +92,12 @@ impl Form {
     }
 
     /// The framing of the whole form.
-    pub fn framing(&self) -> Framing {
+    pub(crate) fn framing(&self) -> Framing {
         Framing::Plain { length: self.bytes }
     }
 
     /// Read and verify the fields of `body`, and make `head` that of the PutObject. What goes wrong with the file later is told to `watch`.
-    pub async fn open(
+    pub(crate) async fn open(
         self,
         gate: &Gate,
         leniency: &crate::Leniency,

@@ -40,7 +40,7 @@ struct Condition(Operator, String, String);
 
 /// Judge `fields`, which include `bucket`, by the base64 `policy` at `now_ms`. Returns the lengths that the file may have.
 /// Fails with `InvalidPolicyDocument` if the policy cannot be read, else with `AccessDenied`.
-pub fn judge(policy: &str, fields: &Fields, now_ms: u64) -> Result<RangeInclusive<u64>, Refusal> {
+pub(super) fn judge(policy: &str, fields: &Fields, now_ms: u64) -> Result<RangeInclusive<u64>, Refusal> {
     // Some encoders break their lines.
     let text = BASE64.decode(policy.replace(['\r', '\n'], "")).map_err(|_| malformed("Invalid 'Base64' encoding."))?;
     let document: Document = serde_json::from_slice(&strict(&text))

@@ -19,7 +19,7 @@ use crate::gate::refusal::Refusal;
 const BOUNDARY_BYTES_MAX: usize = 256;
 
 /// A form under way.
-pub struct Reader {
+pub(super) struct Reader {
     body: BoxStream<'static, Result<Bytes, Refusal>>,
     /// CR LF, two hyphens and the boundary.
     delimiter: Bytes,
@@ -31,7 +31,7 @@ pub struct Reader {
 
 impl Reader {
     /// Fails if `content_type` names no usable boundary.
-    pub fn new(body: BoxStream<'static, Result<Bytes, Refusal>>, content_type: &str) -> Result<Reader, Refusal> {
+    pub(super) fn new(body: BoxStream<'static, Result<Bytes, Refusal>>, content_type: &str) -> Result<Reader, Refusal> {
         let boundary = parameter(content_type, "boundary").filter(|boundary| (1..=BOUNDARY_BYTES_MAX).contains(&boundary.len()));
         let delimiter = Bytes::from(format!("\r\n--{}", boundary.ok_or_else(malformed)?));
         // The first boundary needs no line before it.
@@ -39,7 +39,7 @@ impl Reader {
     }
 
     /// Read up to the first byte of the file.
-    pub async fn fields(&mut self) -> Result<Fields, Refusal> {
+    pub(super) async fn fields(&mut self) -> Result<Fields, Refusal> {
         let delimiter = self.delimiter.clone();
         self.take_until(&delimiter).await?;
         let (mut pairs, mut counted) = (Vec::new(), 0);
@@ -61,14 +61,14 @@ impl Reader {
     }
 
     /// After [`Reader::fields`]: the most bytes that the file of a form of `form_bytes` can have. It is 0 if the file is empty.
-    pub async fn file_bytes_max(&mut self, form_bytes: u64) -> Result<u64, Refusal> {
+    pub(super) async fn file_bytes_max(&mut self, form_bytes: u64) -> Result<u64, Refusal> {
         self.fill(self.delimiter.len()).await?;
         let rest = form_bytes.saturating_sub((FIELD_BYTES_MAX - self.room) as u64);
         Ok(memmem::find(&self.buffer, &self.delimiter).map_or(rest, |end| end as u64))
     }
 
     /// After [`Reader::fields`]: the file, in pieces that are not empty. No byte beyond `lengths` is handed out.
-    pub fn file(self, lengths: RangeInclusive<u64>) -> impl Stream<Item = Result<Bytes, Refusal>> + Send {
+    pub(super) fn file(self, lengths: RangeInclusive<u64>) -> impl Stream<Item = Result<Bytes, Refusal>> + Send {
         let (least, most) = lengths.into_inner();
         futures::stream::try_unfold((self, 0u64), move |(mut reader, bytes)| async move {
             let Some(piece) = reader.piece().await? else {
@@ -170,7 +170,7 @@ fn malformed() -> Refusal {
 }
 
 /// 400 for an upload of at least `bytes`.
-pub fn too_large(bytes: u64, most: u64) -> Refusal {
+pub(super) fn too_large(bytes: u64, most: u64) -> Refusal {
     Refusal::new(S3ErrorCode::EntityTooLarge, "Your proposed upload exceeds the maximum allowed size")
         .detail("ProposedSize", bytes.to_string())
         .detail("MaxSizeAllowed", most.to_string())

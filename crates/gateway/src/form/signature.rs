@@ -10,7 +10,7 @@ use crate::gate::refusal::Refusal;
 use crate::gate::signing::{ALGORITHM, Mechanism, Scope, mismatch, parse_amz_date, redacted, signature_v2, signature_v4};
 
 /// A signature that is still to be verified.
-pub struct Signature<'a> {
+pub(super) struct Signature<'a> {
     /// The access key that the form claims.
     pub access_key: &'a str,
     /// Of version 4: the credential behind the access key.
@@ -21,7 +21,7 @@ pub struct Signature<'a> {
 
 impl<'a> Signature<'a> {
     /// `None`: the form is anonymous. One with only some fields of a signature is refused.
-    pub fn of(fields: &'a Fields, region: &str, takes_v2: bool) -> Result<Option<Signature<'a>>, Refusal> {
+    pub(super) fn of(fields: &'a Fields, region: &str, takes_v2: bool) -> Result<Option<Signature<'a>>, Refusal> {
         let has_any = |names: &[&str]| names.iter().any(|name| fields.get(name).is_some());
         match (has_any(&["x-amz-algorithm", "x-amz-credential", "x-amz-signature"]), has_any(&["awsaccesskeyid", "signature"])) {
             (false, false) => Ok(None),
@@ -52,12 +52,12 @@ impl<'a> Signature<'a> {
         Ok(Signature { access_key, scope: Some(scope), given: fields.required("X-Amz-Signature")?, policy: fields.required("policy")? })
     }
 
-    pub fn mechanism(&self) -> Mechanism {
+    pub(super) fn mechanism(&self) -> Mechanism {
         if self.scope.is_some() { Mechanism::FormV4 } else { Mechanism::FormV2 }
     }
 
     /// Whether it was made with `secret_key`, in constant time.
-    pub fn verify(&self, secret_key: &str) -> Result<(), Refusal> {
+    pub(super) fn verify(&self, secret_key: &str) -> Result<(), Refusal> {
         let expected = match self.scope {
             Some(scope) => signature_v4(secret_key, scope, self.policy),
             None => signature_v2(secret_key, self.policy),

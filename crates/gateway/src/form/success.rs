@@ -12,7 +12,7 @@ use crate::gate::refusal::push_element;
 const NOT_IN_URLS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'\\').add(b'`');
 
 /// How to answer.
-pub struct Success {
+pub(crate) struct Success {
     bucket: String,
     key: String,
     /// The object's URL.
@@ -23,7 +23,7 @@ pub struct Success {
 
 impl Success {
     /// An unknown status counts as 204, and an address that is not http or https as none, as in S3.
-    pub fn of(fields: &Fields, location: String) -> Success {
+    pub(crate) fn of(fields: &Fields, location: String) -> Success {
         let text = |name: &str| fields.get(name).unwrap_or_default();
         let addresses = ["success_action_redirect", "redirect"].map(|name| utf8_percent_encode(text(name), NOT_IN_URLS).to_string());
         let is_web = |address: &String| address.parse::<Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
@@ -38,7 +38,7 @@ impl Success {
     }
 
     /// Turn the answer of the PutObject into that of the form.
-    pub fn complete(&self, response: &mut HttpResponse) {
+    pub(crate) fn complete(&self, response: &mut HttpResponse) {
         if !response.status().is_success() {
             return;
         }

@@ -27,7 +27,7 @@ use AbsentConfiguration::*;
 
 impl AbsentConfiguration {
     /// `None` for any other request.
-    pub fn of(method: &Method, level: Level, query: &Query) -> Option<AbsentConfiguration> {
+    pub(crate) fn of(method: &Method, level: Level, query: &Query) -> Option<AbsentConfiguration> {
         let candidates: &[AbsentConfiguration] = match level {
             _ if method != Method::GET => &[],
             Level::Service => &[],
@@ -41,7 +41,7 @@ impl AbsentConfiguration {
     }
 
     /// Its own subresource, and that of the read which runs in its place.
-    pub fn selectors(self) -> (&'static str, &'static str) {
+    pub(crate) fn selectors(self) -> (&'static str, &'static str) {
         match self {
             Abac => ("abac", "location"),
             DefaultStorageClass => ("default-storage-class", "location"),
@@ -52,7 +52,7 @@ impl AbsentConfiguration {
     }
 
     /// The answer in place of `found`, the success of the other read. `key` is empty for a bucket.
-    pub fn answer(self, bucket: &str, key: &str, found: &HttpResponse) -> HttpResponse {
+    pub(crate) fn answer(self, bucket: &str, key: &str, found: &HttpResponse) -> HttpResponse {
         let missing = |code: &'static str, what: &str| {
             let mut response = Refusal::new(S3ErrorCode::Custom(code.into()), format!("The {what} was not found"))
                 .detail("BucketName", bucket)

@@ -26,26 +26,26 @@ pub(crate) struct SignedHead {
 
 impl SignedHead {
     /// As s3s verifies it.
-    pub fn of(head: &request::Parts) -> SignedHead {
+    pub(crate) fn of(head: &request::Parts) -> SignedHead {
         SignedHead::folded(head, Folding::Unicode)
     }
 
-    pub fn folded(head: &request::Parts, folding: Folding) -> SignedHead {
+    pub(crate) fn folded(head: &request::Parts, folding: Folding) -> SignedHead {
         SignedHead { method: head.method.clone(), uri: head.uri.clone(), headers: head.headers.clone(), folding }
     }
 
     /// `None` if a header is named twice: a stranger could otherwise make the text many times as long as the request.
-    pub fn canonical_request(&self, query: &Query, signed_headers: &str, payload: &str) -> Option<String> {
+    pub(crate) fn canonical_request(&self, query: &Query, signed_headers: &str, payload: &str) -> Option<String> {
         self.written(query, signed_headers, payload, false)
     }
 
     /// The same as an error may show it.
-    pub fn shown_request(&self, query: &Query, signed_headers: &str, payload: &str) -> Option<String> {
+    pub(crate) fn shown_request(&self, query: &Query, signed_headers: &str, payload: &str) -> Option<String> {
         self.written(query, signed_headers, payload, true)
     }
 
     /// The elements of the error for a wrong signature. `None` unless it is of version 4, in the header or the query.
-    pub fn mismatch(&self, mechanism: Mechanism) -> Option<[(&'static str, String); 3]> {
+    pub(crate) fn mismatch(&self, mechanism: Mechanism) -> Option<[(&'static str, String); 3]> {
         let query = Query::parse(self.uri.query()).ok()?;
         let text = |name: &str| self.headers.get(name)?.to_str().ok();
         let (fields, date, payload) = match mechanism {

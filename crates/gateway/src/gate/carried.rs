@@ -68,7 +68,7 @@ pub(super) struct CarriedHeaders {
 
 impl CarriedHeaders {
     /// Refuses a header that version 2 does not sign, or that contradicts one that was `sent`.
-    pub fn read(row: &Row, mechanism: Mechanism, query: &Query, sent: &HeaderMap) -> Result<CarriedHeaders, Refusal> {
+    pub(super) fn read(row: &Row, mechanism: Mechanism, query: &Query, sent: &HeaderMap) -> Result<CarriedHeaders, Refusal> {
         let mut carried = CarriedHeaders::default();
         for (name, value) in query.iter().filter(|(name, value)| is_header(row, mechanism, name, value)) {
             let (Ok(header), Ok(text)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_bytes(value.as_bytes())) else {

@@ -33,7 +33,7 @@ pub(super) struct SignatureCoverage<'a> {
 }
 
 impl<'a> SignatureCoverage<'a> {
-    pub fn of(mechanism: Mechanism, headers: &'a HeaderMap, query: &'a Query) -> SignatureCoverage<'a> {
+    pub(super) fn of(mechanism: Mechanism, headers: &'a HeaderMap, query: &'a Query) -> SignatureCoverage<'a> {
         let stated = match mechanism {
             Mechanism::HeaderV4 => {
                 let fields = headers.get(header::AUTHORIZATION).and_then(|value| Fields::parse(value.to_str().ok()?).ok());
@@ -47,7 +47,7 @@ impl<'a> SignatureCoverage<'a> {
 
     /// The signature's region, if a client may guess it for `operation`: it asks for the region, or has no bucket to ask about.
     /// With `any_region` it always may.
-    pub fn guessed_region(&self, operation: Operation, any_region: bool) -> Option<&'a str> {
+    pub(super) fn guessed_region(&self, operation: Operation, any_region: bool) -> Option<&'a str> {
         let region = Scope::parse(self.credential).filter(|scope| scope.service == "s3")?.region;
         let is_allowed = match operation {
             _ if any_region => region.bytes().all(|byte| byte.is_ascii_graphic()),
@@ -61,7 +61,7 @@ impl<'a> SignatureCoverage<'a> {
     }
 
     /// Those of [`DROPPED`] that are signed, and are not among `headers`.
-    pub fn dropped_headers(&self, headers: &HeaderMap) -> HeaderMap {
+    pub(super) fn dropped_headers(&self, headers: &HeaderMap) -> HeaderMap {
         let signed = self.signed_headers.split(';').filter_map(|signed| DROPPED.into_iter().find(|(name, _)| *name == signed));
         let mut dropped = HeaderMap::new();
         for (name, value) in signed.filter(|(name, _)| !headers.contains_key(*name)) {

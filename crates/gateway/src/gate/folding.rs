@@ -17,7 +17,7 @@ pub(crate) enum Folding {
 
 impl Folding {
     /// The foldings that a signer of `headers` may have used. Nearly always they all give the same text, and one is enough.
-    pub fn candidates(headers: &HeaderMap) -> &'static [Folding] {
+    pub(crate) fn candidates(headers: &HeaderMap) -> &'static [Folding] {
         let is_disputed = |character: char| character != ' ' && character.is_whitespace();
         let mut values = headers.values().map(|value| value.as_bytes());
         let differ = values
@@ -25,7 +25,7 @@ impl Folding {
         if differ { &[Folding::Unicode, Folding::Ascii, Folding::Blanks] } else { &[Folding::Unicode] }
     }
 
-    pub fn apply(self, value: &str) -> String {
+    pub(crate) fn apply(self, value: &str) -> String {
         let words: Vec<&str> = match self {
             Folding::Unicode => value.split_whitespace().collect(),
             Folding::Ascii => value.split_ascii_whitespace().collect(),

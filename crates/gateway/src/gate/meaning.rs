@@ -25,7 +25,7 @@ pub(super) enum Meaning {
 
 impl Meaning {
     /// Of an `x-amz-*` or [`CONDITIONAL`] header, named in lower case.
-    pub fn of(row: &Row, name: &str) -> Meaning {
+    pub(super) fn of(row: &Row, name: &str) -> Meaning {
         let grants = if lists(row, ACL.0) { GRANTS } else { &[] };
         let mut rules = EVERYWHERE.iter().chain(row.headers).chain(grants).chain(encryption::permitted(row.operation));
         match rules.find(|(permitted, _)| *permitted == name) {

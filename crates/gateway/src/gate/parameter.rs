@@ -86,21 +86,21 @@ const OF_ANSWERS: [&str; 23] = [
 const OF_SIGNERS: [&str; 4] = ["AWSAccessKeyId", "Expires", "Signature", "x-id"];
 
 /// Whether S3 knows no parameter of this name.
-pub fn is_own(name: &str) -> bool {
+pub(crate) fn is_own(name: &str) -> bool {
     !is_amazon(name) && !OF_S3.iter().chain(&OF_ANSWERS).chain(&OF_SIGNERS).any(|known| *known == name)
 }
 
 /// Whether the name begins with `x-amz-`, in any case.
-pub fn is_amazon(name: &str) -> bool {
+pub(crate) fn is_amazon(name: &str) -> bool {
     name.get(..6).is_some_and(|prefix| prefix.eq_ignore_ascii_case("x-amz-"))
 }
 
 /// Whether the parameter selects an operation, or the version or part that it acts on.
-pub fn is_subresource(name: &str) -> bool {
+pub(crate) fn is_subresource(name: &str) -> bool {
     OF_S3.contains(&name)
 }
 
 /// Whether a parameter means nothing to an operation that does not have it.
-pub fn is_idle(name: &str) -> bool {
+pub(crate) fn is_idle(name: &str) -> bool {
     OF_ANSWERS.contains(&name)
 }

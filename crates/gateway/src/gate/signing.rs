@@ -254,7 +254,7 @@ pub(crate) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    pub fn parse(authorization: &'a str) -> Result<Fields<'a>, String> {
+    pub(crate) fn parse(authorization: &'a str) -> Result<Fields<'a>, String> {
         let fields = authorization.strip_prefix(ALGORITHM).filter(|fields| fields.starts_with(' ')).ok_or("the algorithm is unknown")?;
         let field = |name: &str| {
             let mut found = fields.split(',').filter_map(|field| field.trim().strip_prefix(name)?.strip_prefix('='));
@@ -424,14 +424,14 @@ pub(crate) struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    pub fn parse(credential: &'a str) -> Option<Scope<'a>> {
+    pub(crate) fn parse(credential: &'a str) -> Option<Scope<'a>> {
         let mut parts = credential.split('/');
         let (_access_key, date, region, service, end) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?, parts.next()?);
         let whole = parts.next().is_none() && end == "aws4_request" && date.len() == 8;
         whole.then_some(Scope { date, region, service })
     }
 
-    pub fn check(&self, region: &str) -> Result<(), String> {
+    pub(crate) fn check(&self, region: &str) -> Result<(), String> {
         if self.service != "s3" {
             return Err(format!("incorrect service '{}', this endpoint belongs to 's3'", self.service));
         }

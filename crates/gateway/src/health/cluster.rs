@@ -43,7 +43,7 @@ struct VolumeScan {
 }
 
 impl ClusterProbe {
-    pub fn new(cluster: crate::Cluster, stand_ins: StandInRules) -> ClusterProbe {
+    pub(crate) fn new(cluster: crate::Cluster, stand_ins: StandInRules) -> ClusterProbe {
         ClusterProbe { cluster, stand_ins, last_scan: Mutex::new(None) }
     }
 

@@ -18,7 +18,7 @@ use crate::connection::table::ActiveRequest;
 use crate::documents::error_document;
 
 /// A response's body; its request is under way as long as it lives.
-pub struct Answer {
+pub(super) struct Answer {
     pub body: Body,
     pub logged: Option<LoggedRequest>,
     pub under_way: ActiveRequest,
@@ -63,7 +63,7 @@ impl http_body::Body for Answer {
 }
 
 /// What every response has, and S3's form of errors, whose documents end with `about`.
-pub fn finish(response: &mut HttpResponse, method: &Method, about: &[(&str, &str)]) {
+pub(super) fn finish(response: &mut HttpResponse, method: &Method, about: &[(&str, &str)]) {
     // s3s answers 200 to every HEAD; a part of an object is 206 there as it is for GET.
     if *method == Method::HEAD && response.status() == StatusCode::OK && response.headers().contains_key(header::CONTENT_RANGE) {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;

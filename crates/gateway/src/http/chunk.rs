@@ -6,10 +6,10 @@ use std::io::IoSlice;
 
 /// No piece is empty. Each is dropped as soon as it is written.
 #[derive(Default)]
-pub struct Chunk(VecDeque<Bytes>);
+pub(super) struct Chunk(VecDeque<Bytes>);
 
 impl Chunk {
-    pub fn push(&mut self, piece: Bytes) {
+    pub(super) fn push(&mut self, piece: Bytes) {
         if !piece.is_empty() {
             self.0.push_back(piece);
         }

@@ -13,7 +13,7 @@ use crate::request::facts::RequestFacts;
 const NO_TAGS: &str = "<Tagging><TagSet></TagSet></Tagging>";
 
 /// The operation of s3s that serves `operation`.
-pub fn served_as(operation: Operation) -> Operation {
+pub(crate) fn served_as(operation: Operation) -> Operation {
     match operation {
         Operation::ListTagsForResource => Operation::GetBucketTagging,
         Operation::TagResource | Operation::UntagResource => Operation::PutBucketTagging,
@@ -22,7 +22,7 @@ pub fn served_as(operation: Operation) -> Operation {
 }
 
 /// Make a call the request that [`served_as`] names.
-pub fn translate(request: &mut HttpRequest, facts: &RequestFacts) {
+pub(crate) fn translate(request: &mut HttpRequest, facts: &RequestFacts) {
     let bucket = facts.path.get_bucket_name().expect("the gate found it in the ARN");
     let (method, document) = if facts.operation == Operation::ListTagsForResource { (Method::GET, "") } else { (Method::PUT, NO_TAGS) };
     *request.method_mut() = method;
@@ -33,7 +33,7 @@ pub fn translate(request: &mut HttpRequest, facts: &RequestFacts) {
 }
 
 /// Make S3's response that of S3 Control. Texts are escaped, so none of the replacements can match within one.
-pub fn complete(response: &mut HttpResponse, operation: Option<Operation>, request_id: &str) {
+pub(crate) fn complete(response: &mut HttpResponse, operation: Option<Operation>, request_id: &str) {
     let document = String::from_utf8_lossy(&response.body().bytes().unwrap_or_default()).into_owned();
     let document = if !response.status().is_success() {
         let denial = error::not_authorized(operation.map_or("*", Operation::name));

@@ -59,7 +59,7 @@ use crate::values::text;
 const PAGE_BYTES: usize = 512 << 10;
 
 /// The s3s service, with the hooks that screen and rewrite its requests.
-pub struct Dispatch {
+pub(crate) struct Dispatch {
     service: S3Service,
     /// Identifies callers and gives their requests permits.
     pub screen: Arc<Screen>,
@@ -85,7 +85,7 @@ struct QueryHeaders(HeaderMap);
 
 impl Dispatch {
     /// A service that calls `operations`. It takes keys and host names from `gate`, so that both read a request alike.
-    pub fn new(operations: impl S3, gate: &Gate, tenants: Tenants, budgets: &RequestBudgets) -> Dispatch {
+    pub(crate) fn new(operations: impl S3, gate: &Gate, tenants: Tenants, budgets: &RequestBudgets) -> Dispatch {
         let mut builder = S3ServiceBuilder::new(operations);
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config(gate)))));
         builder.set_auth(SecretKeyHook(gate.identities.clone()));
@@ -97,7 +97,7 @@ impl Dispatch {
     }
 
     /// Serve an admitted request, which must carry its [`RequestFacts`]. Every failure becomes an S3 error response.
-    pub async fn call(&self, mut request: HttpRequest) -> HttpResponse {
+    pub(crate) async fn call(&self, mut request: HttpRequest) -> HttpResponse {
         if request.extensions().get::<RequestFacts>().is_some_and(RequestFacts::is_unsized) {
             let body = std::mem::take(request.body_mut());
             request.extensions_mut().insert(UnsizedBody(Arc::new(Mutex::new(body))));

@@ -41,7 +41,7 @@ pub(super) enum HealthCheck {
 }
 
 impl HealthCheck {
-    pub fn at(path: &str) -> Option<HealthCheck> {
+    pub(super) fn at(path: &str) -> Option<HealthCheck> {
         match path.strip_prefix("/minio/health/")? {
             "live" => Some(HealthCheck::Node(Question::Live)),
             "ready" => Some(HealthCheck::Node(Question::Ready)),
@@ -51,7 +51,7 @@ impl HealthCheck {
         }
     }
 
-    pub async fn answer(self, health: &Health) -> HttpResponse {
+    pub(super) async fn answer(self, health: &Health) -> HttpResponse {
         health::response(match self {
             HealthCheck::Node(question) => health.answer(question).await,
             HealthCheck::Cluster(ability) => health.answer_for_cluster(ability).await,

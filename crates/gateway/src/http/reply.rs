@@ -33,7 +33,7 @@ const CONDITIONS: [(&str, &str); 4] = [
 ];
 
 /// The parts of a request that its reply repeats.
-pub struct RequestEcho {
+pub(crate) struct RequestEcho {
     operation: Operation,
     path: Arc<S3Path>,
     method: Method,
@@ -44,7 +44,7 @@ pub struct RequestEcho {
 }
 
 impl RequestEcho {
-    pub fn of(request: &HttpRequest, facts: &RequestFacts) -> RequestEcho {
+    pub(crate) fn of(request: &HttpRequest, facts: &RequestFacts) -> RequestEcho {
         let copies = matches!(facts.operation, Operation::CopyObject | Operation::UploadPartCopy);
         let is_told = |name: &&HeaderName| {
             let name = name.as_str();
@@ -58,7 +58,7 @@ impl RequestEcho {
     }
 
     /// Make the reply what S3 would send.
-    pub fn complete(&self, response: &mut HttpResponse) {
+    pub(crate) fn complete(&self, response: &mut HttpResponse) {
         if response.status().is_success() {
             self.complete_success(response);
         }

@@ -19,7 +19,7 @@ pub(super) struct AuditedCall {
 }
 
 impl AuditedCall {
-    pub fn end(mut self, status: StatusCode) {
+    pub(super) fn end(mut self, status: StatusCode) {
         self.status = Some(status);
     }
 }

@@ -42,11 +42,11 @@ pub(super) struct Call<'a> {
 
 impl Call<'_> {
     /// The entity that the parameter for its kind names. It need not exist.
-    pub fn named(&mut self, kind: EntityKind) -> Result<Entity, Fault> {
+    pub(super) fn named(&mut self, kind: EntityKind) -> Result<Entity, Fault> {
         Ok(Entity::new(self.account, kind, &self.given.name(kind)?))
     }
 
-    pub fn check_exists(&self, entity: &Entity) -> Result<(), Fault> {
+    pub(super) fn check_exists(&self, entity: &Entity) -> Result<(), Fault> {
         let exists = match entity.account {
             OPERATOR => self.is_offered(&entity.name, &self.directory.holders(self.account)),
             _ => self.directory.has(entity),
@@ -56,7 +56,7 @@ impl Call<'_> {
 
     /// Whether the caller's account, which has `holders`, sees the operator's policy `name`. A stored one may have been written for another
     /// tenant, and name its buckets. So besides the first account, only one that has it sees it.
-    pub fn is_offered(&self, name: &str, holders: &Holders) -> bool {
+    pub(super) fn is_offered(&self, name: &str, holders: &Holders) -> bool {
         match self.directory.get::<StoredPolicy>(name) {
             Some(_) => self.account == AccountId::FIRST || holders.contains_key(name),
             None => access::ready_made(name).is_some() && access::level_of_ready_made(name) <= Some(self.directory.level()),
@@ -64,12 +64,12 @@ impl Call<'_> {
     }
 
     /// The entries of a user, group or role that exists.
-    pub fn attachments(&self, holder: &Entity) -> Result<Vec<String>, Fault> {
+    pub(super) fn attachments(&self, holder: &Entity) -> Result<Vec<String>, Fault> {
         self.directory.attachments(holder).ok_or_else(|| unreadable(holder))
     }
 
     /// Change the profile of `entity`, as earlier steps of this call have left it.
-    pub fn change_profile(&mut self, entity: &Entity, change: impl FnOnce(&mut Profile)) {
+    pub(super) fn change_profile(&mut self, entity: &Entity, change: impl FnOnce(&mut Profile)) {
         let before = self.profile(entity);
         let mut profile = Profile::clone(&before);
         change(&mut profile);
@@ -79,19 +79,19 @@ impl Call<'_> {
     }
 
     /// As it is after this call.
-    pub fn profile(&self, entity: &Entity) -> Arc<Profile> {
+    pub(super) fn profile(&self, entity: &Entity) -> Arc<Profile> {
         self.edit.after(self.directory, &entity.profile_row()).unwrap_or_default()
     }
 
     /// Those of `entities` whose path begins with `PathPrefix`.
-    pub fn under_prefix(&mut self, mut entities: Vec<Entity>) -> Vec<Entity> {
+    pub(super) fn under_prefix(&mut self, mut entities: Vec<Entity>) -> Vec<Entity> {
         let prefix = self.given.take("PathPrefix").unwrap_or_default();
         entities.retain(|entity| path(&self.directory.profile(entity)).starts_with(&prefix));
         entities
     }
 
     /// The document in `PolicyDocument`, as it is stored.
-    pub fn policy_document(&mut self) -> Result<String, Fault> {
+    pub(super) fn policy_document(&mut self) -> Result<String, Fault> {
         let text = self.given.required("PolicyDocument")?;
         let stored = Kind::Identity.stored_form(&text).into_owned();
         let checked = Policy::parse_with_iam(&text).and_then(|policy| policy.text_to_store(&stored, self.directory.level()));
@@ -100,7 +100,7 @@ impl Call<'_> {
 
     /// The items that `Marker` and `MaxItems` ask for, in the order of their keys, and the elements that say how to go on. A marker is
     /// the last key of a page, so a change between two pages neither repeats nor hides another item.
-    pub fn page<T>(&mut self, mut items: Vec<(String, T)>) -> Result<(Vec<T>, String), Fault> {
+    pub(super) fn page<T>(&mut self, mut items: Vec<(String, T)>) -> Result<(Vec<T>, String), Fault> {
         let count = self.given.number("MaxItems", 1..=ITEMS_MAX)?.unwrap_or(ITEMS) as usize;
         let marker = self.given.take("Marker").unwrap_or_default();
         items.retain(|(key, _)| *key > marker);
@@ -114,7 +114,7 @@ impl Call<'_> {
     }
 
     /// One page of `items`, which are keys and the XML of members, as the list `name`.
-    pub fn listing(&mut self, name: &str, items: Vec<(String, String)>) -> Answer {
+    pub(super) fn listing(&mut self, name: &str, items: Vec<(String, String)>) -> Answer {
         let (page, rest) = self.page(items)?;
         Ok(members(name, page) + &rest)
     }

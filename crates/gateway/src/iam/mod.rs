@@ -77,12 +77,12 @@ pub(crate) fn is_signed_for(head: &request::Parts) -> bool {
 }
 
 impl Iam {
-    pub fn new(identities: Identities, region: String) -> Iam {
+    pub(crate) fn new(identities: Identities, region: String) -> Iam {
         Iam { identities, region, turn: Mutex::new(()) }
     }
 
     /// The response to a call that [`is_signed_for`] IAM. `screen` counts it against its account's rate limit.
-    pub async fn answer(
+    pub(crate) async fn answer(
         &self,
         head: &request::Parts,
         body: Body,

@@ -30,7 +30,7 @@ pub(super) fn title(kind: EntityKind) -> String {
 }
 
 impl Parameters {
-    pub fn parse(query: &str, form: &[u8]) -> Result<(IamAction, Parameters), Fault> {
+    pub(super) fn parse(query: &str, form: &[u8]) -> Result<(IamAction, Parameters), Fault> {
         let (mut given, form) = (Parameters(BTreeMap::new()), String::from_utf8_lossy(form));
         // One by one, since a query has fewer parameters than a call may have.
         for segment in query.split('&').chain(form.split('&')) {
@@ -52,25 +52,25 @@ impl Parameters {
     }
 
     /// For the audit log. A long policy loses its white space, as it does when it is stored.
-    pub fn to_json(&self) -> String {
+    pub(super) fn to_json(&self) -> String {
         let shown = self.0.iter().map(|(name, value)| (name, access::Kind::Identity.stored_form(value)));
         serde_json::to_string(&BTreeMap::from_iter(shown)).expect("texts")
     }
 
-    pub fn peek(&self, name: &str) -> Option<&str> {
+    pub(super) fn peek(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
-    pub fn take(&mut self, name: &str) -> Option<String> {
+    pub(super) fn take(&mut self, name: &str) -> Option<String> {
         self.0.remove(name)
     }
 
-    pub fn required(&mut self, name: &str) -> Result<String, Fault> {
+    pub(super) fn required(&mut self, name: &str) -> Result<String, Fault> {
         self.take(name).ok_or_else(|| Fault::invalid(format!("The parameter {name} is required.")))
     }
 
     /// The parameter that names an entity of this kind.
-    pub fn name(&mut self, kind: EntityKind) -> Result<String, Fault> {
+    pub(super) fn name(&mut self, kind: EntityKind) -> Result<String, Fault> {
         let parameter = title(kind) + "Name";
         let name = self.required(&parameter)?;
         let bytes_max = if matches!(kind, EntityKind::User | EntityKind::Role) { 64 } else { LONG_NAME_BYTES_MAX };
@@ -81,7 +81,7 @@ impl Parameters {
         Ok(name)
     }
 
-    pub fn path(&mut self, name: &str) -> Result<Option<String>, Fault> {
+    pub(super) fn path(&mut self, name: &str) -> Result<Option<String>, Fault> {
         let is_path = |path: &str| {
             path.starts_with('/') && path.ends_with('/') && path.len() <= PATH_BYTES_MAX && path.bytes().all(|byte| byte.is_ascii_graphic())
         };
@@ -93,7 +93,7 @@ impl Parameters {
         }
     }
 
-    pub fn description(&mut self) -> Result<Option<String>, Fault> {
+    pub(super) fn description(&mut self) -> Result<Option<String>, Fault> {
         let is_printable = |letter: char| !letter.is_control() || "\t\n\r".contains(letter);
         match self.take("Description") {
             Some(text) if text.chars().count() > DESCRIPTION_CHARACTERS_MAX || !text.chars().all(is_printable) => {
@@ -103,30 +103,30 @@ impl Parameters {
         }
     }
 
-    pub fn number(&mut self, name: &str, range: RangeInclusive<u32>) -> Result<Option<u32>, Fault> {
+    pub(super) fn number(&mut self, name: &str, range: RangeInclusive<u32>) -> Result<Option<u32>, Fault> {
         let Some(text) = self.take(name) else { return Ok(None) };
         let number = text.parse().ok().filter(|number| range.contains(number));
         number.map(Some).ok_or_else(|| Fault::invalid(format!("{name} must be from {} to {}.", range.start(), range.end())))
     }
 
-    pub fn choice(&mut self, name: &str, choices: &[&'static str]) -> Result<Option<&'static str>, Fault> {
+    pub(super) fn choice(&mut self, name: &str, choices: &[&'static str]) -> Result<Option<&'static str>, Fault> {
         let Some(text) = self.take(name) else { return Ok(None) };
         let chosen = choices.iter().copied().find(|choice| *choice == text);
         chosen.map(Some).ok_or_else(|| Fault::invalid(format!("{name} must be one of {}.", choices.join(", "))))
     }
 
     /// False if it is absent.
-    pub fn flag(&mut self, name: &str) -> Result<bool, Fault> {
+    pub(super) fn flag(&mut self, name: &str) -> Result<bool, Fault> {
         Ok(self.choice(name, &["true", "false"])? == Some("true"))
     }
 
     /// The values of `NAME.member.1FIELD`, `NAME.member.2FIELD` and so on.
-    pub fn list(&mut self, name: &str, field: &str) -> Vec<String> {
+    pub(super) fn list(&mut self, name: &str, field: &str) -> Vec<String> {
         (1..=PARAMETERS_MAX).map_while(|number| self.take(&format!("{name}.member.{number}{field}"))).collect()
     }
 
     /// Refuses what was not taken. SDKs send an empty list as a name without a value.
-    pub fn finish(&self, action: IamAction) -> Result<(), Fault> {
+    pub(super) fn finish(&self, action: IamAction) -> Result<(), Fault> {
         match self.0.iter().find(|(_, value)| !value.is_empty()) {
             Some((name, _)) => Err(Fault::not_implemented(format!("The parameter {name:.32} is not implemented for {}.", action.name()))),
             None => Ok(()),

@@ -32,7 +32,7 @@ pub(crate) struct SlashedRequest {
 
 impl SlashedRequest {
     /// Gives `admitted` the rewritten keys of `head`. `None` if the rule does not concern the request.
-    pub fn of(rule: &Arc<SlashRule>, head: &request::Parts, admitted: &mut AdmittedRequest) -> Option<Arc<SlashedRequest>> {
+    pub(crate) fn of(rule: &Arc<SlashRule>, head: &request::Parts, admitted: &mut AdmittedRequest) -> Option<Arc<SlashedRequest>> {
         let request = match rewrite_source(head, admitted).and_then(|has_source| Ok((has_source, rewrite_path(head, admitted)?))) {
             Ok((false, None)) if admitted.operation != Operation::DeleteObjects => return None,
             Ok((has_source, path)) => SlashedRequest { rule: rule.clone(), head: Ok(has_source || path.is_some()), path },

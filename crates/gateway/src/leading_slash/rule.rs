@@ -40,17 +40,17 @@ pub struct SlashScan {
 
 impl SlashRule {
     /// A rule whose `scan` is kept up to date by the task `scanning`.
-    pub fn new(scan: watch::Receiver<SlashScan>, scanning: Task<()>) -> SlashRule {
+    pub(crate) fn new(scan: watch::Receiver<SlashScan>, scanning: Task<()>) -> SlashRule {
         SlashRule { scan, searched: Mutex::default(), _scanning: scanning }
     }
 
     /// Follows the scan.
-    pub fn scan(&self) -> watch::Receiver<SlashScan> {
+    pub(crate) fn scan(&self) -> watch::Receiver<SlashScan> {
         self.scan.clone()
     }
 
     /// Refuses unless the scan is clean. The error does not say what was found, which may be another account's.
-    pub async fn check_scan(&self) -> S3Result<()> {
+    pub(crate) async fn check_scan(&self) -> S3Result<()> {
         let mut scan = self.scan();
         // Whether or not the wait runs out, the state afterwards decides.
         let _ = timeout(SCAN_WAIT, scan.wait_for(|scan| *scan != SlashScan::default())).await;
@@ -70,7 +70,7 @@ impl SlashRule {
     }
 
     /// Whether `directory` has a policy with a leading slash that a user or role of `account` could hold. The log names a new one.
-    pub fn has_slashed_policy(&self, directory: &Arc<Directory>, account: AccountId) -> bool {
+    pub(crate) fn has_slashed_policy(&self, directory: &Arc<Directory>, account: AccountId) -> bool {
         let mut searched = self.searched.lock().expect("nothing panics under this lock");
         let (known, found) = &mut *searched;
         if known.as_ptr() != Arc::as_ptr(directory) {

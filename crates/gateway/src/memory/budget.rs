@@ -42,7 +42,7 @@ impl Default for RequestBudgets {
 
 impl RequestBudgets {
     /// Bytes that are claimed at present.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         [&self.documents, &self.chunks, &self.listings].map(|budget| budget.ledger().held_bytes).iter().sum()
     }
 }
@@ -57,7 +57,7 @@ pub(crate) struct Claimant {
 
 impl Claimant {
     /// The sender of a request from `source`. Sessions count for their user or role, because a client can begin any number of them.
-    pub fn of(principal: &Principal, source: IpAddr) -> Claimant {
+    pub(crate) fn of(principal: &Principal, source: IpAddr) -> Claimant {
         let name = match (principal, source.to_canonical()) {
             (Principal::Root { .. }, _) => String::new(),
             (Principal::User { name, .. }, _) => format!("user/{name}"),
@@ -111,12 +111,12 @@ impl FairBudget {
     }
 
     /// A claim of no bytes yet.
-    pub fn empty_claim(&self, claimant: Claimant) -> BudgetClaim {
+    pub(crate) fn empty_claim(&self, claimant: Claimant) -> BudgetClaim {
         BudgetClaim { budget: self.clone(), claimant, bytes: 0 }
     }
 
     /// Claim `bytes`, and wait until `deadline` if the claimant has used up its share.
-    pub async fn claim(&self, claimant: Claimant, bytes: usize, deadline: Instant) -> Result<BudgetClaim, MemoryExhaustion> {
+    pub(crate) async fn claim(&self, claimant: Claimant, bytes: usize, deadline: Instant) -> Result<BudgetClaim, MemoryExhaustion> {
         let mut claim = self.empty_claim(claimant);
         if bytes <= UNCOUNTED_BYTES_MAX {
             return Ok(claim);
@@ -176,18 +176,18 @@ fn set_held<K: Ord + Clone>(held: &mut BTreeMap<K, usize>, key: &K, bytes: usize
 
 impl BudgetClaim {
     /// Make it `bytes` large, if the claimant's share allows that now. Otherwise it stays as it is.
-    pub fn try_resize(&mut self, bytes: usize) -> Result<(), MemoryExhaustion> {
+    pub(crate) fn try_resize(&mut self, bytes: usize) -> Result<(), MemoryExhaustion> {
         self.resize(bytes, Allowance::Usual)
     }
 
     /// The same for a response that has turned out larger than its claim. It may exceed the usual share a little, because the claimant's
     /// waiting requests keep that share full.
-    pub fn try_stretch(&mut self, bytes: usize) -> Result<(), MemoryExhaustion> {
+    pub(crate) fn try_stretch(&mut self, bytes: usize) -> Result<(), MemoryExhaustion> {
         self.resize(bytes, Allowance::Stretched)
     }
 
     /// The same `bytes`, which keep the claim until the last of them is dropped.
-    pub fn attach_to(self, bytes: Bytes) -> Bytes {
+    pub(crate) fn attach_to(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(ClaimedBytes { bytes, _claim: self })
     }
 

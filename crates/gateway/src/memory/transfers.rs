@@ -53,7 +53,7 @@ struct List {
 }
 
 impl Transfers {
-    pub fn enter(&self, transfer: Weak<dyn Transfer>) {
+    pub(crate) fn enter(&self, transfer: Weak<dyn Transfer>) {
         let mut list = self.lock();
         // Drop finished transfers, rarely enough to be cheap.
         if list.transfers.len() == list.transfers.capacity() {
@@ -63,7 +63,7 @@ impl Transfers {
     }
 
     /// Waiting requests need `wanted` more bytes of `share` than are free.
-    pub fn relieve(&self, share: Share, wanted: usize) {
+    pub(crate) fn relieve(&self, share: Share, wanted: usize) {
         let present: Vec<Arc<dyn Transfer>> = {
             let mut list = self.lock();
             if list.asked.get(&share).is_some_and(|asked| time::since(*asked) < RELIEF_EVERY) {
@@ -121,28 +121,28 @@ pub(crate) struct Pace {
 
 impl Pace {
     /// The client does not decide yet.
-    pub fn over(period: Duration) -> Pace {
+    pub(crate) fn over(period: Duration) -> Pace {
         Pace { period, since: None, before: Duration::ZERO, bytes: 0, last: None }
     }
 
     /// From now on the client decides.
-    pub fn resume(&mut self) {
+    pub(crate) fn resume(&mut self) {
         self.since.get_or_insert_with(time::now);
     }
 
     /// What comes now is not up to the client.
-    pub fn pause(&mut self) {
+    pub(crate) fn pause(&mut self) {
         self.turn();
         self.before = self.judged();
         self.since = None;
     }
 
-    pub fn progress(&mut self, bytes: usize) {
+    pub(crate) fn progress(&mut self, bytes: usize) {
         self.turn();
         self.bytes += bytes as u64;
     }
 
-    pub fn judge(&mut self) -> Option<u64> {
+    pub(crate) fn judge(&mut self) -> Option<u64> {
         self.turn();
         self.last.map(|last| last.max(self.bytes * 1000 / self.period.as_millis() as u64))
     }
@@ -173,12 +173,12 @@ impl Default for Arrival {
 
 impl Arrival {
     /// `bytes` have come.
-    pub fn progress(&self, bytes: usize) {
+    pub(crate) fn progress(&self, bytes: usize) {
         self.lock().progress(bytes);
     }
 
     /// Await a delay that is not the client's, while an [`Upload`] is being filled.
-    pub async fn excuse(&self, delay: impl Future<Output = ()>) {
+    pub(crate) async fn excuse(&self, delay: impl Future<Output = ()>) {
         self.lock().pause();
         delay.await;
         self.lock().resume();
@@ -205,7 +205,7 @@ pub(crate) struct Upload {
 
 impl Upload {
     /// From now on the client decides how long `bytes` are held.
-    pub fn new(share: Share, bytes: usize, arrival: Arc<Arrival>) -> Upload {
+    pub(crate) fn new(share: Share, bytes: usize, arrival: Arc<Arrival>) -> Upload {
         arrival.lock().resume();
         Upload {
             share,
@@ -219,12 +219,12 @@ impl Upload {
     }
 
     /// From now on it could stop, or not.
-    pub fn set_can_stop(&self, can_stop: bool) {
+    pub(crate) fn set_can_stop(&self, can_stop: bool) {
         self.can_stop.store(can_stop, Ordering::Relaxed);
     }
 
     /// The blob is full and now holds `bytes`. If the memory was called for, it counts as owed until this is dropped.
-    pub fn filled(&self, bytes: usize) {
+    pub(crate) fn filled(&self, bytes: usize) {
         if !self.is_filled.swap(true, Ordering::Relaxed) {
             self.arrival.lock().pause();
         }
@@ -232,7 +232,7 @@ impl Upload {
     }
 
     /// Ready when the memory is wanted elsewhere.
-    pub async fn asked(&self) {
+    pub(crate) async fn asked(&self) {
         self.asked.notified().await;
     }
 }

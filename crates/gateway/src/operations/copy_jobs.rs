@@ -60,7 +60,7 @@ pub(super) struct CopiedBody {
 
 impl CopyJobs {
     /// Joins the job of `call`, or starts one for `work`. `call` must name everything that decides the content of the blobs.
-    pub fn join(&self, call: Call, work: CopyWork) -> CopyWork {
+    pub(super) fn join(&self, call: Call, work: CopyWork) -> CopyWork {
         let mut jobs = self.0.lock().expect("nothing panics under this lock");
         jobs.retain(|_, job| !job.tries.is_closed());
         let (waiting, outcome) = oneshot::channel();

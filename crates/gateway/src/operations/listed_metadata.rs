@@ -36,11 +36,11 @@ pub(super) struct ListedKey {
 
 /// The further elements of each object of a page, in its order. s3s cannot write them, so they travel beside the response.
 #[derive(Clone, Debug)]
-pub struct ListedMetadata(Vec<String>);
+pub(crate) struct ListedMetadata(Vec<String>);
 
 impl ListedMetadata {
     /// The listing with these elements. Texts are escaped, so a search finds the end of each entry.
-    pub fn added_to(&self, document: &[u8]) -> String {
+    pub(crate) fn added_to(&self, document: &[u8]) -> String {
         let document = String::from_utf8_lossy(document);
         let end_tag = if document.contains("</Contents>") { "</Contents>" } else { "</Version>" };
         let additions = self.0.iter().map(String::as_str).chain(std::iter::repeat(""));

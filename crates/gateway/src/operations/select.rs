@@ -43,7 +43,7 @@ pub(super) struct Queries {
 
 impl Queries {
     /// `bytes_max` is the gateway's memory for bodies.
-    pub fn new(bytes_max: usize) -> Queries {
+    pub(super) fn new(bytes_max: usize) -> Queries {
         Queries {
             admitted: Semaphore::new((bytes_max / MEMORY_PER_QUERY).clamp(2, 64)).into(),
             anonymous: Semaphore::new(1).into(),

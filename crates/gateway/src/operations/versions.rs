@@ -90,7 +90,7 @@ fn listed_keys(page: &VersionPage, bucket: BucketId, foreign_ids: &ForeignIds) -
 
 /// Which entries of a page are markers, common prefixes left out; beside the response on its way out.
 #[derive(Clone, Debug)]
-pub struct Order(Vec<bool>);
+pub(crate) struct Order(Vec<bool>);
 
 fn is_marker(entry: &ListedVersion) -> Option<bool> {
     match entry {
@@ -102,7 +102,7 @@ fn is_marker(entry: &ListedVersion) -> Option<bool> {
 
 /// The document with its elements `Version` and `DeleteMarker` in this order. Texts are escaped and neither element holds
 /// one of its own name, so they are found by their tags.
-pub fn interleave(document: &Bytes, order: &Order) -> Bytes {
+pub(crate) fn interleave(document: &Bytes, order: &Order) -> Bytes {
     let Ok(text) = std::str::from_utf8(document) else { return document.clone() };
     let (mut around, mut at) = (String::with_capacity(text.len()), None);
     let mut found: [std::collections::VecDeque<&str>; 2] = Default::default();

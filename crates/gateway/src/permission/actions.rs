@@ -24,7 +24,7 @@ pub(super) struct Need {
 
 impl Need {
     /// Without what headers add: see [`of_headers`].
-    pub fn of(operation: Operation, key: Option<&str>, version: Option<&str>, expected_owner: Option<&str>) -> Need {
+    pub(super) fn of(operation: Operation, key: Option<&str>, version: Option<&str>, expected_owner: Option<&str>) -> Need {
         Need {
             actions: of_operation(operation, version.is_some()),
             key: key.map(str::to_owned),

@@ -82,7 +82,7 @@ struct Verdict {
 
 impl Permit {
     /// May do everything in the buckets of `account`, and nothing elsewhere.
-    pub fn of_store(account: AccountId) -> Permit {
+    pub(crate) fn of_store(account: AccountId) -> Permit {
         Permit { holder: Holder::Store(account), ..Permit::default() }
     }
 
@@ -102,35 +102,35 @@ impl Permit {
     }
 
     /// [Drops the leading slashes](crate::leading_slash) from the keys of a DeleteObjects in this bucket, if the gateway has that rule.
-    pub async fn rewrite_deletions(&self, view: &BucketView, objects: &mut [ObjectIdentifier]) -> S3Result<()> {
+    pub(crate) async fn rewrite_deletions(&self, view: &BucketView, objects: &mut [ObjectIdentifier]) -> S3Result<()> {
         let Some(guard) = &self.slash_guard else { return Ok(()) };
         Box::pin(guard.rewrite_deletions(view, objects)).await
     }
 
     /// `None` unless the request has the replica header.
-    pub fn sender(&self) -> Option<&ReplicaSender> {
+    pub(crate) fn sender(&self) -> Option<&ReplicaSender> {
         self.sender.as_deref()
     }
 
     /// What the request states about the replica that it writes. Each bucket that passes this permit has accepted its sender.
-    pub fn replica(&self) -> Option<&ReplicaHeader> {
+    pub(crate) fn replica(&self) -> Option<&ReplicaHeader> {
         self.sender()?.replica.as_ref()
     }
 
     /// The same holder, for a call that no client made. A permit is never shared between calls, as it holds a view.
-    pub fn renewed(&self) -> Permit {
+    pub(crate) fn renewed(&self) -> Permit {
         if let Holder::Store(account) = self.holder { Permit::of_store(account) } else { Permit::default() }
     }
 
     /// The same caller, reading the source of its copy.
-    pub fn for_source(&self, key: &str, version: Option<&str>) -> Permit {
+    pub(crate) fn for_source(&self, key: &str, version: Option<&str>) -> Permit {
         let expected_owner = self.client().and_then(|client| client.head.header("x-amz-source-expected-bucket-owner"));
         let need = Need::of(Operation::GetObject, Some(key), version, expected_owner);
         Permit { holder: self.holder.clone(), need, ..Permit::default() }
     }
 
     /// The same caller, reading the objects that it has listed. Conditions no longer see the listing's parameters, such as `s3:prefix`.
-    pub fn for_listed_objects(&self) -> Permit {
+    pub(crate) fn for_listed_objects(&self) -> Permit {
         let Some(client) = self.client() else { return self.renewed() };
         let mut head = client.head.clone();
         head.facts.operation = Operation::HeadObject;
@@ -138,24 +138,24 @@ impl Permit {
     }
 
     /// Whether the request is a listing with MinIO's `metadata=true`, which ListObjects version 1 does not have.
-    pub fn lists_metadata(&self) -> bool {
+    pub(crate) fn lists_metadata(&self) -> bool {
         self.client()
             .is_some_and(|Client { head, .. }| head.facts.operation != Operation::ListObjects && head.query.get("metadata") == Some("true"))
     }
 
     /// See [`crate::Leniency::like_minio`].
-    pub fn is_like_minio(&self) -> bool {
+    pub(crate) fn is_like_minio(&self) -> bool {
         self.facts().is_some_and(|facts| facts.is_like_minio)
     }
 
     /// The same caller, deleting one key of its DeleteObjects.
-    pub fn for_deletion(&self, key: &str, version: Option<&str>) -> Permit {
+    pub(crate) fn for_deletion(&self, key: &str, version: Option<&str>) -> Permit {
         let need = Need::of(Operation::DeleteObject, Some(key), version, self.need.expected_owner.as_deref());
         Permit { holder: self.holder.clone(), need, ..Permit::default() }
     }
 
     /// The caller's account; `None` if it is anonymous.
-    pub fn account(&self) -> Option<AccountId> {
+    pub(crate) fn account(&self) -> Option<AccountId> {
         match &self.holder {
             Holder::Nobody => None,
             Holder::Store(account) => Some(*account),
@@ -164,17 +164,17 @@ impl Permit {
     }
 
     /// The ARN of whoever signed the request; empty if nobody did.
-    pub fn requester(&self) -> &str {
+    pub(crate) fn requester(&self) -> &str {
         self.facts().and_then(|facts| facts.requester.get()).map_or("", String::as_str)
     }
 
     /// `None`: the store acts by itself.
-    pub fn facts(&self) -> Option<&RequestFacts> {
+    pub(crate) fn facts(&self) -> Option<&RequestFacts> {
         self.client().map(|client| &client.head.facts)
     }
 
     /// Whose allowance the request spends. `None`: the store acts by itself.
-    pub fn tenant(&self) -> Option<Arc<Tenant>> {
+    pub(crate) fn tenant(&self) -> Option<Arc<Tenant>> {
         self.facts()?.connection.tenant()
     }
 
@@ -183,7 +183,7 @@ impl Permit {
     }
 
     /// A root under a session policy does not count: it must not learn what that policy hides.
-    pub fn is_root_of(&self, account: AccountId) -> bool {
+    pub(crate) fn is_root_of(&self, account: AccountId) -> bool {
         if self.client().and_then(|client| client.caller.session.as_ref()).is_some_and(|session| session.policy.is_some()) {
             return false;
         }
@@ -191,19 +191,19 @@ impl Permit {
     }
 
     /// Supply the values that the head lacks. Until then they count as absent. Only the first call counts.
-    pub fn learn(&self, late: LateValues) {
+    pub(crate) fn learn(&self, late: LateValues) {
         self.late.get_or_init(|| late);
     }
 
     /// Bucket, key and id of the request's upload, if the decision needs [`Permit::learn_upload`].
-    pub fn awaited_upload(&self) -> Option<(&str, &str, &str)> {
+    pub(crate) fn awaited_upload(&self) -> Option<(&str, &str, &str)> {
         let head = &self.client().filter(|_| self.was_postponed.load(Ordering::Relaxed))?.head;
         let (bucket, key) = head.facts.path.as_object()?;
         Some((bucket, key, head.query.get("uploadId")?))
     }
 
     /// Supply what CreateMultipartUpload said, and who said it.
-    pub fn learn_upload(&self, bucket: BucketId, upload: Upload) {
+    pub(crate) fn learn_upload(&self, bucket: BucketId, upload: Upload) {
         let (arn, headers) = upload.extra.initiator.map(|initiator| (initiator.arn, initiator.headers)).unwrap_or_default();
         let id = headers.iter().find(|(name, _)| name == INITIATOR_ID).map(|(_, id)| id);
         if !arn.is_empty() && arn == self.requester() && id == self.initiator_id().as_ref() {
@@ -213,7 +213,7 @@ impl Permit {
     }
 
     /// What a new upload keeps of this request, with its `conditions`. `None`: the root of the bucket's account, with nothing to keep.
-    pub fn initiator(&self, view: &BucketView, conditions: Vec<(String, String)>) -> Option<Box<Initiator>> {
+    pub(crate) fn initiator(&self, view: &BucketView, conditions: Vec<(String, String)>) -> Option<Box<Initiator>> {
         let mut headers = self.client()?.head.of_upload();
         headers.extend(conditions);
         headers.extend(self.initiator_id().map(|id| (INITIATOR_ID.to_owned(), id)));
@@ -234,26 +234,26 @@ impl Permit {
     }
 
     /// Whether the request is a ListBuckets that no policy allows or denies, and that gets the buckets which pass [`Permit::may_list`].
-    pub fn lists_some_buckets(&self) -> bool {
+    pub(crate) fn lists_some_buckets(&self) -> bool {
         self.is_like_minio()
             && self.need.actions == [Action::ListAllMyBuckets]
             && self.verdicts(None, None).all(|verdict| !verdict.allowed && !verdict.explicitly_denied)
     }
 
     /// Whether the caller may list the bucket, without a prefix or with an empty one. Fails if the view is too old to tell.
-    pub async fn may_list(&self, view: &BucketView) -> S3Result<bool> {
+    pub(crate) async fn may_list(&self, view: &BucketView) -> S3Result<bool> {
         self.check_standing(view).await?;
         Ok([self, &self.for_source("", None)].iter().any(|permit| permit.judge(Action::ListBucket, None, Some(view), None).allowed))
     }
 
     /// For ListBuckets and CreateBucket, where no bucket has a say. Returns the caller's account.
-    pub fn check_account(&self) -> S3Result<AccountId> {
+    pub(crate) fn check_account(&self) -> S3Result<AccountId> {
         require(self.verdicts(None, None).all(|verdict| verdict.allowed))?;
         self.account().ok_or_else(access_denied)
     }
 
     /// Whether the caller may also do `action` on the bucket that it creates.
-    pub fn allows_on_new_bucket(&self, action: Action) -> bool {
+    pub(crate) fn allows_on_new_bucket(&self, action: Action) -> bool {
         self.judge(action, None, None, None).allowed
     }
 
@@ -276,7 +276,7 @@ impl Permit {
     }
 
     /// The view of this bucket that the request last passed with.
-    pub fn held(&self, name: &str) -> Option<BucketView> {
+    pub(crate) fn held(&self, name: &str) -> Option<BucketView> {
         self.held.lock().expect("no holder panics").clone().filter(|view| view.bucket.name == name)
     }
 
@@ -285,7 +285,7 @@ impl Permit {
     }
 
     /// Refuse unless the request may act on this incarnation. If [`Permit::needs_version`], [`Permit::check_version`] must follow.
-    pub async fn check_bucket(&self, view: &BucketView) -> S3Result<()> {
+    pub(crate) async fn check_bucket(&self, view: &BucketView) -> S3Result<()> {
         self.check_standing(view).await?;
         if self.suffices(view) {
             self.awaits_version.store(false, Ordering::Relaxed);
@@ -306,13 +306,13 @@ impl Permit {
     }
 
     /// Whether the request's actions are allowed, on an object that is private and untagged.
-    pub fn suffices(&self, view: &BucketView) -> bool {
+    pub(crate) fn suffices(&self, view: &BucketView) -> bool {
         self.verdicts(Some(view), None).all(|verdict| verdict.allowed)
     }
 
     /// Something was concluded from `view` that is not judged again, such as a new ACL or a bypass. From now on the request moves to
     /// another incarnation only if that has the same owner and settings.
-    pub fn rely_on(&self, view: &BucketView) {
+    pub(crate) fn rely_on(&self, view: &BucketView) {
         self.relied_on.get_or_init(|| view.clone());
     }
 
@@ -344,12 +344,12 @@ impl Permit {
     }
 
     /// Whether the verdict depends on the version's owner, ACL or tags. A change of it must then bring a guard.
-    pub fn needs_version(&self, view: &BucketView) -> bool {
+    pub(crate) fn needs_version(&self, view: &BucketView) -> bool {
         self.need.is_of_a_version && self.verdicts(Some(view), None).any(|verdict| verdict.needs_version)
     }
 
     /// Refuse unless the request may act on this version, or with `None` learn that there is none.
-    pub fn check_version(&self, view: &BucketView, version: Option<ObjectFacts<'_>>) -> S3Result<()> {
+    pub(crate) fn check_version(&self, view: &BucketView, version: Option<ObjectFacts<'_>>) -> S3Result<()> {
         if !self.need.is_of_a_version {
             return Ok(());
         }
@@ -364,12 +364,12 @@ impl Permit {
     }
 
     /// Whether the caller may also do `action` on `key`. Without `version` it is judged as private and untagged.
-    pub fn allows(&self, view: &BucketView, action: Action, key: &str, version: Option<ObjectFacts<'_>>) -> bool {
+    pub(crate) fn allows(&self, view: &BucketView, action: Action, key: &str, version: Option<ObjectFacts<'_>>) -> bool {
         self.judge(action, Some(key), Some(view), version).allowed
     }
 
     /// Whether the caller may read every version under `prefix`, present and future.
-    pub fn may_read_all(&self, view: &BucketView, prefix: &str) -> bool {
+    pub(crate) fn may_read_all(&self, view: &BucketView, prefix: &str) -> bool {
         let Some(client) = self.client() else { return self.is_root_of(view.owner()) };
         let values = RequestValues { head: &client.head, version: None, listed_key: None, late: None, asked_too_early: Cell::new(false) };
         let resource = Resource::Object(&view.bucket.name, prefix);
@@ -382,7 +382,7 @@ impl Permit {
 
     /// Whether the caller may write every key under `prefix` of the bucket owner's remote of this name. The policy and the ACL of the
     /// bucket do not count, because the caller may control them.
-    pub fn may_write_remote(&self, view: &BucketView, remote: &str, prefix: &str) -> bool {
+    pub(crate) fn may_write_remote(&self, view: &BucketView, remote: &str, prefix: &str) -> bool {
         let Some(client) = self.client() else { return self.is_root_of(view.owner()) };
         let values = RequestValues { head: &client.head, version: None, listed_key: None, late: None, asked_too_early: Cell::new(false) };
         let ask = Ask { action: Action::PutObject, resource: Resource::Object(remote, prefix), values: &values };
@@ -391,12 +391,12 @@ impl Permit {
     }
 
     /// As [`Permit::allows`], with 403 for no.
-    pub fn demand(&self, view: &BucketView, action: Action, key: &str, version: Option<ObjectFacts<'_>>) -> S3Result<()> {
+    pub(crate) fn demand(&self, view: &BucketView, action: Action, key: &str, version: Option<ObjectFacts<'_>>) -> S3Result<()> {
         require(self.allows(view, action, key, version))
     }
 
     /// The operation's answer, or 403 if it came before the version that had to allow it was shown.
-    pub fn release<T>(&self, answer: S3Result<T>) -> S3Result<T> {
+    pub(crate) fn release<T>(&self, answer: S3Result<T>) -> S3Result<T> {
         let is_ours = answer.as_ref().is_err_and(|error| error.status_code().is_some_and(|status| status.is_server_error()));
         require(is_ours || !self.awaits_version.load(Ordering::Relaxed))?;
         answer

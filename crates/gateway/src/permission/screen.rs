@@ -50,7 +50,7 @@ pub(crate) struct Screen {
 
 impl Screen {
     /// A screen with the identities and region of `gate`, which charges requests to `tenants`.
-    pub fn new(gate: &Gate, tenants: Tenants) -> Screen {
+    pub(crate) fn new(gate: &Gate, tenants: Tenants) -> Screen {
         Screen {
             identities: gate.identities.clone(),
             region: gate.region.clone(),
@@ -64,7 +64,7 @@ impl Screen {
     ///
     /// Refuses with `AccessDenied` without permission, `SlowDown` at a limit, and `ServiceUnavailable` while writes are paused. Invalid
     /// tokens and failed look-ups have their own errors. Panics unless `extensions` has the [`RequestFacts`].
-    pub async fn pass(&self, signer: Option<&str>, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
+    pub(crate) async fn pass(&self, signer: Option<&str>, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
         let mut facts = extensions.get::<RequestFacts>().expect("the edge gives them to every request").clone();
         let form = extensions.get::<FormSigner>();
         let token = sessions::token_of(&headers);
@@ -184,7 +184,7 @@ impl Screen {
     }
 
     /// Whether an anonymous GET, with its facts in `extensions`, would be allowed if its key held a private object without tags.
-    pub async fn would_be_public(&self, uri: &Uri, headers: HeaderMap, mut extensions: Extensions) -> S3Result<bool> {
+    pub(crate) async fn would_be_public(&self, uri: &Uri, headers: HeaderMap, mut extensions: Extensions) -> S3Result<bool> {
         match self.pass(None, uri, headers, &mut extensions).await {
             Err(error) if *error.code() == S3ErrorCode::AccessDenied => return Ok(false),
             passed => passed?,
@@ -212,7 +212,7 @@ impl Screen {
     }
 
     /// Replace the permit once the document was read. A client can draw that out for hours, and its key or rights may end meanwhile.
-    pub async fn pass_again(&self, signer: &Credentials, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
+    pub(crate) async fn pass_again(&self, signer: &Credentials, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
         // The signature proved the secret of that time. The access key may have been given another since.
         let current_secret = self.identities.get_secret_key(&signer.access_key).await?;
         if !bool::from(current_secret.ct_eq(&signer.secret_key)) {
@@ -222,7 +222,7 @@ impl Screen {
     }
 
     /// The bucket, possibly cached. It checks no permission.
-    pub async fn fetch(&self, control: &control::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
+    pub(crate) async fn fetch(&self, control: &control::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
         let deadline = time::now() + REPLY_TIMEOUT;
         let _turn = if is_anonymous { self.anonymous_turn(control, name, protocol::limits::PUT_WAIT).await? } else { None };
         control.bucket_view(name, deadline).await.map_err(error::of_control)
@@ -230,7 +230,7 @@ impl Screen {
 
     /// The permit that an unauthenticated caller's look-up of bucket `name` must hold. `None` if the bucket is cached, and `SlowDown` if no
     /// permit is free within `wait`.
-    pub async fn anonymous_turn(&self, control: &control::Client, name: &str, wait: Duration) -> S3Result<Option<SemaphorePermit<'_>>> {
+    pub(crate) async fn anonymous_turn(&self, control: &control::Client, name: &str, wait: Duration) -> S3Result<Option<SemaphorePermit<'_>>> {
         if control.cached_bucket(name).is_some() {
             return Ok(None);
         }

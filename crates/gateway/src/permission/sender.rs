@@ -45,7 +45,7 @@ impl ReplicaSender {
     }
 
     /// Whether the bucket takes this kind of write from this key.
-    pub fn is_accepted(&self, view: &BucketView) -> bool {
+    pub(crate) fn is_accepted(&self, view: &BucketView) -> bool {
         let kind = if self.replica.as_ref().is_some_and(|replica| replica.import) { SenderKind::Import } else { SenderKind::Replication };
         view.access.replication.as_ref().is_some_and(|replication| replication.accepts(&self.access_key, kind))
     }

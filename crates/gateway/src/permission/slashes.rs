@@ -33,7 +33,7 @@ pub(super) struct SlashGuard {
 
 impl SlashGuard {
     /// Refuses unless this sender's keys may be rewritten. [`check_bucket`] must follow for each bucket of the request.
-    pub async fn check(&self) -> S3Result<()> {
+    pub(super) async fn check(&self) -> S3Result<()> {
         if self.means_exact_keys || self.is_of_command().await? {
             return Err(s3_error!(
                 InvalidRequest,
@@ -54,7 +54,7 @@ impl SlashGuard {
     }
 
     /// Rewrites the keys of a DeleteObjects. One that is refused fails the whole request, since many clients ignore the errors in a 200.
-    pub async fn rewrite_deletions(&self, view: &BucketView, objects: &mut [ObjectIdentifier]) -> S3Result<()> {
+    pub(super) async fn rewrite_deletions(&self, view: &BucketView, objects: &mut [ObjectIdentifier]) -> S3Result<()> {
         let mut is_any_rewritten = false;
         for object in objects {
             if let Some(key) = key::rewritten(&object.key)? {

@@ -62,7 +62,7 @@ pub(crate) struct LateValues {
 
 impl LateValues {
     /// Of a document that sets a retention or a legal hold.
-    pub fn of_lock(mode: Option<&str>, until: Option<&Timestamp>, hold: Option<&str>) -> LateValues {
+    pub(crate) fn of_lock(mode: Option<&str>, until: Option<&Timestamp>, hold: Option<&str>) -> LateValues {
         let until = until.map(|until| in_utc(until.clone().into()));
         let all = [(LOCK_MODE, mode), (RETAIN_UNTIL, until.as_deref()), (LEGAL_HOLD, hold)];
         let headers = all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
@@ -71,7 +71,7 @@ impl LateValues {
 }
 
 impl Head {
-    pub fn new(facts: RequestFacts, uri: &Uri, mut headers: HeaderMap, region: &str) -> Head {
+    pub(super) fn new(facts: RequestFacts, uri: &Uri, mut headers: HeaderMap, region: &str) -> Head {
         facts.restated.restate(&mut headers);
         facts.restated.restore(&mut headers);
         for name in CUSTOMER_KEYS {
@@ -82,13 +82,13 @@ impl Head {
     }
 
     /// An empty header asks for nothing, and counts as absent.
-    pub fn header(&self, name: &str) -> Option<&str> {
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
         let mut values = self.headers.get_all(name).iter().filter_map(|value| std::str::from_utf8(value.as_bytes()).ok());
         values.find(|value| !value.is_empty())
     }
 
     /// The headers that an upload keeps for later decisions.
-    pub fn of_upload(&self) -> Vec<(String, String)> {
+    pub(super) fn of_upload(&self) -> Vec<(String, String)> {
         OF_UPLOADS.into_iter().filter_map(|name| Some((name.to_owned(), self.header(name)?.to_owned()))).collect()
     }
 

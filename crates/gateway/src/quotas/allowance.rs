@@ -48,7 +48,7 @@ impl Row for Baseline {
 
 impl PruningFile {
     /// What an object of this key and size is, if it is either.
-    pub fn of(key: &str, bytes: u64) -> Option<PruningFile> {
+    pub(crate) fn of(key: &str, bytes: u64) -> Option<PruningFile> {
         let mut segments = key.rsplit('/');
         let name = segments.next()?;
         match segments.next()? {
@@ -60,7 +60,7 @@ impl PruningFile {
     }
 
     /// The most that may be stored with such a file, given the load of the baseline.
-    pub fn limits(self, baseline: Load) -> Load {
+    pub(crate) fn limits(self, baseline: Load) -> Load {
         let (bytes, count) = match self {
             PruningFile::Index => (INDEX_BYTES, INDEX_COUNT),
             PruningFile::Lock => (INDEX_BYTES + LOCK_COUNT * LOCK_BYTES_MAX, INDEX_COUNT + LOCK_COUNT),
@@ -82,17 +82,17 @@ fn is_sha256(name: &str) -> bool {
 
 impl Baseline {
     /// The baseline that holds for the present quota of `scope`, if there is one.
-    pub fn of(directory: &Directory, scope: QuotaScope) -> Option<Baseline> {
+    pub(crate) fn of(directory: &Directory, scope: QuotaScope) -> Option<Baseline> {
         let name = scope.row_name();
         directory.get::<Baseline>(&name).map(|row| *row).filter(|row| row.holds(directory, &name))
     }
 
-    pub fn load(self) -> Load {
+    pub(crate) fn load(self) -> Load {
         self.load
     }
 
     /// Stores `load` as the baseline of `scope`, or lowers the stored one to it. Returns the load that holds then.
-    pub async fn lower(control: &control::Client, scope: QuotaScope, load: Load, deadline: Instant) -> Result<Load, control::Error> {
+    pub(crate) async fn lower(control: &control::Client, scope: QuotaScope, load: Load, deadline: Instant) -> Result<Load, control::Error> {
         let name = scope.row_name();
         let change = |directory: &Directory, edit: &mut Edit| {
             // The quota was removed meanwhile.
@@ -112,7 +112,7 @@ impl Baseline {
     }
 
     /// Removes this baseline of `scope`, unless it has changed meanwhile.
-    pub async fn end(self, control: &control::Client, scope: QuotaScope, deadline: Instant) -> Result<(), control::Error> {
+    pub(crate) async fn end(self, control: &control::Client, scope: QuotaScope, deadline: Instant) -> Result<(), control::Error> {
         let change = |directory: &Directory, edit: &mut Edit| {
             if Baseline::of(directory, scope) == Some(self) {
                 edit.remove::<Baseline>(&scope.row_name());

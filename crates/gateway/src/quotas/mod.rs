@@ -147,12 +147,12 @@ impl Patience {
 }
 
 impl Quotas {
-    pub fn new(control: control::Client, walks: Walks) -> Quotas {
+    pub(crate) fn new(control: control::Client, walks: Walks) -> Quotas {
         Quotas { control, walks, ledgers: Mutex::default() }
     }
 
     /// Make room for `claim`. `replaced` fetches by a deadline what the write would remove, only if the whole write does not fit.
-    pub async fn reserve<Fut: Future<Output = Option<Load>>>(
+    pub(crate) async fn reserve<Fut: Future<Output = Option<Load>>>(
         &self,
         mut claim: QuotaClaim<'_>,
         replaced: impl FnOnce(Instant) -> Fut,
@@ -185,18 +185,18 @@ impl Quotas {
     }
 
     /// Count a write that passes whatever the quota.
-    pub fn admit(&self, scope: QuotaScope, amount: Load) -> QuotaReservation {
+    pub(crate) fn admit(&self, scope: QuotaScope, amount: Load) -> QuotaReservation {
         let ledger = self.ledger(scope);
         ledger.hold(&mut ledger.state(), amount)
     }
 
     /// The last sum. After [`Error::Exceeded`], it is newer than that write.
-    pub fn last_sum(&self, scope: QuotaScope) -> Option<Load> {
+    pub(crate) fn last_sum(&self, scope: QuotaScope) -> Option<Load> {
         self.ledger(scope).state().sum.map(|(_, sum)| sum)
     }
 
     /// Whether the usage is known to be within `limits`. A sum whose renewal has failed proves nothing.
-    pub fn is_within(&self, scope: QuotaScope, limits: Load) -> bool {
+    pub(crate) fn is_within(&self, scope: QuotaScope, limits: Load) -> bool {
         let ledger = self.ledger(scope);
         let state = ledger.state();
         let is_current = state.sum.map(|(asked, _)| asked) == state.attempt.map(|(begun, _)| begun);
@@ -204,7 +204,7 @@ impl Quotas {
     }
 
     /// Whether this gateway may change the baseline now. Each change makes all nodes load the directory, so clients must not set the pace.
-    pub fn take_baseline_turn(&self, scope: QuotaScope) -> bool {
+    pub(crate) fn take_baseline_turn(&self, scope: QuotaScope) -> bool {
         let ledger = self.ledger(scope);
         let mut state = ledger.state();
         let is_due = state.baseline_changed.is_none_or(|changed| since(changed) >= AGE_MAX);
@@ -215,7 +215,7 @@ impl Quotas {
     }
 
     /// Leave to create the bucket `name`, if `owner` then has at most `buckets_max`. A name that is taken gets its usual answer.
-    pub async fn reserve_bucket(
+    pub(crate) async fn reserve_bucket(
         &self,
         owner: AccountId,
         name: &str,
@@ -335,7 +335,7 @@ fn judge(limits: Load, used: Load, added: Load) -> Result<(), Error> {
 
 impl QuotaScope {
     /// The name of its quota's row in the directory.
-    pub fn row_name(self) -> String {
+    pub(crate) fn row_name(self) -> String {
         match self {
             QuotaScope::Bucket(bucket) => Quota::row_name(bucket),
             QuotaScope::Account(account) => account.to_string(),
@@ -345,13 +345,13 @@ impl QuotaScope {
 
 impl Load {
     /// The most that `quota` allows. A measure that it does not limit has the highest number.
-    pub fn limits_of(quota: Quota) -> Load {
+    pub(crate) fn limits_of(quota: Quota) -> Load {
         let [bytes, metadata_bytes, objects] = [quota.bytes, quota.metadata_bytes(), quota.objects].map(|max| max.unwrap_or(u64::MAX));
         Load { bytes, metadata_bytes, objects, markers: objects }
     }
 
     /// Whether no measure is above that of `limits`.
-    pub fn is_within(self, limits: Load) -> bool {
+    pub(crate) fn is_within(self, limits: Load) -> bool {
         self.saturating_sub(limits) == Load::default()
     }
 
@@ -359,7 +359,7 @@ impl Load {
         self.combine(other, u64::saturating_sub)
     }
 
-    pub fn combine(self, other: Load, by: fn(u64, u64) -> u64) -> Load {
+    pub(crate) fn combine(self, other: Load, by: fn(u64, u64) -> u64) -> Load {
         Load {
             bytes: by(self.bytes, other.bytes),
             metadata_bytes: by(self.metadata_bytes, other.metadata_bytes),

@@ -22,7 +22,7 @@ pub(crate) struct MajorityClock(Mutex<Option<(u64, Instant)>>);
 
 impl MajorityClock {
     /// Whether the clocks of most root voters have reached `time_ms`. 503 if that is not known by `deadline`.
-    pub async fn has_reached(&self, time_ms: u64, control: &control::Client, deadline: Instant) -> S3Result<bool> {
+    pub(crate) async fn has_reached(&self, time_ms: u64, control: &control::Client, deadline: Instant) -> S3Result<bool> {
         let last = *self.reading();
         if last.is_some_and(|(read_ms, at)| Duration::from_millis(time_ms.saturating_sub(read_ms)) <= runtime::time::since(at)) {
             return Ok(true);

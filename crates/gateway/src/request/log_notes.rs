@@ -28,17 +28,17 @@ pub(crate) struct OtherKey {
 
 impl Notes {
     /// The request's bucket, as it was before the request.
-    pub fn bucket(&self, view: &BucketView) {
+    pub(crate) fn bucket(&self, view: &BucketView) {
         self.log.get_or_init(|| Log::of(view));
     }
 
     /// The request looked up the source of its copy.
-    pub fn source(&self, view: &BucketView, key: &str, version: Option<&str>, error: Option<&S3Error>) {
+    pub(crate) fn source(&self, view: &BucketView, key: &str, version: Option<&str>, error: Option<&S3Error>) {
         self.other(("REST.COPY.OBJECT_GET", 200), view, key, version, error);
     }
 
     /// The request dealt with one key of its DeleteObjects.
-    pub fn deletion(&self, view: &BucketView, key: &str, version: Option<&str>, error: Option<&S3Error>) {
+    pub(crate) fn deletion(&self, view: &BucketView, key: &str, version: Option<&str>, error: Option<&S3Error>) {
         self.other(("BATCH.DELETE.OBJECT", 204), view, key, version, error);
     }
 

@@ -19,33 +19,33 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Fault {
+    pub(crate) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Fault {
         Fault { status, code, message: message.into() }
     }
 
     /// With status 400.
-    pub fn bad(code: &'static str, message: impl Into<String>) -> Fault {
+    pub(crate) fn bad(code: &'static str, message: impl Into<String>) -> Fault {
         Fault { status: StatusCode::BAD_REQUEST, code, message: message.into() }
     }
 
     /// With status 403.
-    pub fn forbidden(code: &'static str, message: impl Into<String>) -> Fault {
+    pub(crate) fn forbidden(code: &'static str, message: impl Into<String>) -> Fault {
         Fault { status: StatusCode::FORBIDDEN, code, message: message.into() }
     }
 
-    pub fn invalid(message: impl Into<String>) -> Fault {
+    pub(crate) fn invalid(message: impl Into<String>) -> Fault {
         Fault::bad("ValidationError", message)
     }
 
-    pub fn not_implemented(message: impl Into<String>) -> Fault {
+    pub(crate) fn not_implemented(message: impl Into<String>) -> Fault {
         Fault { status: StatusCode::NOT_IMPLEMENTED, code: "NotImplemented", message: message.into() }
     }
 
-    pub fn into_response(self, request_id: &str) -> HttpResponse {
+    pub(crate) fn into_response(self, request_id: &str) -> HttpResponse {
         self.into_response_in(NAMESPACE, request_id)
     }
 
-    pub fn into_response_in(self, namespace: &str, request_id: &str) -> HttpResponse {
+    pub(crate) fn into_response_in(self, namespace: &str, request_id: &str) -> HttpResponse {
         let kind = if self.status.is_server_error() { "Receiver" } else { "Sender" };
         let message = &self.message[..self.message.floor_char_boundary(MESSAGE_BYTES_MAX)];
         let error = group("Error", &[("Type", kind), ("Code", self.code), ("Message", message)]);

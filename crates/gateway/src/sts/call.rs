@@ -58,7 +58,7 @@ pub(super) struct Terms {
 struct Parameters(BTreeMap<String, String>);
 
 impl Call {
-    pub fn parse(query: &Query, form: &Query) -> Result<Call, Fault> {
+    pub(super) fn parse(query: &Query, form: &Query) -> Result<Call, Fault> {
         let mut given = Parameters(BTreeMap::new());
         // SDKs send an empty list as a name without a value.
         for (name, value) in query.iter().chain(form.iter()).filter(|(name, value)| !value.is_empty() || *name == "Policy") {
@@ -98,7 +98,7 @@ impl Call {
         }
     }
 
-    pub fn name(&self) -> &'static str {
+    pub(super) fn name(&self) -> &'static str {
         match self {
             Call::GetCallerIdentity => "GetCallerIdentity",
             Call::GetSessionToken { .. } => "GetSessionToken",
@@ -110,7 +110,7 @@ impl Call {
 
 impl RoleWish {
     /// Whether it brings a session policy, and has an account number that examples use. Programs for MinIO send that as a placeholder too.
-    pub fn may_be_placeholder(&self) -> bool {
+    pub(super) fn may_be_placeholder(&self) -> bool {
         self.terms.policy.is_some() && matches!(self.account, AccountId(0 | 123_456_789_012))
     }
 }

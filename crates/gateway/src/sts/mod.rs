@@ -88,12 +88,12 @@ pub(crate) fn is_call(head: &request::Parts, hosts: &Hosts) -> bool {
 }
 
 impl Sts {
-    pub fn new(identities: Identities) -> Sts {
+    pub(crate) fn new(identities: Identities) -> Sts {
         Sts { identities, refresher: Refresher::default() }
     }
 
     /// The response to a request that [`is_call`].
-    pub async fn answer(
+    pub(crate) async fn answer(
         &self,
         head: &request::Parts,
         body: Body,

@@ -26,7 +26,7 @@ pub(crate) struct CallSignature<'a> {
 
 impl<'a> CallSignature<'a> {
     /// Judge all but the signature itself, at `now_ms` by our clock.
-    pub fn of(service: &str, head: &'a request::Parts, query: &Query, form: &[u8], now_ms: u64) -> Result<CallSignature<'a>, Fault> {
+    pub(crate) fn of(service: &str, head: &'a request::Parts, query: &Query, form: &[u8], now_ms: u64) -> Result<CallSignature<'a>, Fault> {
         let incomplete = |why: &str| Fault::bad("IncompleteSignature", format!("The Authorization header is malformed: {why}."));
         let authorization = head.headers.get(header::AUTHORIZATION);
         let authorization = authorization.ok_or_else(|| Fault::forbidden("MissingAuthenticationToken", "The request is not signed."))?;
@@ -55,7 +55,7 @@ impl<'a> CallSignature<'a> {
     }
 
     /// Whether it was made with `secret_key`, in constant time.
-    pub fn verify(&self, secret_key: &str) -> Result<(), Fault> {
+    pub(crate) fn verify(&self, secret_key: &str) -> Result<(), Fault> {
         let is_signed = |text: &String| bool::from(signature_v4(secret_key, self.scope, text).as_bytes().ct_eq(self.given.as_bytes()));
         if self.strings_to_sign.iter().any(is_signed) {
             return Ok(());

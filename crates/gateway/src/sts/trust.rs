@@ -23,7 +23,7 @@ pub(crate) struct Circumstances<'a> {
 
 impl<'a> Circumstances<'a> {
     /// The value of a condition key that every call has.
-    pub fn value(self, key: &RequestKey, headers: &'a HeaderMap, now_ms: u64) -> Option<Cow<'a, str>> {
+    pub(crate) fn value(self, key: &RequestKey, headers: &'a HeaderMap, now_ms: u64) -> Option<Cow<'a, str>> {
         match key {
             RequestKey::SourceIp => Some(self.source.address.to_string().into()),
             RequestKey::SecureTransport => Some(self.source.is_secure.to_string().into()),
@@ -60,7 +60,7 @@ struct ProvenApplication<'a> {
 impl Application<'_> {
     /// The first of `callers` that may assume the role. `None` if none may, or a Deny applies to any: they are the audiences of one token.
     /// `bound` is the revision that the trust policy is bound at.
-    pub fn admitted<'c>(&self, role: &Role, bound: u64, arn: Resource<'_>, callers: &'c [Caller]) -> Option<&'c Caller> {
+    pub(super) fn admitted<'c>(&self, role: &Role, bound: u64, arn: Resource<'_>, callers: &'c [Caller]) -> Option<&'c Caller> {
         let trust = Policy::parse(Kind::Trust, &role.trust).ok()?.stored_as(&role.trust).bound_at(bound);
         let ask = Ask { action: self.action, resource: arn, values: self };
         let proven = ProvenApplication { whole: self };
@@ -83,7 +83,7 @@ impl Application<'_> {
     }
 
     /// Whether a policy of `caller` denies it the action whatever the role. A session without a role needs no Allow, as it adds no right.
-    pub fn is_denied_to(&self, caller: &Caller) -> bool {
+    pub(super) fn is_denied_to(&self, caller: &Caller) -> bool {
         access::decide(caller, &Ask { action: self.action, resource: Resource::All, values: self }, &Facts::default()).is_explicit_deny()
     }
 }

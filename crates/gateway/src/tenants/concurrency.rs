@@ -47,7 +47,7 @@ pub(super) struct ConcurrencyLimit {
 
 impl ConcurrencyLimit {
     /// Begins with a probe.
-    pub fn new(now: Instant) -> ConcurrencyLimit {
+    pub(super) fn new(now: Instant) -> ConcurrencyLimit {
         ConcurrencyLimit {
             units: UNITS_MIN as f64,
             unloaded: BTreeMap::new(),
@@ -58,12 +58,12 @@ impl ConcurrencyLimit {
         }
     }
 
-    pub fn units(&self) -> usize {
+    pub(super) fn units(&self) -> usize {
         if self.next_probe.is_some() { self.units as usize } else { UNITS_MIN }
     }
 
     /// Work may take `slowdown` times as long as in a probe.
-    pub fn learn(&mut self, sample: WorkSample, slowdown: f64) {
+    pub(super) fn learn(&mut self, sample: WorkSample, slowdown: f64) {
         // It ran under another limit.
         if sample.begun < self.round_begun {
             return;

@@ -73,22 +73,22 @@ impl Tenant {
     }
 
     /// Requests under way, until the last byte of their responses.
-    pub fn requests(&self) -> usize {
+    pub(crate) fn requests(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
     }
 
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.requests() > QUIET_REQUESTS_MAX
     }
 
     /// Whether several tenants were active lately.
-    pub fn has_company(&self) -> bool {
+    pub(crate) fn has_company(&self) -> bool {
         self.scheduler.is_contended()
     }
 
     /// What `tenant` must hold while the cluster does the work `name` on `bytes` for it. The holder waits for no client, no memory and no
     /// second turn.
-    pub async fn turn(tenant: Option<&Tenant>, name: &'static str, bytes: usize) -> Option<Turn> {
+    pub(crate) async fn turn(tenant: Option<&Tenant>, name: &'static str, bytes: usize) -> Option<Turn> {
         let tenant = tenant?;
         if !tenant.is_busy() {
             // A long transfer begins no request for hours.
@@ -104,18 +104,18 @@ impl Tenant {
 
     /// Before each piece of a body is read and hashed. One caller passes in each round of the executor, so on busy processors all uploads
     /// of the tenant together weigh as much as one. No turn can cover this work, because clients set its pace.
-    pub async fn let_others_run(&self) {
+    pub(crate) async fn let_others_run(&self) {
         let _first = self.yielding.lock().await;
         runtime::task::yield_now().await;
     }
 
     /// Bytes that its limit allows in a quarter of a second.
-    pub fn step_bytes(&self, direction: Direction) -> usize {
+    pub(crate) fn step_bytes(&self, direction: Direction) -> usize {
         self.allowance().bytes[direction as usize].rate().and_then(|rate| usize::try_from(rate / 4).ok()).unwrap_or(usize::MAX)
     }
 
     /// Wait until `bytes` may pass. The caller holds no memory for them yet, and starts its deadlines afterwards.
-    pub async fn pace(&self, direction: Direction, bytes: usize, is_first: bool) -> Result<(), RateExceeded> {
+    pub(crate) async fn pace(&self, direction: Direction, bytes: usize, is_first: bool) -> Result<(), RateExceeded> {
         let wait_max = if is_first { TRANSFER_WAIT_MAX } else { Duration::MAX };
         let wait = self.allowance().bytes[direction as usize].take(u32::try_from(bytes).unwrap_or(u32::MAX), wait_max, time::now());
         self.wait(wait).await
@@ -143,7 +143,7 @@ impl Tenant {
 }
 
 impl TenantRequest {
-    pub fn tenant(&self) -> &Arc<Tenant> {
+    pub(crate) fn tenant(&self) -> &Arc<Tenant> {
         &self.0
     }
 }

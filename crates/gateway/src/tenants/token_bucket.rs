@@ -14,24 +14,24 @@ pub(crate) struct TokenBucket {
 }
 
 impl TokenBucket {
-    pub fn rate(&self) -> Option<u64> {
+    pub(crate) fn rate(&self) -> Option<u64> {
         self.per_s
     }
 
     /// A new rate begins with a full bucket.
-    pub fn set_rate(&mut self, per_s: Option<u64>) {
+    pub(crate) fn set_rate(&mut self, per_s: Option<u64>) {
         if per_s != self.per_s {
             *self = TokenBucket { per_s, full_at: None };
         }
     }
 
     /// Go on at another rate, without filling the bucket.
-    pub fn adjust_rate(&mut self, per_s: u64) {
+    pub(crate) fn adjust_rate(&mut self, per_s: u64) {
         self.per_s = Some(per_s);
     }
 
     /// Take `tokens`, and return how long to wait before using them. `None`, and nothing is taken: earlier debts last beyond `wait_max`.
-    pub fn take(&mut self, tokens: u32, wait_max: Duration, now: Instant) -> Option<Duration> {
+    pub(crate) fn take(&mut self, tokens: u32, wait_max: Duration, now: Instant) -> Option<Duration> {
         let Some(per_s) = self.per_s else { return Some(Duration::ZERO) };
         let taken = self.full_at.map_or(Duration::ZERO, |full_at| full_at.saturating_duration_since(now));
         if taken.saturating_sub(BURST) >= wait_max {

@@ -73,30 +73,30 @@ pub(crate) struct Turn {
 }
 
 impl Scheduler {
-    pub fn begin_request(&self, payer: Payer, is_busy: bool) {
+    pub(super) fn begin_request(&self, payer: Payer, is_busy: bool) {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.state().note(payer, is_busy);
     }
 
-    pub fn end_request(&self) {
+    pub(super) fn end_request(&self) {
         self.requests.fetch_sub(1, Ordering::Relaxed);
     }
 
-    pub fn note_quiet(&self, payer: Payer) {
+    pub(super) fn note_quiet(&self, payer: Payer) {
         self.state().note(payer, false);
     }
 
     /// Under way, of all tenants.
-    pub fn requests(&self) -> usize {
+    pub(super) fn requests(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
     }
 
-    pub fn is_contended(&self) -> bool {
+    pub(super) fn is_contended(&self) -> bool {
         is_recent(self.state().other)
     }
 
     /// Turns are counted without contention too, so that a first probe waits until the backlog is gone.
-    pub async fn turn(self: &Arc<Self>, payer: Payer, lane: &Arc<Lane>, name: &'static str, bytes: usize) -> Turn {
+    pub(super) async fn turn(self: &Arc<Self>, payer: Payer, lane: &Arc<Lane>, name: &'static str, bytes: usize) -> Turn {
         let (came, units) = (time::now(), (1 + bytes / UNIT_BYTES).min(UNITS_MIN));
         let deadline = came + if bytes > 0 { BLOB_WAIT_MAX } else { WAIT_MAX };
         self.state().note(payer, true);

@@ -13,7 +13,7 @@ const KEPT_BYTES_MAX: usize = 1024;
 
 /// The conditions of a read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Conditions {
+pub(crate) struct Conditions {
     if_match: Option<Etags>,
     if_none_match: Option<Etags>,
     /// Seconds since 1970, as HTTP dates have no finer ones.
@@ -23,7 +23,7 @@ pub struct Conditions {
 
 /// What a read's conditions decide.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     Proceed,
     /// 304, or 412 for the source of a copy.
     NotModified,
@@ -34,7 +34,7 @@ pub enum Verdict {
 impl Conditions {
     /// `If-Match` and related headers, each after `prefix` (empty, or `x-amz-copy-source-`). As in S3, an `If-Modified-Since` in the future
     /// is ignored: the client's clock is ahead, and it would never see a change.
-    pub fn of_request(headers: &HeaderMap, prefix: &str, now_ms: u64) -> S3Result<Conditions> {
+    pub(crate) fn of_request(headers: &HeaderMap, prefix: &str, now_ms: u64) -> S3Result<Conditions> {
         let name = |plain: &str| format!("{prefix}{plain}");
         Ok(Conditions {
             if_match: etags(headers, &name("if-match"), Comparison::Strong)?,
@@ -47,7 +47,7 @@ impl Conditions {
 
     /// S3's precedence: an `If-Match` that holds outweighs `If-Unmodified-Since`; an `If-None-Match` that is there outweighs
     /// `If-Modified-Since`.
-    pub fn judge(&self, etag: &str, modified_ms: u64) -> Verdict {
+    pub(crate) fn judge(&self, etag: &str, modified_ms: u64) -> Verdict {
         let modified = i64::try_from(modified_ms / 1000).unwrap_or(i64::MAX);
         match &self.if_match {
             Some(etags) if !names(etags, etag) => return Verdict::Failed,
@@ -65,7 +65,7 @@ impl Conditions {
 }
 
 /// Conditions of a write, judged by the partition.
-pub fn of_write(headers: &HeaderMap) -> S3Result<Preconditions> {
+pub(crate) fn of_write(headers: &HeaderMap) -> S3Result<Preconditions> {
     Ok(Preconditions {
         if_match: etags(headers, "if-match", Comparison::Strong)?,
         if_none_match: etags(headers, "if-none-match", Comparison::Weak)?,
@@ -121,7 +121,7 @@ fn union(one: Etags, other: Etags) -> Etags {
 }
 
 /// Whether a range holds under `If-Range`: with an ETag or date that no longer fits, the whole object is sent.
-pub fn range_holds(headers: &HeaderMap, etag: &str, modified_ms: u64) -> bool {
+pub(crate) fn range_holds(headers: &HeaderMap, etag: &str, modified_ms: u64) -> bool {
     let Some(text) = headers.get("if-range") else { return true };
     // Exactly this date, says RFC 9110: an older object is another one just as a newer one is.
     if let Some(date) = date(headers, "if-range") {

@@ -5,7 +5,7 @@ use s3s::dto::Range;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 /// The bytes of an object of `bytes` that `range` names. A range that names none is 416 with the object's length.
-pub fn resolve(range: Range, bytes: u64) -> S3Result<std::ops::Range<u64>> {
+pub(crate) fn resolve(range: Range, bytes: u64) -> S3Result<std::ops::Range<u64>> {
     let (first, end) = match range {
         Range::Int { first, last } => (first, last.map_or(bytes, |last| last.saturating_add(1).min(bytes))),
         Range::Suffix { length } => (bytes.saturating_sub(length), bytes),
@@ -14,13 +14,13 @@ pub fn resolve(range: Range, bytes: u64) -> S3Result<std::ops::Range<u64>> {
 }
 
 /// `Content-Range` of a part of an object of `bytes`.
-pub fn content_range(range: &std::ops::Range<u64>, bytes: u64) -> String {
+pub(crate) fn content_range(range: &std::ops::Range<u64>, bytes: u64) -> String {
     // An empty part can be named by its number alone; HTTP has no notation for it, and S3 shows it so.
     format!("bytes {}-{}/{bytes}", range.start, range.end.saturating_sub(1).max(range.start))
 }
 
 /// `x-amz-copy-source-range`: `bytes=first-last`, both there and within the source.
-pub fn of_copy_source(text: &str, bytes: u64) -> S3Result<std::ops::Range<u64>> {
+pub(crate) fn of_copy_source(text: &str, bytes: u64) -> S3Result<std::ops::Range<u64>> {
     let invalid = |message: &str| invalid_argument("x-amz-copy-source-range", text, message);
     let malformed = || {
         invalid(

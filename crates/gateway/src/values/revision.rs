@@ -8,26 +8,26 @@ use s3s::S3Error;
 use std::sync::Mutex;
 
 /// The header's name.
-pub const HEADER: HeaderName = HeaderName::from_static("x-keepstone-revision");
+pub(crate) const HEADER: HeaderName = HeaderName::from_static("x-keepstone-revision");
 
 /// The revision of the last answer that a request got from its key's partition.
 #[derive(Default)]
-pub struct ObservedRevision(Mutex<Option<Revision>>);
+pub(crate) struct ObservedRevision(Mutex<Option<Revision>>);
 
 impl ObservedRevision {
     /// Of a read that saw `revision`.
-    pub fn at(revision: Revision) -> ObservedRevision {
+    pub(crate) fn at(revision: Revision) -> ObservedRevision {
         ObservedRevision(Mutex::new(Some(revision)))
     }
 
     /// Remember the outcome's revision and return its result.
-    pub fn of<T>(&self, seen: metadata::client::CommandOutcome<T>) -> Result<T, metadata::Error> {
+    pub(crate) fn of<T>(&self, seen: metadata::client::CommandOutcome<T>) -> Result<T, metadata::Error> {
         *self.0.lock().expect("no holder panics") = seen.revision;
         seen.result
     }
 
     /// Add the revision to an error caused by a condition or a missing key. Other errors say nothing about the key.
-    pub fn tell(&self, error: S3Error) -> S3Error {
+    pub(crate) fn tell(&self, error: S3Error) -> S3Error {
         let revision = *self.0.lock().expect("no holder panics");
         match (error.code(), revision) {
             (s3s::S3ErrorCode::PreconditionFailed | s3s::S3ErrorCode::NoSuchKey | s3s::S3ErrorCode::NoSuchVersion, Some(revision)) => {
@@ -38,18 +38,18 @@ impl ObservedRevision {
     }
 
     /// As a header.
-    pub fn headers(&self) -> HeaderMap {
+    pub(crate) fn headers(&self) -> HeaderMap {
         self.0.lock().expect("no holder panics").map(headers).unwrap_or_default()
     }
 }
 
 /// The header alone.
-pub fn headers(revision: Revision) -> HeaderMap {
+pub(crate) fn headers(revision: Revision) -> HeaderMap {
     HeaderMap::from_iter([(HEADER, HeaderValue::from(revision.0))])
 }
 
 /// The error, with the header beside its own.
-pub fn with_error(error: S3Error, revision: Revision) -> S3Error {
+pub(crate) fn with_error(error: S3Error, revision: Revision) -> S3Error {
     with_headers(error, headers(revision))
 }
 

@@ -9,7 +9,7 @@ use http::HeaderValue;
 const STRAY: u32 = 0xf700;
 
 /// The value as a record keeps it.
-pub fn kept(value: &HeaderValue) -> String {
+pub(crate) fn kept(value: &HeaderValue) -> String {
     let mut text = String::with_capacity(value.len());
     for chunk in value.as_bytes().utf8_chunks() {
         for character in chunk.valid().chars() {
@@ -40,7 +40,7 @@ pub fn shown(value: &HeaderValue) -> Option<HeaderValue> {
 }
 
 /// The value as its client signed it, if its bytes are no UTF-8: HTTP libraries send text as ISO 8859-1, SDKs sign it as UTF-8.
-pub fn signed(value: &HeaderValue) -> Option<HeaderValue> {
+pub(crate) fn signed(value: &HeaderValue) -> Option<HeaderValue> {
     if std::str::from_utf8(value.as_bytes()).is_ok() {
         return None;
     }
@@ -49,7 +49,7 @@ pub fn signed(value: &HeaderValue) -> Option<HeaderValue> {
 }
 
 /// The encodings of an object: as they came, but for `aws-chunked`, which says how its request is framed.
-pub fn without_aws_chunked(encodings: String) -> Option<String> {
+pub(crate) fn without_aws_chunked(encodings: String) -> Option<String> {
     let is_framing = |encoding: &&str| encoding.trim().eq_ignore_ascii_case("aws-chunked");
     if !encodings.split(',').any(|encoding| is_framing(&encoding)) {
         return Some(encodings);

@@ -18,7 +18,7 @@ const DELETE_MARKER: HeaderName = HeaderName::from_static("x-amz-delete-marker")
 
 /// A version as a request names it. `Display` gives the request's text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RequestedVersion {
+pub(crate) enum RequestedVersion {
     Null,
     Of(RankedId),
     /// Visible ASCII characters, padded with zeros.
@@ -27,7 +27,7 @@ pub enum RequestedVersion {
 
 impl RequestedVersion {
     /// The version in this incarnation of the bucket.
-    pub fn within(self, bucket: BucketId) -> VersionId {
+    pub(crate) fn within(self, bucket: BucketId) -> VersionId {
         match self {
             RequestedVersion::Null => VersionId::Null,
             RequestedVersion::Of(id) if id.is_old() && id.name == bucket.0 => VersionId::Numbered(Revision(id.rank)),
@@ -48,12 +48,12 @@ impl fmt::Display for RequestedVersion {
 }
 
 /// The id that a request gives as `versionId`, if it gives one.
-pub fn named(text: Option<&str>) -> S3Result<Option<RequestedVersion>> {
+pub(crate) fn named(text: Option<&str>) -> S3Result<Option<RequestedVersion>> {
     named_as("versionId", text)
 }
 
 /// The same of another parameter.
-pub fn named_as(parameter: &str, text: Option<&str>) -> S3Result<Option<RequestedVersion>> {
+pub(crate) fn named_as(parameter: &str, text: Option<&str>) -> S3Result<Option<RequestedVersion>> {
     let Some(text) = text else { return Ok(None) };
     if text == "null" {
         return Ok(Some(RequestedVersion::Null));
@@ -70,7 +70,7 @@ pub fn named_as(parameter: &str, text: Option<&str>) -> S3Result<Option<Requeste
 }
 
 /// Adds the parameter and its value to `error`, if the partition found the id invalid.
-pub fn explain(error: S3Error, parameter: &str, named: Option<RequestedVersion>) -> S3Error {
+pub(crate) fn explain(error: S3Error, parameter: &str, named: Option<RequestedVersion>) -> S3Error {
     match named.filter(|_| error.message() == Some(INVALID_VERSION)) {
         Some(named) => details::with(error, &[("ArgumentName", parameter), ("ArgumentValue", &named.to_string())]),
         None => error,
@@ -91,12 +91,12 @@ pub fn shown(bucket: BucketId, id: VersionId) -> String {
 }
 
 /// The id in the reply to a write. As in S3, there is none for a null version.
-pub fn made(bucket: BucketId, id: Option<VersionId>) -> Option<String> {
+pub(crate) fn made(bucket: BucketId, id: Option<VersionId>) -> Option<String> {
     id.filter(|id| *id != VersionId::Null).map(|id| shown(bucket, id))
 }
 
 /// The reply headers for a version: whether it is a delete marker, and its id if clients see one.
-pub fn headers(marker: bool, id: Option<&str>) -> HeaderMap {
+pub(crate) fn headers(marker: bool, id: Option<&str>) -> HeaderMap {
     let mut headers = HeaderMap::new();
     if marker {
         headers.insert(DELETE_MARKER, HeaderValue::from_static("true"));

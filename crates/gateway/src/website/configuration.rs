@@ -16,14 +16,14 @@ const STORED_BYTES_MAX: usize = 64 << 10;
 const REDIRECT_CODES: [u16; 5] = [301, 302, 303, 307, 308];
 
 #[derive(Serialize, Deserialize, Debug)]
-pub enum Website {
+pub(crate) enum Website {
     /// Every request is redirected, with its path.
     Moved(Redirect),
     Hosted(Site),
 }
 
 #[derive(Serialize, Deserialize, Debug)]
-pub struct Site {
+pub(crate) struct Site {
     /// Appended to a path that ends in a slash.
     pub index: String,
     /// The object that is shown with 403 and 404.
@@ -41,7 +41,7 @@ struct Rule {
 
 /// What is not given stays as in the request.
 #[derive(Serialize, Deserialize, Debug, Default, PartialEq)]
-pub struct Redirect {
+pub(crate) struct Redirect {
     protocol: Option<String>,
     host: Option<String>,
     new_prefix: Option<String>,
@@ -51,7 +51,7 @@ pub struct Redirect {
 
 impl Website {
     /// The stored form of a configuration. Fails with S3's 400 for one that is not valid or too large.
-    pub fn encode(given: dto::WebsiteConfiguration) -> S3Result<Vec<u8>> {
+    pub(crate) fn encode(given: dto::WebsiteConfiguration) -> S3Result<Vec<u8>> {
         let has_site = given.index_document.is_some() || given.error_document.is_some() || given.routing_rules.is_some();
         let website = match given.redirect_all_requests_to {
             Some(_) if has_site => {
@@ -73,12 +73,12 @@ impl Website {
     }
 
     /// What [`Website::encode`] was given. Fails with 500 for other bytes.
-    pub fn decode(stored: &[u8]) -> S3Result<Website> {
+    pub(crate) fn decode(stored: &[u8]) -> S3Result<Website> {
         wire::decode(stored).map_err(|_| s3_error!(InternalError, "The website configuration cannot be read by this release."))
     }
 
     /// As GetBucketWebsite shows it.
-    pub fn into_document(self) -> dto::GetBucketWebsiteOutput {
+    pub(crate) fn into_document(self) -> dto::GetBucketWebsiteOutput {
         match self {
             Website::Moved(Redirect { protocol, host, .. }) => {
                 let to = dto::RedirectAllRequestsTo { host_name: host.unwrap_or_default(), protocol: protocol.map(Into::into) };
@@ -116,7 +116,7 @@ impl Site {
     }
 
     /// Status and location by the first rule that fits: before the read, or after it failed with `error`.
-    pub fn route(&self, asked: &Address, error: Option<StatusCode>) -> Option<(StatusCode, String)> {
+    pub(crate) fn route(&self, asked: &Address, error: Option<StatusCode>) -> Option<(StatusCode, String)> {
         self.rules.iter().filter(|rule| rule.error == error.map(u16::from)).find_map(|rule| {
             let rest = asked.key.strip_prefix(rule.prefix.as_deref().unwrap_or_default())?;
             Some(rule.redirect.apply(asked, rest))
@@ -172,7 +172,7 @@ impl Redirect {
     }
 
     /// Status and location for a request. `rest` is its key behind the rule's prefix.
-    pub fn apply(&self, asked: &Address, rest: &str) -> (StatusCode, String) {
+    pub(crate) fn apply(&self, asked: &Address, rest: &str) -> (StatusCode, String) {
         // A browser would resolve `..`, and leave the configured path.
         let path_of = |key: &str| if key.split('/').any(|part| part == "..") { path_of(key).replace('/', "%2F") } else { path_of(key) };
         // Replacements are parts of a URL, not of a key: sites use `#!/` and `search?q=` in them.

@@ -6,12 +6,12 @@
 use protocol::record::Headers;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-pub const HEADER: &str = "x-amz-website-redirect-location";
+pub(crate) const HEADER: &str = "x-amz-website-redirect-location";
 const NAME: &str = "Location";
 const BYTES_MAX: usize = 2048;
 
 /// Give `headers` this redirect, or none. Fails with S3's 400 for what is neither a path nor an HTTP URL.
-pub fn set(headers: &mut Headers, location: Option<String>) -> S3Result<()> {
+pub(crate) fn set(headers: &mut Headers, location: Option<String>) -> S3Result<()> {
     headers.user.retain(|(name, _)| name != NAME);
     let Some(location) = location else { return Ok(()) };
     if location.len() > BYTES_MAX {
@@ -33,12 +33,12 @@ fn invalid(message: String) -> S3Error {
 }
 
 /// The redirect that `headers` hold.
-pub fn get(headers: &Headers) -> Option<&String> {
+pub(crate) fn get(headers: &Headers) -> Option<&String> {
     headers.user.iter().find(|(name, _)| name == NAME).map(|(_, location)| location)
 }
 
 /// The metadata that the client gave.
-pub fn user_metadata(headers: &Headers) -> impl Iterator<Item = &(String, String)> {
+pub(crate) fn user_metadata(headers: &Headers) -> impl Iterator<Item = &(String, String)> {
     headers.user.iter().filter(|(name, _)| name != NAME)
 }
 

@@ -15,7 +15,7 @@ const ESCAPED_IN_LOCATIONS: &AsciiSet = &CONTROLS.add(b' ').add(b'\\');
 const HOST_BYTES_MAX: usize = 253;
 
 /// What a visitor asks for.
-pub struct Address {
+pub(crate) struct Address {
     /// `http` or `https`, as the visitor sees it.
     pub protocol: &'static str,
     /// Without its port.
@@ -29,7 +29,7 @@ pub struct Address {
 
 /// Why a page is not served.
 #[derive(Clone)]
-pub struct PageError {
+pub(crate) struct PageError {
     pub status: StatusCode,
     /// S3's error code.
     pub code: String,
@@ -37,14 +37,14 @@ pub struct PageError {
 }
 
 impl PageError {
-    pub fn new(status: StatusCode, code: &str, message: &str) -> PageError {
+    pub(crate) fn new(status: StatusCode, code: &str, message: &str) -> PageError {
         // S3's messages about an outage name nodes and drives.
         let message = if status.is_server_error() { "The page cannot be served now. Please try again." } else { message };
         PageError { status, code: code.to_owned(), message: message.to_owned() }
     }
 
     /// Of an S3 response with an error document.
-    pub fn of(response: &HttpResponse) -> PageError {
+    pub(crate) fn of(response: &HttpResponse) -> PageError {
         let document = response.body().bytes().unwrap_or_default();
         let document = String::from_utf8_lossy(&document);
         let text = |tag: &str| unescape(document.split_once(tag)?.1.split_once('<')?.0).ok();
@@ -52,12 +52,12 @@ impl PageError {
     }
 
     /// Whether the visitor is refused the object itself: by the policy, or because it needs a key that no visitor has.
-    pub fn is_refusal(&self) -> bool {
+    pub(crate) fn is_refusal(&self) -> bool {
         self.code == "AccessDenied" || (self.status == StatusCode::BAD_REQUEST && self.message.contains(SERVER_SIDE_ENCRYPTION))
     }
 
     /// The store's own page. It carries the error as an extension, for the access log.
-    pub fn into_page(self) -> HttpResponse {
+    pub(crate) fn into_page(self) -> HttpResponse {
         let (status, code, message) = (self.status, escape(&self.code), escape(&self.message));
         let html = format!(
             "<!DOCTYPE html>\n<title>{status}</title>\n<h1>{status}</h1>\n<ul><li>Code: {code}</li><li>Message: {message}</li></ul>\n"
@@ -73,7 +73,7 @@ impl PageError {
     }
 
     /// The site's error document in place of that page. Its cache headers describe another URL, and are left out.
-    pub fn with_document(self, document: HttpResponse) -> HttpResponse {
+    pub(crate) fn with_document(self, document: HttpResponse) -> HttpResponse {
         let (head, body) = document.into_parts();
         let mut response = self.into_page().map(|_| body);
         for name in [header::CONTENT_TYPE, header::CONTENT_LENGTH, header::CONTENT_ENCODING, header::CONTENT_LANGUAGE, header::ETAG] {
@@ -93,7 +93,7 @@ impl From<S3Error> for PageError {
 }
 
 /// A redirect to a URL, or to a path of the same site.
-pub fn redirect((status, location): (StatusCode, String)) -> HttpResponse {
+pub(crate) fn redirect((status, location): (StatusCode, String)) -> HttpResponse {
     let mut location = utf8_percent_encode(&location, ESCAPED_IN_LOCATIONS).to_string();
     if location.starts_with("//") {
         location.replace_range(1..2, "%2F");
@@ -105,12 +105,12 @@ pub fn redirect((status, location): (StatusCode, String)) -> HttpResponse {
 }
 
 /// A key as it stands in a URL.
-pub fn path_of(key: &str) -> String {
+pub(crate) fn path_of(key: &str) -> String {
     utf8_percent_encode(key, ESCAPED_IN_KEYS).to_string()
 }
 
 /// The name in `NAME` or `NAME:PORT`, in lower case and without a final dot. `None` for any other text.
-pub fn host_name(host: &str) -> Option<String> {
+pub(crate) fn host_name(host: &str) -> Option<String> {
     let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name).trim_end_matches('.');
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     (is_plain && (1..=HOST_BYTES_MAX).contains(&name.len())).then(|| name.to_ascii_lowercase())

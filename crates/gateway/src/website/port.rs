@@ -45,7 +45,7 @@ impl WebsitePort {
 
 impl SiteDomains {
     /// The bucket of a [`host_name`]. A domain itself is no site: the owner of that bucket would stand above all other sites.
-    pub fn bucket<'a>(&self, host: &'a str) -> Option<&'a str> {
+    pub(crate) fn bucket<'a>(&self, host: &'a str) -> Option<&'a str> {
         let below = self.0.iter().find_map(|domain| host.strip_suffix(domain.as_str())?.strip_suffix('.'));
         let is_domain = self.0.iter().any(|domain| domain == host);
         Some(below.unwrap_or(host)).filter(|bucket| !is_domain && s3s::path::check_bucket_name(bucket))

@@ -32,10 +32,10 @@ const CLUSTER: ClusterId = ClusterId(77);
 const NODE: NodeId = NodeId(1);
 const DRIVES: u16 = 6;
 /// Blobs are small here, so that small bodies have several.
-pub const BLOB_BYTES: usize = 1 << 20;
-pub const INLINE_BYTES: usize = 8 << 10;
+pub(crate) const BLOB_BYTES: usize = 1 << 20;
+pub(crate) const INLINE_BYTES: usize = 8 << 10;
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub operations: Operations,
     pub control: control::Client,
     pub metadata: metadata::Client,
@@ -51,7 +51,7 @@ pub struct Cluster {
 }
 
 /// What its gateways derive secret keys from.
-pub fn secret_keys() -> SecretKeys {
+pub(crate) fn secret_keys() -> SecretKeys {
     SecretKeys::new(&Secret(b"secret".as_slice().into()), CLUSTER)
 }
 
@@ -67,17 +67,17 @@ async fn report_no_room(control: control::Client, count: u16) {
 
 impl Cluster {
     /// Six folders, formatted, with all that lives on them; ready when a bucket can be listed.
-    pub async fn start() -> Cluster {
+    pub(crate) async fn start() -> Cluster {
         Cluster::start_with(Arc::new(metadata::Partition)).await
     }
 
     /// The same with this state machine in all partitions. With one of version 5 or 6 the cluster stays at level 7 or 8.
-    pub async fn start_with(partition: Arc<dyn consensus::StateMachine>) -> Cluster {
+    pub(crate) async fn start_with(partition: Arc<dyn consensus::StateMachine>) -> Cluster {
         Cluster::start_on(DRIVES, partition).await
     }
 
     /// The same on any number of folders.
-    pub async fn start_on(drive_count: u16, partition: Arc<dyn consensus::StateMachine>) -> Cluster {
+    pub(crate) async fn start_on(drive_count: u16, partition: Arc<dyn consensus::StateMachine>) -> Cluster {
         let level = match partition.version() {
             5 => control::level::LEVEL_7,
             6 => control::level::LEVEL_8,
@@ -197,19 +197,19 @@ impl Cluster {
     }
 
     /// Start the gateway again under its former writer id, as a root group that was set back would have it.
-    pub async fn restart_as_the_same_writer(&mut self) {
+    pub(crate) async fn restart_as_the_same_writer(&mut self) {
         sleep(Duration::from_millis(10)).await;
         self.metadata = metadata::Client::new(self.groups.clone(), self.parts.1.writer);
         self.parts.1.metadata = self.metadata.clone();
         self.operations = Operations::new(self.parts.0.clone(), self.parts.1.clone()).on_behalf_of(access::AccountId::FIRST);
     }
 
-    pub fn folder(&self, ordinal: usize) -> &Path {
+    pub(crate) fn folder(&self, ordinal: usize) -> &Path {
         self.folders[ordinal].path()
     }
 
     /// Remove a folder under the running node, and wait until the node has noticed.
-    pub async fn lose_folder(&self, ordinal: usize) {
+    pub(crate) async fn lose_folder(&self, ordinal: usize) {
         // The node may create a file meanwhile.
         while let Err(error) = std::fs::remove_dir_all(self.folder(ordinal)) {
             assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
@@ -225,26 +225,26 @@ impl Cluster {
     }
 
     /// Files of slots in a folder.
-    pub fn slot_files(&self, ordinal: usize) -> Vec<PathBuf> {
+    pub(crate) fn slot_files(&self, ordinal: usize) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(self.folder(ordinal).join("slots")).unwrap();
         entries.map(|entry| entry.unwrap().path()).collect()
     }
 
-    pub async fn create_bucket(&self, bucket: &str) -> S3Result<()> {
+    pub(crate) async fn create_bucket(&self, bucket: &str) -> S3Result<()> {
         let input = CreateBucketInput { bucket: bucket.into(), ..CreateBucketInput::default() };
         self.operations.create_bucket(request(input)).await.map(|_| ())
     }
 
-    pub async fn delete_bucket(&self, bucket: &str) -> S3Result<()> {
+    pub(crate) async fn delete_bucket(&self, bucket: &str) -> S3Result<()> {
         let input = DeleteBucketInput { bucket: bucket.into(), ..DeleteBucketInput::default() };
         self.operations.delete_bucket(request(input)).await.map(|_| ())
     }
 
-    pub async fn put(&self, bucket: &str, key: &str, body: &[u8]) -> S3Result<PutObjectOutput> {
+    pub(crate) async fn put(&self, bucket: &str, key: &str, body: &[u8]) -> S3Result<PutObjectOutput> {
         self.put_with(bucket, key, body, &[]).await
     }
 
-    pub async fn put_with(&self, bucket: &str, key: &str, body: &[u8], headers: &[(&str, &str)]) -> S3Result<PutObjectOutput> {
+    pub(crate) async fn put_with(&self, bucket: &str, key: &str, body: &[u8], headers: &[(&str, &str)]) -> S3Result<PutObjectOutput> {
         let input = PutObjectInput {
             bucket: bucket.into(),
             key: key.into(),
@@ -255,11 +255,11 @@ impl Cluster {
         Ok(self.operations.put_object(with_headers(input, headers)).await?.output)
     }
 
-    pub async fn get(&self, bucket: &str, key: &str) -> S3Result<Vec<u8>> {
+    pub(crate) async fn get(&self, bucket: &str, key: &str) -> S3Result<Vec<u8>> {
         self.get_range(bucket, key, None).await
     }
 
-    pub async fn get_range(&self, bucket: &str, key: &str, range: Option<Range>) -> S3Result<Vec<u8>> {
+    pub(crate) async fn get_range(&self, bucket: &str, key: &str, range: Option<Range>) -> S3Result<Vec<u8>> {
         let input = GetObjectInput { bucket: bucket.into(), key: key.into(), range, ..GetObjectInput::default() };
         let output = self.operations.get_object(request(input)).await?.output;
         let length = output.content_length.unwrap();
@@ -268,24 +268,24 @@ impl Cluster {
         Ok(body)
     }
 
-    pub async fn list(&self, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
+    pub(crate) async fn list(&self, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
         Ok(self.operations.list_objects_v2(request(input)).await?.output)
     }
 }
 
 /// The cluster behind its edge, with an empty bucket; what is served of it ends with the task.
-pub async fn served() -> (Client, Task<()>) {
+pub(crate) async fn served() -> (Client, Task<()>) {
     let (client, _, server) = served_with_websites().await;
     (client, server)
 }
 
 /// The same, and its website port, which is still closed.
-pub async fn served_with_websites() -> (Client, Arc<gateway::WebsitePort>, Task<()>) {
+pub(crate) async fn served_with_websites() -> (Client, Arc<gateway::WebsitePort>, Task<()>) {
     serve(Cluster::start().await).await
 }
 
 /// The same for a cluster that the caller has started.
-pub async fn serve(cluster: Cluster) -> (Client, Arc<gateway::WebsitePort>, Task<()>) {
+pub(crate) async fn serve(cluster: Cluster) -> (Client, Arc<gateway::WebsitePort>, Task<()>) {
     let identities = gateway::identity::Identities::new(Identity::new("key", "secret"), cluster.control.clone(), secret_keys());
     let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::new(&["s3.test".to_owned()]), presigned_v2: true };
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
@@ -303,11 +303,11 @@ pub async fn serve(cluster: Cluster) -> (Client, Arc<gateway::WebsitePort>, Task
     (client, websites, server)
 }
 
-pub fn request<T>(input: T) -> S3Request<T> {
+pub(crate) fn request<T>(input: T) -> S3Request<T> {
     with_headers(input, &[])
 }
 
-pub fn with_headers<T>(input: T, headers: &[(&str, &str)]) -> S3Request<T> {
+pub(crate) fn with_headers<T>(input: T, headers: &[(&str, &str)]) -> S3Request<T> {
     let headers: HeaderMap = headers
         .iter()
         .map(|(name, value)| (HeaderName::from_bytes(name.as_bytes()).unwrap(), HeaderValue::from_bytes(value.as_bytes()).unwrap()))
@@ -326,19 +326,19 @@ pub fn with_headers<T>(input: T, headers: &[(&str, &str)]) -> S3Request<T> {
 }
 
 /// A body that comes in uneven pieces.
-pub fn sent(body: &[u8]) -> StreamingBlob {
+pub(crate) fn sent(body: &[u8]) -> StreamingBlob {
     StreamingBlob::new(UnevenBody(body.chunks(100_003).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect()))
 }
 
 /// A body that breaks off after `bytes`.
-pub fn broken(body: &[u8], bytes: usize) -> StreamingBlob {
+pub(crate) fn broken(body: &[u8], bytes: usize) -> StreamingBlob {
     let mut pieces: VecDeque<Result<Bytes, StdError>> =
         body[..bytes].chunks(50_000).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
     pieces.push_back(Err("connection reset".into()));
     StreamingBlob::new(UnevenBody(pieces))
 }
 
-pub async fn received(mut body: StreamingBlob) -> Result<Vec<u8>, StdError> {
+pub(crate) async fn received(mut body: StreamingBlob) -> Result<Vec<u8>, StdError> {
     let mut all = Vec::new();
     while let Some(piece) = body.next().await {
         all.extend_from_slice(&piece?);
@@ -347,7 +347,7 @@ pub async fn received(mut body: StreamingBlob) -> Result<Vec<u8>, StdError> {
 }
 
 /// Bytes that do not compress or repeat.
-pub fn noise(bytes: usize, seed: u64) -> Vec<u8> {
+pub(crate) fn noise(bytes: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {
         state ^= state << 13;

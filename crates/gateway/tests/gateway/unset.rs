@@ -5,7 +5,7 @@ use jepsen_like::s3::{Auth, Client, Request};
 use runtime::process::block_on;
 
 /// Asserts the status and a part of the body, and returns the body.
-pub async fn expect(client: &Client, request: Request, status: u16, part: &str) -> String {
+pub(crate) async fn expect(client: &Client, request: Request, status: u16, part: &str) -> String {
     let reply = client.send(&request).await.unwrap();
     let answered = reply.status;
     let body = String::from_utf8(reply.bytes(1 << 20).await.unwrap().to_vec()).unwrap();

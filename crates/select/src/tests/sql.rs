@@ -2,10 +2,10 @@
 
 use super::*;
 
-pub const TABLE: &str = "name,age,none,Two Words\nZoë,31,,x\n";
+pub(super) const TABLE: &str = "name,age,none,Two Words\nZoë,31,,x\n";
 
 /// Items, and their values for [`TABLE`].
-pub const VALUES: &str = r#"s.NAME, s._2, "Two Words", s['age'], _9 => Zoë,31,x,31,
+pub(super) const VALUES: &str = r#"s.NAME, s._2, "Two Words", s['age'], _9 => Zoë,31,x,31,
     age > 4, age > '4', age<-1, none > 4, none = '', _9 IS MISSING, none IS NOT NULL => true,false,false,,true,true,true
     1 + 2 * 3, -7 / 2, -7 % 4, 7.0 / 2, 0.1 + 0.2, 1e2 / 8, 2 - 1 - 1, 1e300 => 7,-3,-3,3.5,0.3,12.5,0,1e300
     NULL AND FALSE, NULL OR TRUE, NOT NULL, NOT 1 = 2 AND TRUE, FALSE AND 1 / 0 = 1 => false,true,,true,false

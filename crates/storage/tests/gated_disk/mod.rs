@@ -7,10 +7,10 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 #[derive(Clone, Default)]
-pub struct Gate(Arc<(Mutex<bool>, Condvar)>);
+pub(crate) struct Gate(Arc<(Mutex<bool>, Condvar)>);
 
 impl Gate {
-    pub fn open(&self) {
+    pub(crate) fn open(&self) {
         *self.0.0.lock().unwrap() = true;
         self.0.1.notify_all();
     }
@@ -27,7 +27,7 @@ impl Interceptor for Gate {
 
 /// The drive in `folder`, as soon as its previous user has released it.
 #[allow(clippy::disallowed_methods, reason = "it waits for a real lock of a real folder")]
-pub fn open_gated(folder: &Path, gate: &Gate) -> Arc<dyn Disk> {
+pub(crate) fn open_gated(folder: &Path, gate: &Gate) -> Arc<dyn Disk> {
     let begun = Instant::now();
     loop {
         match open_folder(folder) {

@@ -60,12 +60,12 @@ pub(super) struct DriveUsers<'a> {
 
 impl Intake {
     /// For a folder that has its notes, and no request any more.
-    pub fn new(id: DriveId, disk: Arc<dyn Disk>) -> Intake {
+    pub(crate) fn new(id: DriveId, disk: Arc<dyn Disk>) -> Intake {
         Intake { id, disk, next: Step::Mount }
     }
 
     /// For a folder that still lacks the `note` of the map.
-    pub fn before_note(id: DriveId, disk: Arc<dyn Disk>, note: Arc<MapNote>) -> Intake {
+    pub(crate) fn before_note(id: DriveId, disk: Arc<dyn Disk>, note: Arc<MapNote>) -> Intake {
         Intake { id, disk, next: Step::Note(note) }
     }
 

@@ -43,12 +43,12 @@ pub(super) struct RebuildEnd {
 
 impl RebuildEnd {
     /// `failed_at`: when the former drive last worked. `None` if that was before this node started.
-    pub fn new(failed_at: Option<Instant>) -> RebuildEnd {
+    pub(super) fn new(failed_at: Option<Instant>) -> RebuildEnd {
         RebuildEnd { failed_at, at: now(), all_heard_at: now(), check: None, row_check: None }
     }
 
     /// The text of the drive's progress note, given what the nodes have just answered. `None` if the rebuild is complete.
-    pub async fn note(&mut self, map: &LiveMap, heard: &BTreeMap<NodeId, ReportAnswer>, repairer: &Arc<SlotRepairer>) -> Option<String> {
+    pub(super) async fn note(&mut self, map: &LiveMap, heard: &BTreeMap<NodeId, ReportAnswer>, repairer: &Arc<SlotRepairer>) -> Option<String> {
         let (reports, repair::Inventory { control, walks, partitions, .. }) = (reports_in(heard), repairer.inventory());
         if control.level() >= feature::LOSS_ROWS {
             let are_checked = self.row_check.as_ref().is_some_and(Task::is_finished);

@@ -15,13 +15,13 @@ pub(crate) struct VersionedWrites<Place> {
 }
 
 impl<Place: Ord + Copy> VersionedWrites<Place> {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         VersionedWrites { durable: BTreeMap::new(), under_way: BTreeMap::new() }
     }
 
     /// Begins the write of each idle place that lacks `version`, and waits at most `wait` for these. The other `writes` are dropped unbegun.
     /// Returns whether the version is durable in some place, or there is none.
-    pub async fn round(&mut self, version: u64, writes: Vec<(Place, BoxFuture<'static, disk::Result<()>>)>, wait: Duration) -> bool {
+    pub(crate) async fn round(&mut self, version: u64, writes: Vec<(Place, BoxFuture<'static, disk::Result<()>>)>, wait: Duration) -> bool {
         let has_no_place = writes.is_empty();
         self.settle(Duration::ZERO, |_| true).await;
         let due: BTreeMap<_, _> = writes
@@ -35,7 +35,7 @@ impl<Place: Ord + Copy> VersionedWrites<Place> {
     }
 
     /// Whether `version` is durable in `place`.
-    pub fn has(&self, place: Place, version: u64) -> bool {
+    pub(crate) fn has(&self, place: Place, version: u64) -> bool {
         self.durable.get(&place) == Some(&version)
     }
 

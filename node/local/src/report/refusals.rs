@@ -20,7 +20,7 @@ pub(super) struct RefusalStreak {
 }
 
 impl RefusalStreak {
-    pub fn note(&mut self, now: Instant) {
+    pub(super) fn note(&mut self, now: Instant) {
         match self.last.replace(now).map(|last| now.saturating_duration_since(last)) {
             Some(gap) if gap <= GAP_MAX => self.waited += gap,
             Some(gap) if gap < QUIET_MAX => {}
@@ -28,7 +28,7 @@ impl RefusalStreak {
         }
     }
 
-    pub fn is_lasting(&self, now: Instant) -> bool {
+    pub(super) fn is_lasting(&self, now: Instant) -> bool {
         self.waited >= WAITED_MIN && self.last.is_some_and(|last| now.saturating_duration_since(last) < QUIET_MAX)
     }
 }

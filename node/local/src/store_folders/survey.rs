@@ -32,7 +32,7 @@ pub(super) struct FolderSurvey {
 
 impl FolderSurvey {
     /// Blocks. Without `read`, the identity file is only looked for.
-    pub fn of(path: &Path, read: Option<ReadIdentity>) -> FolderSurvey {
+    pub(super) fn of(path: &Path, read: Option<ReadIdentity>) -> FolderSurvey {
         let mut survey = FolderSurvey { path: path.to_owned(), ..FolderSurvey::default() };
         match read_names(path) {
             Ok(names) => survey.names = names,
@@ -60,12 +60,12 @@ impl FolderSurvey {
         survey
     }
 
-    pub fn has(&self, name: &str) -> bool {
+    pub(super) fn has(&self, name: &str) -> bool {
         self.names.contains(name)
     }
 
     /// Whether the two name different stores.
-    pub fn is_foreign_to(&self, other: &FolderSurvey) -> bool {
+    pub(super) fn is_foreign_to(&self, other: &FolderSurvey) -> bool {
         self.identity.as_ref().zip(other.identity.as_ref()).is_some_and(|(own, its)| own.0 != its.0)
     }
 }

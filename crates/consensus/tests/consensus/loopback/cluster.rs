@@ -13,15 +13,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const GROUP: GroupId = GroupId(1);
+pub(super) const GROUP: GroupId = GroupId(1);
 
-pub struct Node {
+pub(super) struct Node {
     pub rpc: Rpc,
     _listening: Task<()>,
     pub host: Host,
 }
 
-pub struct Cluster {
+pub(super) struct Cluster {
     pub folders: Vec<tempfile::TempDir>,
     pub nodes: BTreeMap<u64, Node>,
     pub groups: Vec<GroupSpec>,
@@ -33,26 +33,26 @@ pub struct Cluster {
 }
 
 /// Short ticks, but the election timeout of the product: a busy machine would exceed a shorter one.
-pub fn quick() -> Settings {
+pub(super) fn quick() -> Settings {
     Settings { tick: Duration::from_millis(20), election_ticks: 50, mark_interval: 16, ..Settings::default() }
 }
 
-pub fn within(seconds: u64) -> Instant {
+pub(super) fn within(seconds: u64) -> Instant {
     time::now() + Duration::from_secs(seconds)
 }
 
 impl Cluster {
     /// With so many folders, and no node that runs.
-    pub fn closed(nodes: u64, groups: Vec<GroupSpec>, settings: Settings) -> Cluster {
+    pub(super) fn closed(nodes: u64, groups: Vec<GroupSpec>, settings: Settings) -> Cluster {
         let folders = (0..nodes).map(|_| tempfile::tempdir().unwrap()).collect();
         Cluster { folders, nodes: BTreeMap::new(), groups, children: Vec::new(), settings, machine: |_| Arc::new(Lists) }
     }
 
-    pub async fn start(nodes: u64, groups: u64, settings: Settings) -> Cluster {
+    pub(super) async fn start(nodes: u64, groups: u64, settings: Settings) -> Cluster {
         Cluster::start_with(nodes, groups, settings, |_| Arc::new(Lists)).await
     }
 
-    pub async fn start_with(nodes: u64, groups: u64, settings: Settings, machine: fn(u64) -> Arc<dyn StateMachine>) -> Cluster {
+    pub(super) async fn start_with(nodes: u64, groups: u64, settings: Settings, machine: fn(u64) -> Arc<dyn StateMachine>) -> Cluster {
         let place = |node| ReplicaPlace { replica: ReplicaId(node), node: NodeId(node), drive: DriveId(node) };
         let voters: Vec<ReplicaPlace> = (1..=nodes).map(place).collect();
         let groups = (1..=groups).map(|group| GroupSpec { group: GroupId(group), voters: voters.clone() }).collect();
@@ -63,12 +63,12 @@ impl Cluster {
         cluster
     }
 
-    pub async fn open(&mut self, node: u64, bootstrap: Bootstrap) {
+    pub(super) async fn open(&mut self, node: u64, bootstrap: Bootstrap) {
         self.open_with(node, bootstrap, |disk| disk).await;
     }
 
     /// Open a node whose drive is what `fitted` makes of the folder.
-    pub async fn open_with(&mut self, node: u64, bootstrap: Bootstrap, fitted: impl FnOnce(Arc<dyn Disk>) -> Arc<dyn Disk>) {
+    pub(super) async fn open_with(&mut self, node: u64, bootstrap: Bootstrap, fitted: impl FnOnce(Arc<dyn Disk>) -> Arc<dyn Disk>) {
         let rpc = Rpc::new(runtime::rpc::Settings {
             node: NodeId(node),
             cluster: ClusterId(1),
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     /// As `kill -9` would, but for what the system's cache holds.
-    pub async fn kill(&mut self, node: u64) {
+    pub(super) async fn kill(&mut self, node: u64) {
         let path = self.folders[node as usize - 1].path().to_owned();
         drop(self.nodes.remove(&node));
         // Jobs of the drive that are under way end first.
@@ -102,11 +102,11 @@ impl Cluster {
         }
     }
 
-    pub fn client(&self) -> Client {
+    pub(super) fn client(&self) -> Client {
         self.nodes.values().next().unwrap().host.client()
     }
 
-    pub async fn leader(&self) -> u64 {
+    pub(super) async fn leader(&self) -> u64 {
         for _ in 0..3000 {
             if let Some((node, _)) = self.nodes.iter().find(|(_, node)| node.host.leads(GROUP).is_some()) {
                 return *node;
@@ -118,7 +118,7 @@ impl Cluster {
 
     /// Wait until all replicas that run hold the same. A drive fetches one snapshot at a time, and an offer that it drops meanwhile comes
     /// again after 10 s. So each group ahead of this one can cost that long.
-    pub async fn agree(&self) {
+    pub(super) async fn agree(&self) {
         let (mut seen, give_up) = (Vec::new(), within(60));
         while time::now() < give_up {
             seen = self.nodes.values().flat_map(|node| node.host.status()).filter(|one| one.group == GROUP).collect();
@@ -133,7 +133,7 @@ impl Cluster {
 }
 
 /// Wait until every replica runs and all hold the same; what those of `node` were healed of.
-pub async fn healed(cluster: &Cluster, node: u64) -> Vec<String> {
+pub(super) async fn healed(cluster: &Cluster, node: u64) -> Vec<String> {
     for _ in 0..3000 {
         let seen: Vec<_> = cluster.nodes.values().flat_map(|node| node.host.status()).collect();
         if seen.iter().all(|one| one.trouble.is_none()) {
@@ -145,10 +145,10 @@ pub async fn healed(cluster: &Cluster, node: u64) -> Vec<String> {
     panic!("{:?}", cluster.nodes.values().flat_map(|node| node.host.status()).collect::<Vec<_>>());
 }
 
-pub fn session(counter: u64, lowest_unfinished: u64) -> Option<Session> {
+pub(super) fn session(counter: u64, lowest_unfinished: u64) -> Option<Session> {
     Some(Session { id: CommandId { writer: WriterId(1), counter }, lowest_unfinished })
 }
 
-pub async fn list(client: &Client) -> Vec<u64> {
+pub(super) async fn list(client: &Client) -> Vec<u64> {
     numbers(&client.read(GROUP, Bytes::from_static(&[1]), within(60)).await.unwrap())
 }

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 const SECTOR: usize = 512;
 
 /// A small generator; the same seed draws the same.
-pub struct Draw(pub u64);
+pub(super) struct Draw(pub u64);
 
 impl Draw {
-    pub fn next(&mut self) -> u64 {
+    pub(super) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -19,11 +19,11 @@ impl Draw {
         mixed ^ (mixed >> 31)
     }
 
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub(super) fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 
-    pub fn bytes(&mut self, count: usize) -> Vec<u8> {
+    pub(super) fn bytes(&mut self, count: usize) -> Vec<u8> {
         (0..count.div_ceil(8)).flat_map(|_| self.next().to_le_bytes()).take(count).collect()
     }
 }
@@ -58,24 +58,24 @@ struct Inner {
 type Job = Box<dyn FnOnce() + Send>;
 
 #[derive(Clone)]
-pub struct MemoryDisk(Arc<Mutex<Inner>>);
+pub(super) struct MemoryDisk(Arc<Mutex<Inner>>);
 
 impl MemoryDisk {
-    pub fn new() -> MemoryDisk {
+    pub(super) fn new() -> MemoryDisk {
         MemoryDisk(Arc::new(Mutex::new(Inner { capacity: 1 << 40, ..Inner::default() })))
     }
 
-    pub fn disk(&self) -> Arc<dyn Disk> {
+    pub(super) fn disk(&self) -> Arc<dyn Disk> {
         Arc::new(self.clone())
     }
 
     /// The power fails after `operations` more changing operations.
-    pub fn cut_after(&self, operations: u64) {
+    pub(super) fn cut_after(&self, operations: u64) {
         self.inner().left = Some(operations);
     }
 
     /// What is left after a power cut. Old handles are closed.
-    pub fn after_power_cut(&self, draw: &mut Draw) -> MemoryDisk {
+    pub(super) fn after_power_cut(&self, draw: &mut Draw) -> MemoryDisk {
         let mut inner = self.inner();
         inner.closed = Some("power cut".to_string());
         let names: BTreeSet<&String> = inner.names.keys().chain(inner.durable_names.keys()).collect();
@@ -92,7 +92,7 @@ impl MemoryDisk {
     }
 
     /// What is left after the process was killed: everything written, synced or not. Old handles are closed.
-    pub fn after_kill(&self) -> MemoryDisk {
+    pub(super) fn after_kill(&self) -> MemoryDisk {
         let mut inner = self.inner();
         let after = Inner {
             inodes: inner.inodes.clone(),
@@ -106,45 +106,45 @@ impl MemoryDisk {
     }
 
     /// Another drive that holds the same.
-    pub fn copy(&self) -> MemoryDisk {
+    pub(super) fn copy(&self) -> MemoryDisk {
         let inner = self.inner();
         let (inodes, names, durable_names) = (inner.inodes.clone(), inner.names.clone(), inner.durable_names.clone());
         MemoryDisk(Arc::new(Mutex::new(Inner { inodes, names, durable_names, capacity: inner.capacity, ..Inner::default() })))
     }
 
     /// Whether there is such a file.
-    pub fn has(&self, name: &str) -> bool {
+    pub(super) fn has(&self, name: &str) -> bool {
         self.inner().names.contains_key(name)
     }
 
     /// Flip bits of a durable byte.
-    pub fn rot(&self, name: &str, offset: u64) {
+    pub(super) fn rot(&self, name: &str, offset: u64) {
         let mut inner = self.inner();
         let inode = inner.names[name];
         inner.inodes[inode].live[offset as usize] ^= 0x55;
         inner.inodes[inode].durable[offset as usize] ^= 0x55;
     }
 
-    pub fn unreadable(&self, name: &str, sector: u64) {
+    pub(super) fn unreadable(&self, name: &str, sector: u64) {
         self.inner().unreadable.insert((name.to_string(), sector));
     }
 
     /// All can be read again.
-    pub fn readable(&self) {
+    pub(super) fn readable(&self) {
         self.inner().unreadable.clear();
     }
 
     /// Whether the process has too many open files from now on.
-    pub fn refuse_files(&self, refuse: bool) {
+    pub(super) fn refuse_files(&self, refuse: bool) {
         self.inner().no_files = refuse;
     }
 
-    pub fn content(&self, name: &str) -> Vec<u8> {
+    pub(super) fn content(&self, name: &str) -> Vec<u8> {
         let inner = self.inner();
         inner.inodes[inner.names[name]].live.clone()
     }
 
-    pub fn set_content(&self, name: &str, content: Vec<u8>) {
+    pub(super) fn set_content(&self, name: &str, content: Vec<u8>) {
         let mut inner = self.inner();
         let inode = inner.inodes.len();
         inner.names.insert(name.to_string(), inode);
@@ -152,31 +152,31 @@ impl MemoryDisk {
         inner.inodes.push(Inode { live: content.clone(), durable: content, dirty: BTreeSet::new() });
     }
 
-    pub fn set_capacity(&self, bytes: u64) {
+    pub(super) fn set_capacity(&self, bytes: u64) {
         self.inner().capacity = bytes;
     }
 
-    pub fn syncs(&self) -> u64 {
+    pub(super) fn syncs(&self) -> u64 {
         self.inner().syncs
     }
 
     /// How often something was read.
-    pub fn reads(&self) -> u64 {
+    pub(super) fn reads(&self) -> u64 {
         self.inner().reads
     }
 
     /// Run `job` once, just before the next read of a file.
-    pub fn before_next_read(&self, job: impl FnOnce() + Send + 'static) {
+    pub(super) fn before_next_read(&self, job: impl FnOnce() + Send + 'static) {
         self.inner().before_read = Some(Box::new(job));
     }
 
     /// Jobs wait from now on.
-    pub fn stall(&self) {
+    pub(super) fn stall(&self) {
         self.inner().stalled.get_or_insert_default();
     }
 
     /// Do what waits, and stall no more.
-    pub fn go_on(&self) {
+    pub(super) fn go_on(&self) {
         let stalled = self.inner().stalled.take();
         stalled.into_iter().flatten().for_each(|job| job());
     }

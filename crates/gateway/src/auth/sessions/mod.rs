@@ -29,13 +29,13 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    pub fn new(keys: &SecretKeys) -> Sessions {
+    pub(crate) fn new(keys: &SecretKeys) -> Sessions {
         Sessions { keys: SessionKeys::new(keys), compiled: Mutex::default() }
     }
 
     /// The caller of a session; `None` if the directory says that it has ended. `own_key` is the node's own access key. Expiry, and the
     /// parent's secret key, are not judged here.
-    pub fn caller(&self, grant: &SessionGrant, directory: &Directory, own_key: &str) -> Option<Caller> {
+    pub(crate) fn caller(&self, grant: &SessionGrant, directory: &Directory, own_key: &str) -> Option<Caller> {
         if grant.parent().is_some_and(|parent| directory.key_mark(&parent.access_key) != parent.mark) {
             return None;
         }
@@ -74,12 +74,12 @@ impl Sessions {
 
 impl SessionGrant {
     /// 400 unless the session still lasts at `now_ms`.
-    pub fn check_expiry(&self, now_ms: u64) -> S3Result<()> {
+    pub(crate) fn check_expiry(&self, now_ms: u64) -> S3Result<()> {
         if now_ms / 1000 < self.expires_s { Ok(()) } else { Err(s3_error!(ExpiredToken, "The provided token has expired.")) }
     }
 
     /// `None`: a provider's token or an operator began the session.
-    pub fn parent(&self) -> Option<&Parent> {
+    pub(crate) fn parent(&self) -> Option<&Parent> {
         match &self.origin {
             Origin::Key(parent) | Origin::Role(parent, _) => Some(parent),
             Origin::Web(..) | Origin::Operator(..) => None,

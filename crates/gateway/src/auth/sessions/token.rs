@@ -86,12 +86,12 @@ impl fmt::Debug for SessionKeys {
 }
 
 impl SessionKeys {
-    pub fn new(keys: &SecretKeys) -> SessionKeys {
+    pub(crate) fn new(keys: &SecretKeys) -> SessionKeys {
         SessionKeys(keys.derive(b"keepstone sessions 1"))
     }
 
     /// New credentials for `grant`.
-    pub fn issue(&self, grant: &SessionGrant) -> TemporaryCredentials {
+    pub(crate) fn issue(&self, grant: &SessionGrant) -> TemporaryCredentials {
         let (mut random, mut salt) = ([0; ACCESS_KEY_BYTES], [0; SALT_BYTES]);
         runtime::entropy::fill(&mut random);
         runtime::entropy::fill(&mut salt);
@@ -106,19 +106,19 @@ impl SessionKeys {
     }
 
     /// `None` unless this cluster issued `token` together with `access_key`. Says nothing on whether the session still lasts.
-    pub fn open(&self, access_key: &str, token: &str) -> Option<SessionGrant> {
+    pub(crate) fn open(&self, access_key: &str, token: &str) -> Option<SessionGrant> {
         let mut bytes = URL_SAFE_NO_PAD.decode(Some(token).filter(|token| token.len() <= TOKEN_BYTES_MAX)?).ok()?;
         let ([FORMAT_VERSION, salt @ ..], sealed) = bytes.split_at_mut_checked(1 + SALT_BYTES)? else { return None };
         wire::decode(self.token_key(salt, access_key).open_in_place(only_nonce(), Aad::empty(), sealed).ok()?).ok()
     }
 
     /// The secret key of a temporary access key.
-    pub fn secret_key(&self, access_key: &str) -> String {
+    pub(crate) fn secret_key(&self, access_key: &str) -> String {
         letters(&mac(&self.0, &[b"secret", access_key.as_bytes()])[..SECRET_BYTES])
     }
 
     /// Stands for a parent's secret key, so that its sessions end when that changes, in the root group or in a node's file.
-    pub fn fingerprint(&self, secret_key: &str) -> [u8; 16] {
+    pub(crate) fn fingerprint(&self, secret_key: &str) -> [u8; 16] {
         *mac(&self.0, &[b"parent", secret_key.as_bytes()]).first_chunk().expect("32 bytes")
     }
 

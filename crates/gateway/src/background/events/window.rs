@@ -45,7 +45,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    pub fn new(budget: Arc<Semaphore>, figures: EventFigures) -> Window {
+    pub(super) fn new(budget: Arc<Semaphore>, figures: EventFigures) -> Window {
         Window {
             width: WIDTH_FIRST,
             ceiling: WIDTH_MAX,
@@ -59,7 +59,7 @@ impl Window {
     }
 
     /// One round over `events`, the head of the queue. After a failure no post begins, and those under way are awaited.
-    pub async fn post(
+    pub(super) async fn post(
         &mut self,
         events: &[Event],
         open: impl Fn() -> io::Result<Poster>,
@@ -110,12 +110,12 @@ impl Window {
     }
 
     /// Whether the target has answered 2xx to this event of the last round.
-    pub fn is_accepted(&self, event: &Event) -> bool {
+    pub(super) fn is_accepted(&self, event: &Event) -> bool {
         self.accepted.contains(&event.revision)
     }
 
     /// Close all connections but `count`.
-    pub fn keep_connections(&mut self, count: usize) {
+    pub(super) fn keep_connections(&mut self, count: usize) {
         self.idle.truncate(count);
         self.permits.truncate(count.saturating_sub(1));
     }

@@ -46,7 +46,7 @@ pub(super) struct OutgoingObject<'a> {
 
 impl<'a> OutgoingObject<'a> {
     /// Unwraps its key. An archived version needs no restore: that only binds clients.
-    pub async fn open(
+    pub(super) async fn open(
         sender: &'a LinkSender,
         destination: &'a Destination,
         assignment: &'a Assignment,
@@ -67,7 +67,7 @@ impl<'a> OutgoingObject<'a> {
     }
 
     /// Wait until a body of `bytes` may begin. The caller holds the result until its request ends.
-    pub async fn turn(&self, bytes: u64) -> Option<[SemaphorePermit<'_>; 2]> {
+    pub(super) async fn turn(&self, bytes: u64) -> Option<[SemaphorePermit<'_>; 2]> {
         if let Some(small) = usize::try_from(bytes).ok().filter(|bytes| *bytes <= CHUNK_BYTES) {
             let _first = self.destination.small_bodies.lock().await;
             self.sender.rate.pace(small).await;
@@ -78,7 +78,7 @@ impl<'a> OutgoingObject<'a> {
     }
 
     /// The header by which the remote verifies `range`. `etag` is given if this cluster computed it.
-    pub async fn digest(&self, range: Range<u64>, etag: Option<&str>, checksum: Option<&Checksum>) -> Result<HeaderMap, SendFault> {
+    pub(super) async fn digest(&self, range: Range<u64>, etag: Option<&str>, checksum: Option<&Checksum>) -> Result<HeaderMap, SendFault> {
         let mut digest = HeaderMap::new();
         // Many plain stores ignore all digests but the MD5.
         if let Some(checksum) = checksum.filter(|_| !self.destination.is_plain()) {
@@ -104,7 +104,7 @@ impl<'a> OutgoingObject<'a> {
     }
 
     /// The bytes of `range`. With `rechecks`, the last of them leave only after [`Self::check_still_due`].
-    pub fn body(&self, range: Range<u64>, rechecks: bool) -> remote::Body<'_> {
+    pub(super) fn body(&self, range: Range<u64>, rechecks: bool) -> remote::Body<'_> {
         let bytes = range.end - range.start;
         let cursor = self.sender.resources.read.cursor(self.source.clone(), range);
         let pieces = stream::try_unfold(cursor, move |mut cursor| async move {
@@ -136,14 +136,14 @@ impl<'a> OutgoingObject<'a> {
     }
 
     /// Another leader may have sent this version and the next meanwhile. Finishing would then make the older one current at a plain remote.
-    pub async fn check_still_due(&self) -> Result<(), SendFault> {
+    pub(super) async fn check_still_due(&self) -> Result<(), SendFault> {
         let LinkSender { resources, partition, link, .. } = self.sender;
         let is_due = resources.walks.is_task_due(*partition, *link, self.assignment.place.clone(), now() + REPLY_TIMEOUT).await?;
         is_due.ok_or_else(|| SendFault::Local("the task ended or was paused while it was sent".into()))
     }
 
     /// What the failure of a request with one of these bodies means.
-    pub fn fault_of(&self, error: remote::Error) -> SendFault {
+    pub(super) fn fault_of(&self, error: remote::Error) -> SendFault {
         self.fault.get().cloned().unwrap_or_else(|| error.into())
     }
 }

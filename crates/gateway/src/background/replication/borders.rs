@@ -22,7 +22,7 @@ pub(super) struct OutgoingPart {
 }
 
 impl OutgoingPart {
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.range.end - self.range.start
     }
 }

@@ -49,14 +49,14 @@ pub(super) struct KeyVersion {
 }
 
 impl KeyVersion {
-    pub fn bytes(&self) -> Option<u64> {
+    pub(super) fn bytes(&self) -> Option<u64> {
         self.content.as_ref().map(|(bytes, _)| *bytes)
     }
 }
 
 impl Destination {
     /// Nothing is sent.
-    pub fn open(row: &Remote, options: RemoteOptions, keys: &SecretKeys) -> Result<Destination, SendFault> {
+    pub(super) fn open(row: &Remote, options: RemoteOptions, keys: &SecretKeys) -> Result<Destination, SendFault> {
         let bucket = row.open(keys).map_err(|error| SendFault::Link(error.to_string()))?;
         Ok(Destination {
             bucket,
@@ -69,22 +69,22 @@ impl Destination {
     }
 
     /// Wait for a stream. At a low rate it takes the place of several.
-    pub async fn stream(&self, bytes_per_second: Option<u64>) -> SemaphorePermit<'_> {
+    pub(super) async fn stream(&self, bytes_per_second: Option<u64>) -> SemaphorePermit<'_> {
         let streams = bytes_per_second.map_or(u64::MAX, |rate| rate / STREAM_BYTES_PER_SECOND_MIN);
         let places = u32::try_from((STREAMS_MAX as u64).div_ceil(streams.max(1))).expect("at most all streams");
         self.streams.acquire_many(places).await.expect("the semaphore is never closed")
     }
 
-    pub fn is_plain(&self) -> bool {
+    pub(super) fn is_plain(&self) -> bool {
         self.kind != RemoteKind::Keepstone
     }
 
-    pub fn is_versioned(&self) -> bool {
+    pub(super) fn is_versioned(&self) -> bool {
         self.kind != RemoteKind::Unversioned
     }
 
     /// Fails with [`SendFault::Link`] unless the remote answers, and is still of its kind.
-    pub async fn probe(&self) -> Result<(), SendFault> {
+    pub(super) async fn probe(&self) -> Result<(), SendFault> {
         let of_link = |error: remote::Error| SendFault::Link(error.to_string());
         match self.kind {
             RemoteKind::Keepstone => match replica::probe(&self.bucket).await.map_err(of_link)? {
@@ -98,7 +98,7 @@ impl Destination {
     }
 
     /// Judge the answer to a write that makes a version. Returns the id that a plain remote gave.
-    pub fn check_answer(&self, sent: Option<&ReplicaHeader>, written: &Written) -> Result<Option<String>, SendFault> {
+    pub(super) fn check_answer(&self, sent: Option<&ReplicaHeader>, written: &Written) -> Result<Option<String>, SendFault> {
         match (sent, &written.version_id) {
             (Some(_), _) => check_echo(sent, &written.headers).map(|()| None),
             (None, None) if self.kind == RemoteKind::Plain => Err(no_versioning()),
@@ -107,7 +107,7 @@ impl Destination {
     }
 
     /// Fails if a remote with versioning still serves `key` after a DELETE for which it named no marker.
-    pub async fn check_hidden(&self, key: &str) -> Result<(), SendFault> {
+    pub(super) async fn check_hidden(&self, key: &str) -> Result<(), SendFault> {
         if self.kind == RemoteKind::Unversioned {
             return Ok(());
         }
@@ -119,7 +119,7 @@ impl Destination {
     }
 
     /// The newest versions of `key` at a plain remote, the current one first.
-    pub async fn fetch_versions(&self, key: &str) -> Result<Vec<KeyVersion>, SendFault> {
+    pub(super) async fn fetch_versions(&self, key: &str) -> Result<Vec<KeyVersion>, SendFault> {
         let mut found = Vec::new();
         if self.is_versioned() {
             let mut listing = self.bucket.versions(key);
@@ -144,7 +144,7 @@ impl Destination {
     }
 
     /// Fails unless the version's bytes may travel to this remote.
-    pub fn check_encryption(&self, extra: &Extra) -> Result<(), SendFault> {
+    pub(super) fn check_encryption(&self, extra: &Extra) -> Result<(), SendFault> {
         match extra.encryption.as_ref().map(|envelope| &envelope.form) {
             Some(Form::Customer) => Err(SendFault::Version("it is encrypted with a customer's key (SSE-C), which the store lacks".into())),
             Some(_) if !self.bucket.client().is_tls() => {
@@ -155,7 +155,7 @@ impl Destination {
     }
 
     /// Fails unless the remote can keep `lock`. A plain one might ignore the headers.
-    pub async fn check_lock(&self, lock: Lock) -> Result<(), SendFault> {
+    pub(super) async fn check_lock(&self, lock: Lock) -> Result<(), SendFault> {
         if lock == Lock::default() || self.has_lock.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -170,7 +170,7 @@ impl Destination {
     }
 
     /// A plain remote may ignore the request to encrypt, and only its answer shows that. Then the copy is taken back.
-    pub async fn check_encrypted_copy(&self, key: &str, written: &Written) -> Result<(), SendFault> {
+    pub(super) async fn check_encrypted_copy(&self, key: &str, written: &Written) -> Result<(), SendFault> {
         let version = written.version_id.as_deref();
         if written.headers.contains_key(METHOD) || self.bucket.head_object(key, version).await?.header(METHOD).is_some() {
             return Ok(());
@@ -183,7 +183,7 @@ impl Destination {
     }
 
     /// Make the lock of a version at a plain remote at least as strong as `lock`.
-    pub async fn tighten_lock(&self, key: &str, version: Option<&str>, lock: Lock) -> Result<(), SendFault> {
+    pub(super) async fn tighten_lock(&self, key: &str, version: Option<&str>, lock: Lock) -> Result<(), SendFault> {
         if lock.hold == Some(true) {
             self.bucket.put_legal_hold(key, version, true, HeaderMap::new()).await?;
         }
@@ -199,7 +199,7 @@ impl Destination {
     }
 
     /// Set the tags of a new version at a plain remote, if that says that it has none. Others need no right to tag a version.
-    pub async fn mend_lost_tags(&self, key: &str, version: Option<&str>, tags: &[(String, String)]) -> Result<(), SendFault> {
+    pub(super) async fn mend_lost_tags(&self, key: &str, version: Option<&str>, tags: &[(String, String)]) -> Result<(), SendFault> {
         if tags.is_empty() || self.options.no_tags {
             return Ok(());
         }

@@ -32,7 +32,7 @@ struct Doubt {
 
 impl Doubts {
     /// Count a send that may have made a copy. Fails if it was the last one allowed. `cause` says what went wrong.
-    pub fn count(&self, place: &VersionPlace, cause: &str) -> Result<(), SendFault> {
+    pub(super) fn count(&self, place: &VersionPlace, cause: &str) -> Result<(), SendFault> {
         let sends = self.change(place, |doubt| {
             doubt.sends += 1;
             doubt.sends
@@ -41,13 +41,13 @@ impl Doubts {
     }
 
     /// The remote got a whole write, and answered with a fault that usually means that it stored nothing.
-    pub fn note_refusal(&self, place: &VersionPlace) {
+    pub(super) fn note_refusal(&self, place: &VersionPlace) {
         self.change(place, |doubt| doubt.is_refused = true);
     }
 
     /// Call it before a write. If the last one was refused, it counts only if the remote has a new version that may be its copy. So an
     /// outage fails no version, and nothing is repeated until the remote can say.
-    pub async fn check_refused(&self, destination: &Destination, key: &str, assignment: &Assignment) -> Result<(), SendFault> {
+    pub(super) async fn check_refused(&self, destination: &Destination, key: &str, assignment: &Assignment) -> Result<(), SendFault> {
         let place = &assignment.place;
         let is_refused = self.all().get(place).is_some_and(|doubt| doubt.is_refused);
         if !is_refused || !destination.is_plain() || !destination.is_versioned() {
@@ -68,17 +68,17 @@ impl Doubts {
     }
 
     /// A Complete is about to be sent, which would make an object with this ETag.
-    pub fn expect_etag(&self, place: &VersionPlace, etag: String) {
+    pub(super) fn expect_etag(&self, place: &VersionPlace, etag: String) {
         self.change(place, |doubt| doubt.etag = Some(etag));
     }
 
     /// What was last given to [`Doubts::expect_etag`], if this leader has sent a Complete.
-    pub fn expected_etag(&self, place: &VersionPlace) -> Option<String> {
+    pub(super) fn expected_etag(&self, place: &VersionPlace) -> Option<String> {
         self.all().get(place)?.etag.clone()
     }
 
     /// The task has ended or failed, or no try took effect.
-    pub fn forget(&self, place: &VersionPlace) {
+    pub(super) fn forget(&self, place: &VersionPlace) {
         self.all().remove(place);
     }
 

@@ -72,7 +72,7 @@ fn is_undated(status: &LinkStatus) -> bool {
 }
 
 impl LinkWorker {
-    pub fn new(resources: Arc<Resources>, partition: GroupId, bucket: Arc<Bucket>, statuses: watch::Receiver<LinkStatus>) -> LinkWorker {
+    pub(super) fn new(resources: Arc<Resources>, partition: GroupId, bucket: Arc<Bucket>, statuses: watch::Receiver<LinkStatus>) -> LinkWorker {
         let status = statuses.borrow().clone();
         LinkWorker {
             sender: Arc::new(LinkSender::new(resources, partition, status.link(), bucket, status.remote.clone())),
@@ -91,7 +91,7 @@ impl LinkWorker {
     }
 
     /// Ends when the link has had no work for a while.
-    pub async fn run(mut self) {
+    pub(super) async fn run(mut self) {
         let (mut needed, mut is_news) = (now(), true);
         while since(needed) < IDLE_MAX {
             let has_more = match self.step(is_news).await {

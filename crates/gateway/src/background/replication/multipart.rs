@@ -45,7 +45,7 @@ pub(super) enum UploadState<'a> {
 
 impl<'a> OutgoingUpload<'a> {
     /// Resume the task's upload, or else create one with `headers`.
-    pub async fn open(
+    pub(super) async fn open(
         object: &'a OutgoingObject<'a>,
         mut headers: HeaderMap,
         replica: Option<&ReplicaHeader>,
@@ -91,7 +91,7 @@ impl<'a> OutgoingUpload<'a> {
     }
 
     /// Send the missing `parts` of the upload `local`, and complete with `headers`. An upload that cannot succeed any more is aborted.
-    pub async fn finish(&self, local: UploadId, parts: &[PartRef], headers: HeaderMap) -> Result<Written, SendFault> {
+    pub(super) async fn finish(&self, local: UploadId, parts: &[PartRef], headers: HeaderMap) -> Result<Written, SendFault> {
         let result = self.send_and_complete(local, parts, headers).await;
         let is_futile = match &result {
             Ok(_) | Err(SendFault::Link(_) | SendFault::Denied(_)) => false,

@@ -26,12 +26,12 @@ pub(super) struct QueueReader {
 }
 
 impl QueueReader {
-    pub fn new(queue: Queue) -> QueueReader {
+    pub(super) fn new(queue: Queue) -> QueueReader {
         QueueReader { queue, after: 0, ended_at: None, begun: now(), querying: Duration::ZERO }
     }
 
     /// The next tasks that are due. It asks the partition only if `status` gives a reason.
-    pub async fn fetch(&mut self, sender: &LinkSender, status: &LinkStatus) -> Result<Vec<QueuedTask>, metadata::Error> {
+    pub(super) async fn fetch(&mut self, sender: &LinkSender, status: &LinkStatus) -> Result<Vec<QueuedTask>, metadata::Error> {
         if since(self.begun) >= self.querying * REST + if self.ended_at.is_some() { PASS_MIN } else { PASS_MAX } {
             *self = QueueReader::new(self.queue);
         }

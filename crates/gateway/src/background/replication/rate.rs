@@ -32,19 +32,19 @@ struct ShareState {
 
 impl RateShare {
     /// The whole link may send `link_rate`, and the bucket has so many `partitions`.
-    pub fn set_link(&self, link_rate: Option<u64>, partitions: usize) {
+    pub(super) fn set_link(&self, link_rate: Option<u64>, partitions: usize) {
         let mut state = self.state();
         (state.link_rate, state.equal_parts) = (link_rate, partitions as u64);
     }
 
     /// `None` without a limit.
-    pub fn bytes_per_second(&self) -> Option<u64> {
+    pub(super) fn bytes_per_second(&self) -> Option<u64> {
         let state = self.state();
         state.link_rate.map(|rate| state.granted.clamp(rate.div_ceil(state.equal_parts.max(1)), rate))
     }
 
     /// Wait until `bytes` more may be sent.
-    pub async fn pace(&self, bytes: usize) {
+    pub(super) async fn pace(&self, bytes: usize) {
         let mut left = bytes as u64;
         while let Some(rate) = self.bytes_per_second().filter(|_| left > 0) {
             let slice = u32::try_from((rate / SLICES).clamp(1, left)).unwrap_or(u32::MAX);
@@ -57,7 +57,7 @@ impl RateShare {
     }
 
     /// Never returns. `claim` gets the link's rate, the wanted one and a deadline, and returns the granted one.
-    pub async fn renew<Fut: Future<Output = Option<u64>>>(&self, claim: impl Fn(u64, u64, Instant) -> Fut) {
+    pub(super) async fn renew<Fut: Future<Output = Option<u64>>>(&self, claim: impl Fn(u64, u64, Instant) -> Fut) {
         loop {
             sleep(RENEW).await;
             let wish = self.state().take_wish();

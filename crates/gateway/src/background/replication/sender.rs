@@ -37,7 +37,7 @@ pub(crate) struct Resources {
 }
 
 impl Resources {
-    pub fn new(cluster: Cluster, read: Arc<ReadPath>, admission: Arc<Admission>) -> Arc<Resources> {
+    pub(crate) fn new(cluster: Cluster, read: Arc<ReadPath>, admission: Arc<Admission>) -> Arc<Resources> {
         let walks = cluster.metadata.walks();
         let master_keys = MasterKeys::of_node(&cluster.secret_keys, &cluster.control);
         let (transfers, streams) = (Semaphore::new(NODE_TRANSFERS_MAX), Semaphore::new(NODE_STREAMS_MAX));
@@ -62,7 +62,7 @@ pub(super) struct LinkSender {
 }
 
 impl LinkSender {
-    pub fn new(resources: Arc<Resources>, partition: GroupId, link: LinkRef, bucket: Arc<Bucket>, remote: String) -> LinkSender {
+    pub(super) fn new(resources: Arc<Resources>, partition: GroupId, link: LinkRef, bucket: Arc<Bucket>, remote: String) -> LinkSender {
         let (reports, waiting) = channel(BATCH_MAX);
         let _committing =
             resources.cluster.control.job("replicate").spawn_vital(commit_reports(resources.walks.clone(), partition, link, waiting));
@@ -72,7 +72,7 @@ impl LinkSender {
     }
 
     /// Returns once the partition has applied the report.
-    pub async fn report(&self, report: TaskReport) -> Result<(), SendFault> {
+    pub(super) async fn report(&self, report: TaskReport) -> Result<(), SendFault> {
         let (committed, answer) = oneshot::channel();
         let is_applied = self.reports.send((report, committed)).await.is_ok() && answer.await.is_ok();
         is_applied.ok_or_else(|| SendFault::Local("the link was removed".into()))

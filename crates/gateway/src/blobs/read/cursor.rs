@@ -32,7 +32,7 @@ const RATION_BYTES: usize = 1 << 20;
 const PART_ROWS: u32 = 16;
 
 /// Walks over a range of a body, piece by piece: at most a blob at a time.
-pub struct Cursor {
+pub(crate) struct Cursor {
     path: Arc<ReadPath>,
     source: Source,
     home: Home,
@@ -128,7 +128,7 @@ impl Cursor {
     }
 
     /// The next pieces, at most a blob and at most `bytes_max`; none at the end of the range.
-    pub async fn next(&mut self, bytes_max: usize) -> Result<Option<Vec<Bytes>>, Error> {
+    pub(crate) async fn next(&mut self, bytes_max: usize) -> Result<Option<Vec<Bytes>>, Error> {
         self.forget(self.position);
         let Some((place, range)) = self.place(bytes_max).await? else { return Ok(None) };
         self.position += range.len() as u64;
@@ -161,7 +161,7 @@ impl Cursor {
     }
 
     /// Put what comes next into `window`, as much as it takes at a time: memory is admitted for that.
-    pub async fn fill(&mut self, window: &Arc<Window>) -> Result<(), Error> {
+    pub(crate) async fn fill(&mut self, window: &Arc<Window>) -> Result<(), Error> {
         self.position = window.next();
         // What the client has not taken may be needed again, but nothing before.
         self.forget(window.start());

@@ -15,7 +15,7 @@ pub(super) struct Extents {
 
 impl Extents {
     /// `None` if the range needs all data shards, is empty, or is the whole blob, which has a checksum to be compared with.
-    pub fn of(code: Code, blob_bytes: usize, range: Range<usize>) -> Option<Extents> {
+    pub(super) fn of(code: Code, blob_bytes: usize, range: Range<usize>) -> Option<Extents> {
         if range.is_empty() || range.len() == blob_bytes {
             return None;
         }
@@ -40,12 +40,12 @@ impl Extents {
         Some(Extents { parts, reply_bytes: stripes.in_shard(code, blob_bytes).len() })
     }
 
-    pub fn holders(&self) -> Vec<usize> {
+    pub(super) fn holders(&self) -> Vec<usize> {
         self.parts.iter().map(|(slot, _)| *slot).collect()
     }
 
     /// The range from the `replies` of all slots. `None` while that of a holder is missing, or has a wrong length.
-    pub fn slices(&self, replies: &[Option<Bytes>]) -> Option<Vec<Bytes>> {
+    pub(super) fn slices(&self, replies: &[Option<Bytes>]) -> Option<Vec<Bytes>> {
         let reply = |slot: usize| replies[slot].as_ref().filter(|reply| reply.len() == self.reply_bytes);
         self.parts.iter().map(|(slot, part)| Some(reply(*slot)?.slice(part.clone()))).collect()
     }

@@ -60,11 +60,11 @@ pub(super) struct PendingRead<'a> {
 }
 
 impl DriveLoads {
-    pub fn of(&self, drive: DriveId) -> DriveLoad {
+    pub(super) fn of(&self, drive: DriveId) -> DriveLoad {
         self.lock().get(&drive).copied().unwrap_or_default()
     }
 
-    pub fn begin(&self, drive: DriveId) -> PendingRead<'_> {
+    pub(super) fn begin(&self, drive: DriveId) -> PendingRead<'_> {
         let since = now();
         let mut loads = self.lock();
         let load = loads.entry(drive).or_default();
@@ -77,7 +77,7 @@ impl DriveLoads {
     }
 
     /// Whether none is slow of the k drives of `layout` that have answered last. The others may not have been tried for long.
-    pub fn are_quick(&self, layout: &Volume, around: &Surroundings) -> bool {
+    pub(super) fn are_quick(&self, layout: &Volume, around: &Surroundings) -> bool {
         let mut loads: Vec<_> = layout.slots.iter().map(|place| (self.of(place.drive), around.distance(*place))).collect();
         loads.sort_by_key(|(load, _)| load.answered);
         !loads.iter().rev().take(layout.scheme.data()).any(|(load, distance)| load.is_slow(*distance))
@@ -90,12 +90,12 @@ impl DriveLoads {
 
 impl DriveLoad {
     /// What a read there takes beyond one from an idle drive nearby. The way to another zone counts as one more read.
-    pub fn wait(&self, distance: Distance, now: Instant) -> Duration {
+    pub(super) fn wait(&self, distance: Distance, now: Instant) -> Duration {
         let is_slow = self.is_slow(distance) && self.answered.is_some_and(|at| now < at + AGE_MAX);
         if is_slow { self.service * (self.pending + u32::from(distance == Distance::OtherZone)) } else { Duration::ZERO }
     }
 
-    pub fn is_outrun(&self, now: Instant) -> bool {
+    pub(super) fn is_outrun(&self, now: Instant) -> bool {
         self.outrun_until.is_some_and(|until| now < until)
     }
 
@@ -118,7 +118,7 @@ impl DriveLoad {
 
 impl PendingRead<'_> {
     /// Its hedge was quicker. Writes are not told: they might take a stand-in scheme to spare a few milliseconds.
-    pub fn outrun(&self) {
+    pub(super) fn outrun(&self) {
         let rest = (runtime::time::since(self.since) * OUTRUN_FACTOR).min(SUSPICION);
         self.loads.lock().entry(self.drive).or_default().outrun_until = Some(now() + rest);
     }

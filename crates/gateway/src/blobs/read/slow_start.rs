@@ -46,19 +46,19 @@ pub(super) struct MismatchedBlobs(Mutex<VecDeque<BlobId>>);
 
 impl SlowStart {
     /// For `range` of an object. `is_open_range`: it was asked for as `bytes=N-`.
-    pub fn new(range: Range<u64>, is_open_range: bool) -> SlowStart {
+    pub(super) fn new(range: Range<u64>, is_open_range: bool) -> SlowStart {
         // Parallel downloads ask for ranges of one blob, and take them whole.
         let has_steps = is_open_range || range.end - range.start > START_BYTES;
         SlowStart { end: if has_steps { range.start + START_BYTES } else { 0 }, is_open_range, running: Mutex::default() }
     }
 
     /// Whether a fetch of `bytes`, from the place `at` in the object, may have to be shortened.
-    pub fn covers(&self, at: u64, bytes: usize) -> bool {
+    pub(super) fn covers(&self, at: u64, bytes: usize) -> bool {
         at < self.end && bytes > STEP_BYTES
     }
 
     /// The block of `blob` before which a step from the block `first` ends. `None` if the blob is not to be fetched in steps.
-    pub async fn step_end(&self, path: &ReadPath, blob: &BlobRef, first: usize) -> Result<Option<usize>, Error> {
+    pub(super) async fn step_end(&self, path: &ReadPath, blob: &BlobRef, first: usize) -> Result<Option<usize>, Error> {
         if lock(&path.mismatched.0).contains(&blob.blob) {
             return Ok(None);
         }
@@ -71,12 +71,12 @@ impl SlowStart {
     }
 
     /// The first step of `blob` comes next, and the response has all of that blob.
-    pub fn begin_checksum(&self, blob: BlobId) {
+    pub(super) fn begin_checksum(&self, blob: BlobId) {
         *lock(&self.running) = Some(RunningChecksum { blob, bytes: 0, checksum: 0 });
     }
 
     /// Add the `pieces` in `range` of `blob` to its checksum, if one was begun. [`Error::Damaged`] if they complete a wrong one.
-    pub fn verify(&self, blob: &BlobRef, range: Range<usize>, pieces: &[Bytes], mismatched: &MismatchedBlobs) -> Result<(), Error> {
+    pub(super) fn verify(&self, blob: &BlobRef, range: Range<usize>, pieces: &[Bytes], mismatched: &MismatchedBlobs) -> Result<(), Error> {
         let mut running = lock(&self.running);
         let Some(running) = running.as_mut().filter(|running| running.blob == blob.blob && range.contains(&running.bytes)) else {
             return Ok(());
@@ -96,7 +96,7 @@ impl SlowStart {
 }
 
 impl MismatchedBlobs {
-    pub fn note(&self, blob: BlobId) {
+    pub(super) fn note(&self, blob: BlobId) {
         let mut blobs = lock(&self.0);
         blobs.retain(|other| *other != blob);
         blobs.push_front(blob);

@@ -24,7 +24,7 @@ struct Conduct {
 
 impl Laggards {
     /// The drive has stored a shard.
-    pub fn answered(&self, drive: DriveId, is_timely: bool, now: Instant) {
+    pub(super) fn answered(&self, drive: DriveId, is_timely: bool, now: Instant) {
         self.with(drive, |conduct| {
             conduct.excused_until = conduct.excused_until.max(Some(now));
             conduct.lagging_since.take_if(|_| is_timely);
@@ -32,13 +32,13 @@ impl Laggards {
     }
 
     /// A hedge was no quicker than the drive, so the next ones would be wasted too.
-    pub fn excuse(&self, drive: DriveId, now: Instant) {
+    pub(super) fn excuse(&self, drive: DriveId, now: Instant) {
         self.with(drive, |conduct| conduct.excused_until = Some(now + SUSPICION));
     }
 
     /// Whether to leave a drive that has owed an answer for `lag`. Without a spare it must keep lagging for as long as a stall takes: what
     /// goes to a stand-in scheme has to be written again.
-    pub fn limps(&self, drive: DriveId, lag: Duration, has_spare: bool, now: Instant) -> bool {
+    pub(super) fn limps(&self, drive: DriveId, lag: Duration, has_spare: bool, now: Instant) -> bool {
         self.with(drive, |conduct| {
             conduct.excused_until.is_none_or(|until| until + lag <= now)
                 && (has_spare || *conduct.lagging_since.get_or_insert(now) + STALLED_AFTER <= now)

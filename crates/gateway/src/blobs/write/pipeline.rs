@@ -21,12 +21,12 @@ pub(super) struct Pipeline<'a> {
 
 impl<'a> Pipeline<'a> {
     /// Take the next blob, after [`make_room`](Self::make_room).
-    pub fn send(&mut self, blob: impl Future<Output = Result<BlobRef, Error>> + Send + 'a) {
+    pub(super) fn send(&mut self, blob: impl Future<Output = Result<BlobRef, Error>> + Send + 'a) {
         self.sending.push_back(Box::pin(blob));
     }
 
     /// Await `future` while the blobs are being sent.
-    pub async fn alongside<T>(&mut self, future: impl Future<Output = T>) -> Result<T, Error> {
+    pub(super) async fn alongside<T>(&mut self, future: impl Future<Output = T>) -> Result<T, Error> {
         let mut future = pin!(future);
         while self.is_sending() {
             runtime::select! {
@@ -38,7 +38,7 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Wait until another blob may be read. A body reads ahead only while the window `has_room`, so that bodies take turns on a full link.
-    pub async fn make_room(&mut self, has_room: impl Fn() -> bool) -> Result<(), Error> {
+    pub(super) async fn make_room(&mut self, has_room: impl Fn() -> bool) -> Result<(), Error> {
         while self.sending.len() >= BLOBS_MAX || (self.is_sending() && !has_room()) {
             self.await_oldest().await?;
         }
@@ -46,25 +46,25 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Wait until the oldest blob that is being sent, if any, is durable. Can be cancelled without loss.
-    pub async fn await_oldest(&mut self) -> Result<(), Error> {
+    pub(super) async fn await_oldest(&mut self) -> Result<(), Error> {
         self.safe.extend(self.sending.next().await.transpose()?);
         Ok(())
     }
 
     /// All blobs, once they are durable.
-    pub async fn finish(mut self) -> Result<Vec<BlobRef>, Error> {
+    pub(super) async fn finish(mut self) -> Result<Vec<BlobRef>, Error> {
         while self.is_sending() {
             self.await_oldest().await?;
         }
         Ok(self.safe)
     }
 
-    pub fn is_sending(&self) -> bool {
+    pub(super) fn is_sending(&self) -> bool {
         !self.sending.is_empty()
     }
 
     /// Blobs that are durable or being sent.
-    pub fn blob_count(&self) -> usize {
+    pub(super) fn blob_count(&self) -> usize {
         self.safe.len() + self.sending.len()
     }
 }

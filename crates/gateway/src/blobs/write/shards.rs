@@ -20,7 +20,7 @@ pub(super) struct Shards {
 }
 
 impl Shards {
-    pub fn new(blob: BlobBytes) -> Shards {
+    pub(super) fn new(blob: BlobBytes) -> Shards {
         Shards {
             bytes: blob.bytes,
             whole: Some(blob.pieces),
@@ -33,7 +33,7 @@ impl Shards {
     }
 
     /// Fill `shards` and `checksums` for `code`.
-    pub fn encode(&mut self, code: Code) {
+    pub(super) fn encode(&mut self, code: Code) {
         if self.code == Some(code) {
             return;
         }

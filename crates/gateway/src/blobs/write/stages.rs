@@ -59,7 +59,7 @@ pub(super) struct FilledBlob<'a> {
 }
 
 impl<'a> BodyWriter<'a> {
-    pub fn new(path: &'a WritePath, home: Home, class: ClassName, incoming: &'a mut IncomingBody, memory: Memory) -> BodyWriter<'a> {
+    pub(super) fn new(path: &'a WritePath, home: Home, class: ClassName, incoming: &'a mut IncomingBody, memory: Memory) -> BodyWriter<'a> {
         incoming.offload_hashing(&path.hashing_threads);
         let written = path.orphans.body();
         let to = Destination { volumes: &path.volumes[&class], limits: None };
@@ -85,7 +85,7 @@ impl<'a> BodyWriter<'a> {
     }
 
     /// Wait until the tenant's rate limit lets the next blob in.
-    pub async fn await_rate_limit(&mut self) -> Result<(), Error> {
+    pub(super) async fn await_rate_limit(&mut self) -> Result<(), Error> {
         let due_bytes = self.path.next_size(self.incoming.remaining_stored().min(self.blob_bytes_max)).saturating_sub(self.paid_bytes);
         self.pipeline.alongside(pace(self.tenant.as_deref(), due_bytes, self.incoming.taken().0 == 0)).await??;
         self.paid_bytes += due_bytes;
@@ -93,14 +93,14 @@ impl<'a> BodyWriter<'a> {
     }
 
     /// Wait until the earlier blobs of this body leave room for another.
-    pub async fn make_room(&mut self) -> Result<(), Error> {
+    pub(super) async fn make_room(&mut self) -> Result<(), Error> {
         let (throttle, bytes) = (&self.path.throttle, self.path.next_size(self.incoming.remaining_stored()));
         self.first_deadline = (self.pipeline.blob_count() == 0).then(|| now() + ADMISSION_MAX);
         self.pipeline.make_room(|| throttle.has_room(bytes)).await
     }
 
     /// Read the first [`BEGINNING_BYTES`] of a large blob, so that a client that sends nothing holds little memory.
-    pub async fn read_beginning(&mut self) -> Result<Beginning, Error> {
+    pub(super) async fn read_beginning(&mut self) -> Result<Beginning, Error> {
         let path = self.path;
         let is_needed = self.memory == Memory::PerBlob
             && path.admission.has_beginnings()
@@ -127,7 +127,7 @@ impl<'a> BodyWriter<'a> {
     }
 
     /// Join the backlog, get the memory of the whole blob, and read the rest of it. It ends early if other requests need that memory.
-    pub async fn read_blob(&mut self, beginning: Beginning) -> Result<FilledBlob<'a>, Error> {
+    pub(super) async fn read_blob(&mut self, beginning: Beginning) -> Result<FilledBlob<'a>, Error> {
         let (path, mut buffer) = (self.path, beginning.buffer);
         let wanted = self.blob_bytes_max.min(buffer.bytes() as u64 + self.incoming.remaining_stored());
         let backlog = match self.first_deadline.filter(|_| !self.admission.is_favoured()) {
@@ -167,12 +167,12 @@ impl<'a> BodyWriter<'a> {
         Ok(FilledBlob { backlog, upload, admitted, blob })
     }
 
-    pub fn has_read_all(&self) -> bool {
+    pub(super) fn has_read_all(&self) -> bool {
         self.incoming.remaining() == 0
     }
 
     /// Begin to store a blob, once the tenant has its turn. Returns when the client's patience began to count.
-    pub async fn send(&mut self, filled: FilledBlob<'a>) -> Result<Instant, Error> {
+    pub(super) async fn send(&mut self, filled: FilledBlob<'a>) -> Result<Instant, Error> {
         let ready = now();
         if self.pipeline.is_sending() {
             self.pipeline.alongside(waypoint("gateway-between-blobs")).await?;
@@ -200,7 +200,7 @@ impl<'a> BodyWriter<'a> {
     }
 
     /// Verify the body, send its `last` blob, and wait until all blobs are safe.
-    pub async fn finish(mut self, last: FilledBlob<'a>) -> Result<StoredBody, Error> {
+    pub(super) async fn finish(mut self, last: FilledBlob<'a>) -> Result<StoredBody, Error> {
         self.pipeline.alongside(self.incoming.end()).await?.map_err(Error::Body)?;
         let (ready, digested);
         if self.incoming.is_hashed_elsewhere() {

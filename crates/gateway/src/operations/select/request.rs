@@ -9,7 +9,7 @@ use std::ops::Range;
 const INVALID: &str = "InvalidRequestParameter";
 const CONFLICT: &str = "ObjectSerializationConflict";
 
-pub fn translate(document: &SelectObjectContentRequest, object_bytes: u64) -> S3Result<Request> {
+pub(super) fn translate(document: &SelectObjectContentRequest, object_bytes: u64) -> S3Result<Request> {
     choose("InvalidExpressionType", "ExpressionType", Some(document.expression_type.as_str()), [("SQL", ())])?;
     let input = &document.input_serialization;
     if document.scan_range.is_some() && input.csv.as_ref().is_some_and(|csv| csv.allow_quoted_record_delimiter == Some(true)) {
