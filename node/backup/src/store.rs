@@ -118,6 +118,10 @@ impl Store {
 
     /// Deletes these backups, each manifest before its segments.
     pub(crate) async fn delete(&self, _token: DeletionToken, cluster: ClusterId, numbers: &BTreeSet<u64>) -> Result<(), Error> {
+        self.remove(cluster, numbers).await
+    }
+
+    async fn remove(&self, cluster: ClusterId, numbers: &BTreeSet<u64>) -> Result<(), Error> {
         let names = self.list().await?.into_iter().filter(|name| name.cluster == cluster && numbers.contains(&name.id.0));
         for (index, name) in Vec::from_iter(names).into_iter().enumerate() {
             if index == 0 {
@@ -131,7 +135,7 @@ impl Store {
 
     /// Deletes a backup that the caller has just written itself, and so needs no [trust](control::trust).
     pub(crate) async fn discard(&self, cluster: ClusterId, number: u64) -> Result<(), Error> {
-        self.delete(cluster, &[number].into()).await
+        self.remove(cluster, &[number].into()).await
     }
 
     /// Fails unless a file can be written, read, listed and deleted.
@@ -139,7 +143,7 @@ impl Store {
         let name = FileName { id: BackupId(0), cluster, segment: Some((ROOT, 0, 0)) };
         self.write(name, Bytes::from_static(b"a test of this destination")).await?;
         self.read(name).await?;
-        self.delete(cluster, &[name.id.0].into()).await
+        self.remove(cluster, &[name.id.0].into()).await
     }
 
     pub(crate) async fn write(&self, name: FileName, content: Bytes) -> Result<(), Error> {

@@ -23,10 +23,10 @@ use std::sync::Arc;
 /// What a body needs to know of the request that brings it.
 pub struct BodySource {
     /// The pace at which the bytes come, which an earlier layer measures.
-    pub arrival: Arc<Arrival>,
+    pub(crate) arrival: Arc<Arrival>,
     /// Whether the body is the file of a form, whose length is not announced.
-    pub is_form: bool,
-    pub tenant: Option<Arc<Tenant>>,
+    pub(crate) is_form: bool,
+    pub(crate) tenant: Option<Arc<Tenant>>,
 }
 
 /// A body under way.

@@ -121,7 +121,7 @@ quickcheck::quickcheck! {
             let terms = Terms { bypass, ..at(now_ms, clock_ms) };
             let mode = if flag { Compliance } else { Governance };
             let retention = (length % 5 > 0).then_some(Retention { mode, until_ms: now_ms + u64::from(length % 32) });
-            let verdict = |allowed| allowed.ok_or(Error::Locked);
+            let verdict = |allowed: bool| allowed.ok_or(Error::Locked);
             let index = usize::from(which) % model.len().max(1);
             match (step % 8, model.get(index).copied()) {
                 (0 | 1, _) | (_, None) => {

@@ -76,14 +76,14 @@ fn open_volumes_are_bounded_and_an_overtaken_list_or_report_changes_nothing() {
     let (mut state, open) = (OpenVolumes::default(), |id| Volume { state: VolumeState::Open, ..sealed_volume(id, drives) });
     for id in 1..=64 {
         state.learn(id, open(id));
-        state.refresh(id - 1, UnsealedVolumes::default());
+        state.refresh(id - 1, UnsealedVolumes::default(), Vec::new());
         let decided = state.decide(&cluster, &allocator, &BTreeMap::new(), &[DriveId(drives[0])].into(), true);
         let is_right = if id < 64 { matches!(decided, Ok((Decision::Create { .. }, _))) } else { decided == Err(Error::Busy) };
         assert!(is_right, "a writer that avoids all {id} open volumes gets {decided:?}");
     }
     // Of three volumes that are to be sealed, one was reopened meanwhile, and one sealed.
     assert_eq!([1, 1, 2, 3].map(|id| state.report(VolumeId(id), None, "")), [true, false, true, true]);
-    state.refresh(64, UnsealedVolumes { volumes: vec![open(1), Volume { epoch: Epoch(4), ..open(2) }], ..UnsealedVolumes::default() });
+    state.refresh(64, UnsealedVolumes { volumes: vec![open(1), Volume { epoch: Epoch(4), ..open(2) }], ..UnsealedVolumes::default() }, Vec::new());
     assert_eq!(state.seals(9), [(FIRST, Epoch(2), String::new())]);
 }
 
