@@ -37,7 +37,7 @@ impl FromStr for BackupId {
 }
 
 impl FileName {
-    pub fn parse(text: &str) -> Option<FileName> {
+    pub(crate) fn parse(text: &str) -> Option<FileName> {
         let [id, cluster, rest] = text.split('.').collect::<Vec<_>>()[..] else { return None };
         let segment = match rest.split(['g', '-']).collect::<Vec<_>>()[..] {
             ["", group, attempt, index] => Some((GroupId(group.parse().ok()?), attempt.parse().ok()?, index.parse().ok()?)),

@@ -19,12 +19,12 @@ pub(crate) struct RowWriter<'a> {
 }
 
 impl<'a> RowWriter<'a> {
-    pub fn new(store: &'a Store, keys: &'a SecretKeys, manifest: FileName, head: ExportHead, attempt: u32) -> RowWriter<'a> {
+    pub(crate) fn new(store: &'a Store, keys: &'a SecretKeys, manifest: FileName, head: ExportHead, attempt: u32) -> RowWriter<'a> {
         let file = GroupFile { group: head.members.group, head, rows: 0, rows_hash: 0, bytes: 0, attempt, segments: 0 };
         RowWriter { store, keys, manifest, file, hash: Digest::new(CrcAlgorithm::Crc64Nvme), pending: Vec::new() }
     }
 
-    pub async fn append(&mut self, page: &ExportPage) -> Result<(), Error> {
+    pub(crate) async fn append(&mut self, page: &ExportPage) -> Result<(), Error> {
         if self.pending.len() >= runtime::shrinkable("backup-segment", SEGMENT_BYTES, 512) {
             self.flush().await?;
         }
@@ -33,7 +33,7 @@ impl<'a> RowWriter<'a> {
         Ok(())
     }
 
-    pub async fn finish(mut self) -> Result<GroupFile, Error> {
+    pub(crate) async fn finish(mut self) -> Result<GroupFile, Error> {
         self.flush().await?;
         Ok(GroupFile { rows_hash: self.hash.finalize(), ..self.file })
     }

@@ -174,7 +174,6 @@ impl ReplicaNeed {
             consensus::Reason::NewerVersion => Some(Self::NewerRelease),
             consensus::Reason::StateBehindLog | consensus::Reason::StateCorrupt => Some(Self::State),
             consensus::Reason::LogDamaged => Some(Self::Entries),
-            _ => None,
         }
     }
 

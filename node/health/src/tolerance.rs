@@ -60,14 +60,14 @@ fn loss(widest: Option<Domain>) -> String {
 pub(crate) struct Quorums(BTreeSet<(Vec<DriveId>, usize)>);
 
 impl Quorums {
-    pub fn add(&mut self, drives: impl Iterator<Item = DriveId>, needed: usize) {
+    pub(crate) fn add(&mut self, drives: impl Iterator<Item = DriveId>, needed: usize) {
         let mut drives: Vec<DriveId> = drives.collect();
         drives.sort_unstable();
         self.0.insert((drives, needed));
     }
 
     /// The fewest spare parts without the drives `gone`: negative if one is unavailable, `None` if there are no volumes or groups.
-    pub fn spare_without(&self, gone: &BTreeSet<DriveId>) -> Option<i64> {
+    pub(crate) fn spare_without(&self, gone: &BTreeSet<DriveId>) -> Option<i64> {
         self.0.iter().map(|(drives, needed)| drives.iter().filter(|drive| !gone.contains(drive)).count() as i64 - *needed as i64).min()
     }
 

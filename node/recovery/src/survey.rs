@@ -311,7 +311,7 @@ pub(crate) mod tests {
     use consensus::GroupSpec;
     use protocol::NodeId;
 
-    pub fn remains(replica: u64, last: (u64, u64), commit: u64, missing: &[u64], state: Option<u64>) -> SurveyedReplica {
+    pub(crate) fn remains(replica: u64, last: (u64, u64), commit: u64, missing: &[u64], state: Option<u64>) -> SurveyedReplica {
         SurveyedReplica {
             replica: ReplicaId(replica),
             drive: DriveId(replica),
@@ -330,7 +330,7 @@ pub(crate) mod tests {
         }
     }
 
-    pub fn members(voters: u64) -> Members {
+    pub(crate) fn members(voters: u64) -> Members {
         let place = |id| ReplicaPlace { replica: ReplicaId(id), node: NodeId(id), drive: DriveId(id) };
         Members::founding(&GroupSpec { group: GroupId(2), voters: (1..=voters).map(place).collect() })
     }

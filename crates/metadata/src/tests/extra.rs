@@ -14,19 +14,19 @@ use protocol::encryption::{Envelope, Form, WrappedKey};
 const UPLOAD: UploadId = UploadId(1);
 
 impl Machine {
-    pub fn read<T: DeserializeOwned + WithExtra>(&self, query: &Query) -> T {
+    pub(crate) fn read<T: DeserializeOwned + WithExtra>(&self, query: &Query) -> T {
         answers::decode(&Partition.query(&self.rows.rows(), &wire::encode(query))).unwrap().result.unwrap()
     }
 
-    pub fn found(&self, version: Option<VersionId>) -> FoundVersion {
+    pub(crate) fn found(&self, version: Option<VersionId>) -> FoundVersion {
         self.read(&Query::Get { bucket: BUCKET, key: "k".into(), version })
     }
 
-    pub fn put_with(&mut self, terms: &Terms, record: Record) -> Result<AppliedWrite, Error> {
+    pub(crate) fn put_with(&mut self, terms: &Terms, record: Record) -> Result<AppliedWrite, Error> {
         self.apply_with(terms, &Command::Put { bucket: BUCKET, key: "k".into(), record, conditions: Preconditions::default() })
     }
 
-    pub fn protect(&mut self, attempt: u64, protection: Protection) -> Result<(), Error> {
+    pub(crate) fn protect(&mut self, attempt: u64, protection: Protection) -> Result<(), Error> {
         self.apply(&Command::SetProtection { bucket: BUCKET, attempt, protection })
     }
 
@@ -34,12 +34,12 @@ impl Machine {
         self.apply_with(terms, &Command::SetAcl { bucket: BUCKET, key: "k".into(), version: None, acl })
     }
 
-    pub fn stored_blobs(&self) -> Vec<u64> {
+    pub(crate) fn stored_blobs(&self) -> Vec<u64> {
         let page: StoredPage = self.ask(&Query::Stored { from: Default::default(), blobs_max: 100 }).unwrap();
         page.entries.iter().flat_map(|entry| &entry.blobs).map(|blob| blob.blob.counter).collect()
     }
 
-    pub fn garbage_blobs(&self) -> Vec<u64> {
+    pub(crate) fn garbage_blobs(&self) -> Vec<u64> {
         self.garbage().iter().flat_map(|entry| &entry.blobs).map(|blob| blob.blob.counter).collect()
     }
 }

@@ -12,7 +12,7 @@ use protocol::{Checksum, ChecksumKind, Home, Marker, Versioning};
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
 
-pub fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -36,7 +36,7 @@ impl Machine {
         machine
     }
 
-    pub fn set_lifecycle(&mut self, attempt: u64, rules: Vec<Rule>) -> Result<(), Error> {
+    pub(crate) fn set_lifecycle(&mut self, attempt: u64, rules: Vec<Rule>) -> Result<(), Error> {
         self.apply(&Command::SetLifecycle { bucket: BUCKET, attempt, lifecycle: Lifecycle { day_ms: DAY, rules } })
     }
 
@@ -45,12 +45,12 @@ impl Machine {
     }
 
     /// What stands now was made by `now_ms`.
-    pub fn mark(&mut self, now_ms: u64) {
+    pub(crate) fn mark(&mut self, now_ms: u64) {
         let revision = self.revision();
         self.apply::<()>(&Command::MarkAge { revision, now_ms }).unwrap();
     }
 
-    pub fn cursor(&self) -> Option<Cursor> {
+    pub(crate) fn cursor(&self) -> Option<Cursor> {
         self.ask::<Vec<(BucketId, Cursor)>>(&Query::Lifecycles { after: None }).unwrap().pop().map(|(_, cursor)| cursor)
     }
 
@@ -59,7 +59,7 @@ impl Machine {
     }
 
     /// One walk from its cursor to the end, as a walker makes it: what went, as `key what`.
-    pub fn walk(&mut self, now_ms: u64) -> Vec<String> {
+    pub(crate) fn walk(&mut self, now_ms: u64) -> Vec<String> {
         let Some(mut cursor) = self.cursor() else { return Vec::new() };
         let (walk, mut at, mut gone) = (cursor.walk, cursor.at.clone(), Vec::new());
         loop {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 /// Short texts over few characters: prefixes of each other, delimiters, and what escaping could get wrong.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Text(pub String);
+pub(super) struct Text(pub String);
 
 impl Arbitrary for Text {
     fn arbitrary(g: &mut Gen) -> Text {
@@ -26,7 +26,7 @@ impl Arbitrary for Text {
 }
 
 #[derive(Clone, Debug)]
-pub struct Question(pub ListQuery);
+pub(super) struct Question(pub ListQuery);
 
 impl Arbitrary for Question {
     fn arbitrary(g: &mut Gen) -> Question {
@@ -39,10 +39,10 @@ impl Arbitrary for Question {
 }
 
 /// Names of entries, and whether they are common prefixes.
-pub type Names = (Vec<(String, bool)>, bool);
+pub(super) type Names = (Vec<(String, bool)>, bool);
 
 /// What S3 says a listing is, without any cleverness.
-pub fn reference<'a>(keys: impl Iterator<Item = &'a str>, query: &ListQuery) -> Names {
+pub(super) fn reference<'a>(keys: impl Iterator<Item = &'a str>, query: &ListQuery) -> Names {
     let delimiter = query.delimiter.as_deref().filter(|delimiter| !delimiter.is_empty());
     let mut entries = BTreeSet::new();
     for key in keys.filter(|key| key.starts_with(&query.prefix)) {
@@ -72,7 +72,7 @@ fn a_common_prefix_costs_one_row_however_many_keys_are_below_it() {
     assert!(page.read > 600 && page.read as usize == page.entries.len());
 }
 
-pub fn names(page: &Page<ListEntry>) -> Names {
+pub(super) fn names(page: &Page<ListEntry>) -> Names {
     (page.entries.iter().map(|line| (line.place().0.to_string(), matches!(line, ListEntry::Prefix(_)))).collect(), page.truncated)
 }
 
@@ -90,7 +90,7 @@ fn partitions(count: u32, keys: &BTreeSet<String>) -> Vec<Machine> {
 }
 
 /// A page for which each partition is asked to work for `work` bytes at a time, and `enough` may cut short.
-pub fn page_of(machines: &[Machine], query: &ListQuery, work: usize, enough: impl Fn() -> bool) -> Page<ListEntry> {
+pub(super) fn page_of(machines: &[Machine], query: &ListQuery, work: usize, enough: impl Fn() -> bool) -> Page<ListEntry> {
     let fetch = |index: usize, position: merge::Position, count: u32| {
         let after = position.after.map(|(name, _)| name).or(query.after.clone());
         let passed = position.passed.or(query.passed.clone());
@@ -100,11 +100,11 @@ pub fn page_of(machines: &[Machine], query: &ListQuery, work: usize, enough: imp
     merge::page(machines.len(), query.max as usize, enough, fetch).now_or_never().expect("nothing waits").unwrap()
 }
 
-pub fn merged(machines: &[Machine], query: &ListQuery) -> Names {
+pub(super) fn merged(machines: &[Machine], query: &ListQuery) -> Names {
     names(&page_of(machines, query, listing::WORK_BYTES, || false))
 }
 
-pub fn keys_of(texts: Vec<Text>) -> BTreeSet<String> {
+pub(super) fn keys_of(texts: Vec<Text>) -> BTreeSet<String> {
     texts.into_iter().map(|text| text.0).filter(|key| !key.is_empty()).collect()
 }
 

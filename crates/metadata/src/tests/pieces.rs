@@ -13,7 +13,7 @@ use protocol::{ClassName, Versioning};
 use std::assert_matches;
 
 /// Bytes that differ from place to place, and from seed to seed.
-pub fn patterned(bytes: usize, seed: usize) -> Body {
+pub(super) fn patterned(bytes: usize, seed: usize) -> Body {
     Body::Inline(run::Bytes((0..bytes).map(|at| ((at + seed) % 251) as u8).collect()))
 }
 

@@ -15,31 +15,31 @@ use protocol::lifecycle::{Expiration, NoncurrentExpiration, Rule, Transition, Tr
 use protocol::{ClassName, RankedId, Versioning};
 
 impl Machine {
-    pub fn versioned() -> Machine {
+    pub(crate) fn versioned() -> Machine {
         let mut machine = Machine::open_at(VERSION_5);
         machine.set_versioning(Versioning::Enabled);
         machine
     }
 
-    pub fn set_versioning(&mut self, versioning: Versioning) {
+    pub(crate) fn set_versioning(&mut self, versioning: Versioning) {
         self.apply::<()>(&Command::SetVersioning { bucket: BUCKET, attempt: 1, versioning }).unwrap();
     }
 
-    pub fn ranked(mut self, seed: u64) -> Machine {
+    pub(crate) fn ranked(mut self, seed: u64) -> Machine {
         self.apply::<()>(&Command::SetRanked { bucket: BUCKET, attempt: 1, seed, accepts: true }).unwrap();
         self
     }
 
-    pub fn write_at(&mut self, etag: &str, modified_ms: u64) -> Option<VersionId> {
+    pub(crate) fn write_at(&mut self, etag: &str, modified_ms: u64) -> Option<VersionId> {
         self.put("k", Record { modified_ms, ..record(etag, inline("x")) }).unwrap().version
     }
 
-    pub fn receive(&mut self, replica: Replica) -> Result<AppliedWrite, Error> {
+    pub(crate) fn receive(&mut self, replica: Replica) -> Result<AppliedWrite, Error> {
         self.put_with(&sending(replica), record("of the body", inline("x")))
     }
 
     /// The ETags of all versions, `-` for a marker, listed in pages of one. Also checks that each id finds its version, and the usage.
-    pub fn etags(&self) -> Vec<String> {
+    pub(crate) fn etags(&self) -> Vec<String> {
         assert_eq!(self.ask::<Vec<UsageCounts>>(&Query::UsageCounts { buckets: vec![BUCKET] }), Ok(vec![usage::scan(self)]));
         let (mut etags, mut after_key, mut after) = (Vec::new(), None, RankedId::default());
         loop {
@@ -73,20 +73,20 @@ impl Machine {
     }
 }
 
-pub fn replica(etag: &str, modified_ms: u64) -> Replica {
+pub(super) fn replica(etag: &str, modified_ms: u64) -> Replica {
     let id = RankedId { rank: RankedId::rank_at(modified_ms), name: alias_of(etag) };
     Replica { id, modified_ms, etag: Some(etag.into()), ..Replica::default() }
 }
 
-pub fn old_replica(etag: &str, name: u64, rank: u64) -> Replica {
+pub(super) fn old_replica(etag: &str, name: u64, rank: u64) -> Replica {
     Replica { id: RankedId { rank, name }, ..replica(etag, 1) }
 }
 
-pub fn sending(replica: Replica) -> Terms {
+pub(super) fn sending(replica: Replica) -> Terms {
     Terms { replica: Some(Box::new(replica)), origin: Some(Box::default()), ..Terms::default() }
 }
 
-pub fn deleting(version: Option<VersionId>) -> Command {
+pub(super) fn deleting(version: Option<VersionId>) -> Command {
     Command::Delete { bucket: BUCKET, key: "k".into(), version, conditions: Preconditions::default(), modified_ms: 1 }
 }
 

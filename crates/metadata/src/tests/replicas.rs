@@ -30,7 +30,7 @@ fn lockable() -> Machine {
 }
 
 /// Begin an upload with the one blob `number`. Returns the command that completes it.
-pub fn uploaded(machine: &mut Machine, number: u64) -> Command {
+pub(super) fn uploaded(machine: &mut Machine, number: u64) -> Command {
     machine.create_upload("k", number.into()).unwrap();
     machine.put_part("k", number.into(), part(1, 1, &[blob(number, 9)])).unwrap();
     let (upload, parts, conditions) = (UploadId(number.into()), vec![named(1, 1)], Preconditions::default());

@@ -11,7 +11,7 @@ use crate::{AppliedWrite, Extra, Terms};
 use protocol::{ClassName, Versioning};
 use quickcheck::{Arbitrary, Gen};
 
-pub fn scan(machine: &Machine) -> UsageCounts {
+pub(super) fn scan(machine: &Machine) -> UsageCounts {
     let (rows, mut counts, mut last) = (machine.rows.rows(), UsageCounts::default(), String::new());
     for row in machine.family(keys::OBJECTS) {
         let key = keys::split(&row).unwrap().0;

@@ -28,7 +28,7 @@ fn of_key<'a>(machines: &'a mut [Machine], key: &str) -> &'a mut Machine {
 }
 
 /// Key, id, place and whether it is the latest.
-pub fn line(line: &ListedVersion) -> (&str, VersionId, Revision, bool) {
+pub(super) fn line(line: &ListedVersion) -> (&str, VersionId, Revision, bool) {
     let id = |revision: Revision, null: bool| if null { VersionId::Null } else { VersionId::Numbered(revision) };
     match line {
         ListedVersion::Object { key, revision, null, latest, .. } => (key, id(*revision, *null), *revision, *latest),

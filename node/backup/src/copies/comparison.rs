@@ -42,7 +42,7 @@ pub(super) struct CopiedBranches {
 
 impl CopiedBranches {
     /// Whether the last failover of `group` was checked, and began at the recovery number of its copies.
-    pub fn has_failed_over(&self, group: GroupId) -> bool {
+    pub(super) fn has_failed_over(&self, group: GroupId) -> bool {
         self.checked_failover(group)
             .zip(self.by_group.get(&group))
             .is_some_and(|(failover, saved)| saved.iter().all(|(_, saved)| saved.milestone().recovery_number == failover.source_number))

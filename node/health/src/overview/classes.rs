@@ -26,7 +26,7 @@ pub(super) struct ClassSurvey {
 
 impl ClassSurvey {
     #[runtime::boxed]
-    pub async fn fetch(control: &control::Client, map: &LiveMap, deadline: Instant) -> Result<ClassSurvey, Error> {
+    pub(super) async fn fetch(control: &control::Client, map: &LiveMap, deadline: Instant) -> Result<ClassSurvey, Error> {
         if map.head.mark.is_none() {
             return Ok(ClassSurvey::default());
         }
@@ -41,12 +41,12 @@ impl ClassSurvey {
         })
     }
 
-    pub fn retirement(&self, volume: VolumeId) -> Option<Retirement> {
+    pub(super) fn retirement(&self, volume: VolumeId) -> Option<Retirement> {
         if self.emptied.contains(&volume) { Some(Retirement::Empty) } else { self.uses.use_of(volume).retired }
     }
 
     /// As [`control::messages::tally::TallyRequest::retired`].
-    pub fn retired_runs(&self) -> BTreeMap<VolumeId, (VolumeId, Retirement)> {
+    pub(super) fn retired_runs(&self) -> BTreeMap<VolumeId, (VolumeId, Retirement)> {
         let ids: BTreeSet<VolumeId> = self.uses.retired().into_iter().chain(self.emptied.iter().copied()).collect();
         let retired: Vec<_> = ids.into_iter().filter_map(|id| Some((id, self.retirement(id)?))).collect();
         let runs = retired.chunk_by(|(id, why), next| (VolumeId(id.0 + 1), *why) == *next);
@@ -54,7 +54,7 @@ impl ClassSurvey {
     }
 
     /// Notes that there is such a volume, and returns whether a read may depend on it.
-    pub fn add(&mut self, scheme: Scheme, retired: Option<Retirement>) -> bool {
+    pub(super) fn add(&mut self, scheme: Scheme, retired: Option<Retirement>) -> bool {
         self.has_weak |= retired == Some(Retirement::Weak);
         self.unretired.extend(retired.is_none().then_some(scheme));
         match retired {
@@ -65,13 +65,13 @@ impl ClassSurvey {
     }
 
     /// Whether shards of `scheme` are explained by a class, or by re-encoding. Otherwise they were written during an outage.
-    pub fn accounts_for(&self, scheme: Scheme) -> bool {
+    pub(super) fn accounts_for(&self, scheme: Scheme) -> bool {
         self.reencoding.is_some() && (self.is_redefining || self.of_classes.contains(&scheme) || !self.unretired.contains(&scheme))
     }
 
     /// The drives hold shards of the schemes `stand_ins`, which no mover counts before their volumes are retired. Those with less parity
     /// than every class are weak, whichever class they stand in for.
-    pub fn trouble(&self, mut stand_ins: impl Iterator<Item = Scheme>) -> Option<String> {
+    pub(super) fn trouble(&self, mut stand_ins: impl Iterator<Item = Scheme>) -> Option<String> {
         let progress = self.reencoding.as_ref()?;
         let awaits_retirement = stand_ins.any(|scheme| self.of_classes.iter().all(|class| scheme.parity() < class.parity()));
         let what = match progress.urgent_bytes {
@@ -82,7 +82,7 @@ impl ClassSurvey {
         Some(format!("{what} less safe than their class until they are re-encoded: keep all drives online until then"))
     }
 
-    pub fn notices(&self, present: Scheme) -> impl Iterator<Item = String> {
+    pub(super) fn notices(&self, present: Scheme) -> impl Iterator<Item = String> {
         let suggestion = self.suggested.map(|scheme| {
             let [new, old] =
                 [scheme, present].map(|one| format!("{:.2} bytes per byte, {} nines", one.total() as f64 / one.data() as f64, nines(one)));

@@ -32,7 +32,7 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    pub fn new(map: &LiveMap) -> Growth {
+    pub(super) fn new(map: &LiveMap) -> Growth {
         let is_reshaped = map.head.reshaped > 0;
         Growth {
             waiting_advice: map.waiting_advice(),
@@ -48,7 +48,7 @@ impl Growth {
     }
 
     /// Notes whether the groups are about to change size. A rise that an upgrade holds up is left out: the upgrade waits for `status`.
-    pub fn with_groups(mut self, map: &LiveMap, groups: &[Group], obstacle: Option<Obstacle>) -> Growth {
+    pub(super) fn with_groups(mut self, map: &LiveMap, groups: &[Group], obstacle: Option<Obstacle>) -> Growth {
         let is_upgrading = matches!(obstacle, Some(Obstacle::Older(_) | Obstacle::Silent(_)));
         self.rises_to = map.due_rise().filter(|_| !is_upgrading).map(|rise| rise.voters);
         self.is_shrinking = groups.iter().any(Group::is_oversized);

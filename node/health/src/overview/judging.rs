@@ -29,7 +29,7 @@ pub(super) enum Input {
 
 impl Input {
     /// What it is, for people.
-    pub fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Input::RootGroup => "the root group",
             Input::Rows => "the root group's rows",
@@ -73,16 +73,16 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    pub fn failed(subject: impl Into<Subject>, text: impl Into<String>) -> Finding {
+    pub(super) fn failed(subject: impl Into<Subject>, text: impl Into<String>) -> Finding {
         Finding { result: CheckResult::Failed, ..Finding::unknown(subject, text) }
     }
 
-    pub fn unknown(subject: impl Into<Subject>, text: impl Into<String>) -> Finding {
+    pub(super) fn unknown(subject: impl Into<Subject>, text: impl Into<String>) -> Finding {
         Finding { subject: subject.into(), result: CheckResult::default(), text: text.into() }
     }
 
     /// A failure of the whole cluster for each of `texts`.
-    pub fn of_cluster(texts: impl IntoIterator<Item = impl Into<String>>) -> Vec<Finding> {
+    pub(super) fn of_cluster(texts: impl IntoIterator<Item = impl Into<String>>) -> Vec<Finding> {
         texts.into_iter().map(|text| Finding::failed(Subject::Cluster, text)).collect()
     }
 }
@@ -114,33 +114,33 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub const fn new(code: &'static str, severity: Severity, judge: Judge) -> Check {
+    pub(super) const fn new(code: &'static str, severity: Severity, judge: Judge) -> Check {
         Check { code, severity, judge, needs: &[], claim: "", remedy: "", page: None, noun: "such line", against_stopping: None }
     }
 
-    pub const fn says(self, claim: &'static str, remedy: &'static str) -> Check {
+    pub(super) const fn says(self, claim: &'static str, remedy: &'static str) -> Check {
         Check { claim, remedy, ..self }
     }
 
-    pub const fn see(self, page: &'static str) -> Check {
+    pub(super) const fn see(self, page: &'static str) -> Check {
         Check { page: Some(page), ..self }
     }
 
     /// The inputs that its judge reads, beyond the one that it is handed.
-    pub const fn needs(self, needs: &'static [Input]) -> Check {
+    pub(super) const fn needs(self, needs: &'static [Input]) -> Check {
         Check { needs, ..self }
     }
 
     /// A long list ends with `and 3 more NOUNs`.
-    pub const fn counts(self, noun: &'static str) -> Check {
+    pub(super) const fn counts(self, noun: &'static str) -> Check {
         Check { noun, ..self }
     }
 
-    pub const fn forbids_stopping(self, words: &'static str) -> Check {
+    pub(super) const fn forbids_stopping(self, words: &'static str) -> Check {
         Check { against_stopping: Some(words), ..self }
     }
 
-    pub fn inputs(&self) -> impl Iterator<Item = Input> {
+    pub(super) fn inputs(&self) -> impl Iterator<Item = Input> {
         let handed = match self.judge {
             Judge::Whole(_) => None,
             Judge::WithRoot(_) => Some(Input::RootGroup),
@@ -150,7 +150,7 @@ impl Check {
         handed.into_iter().chain(self.needs.iter().copied())
     }
 
-    pub fn run(&'static self, seen: &Overview) -> JudgedCheck {
+    pub(super) fn run(&'static self, seen: &Overview) -> JudgedCheck {
         let findings = match self.judge {
             Judge::Whole(judge) => judge(seen),
             Judge::WithRoot(judge) => seen.root.iter().flat_map(|root| judge(seen, root)).collect(),
@@ -170,21 +170,21 @@ pub(super) struct JudgedCheck {
 }
 
 impl JudgedCheck {
-    pub fn result(&self) -> CheckResult {
+    pub(super) fn result(&self) -> CheckResult {
         let of_inputs = if self.gap.is_none() { CheckResult::Passed } else { CheckResult::Unknown };
         self.findings.iter().map(|finding| finding.result).fold(of_inputs, Ord::max)
     }
 
     /// A gap has no line: another check reports its cause.
-    pub fn lines(&self) -> Vec<String> {
+    pub(super) fn lines(&self) -> Vec<String> {
         self.shortened(self.findings.iter().map(|finding| finding.text.clone()).collect())
     }
 
-    pub fn shortened(&self, lines: Vec<String>) -> Vec<String> {
+    pub(super) fn shortened(&self, lines: Vec<String>) -> Vec<String> {
         some(lines, self.check.noun)
     }
 
-    pub fn rows(&self) -> Vec<CheckRow> {
+    pub(super) fn rows(&self) -> Vec<CheckRow> {
         let Check { code, severity, claim, remedy, noun, .. } = *self.check;
         let row = |subject, result, text| CheckRow { code, subject, severity, result, text, remedy, waits_for: None };
         if self.findings.is_empty() {

@@ -48,7 +48,7 @@ pub(super) enum Readability {
 
 impl Readability {
     /// `checks` are all those of `seen`.
-    pub fn of(seen: &Overview, checks: &[JudgedCheck]) -> Readability {
+    pub(super) fn of(seen: &Overview, checks: &[JudgedCheck]) -> Readability {
         let Ok(root) = &seen.root else {
             return if seen.older_command().is_some() { Readability::Unasked } else { Readability::NotAll };
         };
@@ -77,7 +77,7 @@ impl Readability {
         }
     }
 
-    pub fn statement(self) -> &'static str {
+    pub(super) fn statement(self) -> &'static str {
         match self {
             Readability::All => "all objects can be read",
             Readability::Unchecked => "no object is known to be unreadable, but not all could be checked",

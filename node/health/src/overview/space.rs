@@ -106,7 +106,7 @@ enum SpaceKind {
 }
 
 impl SpaceAccount {
-    pub fn new(evidence: &SpaceEvidence<'_>) -> SpaceAccount {
+    pub(super) fn new(evidence: &SpaceEvidence<'_>) -> SpaceAccount {
         let mut account = SpaceAccount {
             is_short: evidence.open_drives().any(|drive| is_short(drive.free_bytes, drive.total_bytes)),
             metadata_bytes: evidence.open_drives().filter_map(|drive| drive.metadata_bytes).sum(),
@@ -294,12 +294,12 @@ impl SpaceAccount {
         (self.other_files_bytes > own_bytes).then(|| "Other files take more of the disks than the store does".to_owned())
     }
 
-    pub fn outlook(self) -> SpaceOutlook {
+    pub(super) fn outlook(self) -> SpaceOutlook {
         self.outlook
     }
 
     /// The sums, to follow the room in a terminal's line `space`. Empty if there is little to tell.
-    pub fn sums(&self) -> String {
+    pub(super) fn sums(&self) -> String {
         let least = if self.all_counted { "" } else { "at least " };
         let sums = [(self.returning_bytes, "returning"), (self.held_bytes, "held")];
         sums.iter()
@@ -309,7 +309,7 @@ impl SpaceAccount {
     }
 
     /// A line for each part that matters, and for the rest of the used space if a drive is short of it.
-    pub fn lines(&self) -> Vec<String> {
+    pub(super) fn lines(&self) -> Vec<String> {
         let parts = self.returning.iter().map(|part| ("returning", part)).chain(self.held.iter().map(|part| ("held", part)));
         let shown = parts.filter(|(_, part)| part.bytes >= BRIEF_BYTES_MIN);
         let mut lines = Vec::from_iter(shown.map(|(state, part)| format!("{state}: {}", part.text)));
@@ -333,7 +333,7 @@ impl SpaceEvidence<'_> {
     }
 
     /// The room that writes will have once `returning_bytes` are back. `None` if more may return, as far as the nodes that answer know.
-    pub fn forecast(&self, live: &LiveMap, returning_bytes: u64) -> Option<SpaceForecast> {
+    pub(super) fn forecast(&self, live: &LiveMap, returning_bytes: u64) -> Option<SpaceForecast> {
         // A node that has just started knows neither the waste in its slots nor its metadata copies, and older releases do not tell them.
         let has_looked = self.open_drives().all(|drive| drive.unread == 0)
             && self.facts().all(|facts| facts.is_listing_copies != Some(true) && facts.is_counting_orphans.is_some());

@@ -15,32 +15,32 @@ pub(super) struct Spares {
 
 impl Spares {
     /// Counts a volume or group that has `there` of `all` parts.
-    pub fn add(&mut self, there: usize, needed: usize, all: usize) {
+    pub(super) fn add(&mut self, there: usize, needed: usize, all: usize) {
         self.add_many(1, there, needed, all);
     }
 
-    pub fn add_many(&mut self, number: u64, there: usize, needed: usize, all: usize) {
+    pub(super) fn add_many(&mut self, number: u64, there: usize, needed: usize, all: usize) {
         let spare = i64::try_from(there).expect("a few") - i64::try_from(needed).expect("a few");
         *self.by_spare.entry(spare.max(-1)).or_default() += number;
         self.lacking += number * u64::from(there < all);
     }
 
-    pub fn total(&self) -> u64 {
+    pub(super) fn total(&self) -> u64 {
         self.by_spare.values().sum()
     }
 
     /// The spare parts of the weakest; `None` if nothing was counted.
-    pub fn fewest(&self) -> Option<usize> {
+    pub(super) fn fewest(&self) -> Option<usize> {
         self.by_spare.keys().next().map(|spare| usize::try_from(*spare).unwrap_or(0))
     }
 
     /// How many are unavailable.
-    pub fn dead(&self) -> u64 {
+    pub(super) fn dead(&self) -> u64 {
         self.by_spare.get(&-1).copied().unwrap_or(0)
     }
 
     /// `240 volumes: each survives the loss of 2 more drives`
-    pub fn describe(&self, what: &str, part: &str) -> String {
+    pub(super) fn describe(&self, what: &str, part: &str) -> String {
         let mut text = count(self.total(), what);
         let living: Vec<(i64, u64)> = self.by_spare.iter().rev().filter(|(spare, _)| **spare >= 0).map(|(a, b)| (*a, *b)).collect();
         let loss = |spare: i64| match u64::try_from(spare) {

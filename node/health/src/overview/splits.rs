@@ -140,7 +140,7 @@ impl PartitionSurvey {
     }
 
     /// The summary. A stuck split is among the troubles instead.
-    pub fn lines(&self) -> Vec<String> {
+    pub(super) fn lines(&self) -> Vec<String> {
         let all = count(self.rows.len() as u64, "partition");
         let sizes = self.largest_bytes().map(|bytes| format!("{all}: the largest has {}", size(bytes)));
         let splits = self.splits().filter(|(_, split)| !split.stuck);
@@ -148,14 +148,14 @@ impl PartitionSurvey {
         sizes.into_iter().chain(some(splits.collect(), "split")).collect()
     }
 
-    pub fn answer(&self) -> PartitionAnswer<'_> {
+    pub(super) fn answer(&self) -> PartitionAnswer<'_> {
         let mut largest = Vec::from_iter(&self.rows);
         largest.sort_by_key(|row| Reverse(row.bytes));
         largest.truncate(LARGEST_MAX);
         PartitionAnswer { count: self.rows.len(), largest, splitting: self.splits().map(|(row, _)| row).collect() }
     }
 
-    pub fn gauges(&self) -> [Gauge; 4] {
+    pub(super) fn gauges(&self) -> [Gauge; 4] {
         let one = |value: f64| vec![(Vec::new(), value)];
         let in_state = |state: &str| (vec![("state", state.to_owned())], self.splits().filter(|(_, it)| it.state == state).count() as f64);
         let stuck = self.splits().filter(|(_, split)| split.stuck).count();

@@ -48,7 +48,7 @@ struct BodyOwner {
 }
 
 impl<'a> BodyQueue<'a> {
-    pub fn new(
+    pub(super) fn new(
         shards: Arc<Shards>,
         key: Option<StoreKey>,
         engine: Option<TransitEngine>,
@@ -69,7 +69,7 @@ impl<'a> BodyQueue<'a> {
     }
 
     /// Queues a version, whose parts are in `rows`. Errors are the destination's, here and below.
-    pub async fn push(
+    pub(super) async fn push(
         &mut self,
         version: ExportedVersion,
         stored: StoredVersion,
@@ -106,7 +106,7 @@ impl<'a> BodyQueue<'a> {
     }
 
     /// Hands over all that is queued.
-    pub async fn finish(&mut self) -> Result<(), String> {
+    pub(super) async fn finish(&mut self) -> Result<(), String> {
         while !self.steps.is_empty() {
             self.hand_over().await?;
         }

@@ -54,7 +54,7 @@ pub(super) struct ReplicaRows {
 }
 
 impl StoppedDrives {
-    pub async fn read(disks: &[Arc<dyn Disk>], scratch: &Arc<dyn Disk>, progress: &ExportProgress) -> Result<StoppedDrives, String> {
+    pub(super) async fn read(disks: &[Arc<dyn Disk>], scratch: &Arc<dyn Disk>, progress: &ExportProgress) -> Result<StoppedDrives, String> {
         let (disks, mut identities) = (Vec::from_iter(disks.iter().cloned().map(read_only::wrap)), Vec::new());
         for disk in &disks {
             identities.push(identify(disk, progress).await?);
@@ -72,7 +72,7 @@ impl StoppedDrives {
     }
 
     /// Whether something with this cluster id and founding mark belongs to these drives.
-    pub fn own(&self, cluster: ClusterId, mark: Option<u128>) -> bool {
+    pub(super) fn own(&self, cluster: ClusterId, mark: Option<u128>) -> bool {
         cluster == self.cluster && mark.zip(self.mark).is_none_or(|(one, other)| one == other)
     }
 

@@ -11,7 +11,7 @@ pub(super) struct OpenRows {
 }
 
 impl OpenRows {
-    pub async fn read<T, F>(&self, look: F) -> Result<T, String>
+    pub(super) async fn read<T, F>(&self, look: F) -> Result<T, String>
     where
         T: Send + 'static,
         F: FnOnce(&consensus::Rows<'_>) -> Result<T, metadata::Error> + Send + 'static,
@@ -21,7 +21,7 @@ impl OpenRows {
     }
 
     /// Returns `found` as `look` has left it, even if that has failed.
-    pub async fn read_into<T, F>(&self, mut found: T, look: F) -> (T, Result<(), String>)
+    pub(super) async fn read_into<T, F>(&self, mut found: T, look: F) -> (T, Result<(), String>)
     where
         T: Send + 'static,
         F: FnOnce(&consensus::Rows<'_>, &mut T) -> Result<(), metadata::Error> + Send + 'static,
@@ -34,12 +34,12 @@ impl OpenRows {
         disk::run_metadata(&self.disk, read).await
     }
 
-    pub async fn insert(&self, new: Vec<(bytes::Bytes, bytes::Bytes)>) -> Result<(), String> {
+    pub(super) async fn insert(&self, new: Vec<(bytes::Bytes, bytes::Bytes)>) -> Result<(), String> {
         let rows = self.rows.clone();
         disk::run(&self.disk, move || rows.insert(&new)).await
     }
 
-    pub async fn create(scratch: &Arc<dyn Disk>, name: &'static str) -> Result<OpenRows, String> {
+    pub(super) async fn create(scratch: &Arc<dyn Disk>, name: &'static str) -> Result<OpenRows, String> {
         let disk = scratch.clone();
         disk::run(scratch, move || Ok(OpenRows { rows: StoppedRows::create(&disk, name)?, disk })).await
     }

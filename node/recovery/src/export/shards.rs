@@ -36,7 +36,7 @@ struct FoundSlot {
 }
 
 impl Shards {
-    pub fn new(drives: &StoppedDrives, scratch: Arc<dyn Disk>, progress: ExportProgress) -> Shards {
+    pub(super) fn new(drives: &StoppedDrives, scratch: Arc<dyn Disk>, progress: ExportProgress) -> Shards {
         let mut volumes = BTreeMap::<_, Vec<_>>::new();
         for (disk, at) in &drives.slots {
             volumes.entry(at.volume).or_default().push(FoundSlot { disk: disk.clone(), at: *at, file: Mutex::new(None) });
@@ -46,7 +46,7 @@ impl Shards {
     }
 
     /// The verified bytes of a blob. If it is missing and `may_have_moved`, any blob of the same content stands in.
-    pub async fn read(&self, home: Home, blob: BlobRef, may_have_moved: bool) -> Result<Vec<Bytes>, String> {
+    pub(super) async fn read(&self, home: Home, blob: BlobRef, may_have_moved: bool) -> Result<Vec<Bytes>, String> {
         let why = match self.read_in_place(home, blob).await {
             Err(why) if may_have_moved => why,
             read => return read,

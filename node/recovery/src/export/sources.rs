@@ -55,7 +55,7 @@ enum Origin {
 }
 
 impl Sources {
-    pub async fn find(mut drives: StoppedDrives, request: &ExportRequest, progress: ExportProgress) -> Result<Sources, String> {
+    pub(super) async fn find(mut drives: StoppedDrives, request: &ExportRequest, progress: ExportProgress) -> Result<Sources, String> {
         let mut ahead = Vec::new();
         for disk in &drives.disks {
             ahead.extend(COPY_AHEAD.read(disk).await.intact().map(|()| disk.clone()));
@@ -147,7 +147,7 @@ impl Sources {
     }
 
     /// Takes in the partitions that the root group knows, and returns its buckets. Without it, notes and partitions tell.
-    pub async fn read_root(&mut self) -> BTreeMap<BucketId, String> {
+    pub(super) async fn read_root(&mut self) -> BTreeMap<BucketId, String> {
         let mut failed = Vec::new();
         while let Some(source) = self.choose(ROOT, &failed) {
             self.progress.begin(format!("reading {}", self.label(source)));
@@ -175,7 +175,7 @@ impl Sources {
     }
 
     /// Settles the open splits, and returns the partitions to export. Those on one drive follow each other, so its log is read once.
-    pub fn partitions(&mut self) -> Vec<GroupId> {
+    pub(super) fn partitions(&mut self) -> Vec<GroupId> {
         if let Some(named) = self.named {
             return vec![self.all[named].0.group];
         }
@@ -198,7 +198,7 @@ impl Sources {
     }
 
     /// The best source for `group` that has not `failed`. A replica that must not run is the last resort.
-    pub fn choose(&self, group: GroupId, failed: &[usize]) -> Option<usize> {
+    pub(super) fn choose(&self, group: GroupId, failed: &[usize]) -> Option<usize> {
         if let Some(named) = self.named.filter(|_| group != ROOT) {
             return failed.is_empty().then_some(named);
         }
@@ -226,7 +226,7 @@ impl Sources {
     }
 
     /// The keys of `group` to take from a source with these `holdings`, and why they may be stale.
-    pub fn judge(&self, group: GroupId, source: usize, holdings: &Holdings) -> (Range, Option<String>) {
+    pub(super) fn judge(&self, group: GroupId, source: usize, holdings: &Holdings) -> (Range, Option<String>) {
         if self.named.is_some() {
             return (holdings.range.clone(), None);
         }
@@ -283,12 +283,12 @@ impl Sources {
     }
 
     /// Whether rows that are not in doubt may still reference blobs that were re-encoded since.
-    pub fn may_lack_moves(&self, source: usize) -> bool {
+    pub(super) fn may_lack_moves(&self, source: usize) -> bool {
         self.named.is_some() || self.only_backup || self.all[source].0.members.recovery_number() > 0
     }
 
     /// Its name in messages.
-    pub fn label(&self, source: usize) -> String {
+    pub(super) fn label(&self, source: usize) -> String {
         let replica = |index: usize| {
             let FoundReplica { group, survey, .. } = &self.drives.replicas[index];
             format!("metadata replica {group}:{} on {}", survey.replica, survey.label)
@@ -306,7 +306,7 @@ impl Sources {
     }
 
     /// The rows that were opened before must be closed: these reuse their scratch file.
-    pub async fn open(&mut self, source: usize) -> Result<OpenRows, String> {
+    pub(super) async fn open(&mut self, source: usize) -> Result<OpenRows, String> {
         let found = match &self.all[source] {
             (copy, Origin::File(backup)) => return unpack(backup, copy.group, &self.scratch).await,
             (copy, Origin::Log(index, backup)) => {

@@ -49,7 +49,7 @@ enum WalkError {
 
 impl Walk<'_> {
     /// Fails only if the destination does.
-    pub async fn partition(&mut self, group: GroupId, step: &str) -> Result<(), String> {
+    pub(super) async fn partition(&mut self, group: GroupId, step: &str) -> Result<(), String> {
         let mut cursor = Cursor { group, step, through: Vec::new(), objects: 0, uploads: 0 };
         // Sources, each with the row key up to which it is damaged.
         let mut damaged: Vec<(usize, Vec<u8>)> = Vec::new();

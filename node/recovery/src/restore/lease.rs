@@ -50,7 +50,7 @@ pub(super) fn is_not_understood(why: &str) -> bool {
 impl Leases {
     /// Leases each node of `map` that answers. Waits long enough for the lease of an interrupted command to end.
     #[runtime::boxed]
-    pub async fn take(rpc: &Rpc, map: &LiveMap) -> Result<Leases, String> {
+    pub(super) async fn take(rpc: &Rpc, map: &LiveMap) -> Result<Leases, String> {
         let (begun, all) = (now(), Vec::from_iter(map.members().map(|node| node.id)));
         loop {
             let mut leases = Leases { rpc: rpc.clone(), holder: runtime::entropy::u64(), nodes: all.clone(), steps: AtomicU64::new(0) };
@@ -81,38 +81,38 @@ impl Leases {
     }
 
     /// Renews the leases. The next step finds out if one was lost.
-    pub async fn keep(&self) -> std::convert::Infallible {
+    pub(super) async fn keep(&self) -> std::convert::Infallible {
         loop {
             sleep(LEASE / 5).await;
             self.call_all(LeaseAction::Renew).await;
         }
     }
 
-    pub async fn release(&self) {
+    pub(super) async fn release(&self) {
         self.call_all(LeaseAction::Release).await;
     }
 
-    pub async fn ask_all<T: DeserializeOwned>(&self, step: &Step) -> Result<BTreeMap<NodeId, T>, String> {
+    pub(super) async fn ask_all<T: DeserializeOwned>(&self, step: &Step) -> Result<BTreeMap<NodeId, T>, String> {
         self.ask_each(step).await.into_iter().map(|(node, result)| Ok((node, result?))).collect()
     }
 
-    pub async fn ask_each<T: DeserializeOwned>(&self, step: &Step) -> Vec<(NodeId, Result<T, String>)> {
+    pub(super) async fn ask_each<T: DeserializeOwned>(&self, step: &Step) -> Vec<(NodeId, Result<T, String>)> {
         let results = join_all(self.nodes.iter().map(|node| self.ask(*node, step))).await;
         self.nodes.iter().copied().zip(results).collect()
     }
 
     /// The result of `step`. It waits as long as the node reports that the step runs.
-    pub async fn ask<T: DeserializeOwned>(&self, node: NodeId, step: &Step) -> Result<T, String> {
+    pub(super) async fn ask<T: DeserializeOwned>(&self, node: NodeId, step: &Step) -> Result<T, String> {
         self.ask_encoded(node, wire::encode(step)).await
     }
 
     /// The results of all nodes whose release knows `step`.
-    pub async fn ask_mirrors<T: DeserializeOwned>(&self, step: &MirrorStep) -> Result<Vec<T>, String> {
+    pub(super) async fn ask_mirrors<T: DeserializeOwned>(&self, step: &MirrorStep) -> Result<Vec<T>, String> {
         let results = join_all(self.nodes.iter().map(|node| self.ask_encoded::<T>(*node, step.encode()))).await;
         results.into_iter().filter(|result| !result.as_ref().is_err_and(|why| is_not_understood(why))).collect()
     }
 
-    pub async fn ask_encoded<T: DeserializeOwned>(&self, node: NodeId, step: Vec<u8>) -> Result<T, String> {
+    pub(super) async fn ask_encoded<T: DeserializeOwned>(&self, node: NodeId, step: Vec<u8>) -> Result<T, String> {
         let (action, body) = (LeaseAction::Run(self.steps.fetch_add(1, Ordering::Relaxed) + 1), Bytes::from(step));
         let mut heard = now();
         loop {

@@ -58,11 +58,11 @@ pub(super) struct GroupPlan {
 }
 
 impl GroupPlan {
-    pub fn group(&self) -> GroupId {
+    pub(super) fn group(&self) -> GroupId {
         self.members.group
     }
 
-    pub fn node(&self) -> NodeId {
+    pub(super) fn node(&self) -> NodeId {
         self.members.voters[0].node
     }
 }
@@ -84,7 +84,7 @@ pub(super) fn check_request(note: &MapNote, request: &RestoreRequest<'_>) -> Res
 
 impl ClusterSurvey {
     /// Without the table.
-    pub fn new(note: MapNote, nodes: BTreeMap<NodeId, NodeSurvey>) -> ClusterSurvey {
+    pub(super) fn new(note: MapNote, nodes: BTreeMap<NodeId, NodeSurvey>) -> ClusterSurvey {
         ClusterSurvey {
             note,
             nodes,
@@ -96,7 +96,7 @@ impl ClusterSurvey {
     }
 
     /// Notes what stopped replicas wait for. Those of a node without a report count as able to run.
-    pub fn learn_needs(&mut self, answers: &BTreeMap<NodeId, ReportAnswer>) {
+    pub(super) fn learn_needs(&mut self, answers: &BTreeMap<NodeId, ReportAnswer>) {
         for answer in answers.values() {
             let ReportAnswer::Said(report, _) = answer else { continue };
             self.needs.extend(report.stopped_replicas.iter().filter_map(|one| Some((one.id(), ReplicaNeed::decode(&one.reason)?))));
@@ -104,7 +104,7 @@ impl ClusterSurvey {
     }
 
     /// Fails unless the named groups, and all that have a survivor, are founding ones or in the table.
-    pub fn check_groups(&self, request: &RestoreRequest<'_>) -> Result<(), String> {
+    pub(super) fn check_groups(&self, request: &RestoreRequest<'_>) -> Result<(), String> {
         let is_unknown = |group: &GroupId| !self.is_founding(*group) && self.table.row(*group).is_none();
         if let Some(group) = request.empty.iter().copied().find(is_unknown) {
             return Err(format!("this cluster has no group {group}"));
@@ -120,7 +120,7 @@ impl ClusterSurvey {
     }
 
     /// One plan for each of the `lost` groups, or why none is restored. `random` keeps the new replica ids apart from all others.
-    pub fn plan(&self, lost: &[Members], request: &RestoreRequest<'_>, now_ms: u64, random: u64) -> Result<Vec<GroupPlan>, String> {
+    pub(super) fn plan(&self, lost: &[Members], request: &RestoreRequest<'_>, now_ms: u64, random: u64) -> Result<Vec<GroupPlan>, String> {
         let (mut plans, copies) = (Vec::new(), self.copies(request));
         let (mut at_s, unchanged) = (0, |why: String| format!("nothing was changed: {why}"));
         for members in lost {
@@ -179,7 +179,7 @@ impl ClusterSurvey {
     }
 
     /// The backup's files, the survivors that are not empty, and the logs that can be replayed.
-    pub fn copies(&self, request: &RestoreRequest<'_>) -> Vec<RowCopy> {
+    pub(super) fn copies(&self, request: &RestoreRequest<'_>) -> Vec<RowCopy> {
         let mut copies = Vec::new();
         for Survivor { place, members, whole_to } in
             self.survivors().filter(|one| (one.members.recovery_number(), one.whole_to) > (0, (0, 0)))
@@ -210,14 +210,14 @@ impl ClusterSurvey {
     }
 
     /// A caller that names all founding groups, or an unreadable file of a metadata copy, cannot know the children.
-    pub fn may_be_empty(&self, group: GroupId, request: &RestoreRequest<'_>) -> bool {
+    pub(super) fn may_be_empty(&self, group: GroupId, request: &RestoreRequest<'_>) -> bool {
         let named = request.empty.iter().filter(|group| self.is_founding(**group)).count();
         let unreadable = request.backup.map(|backup| backup.unreadable_groups()).unwrap_or_default();
         let was_in_named_file = self.table.ancestors(group).iter().any(|one| unreadable.contains(one) && request.empty.contains(one));
         request.empty.contains(&group) || was_in_named_file || (request.backup.is_none() && named > self.note.founding.partitions.len())
     }
 
-    pub fn check_no_quorum(&self, lost: &Members) -> Result<(), String> {
+    pub(super) fn check_no_quorum(&self, lost: &Members) -> Result<(), String> {
         if !self.may_elect(lost) {
             return Ok(());
         }
@@ -229,13 +229,13 @@ impl ClusterSurvey {
     }
 
     /// The active children among `lost` whose parents run. They may have been silent only because they did not exist yet.
-    pub fn children_of_running(&self, intact: &[Members], lost: &[Members]) -> Vec<GroupId> {
+    pub(super) fn children_of_running(&self, intact: &[Members], lost: &[Members]) -> Vec<GroupId> {
         let has = |list: &[Members], group: GroupId| list.iter().any(|members| members.group == group);
         self.table.active().filter(|row| has(lost, row.child) && has(intact, row.parent)).map(|row| row.child).collect()
     }
 
     /// Fails if a `later` survey shows a new replica of one of the `children`. That child may be taking writes.
-    pub fn check_not_formed(&self, children: &[GroupId], later: &BTreeMap<NodeId, NodeSurvey>) -> Result<(), String> {
+    pub(super) fn check_not_formed(&self, children: &[GroupId], later: &BTreeMap<NodeId, NodeSurvey>) -> Result<(), String> {
         let is_known = |new: &Survivor| self.survivors().any(|one| (one.members.group, one.place) == (new.members.group, new.place));
         let mut all = later.values().flat_map(|node| &node.survivors);
         match all.find(|one| children.contains(&one.members.group) && one.whole_to > (0, 0) && !is_known(one)) {
@@ -254,7 +254,7 @@ impl ClusterSurvey {
         best.map(|(_, node, drive)| (node, drive)).ok_or_else(|| "no drive that takes metadata answers: bring one back".into())
     }
 
-    pub fn check_absent(&self, policy: AbsentPolicy) -> Result<(), String> {
+    pub(super) fn check_absent(&self, policy: AbsentPolicy) -> Result<(), String> {
         let Some(absent) = self.absent() else { return Ok(()) };
         let nodes: BTreeSet<_> = self.drives_in_use().map(|drive| drive.node).collect();
         let is_most = nodes.iter().filter(|node| self.nodes.contains_key(node)).count() > nodes.len() / 2;
@@ -266,7 +266,7 @@ impl ClusterSurvey {
     }
 
     /// All ids restart from the time of the restore, which this returns in seconds. `wait_s`: see [`recovery_number::after`].
-    pub fn check_clock(&self, lost: &Members, request: &RestoreRequest<'_>, now_ms: u64, wait_s: u64) -> Result<u64, String> {
+    pub(super) fn check_clock(&self, lost: &Members, request: &RestoreRequest<'_>, now_ms: u64, wait_s: u64) -> Result<u64, String> {
         let mut clocks: Vec<_> = self.nodes.values().map(|node| node.clock_ms).collect();
         clocks.sort_unstable();
         if clocks.get(clocks.len() / 2).is_some_and(|median| median.abs_diff(now_ms) > CLOCK_MS_MAX) {
@@ -287,7 +287,7 @@ impl ClusterSurvey {
     }
 
     /// The plans and their losses, for the operator.
-    pub fn describe(&self, plans: &[GroupPlan], request: &RestoreRequest<'_>, now_ms: u64) -> Vec<String> {
+    pub(super) fn describe(&self, plans: &[GroupPlan], request: &RestoreRequest<'_>, now_ms: u64) -> Vec<String> {
         let line = |plan: &GroupPlan| {
             let (group, drive) = (plan.group(), plan.members.voters[0].drive);
             let from = match plan.source {
@@ -366,7 +366,7 @@ impl ClusterSurvey {
     }
 
     /// A warning for each replica of the `lost` groups that cannot be read.
-    pub fn describe_unreadable(&self, lost: &[Members]) -> Vec<String> {
+    pub(super) fn describe_unreadable(&self, lost: &[Members]) -> Vec<String> {
         let mut lines = Vec::new();
         for (node, survey) in &self.nodes {
             for (group, what) in survey.unreadable.iter().filter(|(group, _)| lost.iter().any(|members| members.group == *group)) {
@@ -378,7 +378,7 @@ impl ClusterSurvey {
     }
 
     /// Of each group that may have replicas that count, the root group first.
-    pub fn newest_members(&self) -> Vec<Members> {
+    pub(super) fn newest_members(&self) -> Vec<Members> {
         let first: Vec<_> = self.table.rows().map(|row| Members::founding(&row.spec())).collect();
         let known = self.nodes.values().flat_map(|node| &node.members).chain(self.survivors().map(|one| &one.members));
         let mut all: Vec<_> = known.chain(&first).collect();
@@ -389,7 +389,7 @@ impl ClusterSurvey {
     }
 
     /// Whether the replicas that kept their votes are a quorum, and some state is left to heal them from.
-    pub fn may_elect(&self, members: &Members) -> bool {
+    pub(super) fn may_elect(&self, members: &Members) -> bool {
         let votes =
             |voter: &&ReplicaPlace| self.nodes.get(&voter.node).is_some_and(|node| node.voting.contains(&(members.group, voter.replica)));
         let has_most = |voters: &[ReplicaPlace]| voters.iter().filter(votes).count() > voters.len() / 2;
@@ -403,23 +403,23 @@ impl ClusterSurvey {
     }
 
     /// The founding partitions, and the active children.
-    pub fn partitions(&self) -> Vec<GroupId> {
+    pub(super) fn partitions(&self) -> Vec<GroupId> {
         self.table.partitions(&self.note.founding.partitions)
     }
 
     /// False for a child whose split is open or abandoned.
-    pub fn is_serving(&self, group: GroupId) -> bool {
+    pub(super) fn is_serving(&self, group: GroupId) -> bool {
         self.table.row(group).is_none_or(|row| row.state == ChildState::Active)
     }
 
     /// Whether the restored `partition` must claim its range from the root group before it serves. An absent drive may be the only one
     /// that knows of a child, which must not take over keys that were written since.
-    pub fn needs_range(&self, partition: GroupId) -> bool {
+    pub(super) fn needs_range(&self, partition: GroupId) -> bool {
         splits::may_have_split(&self.table, partition) || (!self.may_be_older() && self.absent().is_some())
     }
 
     /// Whether some nodes may run a release that knows neither fences nor splits.
-    pub fn may_be_older(&self) -> bool {
+    pub(super) fn may_be_older(&self) -> bool {
         self.table.is_empty() && self.nodes.values().all(|node| node.level < feature::PARTITION_SPLITS)
     }
 
@@ -427,7 +427,7 @@ impl ClusterSurvey {
         group == ROOT || self.note.founding.partitions.contains(&group)
     }
 
-    pub fn open_drives(&self) -> BTreeSet<DriveId> {
+    pub(super) fn open_drives(&self) -> BTreeSet<DriveId> {
         self.nodes.values().flat_map(|node| node.drives.keys().copied()).collect()
     }
 
@@ -439,11 +439,11 @@ impl ClusterSurvey {
         (!named.is_empty()).then(|| format!("drives that do not answer may hold newer metadata: {}{more}", named.join(", ")))
     }
 
-    pub fn drives_in_use(&self) -> impl Iterator<Item = &MapDrive> {
+    pub(super) fn drives_in_use(&self) -> impl Iterator<Item = &MapDrive> {
         self.note.map.drives.values().filter(|drive| drive.state != Membership::Removed && !drive.lost)
     }
 
-    pub fn survivors(&self) -> impl Iterator<Item = &Survivor> {
+    pub(super) fn survivors(&self) -> impl Iterator<Item = &Survivor> {
         self.nodes.values().flat_map(|node| &node.survivors)
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct RowCopy {
 
 impl RowCopy {
     /// `file` is the base of `log`, unless that begins with the group.
-    pub fn replayed(log: SurvivingLog, file: Option<&RowCopy>) -> RowCopy {
+    pub(crate) fn replayed(log: SurvivingLog, file: Option<&RowCopy>) -> RowCopy {
         let mut range = log.range.clone();
         range.complete = range.complete.intersection(file.map_or(&Range::WHOLE, |file| &file.range.complete));
         let (group, members, whole_to) = (log.group(), log.base.head.members.clone(), log.reach.whole_to);
@@ -34,7 +34,7 @@ impl RowCopy {
     }
 
     /// Whether it needs a file of the backup.
-    pub fn is_saved(&self) -> bool {
+    pub(crate) fn is_saved(&self) -> bool {
         self.place.is_none() && self.log.as_ref().is_none_or(|log| !log.base.is_founding())
     }
 

@@ -31,7 +31,7 @@ pub(crate) enum SplitVerdict {
 
 impl SplitVerdict {
     /// `copies` are those of all groups. `table` has `row`.
-    pub fn of(row: &ChildRow, table: &PartitionTable, running: &RunningRanges, copies: &[RowCopy]) -> SplitVerdict {
+    pub(crate) fn of(row: &ChildRow, table: &PartitionTable, running: &RunningRanges, copies: &[RowCopy]) -> SplitVerdict {
         let holds_border = |range: &Range| range.split_at(&position(&row.low)).is_some();
         let (parent, child) = (running.get(&row.parent).filter(|(state, _)| !state.awaits_range), running.get(&row.child));
         let was_activated = child.is_some_and(|(state, _)| !matches!(state.phase, SplitPhase::Inactive { .. }))
@@ -50,7 +50,7 @@ impl SplitVerdict {
         }
     }
 
-    pub fn state(self) -> ChildState {
+    pub(crate) fn state(self) -> ChildState {
         if self == SplitVerdict::Active { ChildState::Active } else { ChildState::Abandoned }
     }
 }

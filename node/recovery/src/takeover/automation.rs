@@ -17,7 +17,7 @@ use std::time::Duration;
 
 impl<'a> Planner<'a> {
     /// Lists as off all that enabling would concern, and plans no write.
-    pub fn list_automation(&mut self) {
+    pub(super) fn list_automation(&mut self) {
         let (items, steps) = (self.items.len(), self.steps.len());
         [Automation::Lifecycles, Automation::Links, Automation::Notifications, Automation::Schedule]
             .into_iter()
@@ -28,7 +28,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    pub fn plan_automation(&mut self, kind: Automation) {
+    pub(super) fn plan_automation(&mut self, kind: Automation) {
         let saved = self.saved;
         match kind {
             Automation::Lifecycles => saved.buckets.keys().for_each(|name| self.plan_lifecycle(name)),

@@ -31,22 +31,22 @@ pub(super) struct BucketPair<'a> {
 }
 
 impl BucketPair<'_> {
-    pub fn step(&self, change: BucketChange) -> Step {
+    pub(super) fn step(&self, change: BucketChange) -> Step {
         Step::Bucket { name: self.name.to_owned(), owner: self.owner, change: Box::new(change) }
     }
 
-    pub fn what(&self, setting: &str) -> String {
+    pub(super) fn what(&self, setting: &str) -> String {
         format!("{setting} of bucket {}", self.name)
     }
 
-    pub fn access_here(&self) -> Arc<BucketAccess> {
+    pub(super) fn access_here(&self) -> Arc<BucketAccess> {
         self.here.map(|here| here.view.access.clone()).unwrap_or_default()
     }
 }
 
 impl<'a> Planner<'a> {
     /// The backup's bucket `name` beside this cluster's, or why its settings are left out.
-    pub fn pair(&self, name: &'a str) -> Result<BucketPair<'a>, String> {
+    pub(super) fn pair(&self, name: &'a str) -> Result<BucketPair<'a>, String> {
         let (saved, here) = (self.saved.buckets.get(name).ok_or("the backup lacks it")?, self.here.buckets.get(name));
         let owner = self.translation.account(saved.view.owner()).ok_or(NO_ACCOUNT)?;
         match here.map(|here| here.view.owner()).filter(|other| *other != owner) {
@@ -73,7 +73,7 @@ impl<'a> Planner<'a> {
         self.here.directory.get::<TakenBucket>(name).is_some_and(|mark| mark.0 == *self.saved.directory.cluster())
     }
 
-    pub fn plan_buckets(&mut self) {
+    pub(super) fn plan_buckets(&mut self) {
         let (saved, same_buckets, mut pairs) = (self.saved, self.same_buckets, Vec::new());
         for (name, bucket) in &saved.buckets {
             let what = format!("bucket {name} of {}", self.label("account", &bucket.view.owner().to_string()));

@@ -7,7 +7,7 @@ use protocol::wire;
 
 impl Planner<'_> {
     /// Comes after the operator's policies, and before users and roles.
-    pub fn plan_policies_and_groups(&mut self) {
+    pub(super) fn plan_policies_and_groups(&mut self) {
         let (saved, here) = (self.saved.directory.clone(), self.here.directory.clone());
         for (row, policy) in saved.all::<AccountPolicy>() {
             let what = self.label("policy", &row);
@@ -45,7 +45,7 @@ impl Planner<'_> {
     }
 
     /// The name here of the row of a user, group or role with these attachments, or why it is left out.
-    pub fn holder_row(&self, saved: &str, attachments: &[String]) -> Result<String, String> {
+    pub(super) fn holder_row(&self, saved: &str, attachments: &[String]) -> Result<String, String> {
         let beside = |name: &str| format!("{}/{name}", saved.split('/').next().unwrap_or_default());
         let is_left_out = |entry: &&String| match Attachment::parse(entry) {
             Attachment::Account(name) => self.is_left_out::<AccountPolicy>(&beside(name)),
@@ -59,7 +59,7 @@ impl Planner<'_> {
     }
 
     /// `write`, and in the same edit the profile of the backup's entity in the row `saved`.
-    pub fn with_profile(&self, mut write: RowWrite, kind: EntityKind, saved: &str) -> RowWrite {
+    pub(super) fn with_profile(&self, mut write: RowWrite, kind: EntityKind, saved: &str) -> RowWrite {
         let Some((entity, profile)) = self.profile_here(kind, saved).filter(|(_, profile)| *profile != Profile::default()) else {
             return write;
         };
@@ -68,7 +68,7 @@ impl Planner<'_> {
     }
 
     /// Whether the namesake here of the backup's entity has the same inline policies, path and tags: decisions depend on them.
-    pub fn has_same_profile(&self, kind: EntityKind, saved: &str) -> bool {
+    pub(super) fn has_same_profile(&self, kind: EntityKind, saved: &str) -> bool {
         self.profile_here(kind, saved).is_some_and(|(entity, wanted)| {
             let present = self.here.directory.profile(&entity);
             present.path.trim_end_matches('/') == wanted.path.trim_end_matches('/')

@@ -67,7 +67,7 @@ pub(super) struct Planner<'a> {
 }
 
 impl RowWrite {
-    pub fn new<R: Row>(name: String, row: R, before: Option<&R>) -> RowWrite {
+    pub(super) fn new<R: Row>(name: String, row: R, before: Option<&R>) -> RowWrite {
         let (before, after) = (before.map(wire::encode), wire::encode(&row));
         // With room for the rows that go with it.
         let bytes = after.len() + 4 * name.len() + 64;
@@ -83,18 +83,18 @@ impl RowWrite {
     }
 
     /// Also writes what `more` does, in the same edit.
-    pub fn and(self, more: impl Fn(&mut Edit) + Send + Sync + 'static) -> RowWrite {
+    pub(super) fn and(self, more: impl Fn(&mut Edit) + Send + Sync + 'static) -> RowWrite {
         let RowWrite { bytes, add } = self;
         RowWrite { bytes, add: Box::new(move |directory: &Directory, edit: &mut Edit| add(directory, edit).map(|()| more(edit))) }
     }
 
-    pub fn add_to(&self, directory: &Directory, edit: &mut Edit) -> Result<(), Error> {
+    pub(super) fn add_to(&self, directory: &Directory, edit: &mut Edit) -> Result<(), Error> {
         (self.add)(directory, edit)
     }
 }
 
 impl<'a> Planner<'a> {
-    pub fn new(
+    pub(super) fn new(
         (saved, saved_keys): (&'a ClusterSettings, &'a SecretKeys),
         (here, keys): (&'a ClusterSettings, &'a SecretKeys),
         takeover: &'a UnfinishedTakeover,
@@ -104,25 +104,25 @@ impl<'a> Planner<'a> {
         Planner { saved, saved_keys, here, keys, takeover, same_buckets, translation, blocks, left_out, items, steps, has_other_reading }
     }
 
-    pub fn add(&mut self, what: String, step: Step) {
+    pub(super) fn add(&mut self, what: String, step: Step) {
         self.items.push(TakeoverItem { state: ItemState::Add, what, reason: None });
         self.steps.push(step);
     }
 
-    pub fn same(&mut self, what: String) {
+    pub(super) fn same(&mut self, what: String) {
         self.items.push(TakeoverItem { state: ItemState::Same, what, reason: None });
     }
 
-    pub fn note(&mut self, what: String) {
+    pub(super) fn note(&mut self, what: String) {
         self.items.push(TakeoverItem { state: ItemState::Note, what, reason: None });
     }
 
-    pub fn conflict(&mut self, what: String, reason: &str) {
+    pub(super) fn conflict(&mut self, what: String, reason: &str) {
         self.items.push(TakeoverItem { state: ItemState::Conflict, what, reason: Some(reason.to_owned()) });
     }
 
     /// Adds `step` if this cluster lacks the item. `is_same` is `None` then, and otherwise says whether both have the same. False on a conflict.
-    pub fn offer(&mut self, what: String, is_same: Option<bool>, step: Step) -> bool {
+    pub(super) fn offer(&mut self, what: String, is_same: Option<bool>, step: Step) -> bool {
         match is_same {
             None => self.add(what, step),
             Some(true) => self.same(what),
@@ -132,7 +132,7 @@ impl<'a> Planner<'a> {
     }
 
     /// [Offers](Self::offer) `row` for the backup's row `saved`, whose name here is `name`.
-    pub fn offer_row<R: Row>(&mut self, what: String, (saved, name): (&str, String), row: R, is_same: impl FnOnce(&R, &R) -> bool) {
+    pub(super) fn offer_row<R: Row>(&mut self, what: String, (saved, name): (&str, String), row: R, is_same: impl FnOnce(&R, &R) -> bool) {
         let is_same = self.here.directory.get::<R>(&name).map(|present| is_same(&present, &row));
         if !self.offer(what, is_same, Step::Row(RowWrite::new(name, row, None))) {
             self.leave_out::<R>(saved);
@@ -140,22 +140,22 @@ impl<'a> Planner<'a> {
     }
 
     /// A conflict for the backup's row `saved`.
-    pub fn refuse_row<R: Row>(&mut self, what: String, saved: &str, reason: &str) {
+    pub(super) fn refuse_row<R: Row>(&mut self, what: String, saved: &str, reason: &str) {
         self.conflict(what, reason);
         self.leave_out::<R>(saved);
     }
 
     /// False if it was left out already.
-    pub fn leave_out<R: Row>(&mut self, saved: &str) -> bool {
+    pub(super) fn leave_out<R: Row>(&mut self, saved: &str) -> bool {
         self.left_out.insert((R::TABLE, saved.to_owned()))
     }
 
-    pub fn is_left_out<R: Row>(&self, saved: &str) -> bool {
+    pub(super) fn is_left_out<R: Row>(&self, saved: &str) -> bool {
         self.left_out.contains(&(R::TABLE, saved.to_owned()))
     }
 
     /// `KIND ACCOUNT/NAME` for the backup's row `saved`, with the account's name in place of its number.
-    pub fn label(&self, kind: &str, saved: &str) -> String {
+    pub(super) fn label(&self, kind: &str, saved: &str) -> String {
         let (number, rest) = saved.split_at_checked(12).unwrap_or((saved, ""));
         let account = AccountId::parse(number).and_then(|id| self.saved.directory.account(id));
         format!("{kind} {}{rest}", account.as_ref().map_or(number, |account| &account.name))
@@ -163,7 +163,7 @@ impl<'a> Planner<'a> {
 
     /// A bucket or trust policy that the backup has bound at `bound`, in this cluster's terms. It favours no user or role that it did not
     /// favour there, nor a namesake of one that is left out.
-    pub fn bound_policy(&self, text: &str, bound: u64) -> String {
+    pub(super) fn bound_policy(&self, text: &str, bound: u64) -> String {
         let is_gone = |named: NamedPrincipal<'_>| match named {
             NamedPrincipal::User(account, name) => self.is_gone::<User>(&User::row_name(account, name), bound),
             NamedPrincipal::Role(account, name) => self.is_gone::<Role>(&Role::row_name(account, name), bound),
@@ -173,14 +173,14 @@ impl<'a> Planner<'a> {
     }
 
     /// Whether two policies differ in layout at most. One with the mark may allow more than one without.
-    pub fn is_same_json(&self, one: &str, other: &str) -> bool {
+    pub(super) fn is_same_json(&self, one: &str, other: &str) -> bool {
         let (is_same, is_read_alike) = (access::is_same_document(one, other), access::is_marked(one) == access::is_marked(other));
         self.has_other_reading.set(self.has_other_reading.get() || (is_same && !is_read_alike));
         is_same && is_read_alike
     }
 
     /// Whether a bucket or trust policy here, which is bound at `bound`, is the same as `wanted`.
-    pub fn is_same_policy(&self, stored: &str, bound: u64, wanted: &str) -> bool {
+    pub(super) fn is_same_policy(&self, stored: &str, bound: u64, wanted: &str) -> bool {
         self.is_same_json(&access::marked_if(access::is_marked(stored), &self.here.directory.shown_policy(stored, bound)), wanted)
     }
 

@@ -23,7 +23,7 @@ const KNOWN_TABLES: &str = "account admin-token backup import-source imported-se
 
 impl Planner<'_> {
     /// Decides which account here each of the backup's becomes. Fails if a name in `same_accounts` is not in both clusters.
-    pub fn plan_accounts(&mut self, same_accounts: &BTreeSet<String>) -> Result<(), String> {
+    pub(super) fn plan_accounts(&mut self, same_accounts: &BTreeSet<String>) -> Result<(), String> {
         let (saved, here) = (self.saved.directory.clone(), self.here.directory.clone());
         let own = here.accounts();
         let (theirs, named) = (saved.accounts(), |name: &str| own.iter().find(|account| account.name == name));
@@ -77,7 +77,7 @@ impl Planner<'_> {
     }
 
     /// All of the directory but accounts and access keys.
-    pub fn plan_rights(&mut self) {
+    pub(super) fn plan_rights(&mut self) {
         // A name that is stored in one cluster and ready-made in the other must not change its meaning for a holder.
         for name in access::iam_ready_made() {
             let (saved, here) = (&*self.saved.directory, &*self.here.directory);
@@ -232,7 +232,7 @@ impl Planner<'_> {
     }
 
     /// Access keys come last: by then, all that restricts them is in place.
-    pub fn plan_keys(&mut self) {
+    pub(super) fn plan_keys(&mut self) {
         let (saved, here) = (self.saved, self.here);
         let own: BTreeMap<_, _> = here.identities.iter().map(|identity| (&identity.access_key, identity)).collect();
         for identity in &saved.identities {
@@ -284,7 +284,7 @@ impl Planner<'_> {
     }
 
     /// Names what is not taken over, and the buckets that only this cluster has but the backup's callers will reach.
-    pub fn note_the_rest(&mut self) {
+    pub(super) fn note_the_rest(&mut self) {
         let (saved, here) = (self.saved, self.here);
         for (name, bucket) in &here.buckets {
             let owner = bucket.view.owner();

@@ -20,35 +20,35 @@ pub(super) struct Translation {
 
 impl Translation {
     /// Each side is a cluster's id and the account's number there.
-    pub fn add(&mut self, from: (&[u8; 16], AccountId), to: (&[u8; 16], AccountId)) {
+    pub(super) fn add(&mut self, from: (&[u8; 16], AccountId), to: (&[u8; 16], AccountId)) {
         self.numbers.insert(from.1, to.1);
         self.canonical_ids.insert(CanonicalId::of(from.0, from.1).to_string(), CanonicalId::of(to.0, to.1).to_string());
     }
 
     /// The account is left out, and another tenant has its number here.
-    pub fn bar(&mut self, saved: AccountId) {
+    pub(super) fn bar(&mut self, saved: AccountId) {
         self.barred.insert(saved);
     }
 
     /// The number by which a grant names the account here. For one that is left out, no account has it.
-    pub fn grantee(&self, saved: AccountId) -> AccountId {
+    pub(super) fn grantee(&self, saved: AccountId) -> AccountId {
         self.account(saved).unwrap_or(if self.barred.contains(&saved) { NOBODY } else { saved })
     }
 
     /// `None` if the account is left out.
-    pub fn account(&self, saved: AccountId) -> Option<AccountId> {
+    pub(super) fn account(&self, saved: AccountId) -> Option<AccountId> {
         self.numbers.get(&saved).copied()
     }
 
     /// The name of a row that is `ACCOUNT` or begins with `ACCOUNT/`. `None` if the account is left out.
-    pub fn row(&self, saved: &str) -> Option<String> {
+    pub(super) fn row(&self, saved: &str) -> Option<String> {
         let (number, rest) = saved.split_at_checked(12)?;
         Some(format!("{}{rest}", self.account(AccountId::parse(number)?)?))
     }
 
     /// `text` with this cluster's numbers and canonical ids. A number counts in an ARN, in a user id, or as a whole string: in a bucket's
     /// name it stays. Principals that are marked as removed go to an account that never exists.
-    pub fn policy(&self, mut text: &str) -> String {
+    pub(super) fn policy(&self, mut text: &str) -> String {
         let mut out = String::with_capacity(text.len());
         while let Some(start) = text.find(|letter: char| letter.is_ascii_alphanumeric()) {
             out.push_str(&text[..start]);

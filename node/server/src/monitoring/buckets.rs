@@ -19,10 +19,10 @@ pub(super) fn rank(mut sizes: Vec<(&str, Option<u64>)>, is_named: impl Fn(&str) 
 }
 
 /// A line for each of `buckets` that is named, and one that merges the others, if there are any. `figure` is `None` if it is unknown.
-pub(super) fn lines<'a, U: 'a>(
-    buckets: impl Iterator<Item = &'a BucketUsage<U>>,
+pub(super) fn lines<'a>(
+    buckets: impl Iterator<Item = &'a BucketUsage>,
     is_named: impl Fn(&str) -> bool,
-    figure: impl Fn(&BucketUsage<U>) -> Option<f64>,
+    figure: impl Fn(&BucketUsage) -> Option<f64>,
     merge: fn(f64, f64) -> f64,
 ) -> Vec<(Labels, f64)> {
     let (named, others): (Vec<_>, Vec<_>) = buckets.partition(|bucket| is_named(&bucket.name));
@@ -45,13 +45,18 @@ mod tests {
     #[test]
     fn a_rest_with_an_unknown_part_has_no_line() {
         let printed = |last: Option<f64>| {
-            let buckets = [("a", Some(1.0)), ("b", Some(2.0)), ("c", last)].map(|(name, usage)| BucketUsage {
+            let buckets = ["a", "b", "c"].map(|name| BucketUsage {
                 name: name.to_owned(),
                 account: String::new(),
-                usage,
+                usage: None,
                 quota: Default::default(),
             });
-            let lines = lines(buckets.iter(), |name| name == "a", |bucket| bucket.usage, |sum, next| sum + next);
+            let figure = |bucket: &BucketUsage| match bucket.name.as_str() {
+                "a" => Some(1.0),
+                "b" => Some(2.0),
+                _ => last,
+            };
+            let lines = lines(buckets.iter(), |name| name == "a", figure, |sum, next| sum + next);
             Vec::from_iter(lines.iter().map(|(labels, value)| format!("{} {value}", labels[0].1)))
         };
         assert_eq!(printed(Some(4.0)), ["a 1", "_other 6"]);

@@ -28,7 +28,7 @@ impl Sources {
     }
 
     /// Adds a source for each log of `group` that can be replayed, unless it has done so. The sources before keep their indexes.
-    pub async fn add_logs(&mut self, group: GroupId) {
+    pub(crate) async fn add_logs(&mut self, group: GroupId) {
         if self.named.is_some() || !self.groups_with_logs.insert(group) {
             return;
         }
