@@ -4,15 +4,15 @@
 
 // Must come first: only the modules below it see its macros `out!`, `outln!` and `errln!`.
 #[macro_use]
-pub mod output;
+pub(crate) mod output;
 
-pub mod audit;
-pub mod commands;
-pub mod endpoint;
-pub mod flags;
-pub mod help;
-pub mod process;
-pub mod startup;
+pub(crate) mod audit;
+pub(crate) mod commands;
+pub(crate) mod endpoint;
+pub(crate) mod flags;
+pub(crate) mod help;
+pub(crate) mod process;
+pub(crate) mod startup;
 
 mod allocator;
 mod author;
@@ -24,7 +24,7 @@ mod waiting;
 use std::time::Duration;
 
 /// Why a command failed. [`process::run`] prints it.
-pub type Failure = Box<dyn std::error::Error>;
+pub(crate) type Failure = Box<dyn std::error::Error>;
 
 /// How long a command waits for the cluster to answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);

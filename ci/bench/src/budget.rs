@@ -19,7 +19,7 @@ const LAUNCHER: &str = r#"#!/bin/sh
 exec unshare --map-root-user --mount sh -c 'mount --bind "$0/meminfo" /proc/meminfo && exec "$0/keepstone" "$@"' "${0%/*}" "$@"
 "#;
 
-pub struct MetadataBudget {
+pub(crate) struct MetadataBudget {
     /// Of each process.
     pub bytes: usize,
     /// Where the launchers are. `None` if the system refuses the namespace, and the budget is this release's default.
@@ -29,7 +29,7 @@ pub struct MetadataBudget {
 
 impl MetadataBudget {
     /// Keeps its files in `folder`, which it empties.
-    pub fn fix(folder: &Path) -> Result<MetadataBudget, String> {
+    pub(crate) fn fix(folder: &Path) -> Result<MetadataBudget, String> {
         servers::make_empty(folder)?;
         let folder = std::path::absolute(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let limits = [runtime::process::memory_bytes(), runtime::process::memory_limit_bytes()];
@@ -44,12 +44,12 @@ impl MetadataBudget {
         Ok(MetadataBudget { bytes: DefaultMemory::of_process().metadata_bytes, folder: None, ..fixed })
     }
 
-    pub fn is_fixed(&self) -> bool {
+    pub(crate) fn is_fixed(&self) -> bool {
         self.folder.is_some()
     }
 
     /// A program that runs `binary` with this budget. Each binary needs its own `name`.
-    pub fn launcher(&self, name: &str, binary: &Path) -> Result<PathBuf, String> {
+    pub(crate) fn launcher(&self, name: &str, binary: &Path) -> Result<PathBuf, String> {
         let Some(folder) = self.folder.as_ref().map(|folder| folder.join(name)) else { return Ok(binary.to_owned()) };
         let launcher = folder.join("launch");
         let write = || {

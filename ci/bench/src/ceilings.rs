@@ -28,7 +28,7 @@ use crate::tenants::{command, printed, put};
 use crate::upkeep::Upkeep;
 
 /// Of the cells.
-pub const NAMES: [&str; 3] = ["most-keys", "most-buckets", "most-partitions"];
+pub(crate) const NAMES: [&str; 3] = ["most-keys", "most-buckets", "most-partitions"];
 /// The longest wait for anything.
 const WAIT: Duration = Duration::from_secs(120);
 const IDLE: Duration = Duration::from_secs(10);
@@ -52,7 +52,7 @@ struct FullStore {
 #[derive(Default)]
 struct Figures(Vec<(&'static str, f64)>);
 
-pub async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
+pub(crate) async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
     let count = |cell, most: u64, usual| if name == cell { most / if plan.quick { 16 } else { 1 } } else { usual };
     let (keys, buckets) = (count(NAMES[0], IDENTITIES_MAX as u64, 1), count(NAMES[1], BUCKETS_MAX, 2));
     let partitions = count(NAMES[2], PARTITIONS_MAX as u64, 4);

@@ -12,7 +12,7 @@ use jepsen_like::workload::Draws;
 use crate::limits::ProcessorTicks;
 use crate::servers::{CONNECTIONS, Server, Usage};
 
-pub const BUCKET: &str = "bench";
+pub(crate) const BUCKET: &str = "bench";
 const PAGE_KEYS: u32 = 1000;
 /// Folders among which the listed keys are spread.
 const FOLDERS: u64 = 10;
@@ -24,7 +24,7 @@ const PROMPT: Duration = Duration::from_millis(500);
 const WARM_UP_PUTS_MAX: usize = 200;
 
 /// How long, and how much.
-pub struct Plan {
+pub(crate) struct Plan {
     /// Longest time of a cell.
     pub cell: Duration,
     pub list_keys: u64,
@@ -39,7 +39,7 @@ pub struct Plan {
 
 /// Cells that are measured on one start of a server.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Series {
+pub(crate) enum Series {
     /// PUT and GET of `size` bytes, with each of these numbers of requests at once.
     Objects {
         size: u64,
@@ -51,10 +51,10 @@ pub enum Series {
 }
 
 impl Series {
-    pub const LARGE: Series = Series::Objects { size: 64 << 20, concurrencies: &[1, 4] };
+    pub(crate) const LARGE: Series = Series::Objects { size: 64 << 20, concurrencies: &[1, 4] };
 
     /// With the names that `--series` takes.
-    pub const ALL: [(&str, Series); 6] = [
+    pub(crate) const ALL: [(&str, Series); 6] = [
         ("4k", Series::Objects { size: 4 << 10, concurrencies: &[1, 16, CONNECTIONS] }),
         ("64k", Series::Objects { size: 64 << 10, concurrencies: &[1, 16] }),
         ("1m", Series::Objects { size: 1 << 20, concurrencies: &[1, 16] }),
@@ -65,7 +65,7 @@ impl Series {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verb {
+pub(crate) enum Verb {
     Put,
     Get,
     /// Each large object once, just after it was written. A store that writes past the page cache then reads from its drives.
@@ -84,7 +84,7 @@ pub enum Verb {
 
 /// What was measured.
 #[derive(Clone, Debug)]
-pub struct Cell {
+pub(crate) struct Cell {
     pub verb: Verb,
     /// Of an object; of a listing, its number of keys.
     pub size: u64,
@@ -107,11 +107,11 @@ pub struct Cell {
 }
 
 impl Cell {
-    pub fn operations_per_s(&self) -> f64 {
+    pub(crate) fn operations_per_s(&self) -> f64 {
         self.operations as f64 / self.seconds
     }
 
-    pub fn mib_per_s(&self) -> f64 {
+    pub(crate) fn mib_per_s(&self) -> f64 {
         match self.verb {
             Verb::List | Verb::ListFolders => 0.0,
             _ => self.operations_per_s() * self.size as f64 / (1 << 20) as f64,
@@ -119,11 +119,11 @@ impl Cell {
     }
 
     /// `None` for a listing.
-    pub fn cpu_ms_per_gib(&self) -> Option<f64> {
+    pub(crate) fn cpu_ms_per_gib(&self) -> Option<f64> {
         (self.mib_per_s() > 0.0).then(|| self.cpu.as_secs_f64() * 1000.0 * f64::from(1 << 30) / self.size as f64)
     }
 
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         match self.verb {
             Verb::Put => format!("PUT {} x{}", size_name(self.size), self.concurrency),
             Verb::Get => format!("GET {} x{}", size_name(self.size), self.concurrency),
@@ -142,12 +142,12 @@ fn size_name(bytes: u64) -> String {
 }
 
 /// Create the bucket that all cells use.
-pub async fn create_bucket(server: &Server) -> Result<(), String> {
+pub(crate) async fn create_bucket(server: &Server) -> Result<(), String> {
     server.client.create_bucket(BUCKET).await.map(drop).map_err(|error| format!("creating a bucket: {error}"))
 }
 
 /// Measure the cells of `series` on a `server` that has just started and has the bucket. Each `round` writes objects of its own.
-pub async fn run(server: &Server, plan: &Plan, series: Series, round: usize) -> Result<Vec<Cell>, String> {
+pub(crate) async fn run(server: &Server, plan: &Plan, series: Series, round: usize) -> Result<Vec<Cell>, String> {
     // Stores make their first volumes with the first object.
     server.client.put(BUCKET, "first", content("first", 0, 1 << 20)).await.map_err(|error| format!("PUT: {error}"))?;
     warm_up(server).await?;
@@ -215,7 +215,7 @@ fn key(prefix: &str, index: u64) -> String {
 }
 
 /// A body is named by its key, so that a reader can check it.
-pub fn content(prefix: &str, index: u64, size: u64) -> Content {
+pub(crate) fn content(prefix: &str, index: u64, size: u64) -> Content {
     Content::new(Draws::new(index, prefix).number(), size)
 }
 
@@ -249,7 +249,7 @@ async fn first_get_cell(server: &Server, prefix: &str, size: u64, keys: u64, con
 
 /// How requests follow each other.
 #[derive(Clone, Copy)]
-pub enum RequestPacing {
+pub(crate) enum RequestPacing {
     /// So many at once, each when one was answered.
     AtOnce(usize),
     /// So many a second.
@@ -350,7 +350,7 @@ async fn pages_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
     Ok(cell(Verb::List, plan.list_keys, 1, measured, &before, &after))
 }
 
-pub struct Measurement {
+pub(crate) struct Measurement {
     pub seconds: f64,
     pub latencies: Vec<Duration>,
     /// As [`Cell::busy`].
@@ -376,7 +376,7 @@ impl Stopwatch {
 
 /// Call `operation` with 0, 1, 2, ... from `concurrency` tasks until `time` or `limit` is reached; each task does at
 /// least one.
-pub async fn measure<F, O>(time: Duration, concurrency: usize, limit: u64, operation: F) -> Result<Measurement, String>
+pub(crate) async fn measure<F, O>(time: Duration, concurrency: usize, limit: u64, operation: F) -> Result<Measurement, String>
 where
     F: Fn(u64) -> O + Clone + Send + 'static,
     O: Future<Output = Result<(), String>> + Send + 'static,
@@ -409,7 +409,7 @@ where
 
 /// Call `operation` `rate` times a second for `time`. The time of one counts from when its turn was, so one that had to wait
 /// because the server was behind is as slow as a client found it.
-pub async fn measure_at<F, O>(time: Duration, rate: f64, operation: F) -> Result<Measurement, String>
+pub(crate) async fn measure_at<F, O>(time: Duration, rate: f64, operation: F) -> Result<Measurement, String>
 where
     F: Fn(u64) -> O + Clone + Send + 'static,
     O: Future<Output = Result<(), String>> + Send + 'static,

@@ -8,11 +8,11 @@ use runtime::tls::Pem;
 
 use crate::namespace;
 
-pub const FOLDER: &str = "certificates";
+pub(crate) const FOLDER: &str = "certificates";
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Named and arranged as MinIO's `--certs-dir` expects. All paths are absolute.
-pub struct CertificateFiles {
+pub(crate) struct CertificateFiles {
     pub chain: PathBuf,
     pub key: PathBuf,
     trusted: String,
@@ -20,7 +20,7 @@ pub struct CertificateFiles {
 
 impl CertificateFiles {
     /// Write a new one to [`FOLDER`] in `parent`. It covers both addresses on which stores listen.
-    pub fn write(parent: &Path) -> Result<CertificateFiles, String> {
+    pub(crate) fn write(parent: &Path) -> Result<CertificateFiles, String> {
         let write = || -> std::io::Result<CertificateFiles> {
             let (names, now_ms) = (["127.0.0.1".to_owned(), namespace::SECOND_ADDRESS.to_string()], runtime::time::wall_ms());
             let pem = Pem::self_signed(&names, now_ms - DAY_MS..now_ms + 365 * DAY_MS)?;
@@ -37,7 +37,7 @@ impl CertificateFiles {
     }
 
     /// The same client over HTTPS, trusting only this certificate.
-    pub fn secure(&self, client: &Client) -> Client {
+    pub(crate) fn secure(&self, client: &Client) -> Client {
         client.with_tls(client.endpoint().ip().to_string(), self.trusted.clone())
     }
 }

@@ -14,8 +14,8 @@ use crate::tenants::{command, percentile_ms, printed, put};
 use crate::upkeep::Upkeep;
 
 /// Of the cells.
-pub const NAMES: [&str; 4] = ["paused", "lag", "backlog", IMPORT];
-pub const IMPORT: &str = "import";
+pub(crate) const NAMES: [&str; 4] = ["paused", "lag", "backlog", IMPORT];
+pub(crate) const IMPORT: &str = "import";
 const CONNECTIONS: usize = 64;
 /// PUTs a second.
 const LIGHT_LOAD: f64 = 20.0;
@@ -24,7 +24,7 @@ const RULE: &str = "<ReplicationConfiguration><Role>arn:aws:iam::000000000000:ro
 
 /// What the flags say. Without them each cell is short.
 #[derive(Default)]
-pub struct CopySizes {
+pub(crate) struct CopySizes {
     pub pending: Option<u64>,
     pub import_keys: Option<u64>,
 }
@@ -37,7 +37,7 @@ enum LinkSetup {
     Running,
 }
 
-pub async fn run(
+pub(crate) async fn run(
     name: &str,
     binary: &Path,
     minio: Option<&Minio>,

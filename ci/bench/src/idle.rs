@@ -9,12 +9,12 @@ use crate::store::Store;
 use crate::tenants::percentile_ms;
 use crate::upkeep::Upkeep;
 
-pub const NAME: &str = "idle";
+pub(crate) const NAME: &str = "idle";
 /// Too large to be kept in the metadata, so the first PUT needs the whole data path.
 const OBJECT_BYTES: u64 = 64 << 10;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub async fn run(stores: &[Store<'_>], folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
+pub(crate) async fn run(stores: &[Store<'_>], folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
     let mut starts = vec![Vec::new(); stores.len()];
     for _ in 0..plan.rounds {
         for (store, times) in stores.iter().zip(&mut starts) {

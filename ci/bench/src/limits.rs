@@ -10,7 +10,7 @@ use sha2::Digest;
 
 /// Each in the unit of its name.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub(crate) struct Limits {
     pub cores: usize,
     pub fdatasync_per_s_1: f64,
     pub fdatasync_per_s_16: f64,
@@ -25,7 +25,7 @@ pub struct Limits {
 }
 
 /// Measure in `folder`, which is made and removed.
-pub fn measure(folder: &Path, quick: bool) -> std::io::Result<Limits> {
+pub(crate) fn measure(folder: &Path, quick: bool) -> std::io::Result<Limits> {
     std::fs::create_dir_all(folder)?;
     let time = if quick { Duration::from_millis(300) } else { Duration::from_secs(2) };
     let limits = Limits {
@@ -163,13 +163,13 @@ fn loopback(time: Duration) -> std::io::Result<f64> {
 
 /// The kernel's count of time, over all processors.
 #[derive(Clone, Copy)]
-pub struct ProcessorTicks {
+pub(crate) struct ProcessorTicks {
     all: u64,
     idle: u64,
 }
 
 impl ProcessorTicks {
-    pub fn now() -> ProcessorTicks {
+    pub(crate) fn now() -> ProcessorTicks {
         // By proc_stat(5): user, nice, system, idle, iowait, irq, softirq, steal. The guests' time that follows is part of user.
         let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
         let ticks: Vec<u64> = stat.split_whitespace().skip(1).take(8).filter_map(|field| field.parse().ok()).collect();
@@ -177,7 +177,7 @@ impl ProcessorTicks {
     }
 
     /// The share of the time since then in which the processors were not idle. 0 if the kernel does not say.
-    pub fn busy_since(self) -> f64 {
+    pub(crate) fn busy_since(self) -> f64 {
         let now = ProcessorTicks::now();
         let (all, idle) = (now.all.saturating_sub(self.all), now.idle.saturating_sub(self.idle));
         all.saturating_sub(idle) as f64 / all.max(1) as f64

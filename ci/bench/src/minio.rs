@@ -27,7 +27,7 @@ const KMS_KEY: &str = "bench:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
 /// An installed MinIO. There is a value only inside the namespace.
 #[derive(Clone)]
-pub struct Minio {
+pub(crate) struct Minio {
     binary: PathBuf,
     /// With the date of its release.
     pub name: String,
@@ -38,7 +38,7 @@ pub struct Minio {
 
 impl Minio {
     /// Look on `PATH`, and say why if it cannot be used. May start this program again, isolated.
-    pub fn find(is_isolated: bool) -> Option<Minio> {
+    pub(crate) fn find(is_isolated: bool) -> Option<Minio> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         match std::env::split_paths(&path).map(|folder| folder.join("minio")).find(|file| file.is_file()) {
             None => eprintln!("MinIO is left out: `minio` is not on PATH (conda-forge: minio-server)"),
@@ -51,16 +51,16 @@ impl Minio {
         None
     }
 
-    pub fn with_tls(&self) -> Minio {
+    pub(crate) fn with_tls(&self) -> Minio {
         Minio { has_tls: true, ..self.clone() }
     }
 
-    pub fn with_kms_key(&self) -> Minio {
+    pub(crate) fn with_kms_key(&self) -> Minio {
         Minio { has_kms_key: true, ..self.clone() }
     }
 
     /// One process with one drive, so without parity.
-    pub async fn start_one_drive(&self, folder: &Path) -> Result<Server, String> {
+    pub(crate) async fn start_one_drive(&self, folder: &Path) -> Result<Server, String> {
         let data = empty_data(folder)?;
         let mut command = self.command(folder, ENDPOINT);
         command.arg(&data);
@@ -68,14 +68,14 @@ impl Minio {
     }
 
     /// One process with six drives, like `keepstone up`.
-    pub async fn start_six_drives(&self, folder: &Path) -> Result<Server, String> {
+    pub(crate) async fn start_six_drives(&self, folder: &Path) -> Result<Server, String> {
         let data = empty_data(folder)?;
         let drives: Vec<OsString> = (1..=SHARDS).map(|drive| data.join(format!("drive-{drive}")).into()).collect();
         self.start(vec![self.command_with_parity(folder, ENDPOINT, &drives)], folder, data, ENDPOINT).await
     }
 
     /// Six processes with two drives each, asked through the first.
-    pub async fn start_cluster(&self, folder: &Path) -> Result<Server, String> {
+    pub(crate) async fn start_cluster(&self, folder: &Path) -> Result<Server, String> {
         let data = empty_data(folder)?;
         let address = |node| SocketAddr::from((namespace::SECOND_ADDRESS, ENDPOINT.port() + node));
         // Nothing is sent to the address unless it is ours.

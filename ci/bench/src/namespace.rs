@@ -5,12 +5,12 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 /// Of the namespace's loopback device, from a range reserved for documentation. In a container, a MinIO cluster refuses 127.0.0.1.
-pub const SECOND_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+pub(crate) const SECOND_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 /// The option by which [`isolate`] tells the restarted driver that it has its namespace.
-pub const ISOLATED: &str = "--isolated";
+pub(crate) const ISOLATED: &str = "--isolated";
 
 /// Start this program again in a network namespace that has only loopback. Returns only if that fails, with the reason.
-pub fn isolate() -> String {
+pub(crate) fn isolate() -> String {
     let script = format!("ip link set lo up && ip address add {SECOND_ADDRESS}/32 dev lo && exec \"$@\"");
     let inside = || {
         let mut command = Command::new("unshare");

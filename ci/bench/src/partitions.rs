@@ -19,7 +19,7 @@ use crate::servers::{self, Server};
 use crate::tenants::{command, percentile_ms, printed};
 use crate::upkeep::Upkeep;
 
-pub const NAME: &str = "partitions";
+pub(crate) const NAME: &str = "partitions";
 const DRIVES: usize = 20;
 const OBJECT_BYTES: u64 = 1 << 10;
 const PAGE_KEYS: u64 = 1000;
@@ -47,7 +47,7 @@ struct NodeCommands {
     folder: PathBuf,
 }
 
-pub async fn run(binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
+pub(crate) async fn run(binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
     let (stages, keys) = if plan.quick { (vec![4, PAUSED_UP_TO], 2000) } else { (vec![4, 64, 256], 25_600) };
     let (node, metrics) = (NodeCommands { binary: binary.to_owned(), folder: folder.to_owned() }, servers::free_address()?);
     let server = node.start(metrics).await?;

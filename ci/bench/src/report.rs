@@ -36,7 +36,7 @@ fn share(limits: &Limits, cell: &Cell) -> (&'static str, f64) {
     }
 }
 
-pub fn table(limits: &Limits, results: &[Results], budget: Option<&MetadataBudget>, upkeep: &[Upkeep]) -> String {
+pub(crate) fn table(limits: &Limits, results: &[Results], budget: Option<&MetadataBudget>, upkeep: &[Upkeep]) -> String {
     let mut text = String::from("## The machine\n\n| limit | |\n|---|---|\n");
     for (name, value, unit) in figures(limits) {
         let _ = writeln!(text, "| {name} | {value:.0} {unit} |");
@@ -131,7 +131,7 @@ fn processor_table(text: &mut String, results: &[Results]) {
     }
 }
 
-pub fn json(limits: &Limits, results: &[Results], budget: Option<&MetadataBudget>, garage: Option<&str>, upkeep: &[Upkeep]) -> String {
+pub(crate) fn json(limits: &Limits, results: &[Results], budget: Option<&MetadataBudget>, garage: Option<&str>, upkeep: &[Upkeep]) -> String {
     let limits_json: serde_json::Map<String, Value> =
         figures(limits).into_iter().map(|(name, value, unit)| (format!("{name} ({unit})"), json!(value))).collect();
     let servers: Vec<Value> = results

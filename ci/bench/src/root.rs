@@ -7,7 +7,7 @@ mod made_up_node;
 mod phases;
 mod rows;
 mod shape;
-pub mod voter;
+pub(crate) mod voter;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -20,9 +20,9 @@ use phases::RunningCluster;
 use rows::RootRows;
 use shape::ClusterShape;
 
-pub const NAME: &str = "root";
+pub(crate) const NAME: &str = "root";
 /// From a spare node in each zone, to what the ports below the ephemeral ones allow.
-pub const NODES: std::ops::RangeInclusive<u64> = 15..=12_000;
+pub(crate) const NODES: std::ops::RangeInclusive<u64> = 15..=12_000;
 const PHASE_MAX: Duration = Duration::from_secs(180);
 /// The interval at which a phase looks whether it has ended.
 const POLL: Duration = Duration::from_millis(50);
@@ -37,7 +37,7 @@ struct PhaseLog {
 }
 
 /// Measures clusters of each of `sizes` nodes, or of the default sizes if there is none.
-pub async fn run(sizes: &[u64], folder: &Path, plan: &Plan) -> Vec<Upkeep> {
+pub(crate) async fn run(sizes: &[u64], folder: &Path, plan: &Plan) -> Vec<Upkeep> {
     let default: &[u64] = if plan.quick { &[100] } else { &[100, 1000, 10_000] };
     let mut lines = Vec::new();
     for &nodes in if sizes.is_empty() { default } else { sizes } {

@@ -18,7 +18,7 @@ use crate::variants::{self, Variant};
 const REGRESSED_BELOW: f64 = 0.9;
 
 /// A store to measure.
-pub enum Contender {
+pub(crate) enum Contender {
     /// With the path of its binary.
     Keepstone(PathBuf),
     Variant(PathBuf, Variant),
@@ -29,7 +29,7 @@ pub enum Contender {
 }
 
 /// What was measured of one store. All stores have the same cells, in the same order.
-pub struct Results {
+pub(crate) struct Results {
     pub name: String,
     /// The index of the store of ours that this one is compared with.
     pub compared_with: usize,
@@ -70,7 +70,7 @@ impl Contender {
 }
 
 /// Measure all `contenders`, each with its name. Their data lies in `folder`.
-pub async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path) -> Result<Vec<Results>, String> {
+pub(crate) async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path) -> Result<Vec<Results>, String> {
     let mut all = Vec::new();
     for (index, (name, contender)) in contenders.iter().enumerate() {
         // Our variants stand before those of the base, and before the peers.
@@ -131,7 +131,7 @@ fn medians(rounds: &[Vec<Cell>]) -> Vec<Cell> {
 }
 
 /// One line for each cell in which `ours` lost more than a tenth of the rate of `base`.
-pub fn regressions(ours: &Results, base: &Results) -> Vec<String> {
+pub(crate) fn regressions(ours: &Results, base: &Results) -> Vec<String> {
     let lost = |(ours, base): (&Cell, &Cell)| {
         let share = ours.operations_per_s() / base.operations_per_s();
         // The rate under load is set, not measured.

@@ -21,7 +21,7 @@ const POLLS_MAX: usize = 100;
 
 /// How it is run. Each setup has an address and ports of its own, so all can be up at once.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Setup {
+pub(crate) enum Setup {
     Default,
     /// It is asked to sync each object before it answers.
     Fsync,
@@ -31,7 +31,7 @@ pub enum Setup {
 
 impl Setup {
     /// The name of its columns, from the result of [`find`].
-    pub fn name(self, found: &str) -> String {
+    pub(crate) fn name(self, found: &str) -> String {
         match self {
             Setup::Default => found.to_owned(),
             Setup::Fsync => format!("{found} with fsync"),
@@ -46,14 +46,14 @@ impl Setup {
 }
 
 /// Its name and version, if it is installed.
-pub fn find() -> Option<String> {
+pub(crate) fn find() -> Option<String> {
     let output = Command::new(BINARY).arg("version").output().ok()?;
     // "version 30GB 4.18 linux amd64"
     Some(format!("SeaweedFS {}", String::from_utf8_lossy(&output.stdout).split_whitespace().nth(2)?))
 }
 
 /// Start it in `folder`. It stalls writes for its first 15 s.
-pub async fn start(folder: PathBuf, setup: Setup) -> Result<Server, String> {
+pub(crate) async fn start(folder: PathBuf, setup: Setup) -> Result<Server, String> {
     let (data, identities) = (folder.join("data"), folder.join("s3.json"));
     servers::make_empty(&data)?;
     let key = json!({ "accessKey": ACCESS_KEY, "secretKey": SECRET_KEY });

@@ -12,7 +12,7 @@ use crate::servers::{self, Server};
 use crate::upkeep::Upkeep;
 
 /// Of the cell, and of its bucket.
-pub const NAME: &str = "select";
+pub(crate) const NAME: &str = "select";
 const KEY: &str = "people.csv";
 const OBJECT_BYTES: u64 = 1 << 30;
 /// Names, and SQL as XML text.
@@ -21,7 +21,7 @@ const QUERIES: [(&str, &str); 2] = [
     ("aggregate", "SELECT COUNT(*), SUM(CAST(s.visits AS INT)) FROM S3Object s WHERE CAST(s.age AS INT) &gt; 30"),
 ];
 
-pub async fn run(keepstone: &Path, minio: Option<&Minio>, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
+pub(crate) async fn run(keepstone: &Path, minio: Option<&Minio>, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
     let (object, answers) = table(OBJECT_BYTES.min(plan.bytes_max) as usize).expect("memory takes what is written");
     let mib = object.length() as f64 / f64::from(1 << 20);
     let mut stores = vec![("keepstone", servers::keepstone(keepstone, &folder.join("keepstone")).await?)];

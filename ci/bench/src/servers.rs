@@ -11,22 +11,22 @@ use jepsen_like::s3::{Auth, Client, Credentials, Request};
 use crate::certificate::CertificateFiles;
 
 /// Most requests under way, in any cell. Under a fixed load, more would only time out.
-pub const CONNECTIONS: usize = 256;
+pub(crate) const CONNECTIONS: usize = 256;
 
 /// The interval at which a starting server is asked. It bounds the error of a measured start.
-pub const START_POLL: Duration = Duration::from_millis(10);
+pub(crate) const START_POLL: Duration = Duration::from_millis(10);
 
 const STATUS_FILE: &str = "status.json";
 const REGION: &str = "us-east-1";
 /// Garage takes keys of this form only.
-pub const ACCESS_KEY: &str = "GK0123456789abcdef01234567";
-pub const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
+pub(crate) const ACCESS_KEY: &str = "GK0123456789abcdef01234567";
+pub(crate) const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 /// Starts and stops six nodes.
 const THREE_ZONES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../node/examples/three-zones/start.sh");
 /// Where that script lets its first node serve S3.
 const THREE_ZONES_ENDPOINT: ([u8; 4], u16) = ([127, 0, 0, 1], 9001);
 
-pub struct Server {
+pub(crate) struct Server {
     pub client: Client,
     /// When its first process was started.
     pub started: Instant,
@@ -47,7 +47,7 @@ enum Owner {
 
 /// What a server used so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Usage {
+pub(crate) struct Usage {
     pub cpu: Duration,
     /// Bytes that the kernel was made to send to the drive.
     pub written: Option<u64>,
@@ -56,24 +56,24 @@ pub struct Usage {
 }
 
 /// Start `keepstone up`.
-pub async fn keepstone(binary: &Path, folder: &Path) -> Result<Server, String> {
+pub(crate) async fn keepstone(binary: &Path, folder: &Path) -> Result<Server, String> {
     make_empty(folder)?;
     keepstone_again(binary, folder, &[]).await
 }
 
 /// Start `keepstone up` on what the last one left, with more arguments.
-pub async fn keepstone_again(binary: &Path, folder: &Path, more: &[&str]) -> Result<Server, String> {
+pub(crate) async fn keepstone_again(binary: &Path, folder: &Path, more: &[&str]) -> Result<Server, String> {
     up(binary, folder, more, Some(folder.join(STATUS_FILE)), None).await
 }
 
 /// Start `keepstone up` without the status file, which it would write every second.
-pub async fn keepstone_without_status(binary: &Path, folder: &Path) -> Result<Server, String> {
+pub(crate) async fn keepstone_without_status(binary: &Path, folder: &Path) -> Result<Server, String> {
     make_empty(folder)?;
     up(binary, folder, &[], None, None).await
 }
 
 /// Start `keepstone up` with HTTPS.
-pub async fn keepstone_with_tls(binary: &Path, folder: &Path) -> Result<Server, String> {
+pub(crate) async fn keepstone_with_tls(binary: &Path, folder: &Path) -> Result<Server, String> {
     make_empty(folder)?;
     up(binary, folder, &[], Some(folder.join(STATUS_FILE)), Some(&CertificateFiles::write(folder)?)).await
 }
@@ -100,7 +100,7 @@ async fn up(
 }
 
 /// Start the example cluster of three zones. Its nodes always use TLS among themselves; `has_tls` is about the client.
-pub fn three_zones(binary: &Path, folder: &Path, has_tls: bool) -> Result<Server, String> {
+pub(crate) fn three_zones(binary: &Path, folder: &Path, has_tls: bool) -> Result<Server, String> {
     make_empty(folder)?;
     let data = folder.join("data");
     let script = |arguments: &[&str]| {
@@ -127,7 +127,7 @@ pub fn three_zones(binary: &Path, folder: &Path, has_tls: bool) -> Result<Server
 }
 
 /// Run `command`, which prints keys in the format of `credentials.toml`.
-pub fn credentials(command: &mut Command) -> Result<Credentials, String> {
+pub(crate) fn credentials(command: &mut Command) -> Result<Credentials, String> {
     let output = command.output().map_err(|error| format!("cannot start {command:?}: {error}"))?;
     let printed = String::from_utf8_lossy(&output.stdout);
     let value = |name: &str| printed.lines().find(|line| line.starts_with(name))?.split('"').nth(1);
@@ -137,19 +137,19 @@ pub fn credentials(command: &mut Command) -> Result<Credentials, String> {
     }
 }
 
-pub fn client_of(endpoint: SocketAddr, credentials: Credentials) -> Client {
+pub(crate) fn client_of(endpoint: SocketAddr, credentials: Credentials) -> Client {
     Client::with_connections(endpoint, credentials, REGION, CONNECTIONS).with_timeout(Duration::from_secs(120))
 }
 
 /// Garage's binary and version, if it is installed.
-pub fn find_garage() -> Option<(PathBuf, String)> {
+pub(crate) fn find_garage() -> Option<(PathBuf, String)> {
     let output = Command::new("garage").arg("--version").output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     output.status.success().then(|| (PathBuf::from("garage"), text.split_whitespace().take(2).collect::<Vec<_>>().join(" ")))
 }
 
 /// Start a single Garage node that syncs as Keepstone does, and give it a layout and our key.
-pub async fn garage(binary: &Path, folder: &Path) -> Result<Server, String> {
+pub(crate) async fn garage(binary: &Path, folder: &Path) -> Result<Server, String> {
     make_empty(folder)?;
     let (endpoint, rpc) = (free_address()?, free_address()?);
     let data = folder.join("data");
@@ -179,7 +179,7 @@ pub async fn garage(binary: &Path, folder: &Path) -> Result<Server, String> {
 }
 
 /// Run `commands` with one log in `folder`, and wait until `endpoint` answers.
-pub async fn start(
+pub(crate) async fn start(
     commands: Vec<Command>,
     folder: &Path,
     data: PathBuf,
@@ -190,7 +190,7 @@ pub async fn start(
 }
 
 /// As [`start`], over HTTPS if there is a certificate.
-pub async fn start_with(
+pub(crate) async fn start_with(
     commands: Vec<Command>,
     folder: &Path,
     data: PathBuf,
@@ -230,12 +230,12 @@ pub async fn start_with(
 
 impl Server {
     /// What it used so far.
-    pub fn usage(&self) -> Usage {
+    pub(crate) fn usage(&self) -> Usage {
         Usage { cpu: self.cpu(), written: self.written(), on_disk: blocks(&self.data) }
     }
 
     /// Its syncs so far, if it counts them. Waits up to 5 s for a status file that was written after `time`.
-    pub async fn syncs_as_of(&self, time: SystemTime) -> Option<u64> {
+    pub(crate) async fn syncs_as_of(&self, time: SystemTime) -> Option<u64> {
         let path = self.status.as_ref()?;
         for _ in 0..100 {
             if std::fs::metadata(path).and_then(|file| file.modified()).is_ok_and(|written| written > time) {
@@ -247,22 +247,22 @@ impl Server {
     }
 
     /// The folder of all its files.
-    pub fn data(&self) -> &Path {
+    pub(crate) fn data(&self) -> &Path {
         &self.data
     }
 
     /// The drive folders of a `keepstone up`, or of one process of MinIO.
-    pub fn drives(&self) -> Vec<PathBuf> {
+    pub(crate) fn drives(&self) -> Vec<PathBuf> {
         (1..=6).map(|number| self.data.join(format!("drive-{number}"))).collect()
     }
 
     /// Bytes of all blocks of its files.
-    pub fn on_disk(&self) -> u64 {
+    pub(crate) fn on_disk(&self) -> u64 {
         blocks(&self.data)
     }
 
     /// Processor time of all its threads.
-    pub fn cpu(&self) -> Duration {
+    pub(crate) fn cpu(&self) -> Duration {
         cpu_of(&self.processes)
     }
 
@@ -271,20 +271,20 @@ impl Server {
     }
 
     /// Most bytes that were ever resident, added over its processes.
-    pub fn resident_peak(&self) -> u64 {
+    pub(crate) fn resident_peak(&self) -> u64 {
         resident_peak_of(&self.processes)
     }
 }
 
 /// Processor time of all their threads.
-pub fn cpu_of(processes: &[u32]) -> Duration {
+pub(crate) fn cpu_of(processes: &[u32]) -> Duration {
     // The name in parentheses may hold spaces; utime and stime are fields 14 and 15, in hundredths of a second.
     let ticks = |stat: &str| stat.rsplit(')').next()?.split_whitespace().skip(11).take(2).map(|field| field.parse::<u64>().ok()).sum();
     Duration::from_millis(sum(processes, "stat", ticks).unwrap_or(0) * 10)
 }
 
 /// Most bytes that were ever resident, added up.
-pub fn resident_peak_of(processes: &[u32]) -> u64 {
+pub(crate) fn resident_peak_of(processes: &[u32]) -> u64 {
     let kib = |status: &str| status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
     sum(processes, "status", kib).unwrap_or(0) << 10
 }
@@ -307,7 +307,7 @@ impl Drop for Owner {
 }
 
 /// Create `folder`, without what it held.
-pub fn make_empty(folder: &Path) -> Result<(), String> {
+pub(crate) fn make_empty(folder: &Path) -> Result<(), String> {
     let fail = |error: std::io::Error| format!("{}: {error}", folder.display());
     if folder.exists() {
         std::fs::remove_dir_all(folder).map_err(fail)?;
@@ -315,12 +315,12 @@ pub fn make_empty(folder: &Path) -> Result<(), String> {
     std::fs::create_dir_all(folder).map_err(fail)
 }
 
-pub fn free_address() -> Result<SocketAddr, String> {
+pub(crate) fn free_address() -> Result<SocketAddr, String> {
     TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).map_err(|error| format!("no free port: {error}"))
 }
 
 /// Bytes of all blocks of the files below `folder`.
-pub fn blocks(folder: &Path) -> u64 {
+pub(crate) fn blocks(folder: &Path) -> u64 {
     let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
     let mut total = 0;
     for entry in entries.flatten() {

@@ -6,7 +6,7 @@ use crate::minio::Minio;
 use crate::servers::{self, Server};
 
 #[derive(Clone, Copy)]
-pub enum Store<'a> {
+pub(crate) enum Store<'a> {
     /// With the path of its binary.
     Ours(&'a Path),
     Base(&'a Path),
@@ -15,7 +15,7 @@ pub enum Store<'a> {
 
 impl Store<'_> {
     /// Start it in a fresh `folder`.
-    pub async fn start(self, folder: &Path) -> Result<Server, String> {
+    pub(crate) async fn start(self, folder: &Path) -> Result<Server, String> {
         match self {
             Store::Ours(binary) | Store::Base(binary) => servers::keepstone_without_status(binary, folder).await,
             Store::Minio(minio) => minio.start_six_drives(folder).await,
@@ -23,7 +23,7 @@ impl Store<'_> {
     }
 
     /// The name of its result for the cell `name`.
-    pub fn label(self, name: &str) -> String {
+    pub(crate) fn label(self, name: &str) -> String {
         match self {
             Store::Ours(_) => name.to_owned(),
             Store::Base(_) => format!("base: {name}"),

@@ -13,12 +13,12 @@ use crate::servers;
 use crate::upkeep::Upkeep;
 
 /// Of the cells.
-pub const NAMES: [&str; 2] = ["fairness", "usage"];
+pub(crate) const NAMES: [&str; 2] = ["fairness", "usage"];
 const FLOOD_CONNECTIONS: usize = 64;
 /// Between two requests of the quiet account.
 const QUIET_PAUSE: Duration = Duration::from_millis(10);
 
-pub async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
+pub(crate) async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
     match name {
         "fairness" => Ok(vec![fairness(binary, folder, plan, 4 << 10).await?, fairness(binary, folder, plan, 4 << 20).await?]),
         _ => Ok(vec![usage(binary, folder, plan).await?]),
@@ -122,26 +122,26 @@ async fn usage(binary: &Path, folder: &Path, plan: &Plan) -> Result<Upkeep, Stri
 }
 
 /// Of a new key.
-pub fn put(bucket: &str, index: u64, size: u64) -> Request {
+pub(crate) fn put(bucket: &str, index: u64, size: u64) -> Request {
     // A replacement would add garbage collection to the load.
     let key = format!("{}-{index}", runtime::time::wall_ms());
     Request::object("PUT", bucket, &key).source(cells::content(&key, index, size)).payload(Payload::Unsigned)
 }
 
 /// A command for the `keepstone up` in `folder`.
-pub fn command(binary: &Path, folder: &Path, line: &str) -> Command {
+pub(crate) fn command(binary: &Path, folder: &Path, line: &str) -> Command {
     let mut command = Command::new(binary);
     command.args(line.split(' ')).arg("--data").arg(folder.join("data"));
     command
 }
 
 /// The output of a command that must succeed.
-pub fn printed(mut command: Command) -> Result<Vec<u8>, String> {
+pub(crate) fn printed(mut command: Command) -> Result<Vec<u8>, String> {
     let output = command.output().map_err(|error| format!("cannot start {command:?}: {error}"))?;
     if output.status.success() { Ok(output.stdout) } else { Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr))) }
 }
 
-pub fn percentile_ms(times: &mut [Duration], percent: usize) -> f64 {
+pub(crate) fn percentile_ms(times: &mut [Duration], percent: usize) -> f64 {
     times.sort();
     times[times.len() * percent / 100].as_secs_f64() * 1000.0
 }

@@ -1,7 +1,7 @@
 //! Measures rebuild, scrub, balance, re-encoding and garbage collection, and their effect on clients.
 
 mod balance;
-pub mod rebuild;
+pub(crate) mod rebuild;
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -31,16 +31,16 @@ const SCRUB_BYTES_PER_S: u64 = 13 << 20;
 const GIVEN_BACK_WAIT: Duration = Duration::from_mins(10);
 
 /// Names of the cells that can be chosen, besides [`rebuild::NAME`].
-pub const NAMES: [&str; 4] = ["beside", "balance", "reencode", "deletes"];
+pub(crate) const NAMES: [&str; 4] = ["beside", "balance", "reencode", "deletes"];
 
 /// One measurement: its name, and figures with their units.
-pub struct Upkeep {
+pub(crate) struct Upkeep {
     pub name: String,
     pub figures: Vec<(&'static str, f64)>,
 }
 
 impl Upkeep {
-    pub fn new(name: impl Into<String>, figures: Vec<(&'static str, f64)>) -> Upkeep {
+    pub(crate) fn new(name: impl Into<String>, figures: Vec<(&'static str, f64)>) -> Upkeep {
         let upkeep = Upkeep { name: name.into(), figures };
         eprintln!("  {upkeep}");
         upkeep
@@ -55,7 +55,7 @@ impl std::fmt::Display for Upkeep {
 }
 
 /// Measure the cell `name`.
-pub async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
+pub(crate) async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
     match name {
         "beside" => beside(binary, folder, plan).await,
         "balance" => balance::run(binary, folder, plan).await,

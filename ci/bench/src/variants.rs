@@ -22,7 +22,7 @@ const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [
 const FILLING_STEP: u64 = 500_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Variant {
+pub(crate) enum Variant {
     /// The bucket encrypts by default, with SSE-S3.
     Encrypted,
     /// The caller is a user with a policy, and the bucket has a policy too.
@@ -39,7 +39,7 @@ pub enum Variant {
 
 impl Variant {
     /// From the value of `--also`.
-    pub fn parse(text: &str) -> Result<Variant, String> {
+    pub(crate) fn parse(text: &str) -> Result<Variant, String> {
         match text {
             "encrypted" => Ok(Variant::Encrypted),
             "policies" => Ok(Variant::Policies),
@@ -52,7 +52,7 @@ impl Variant {
     }
 
     /// The name of its columns.
-    pub fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         match self {
             Variant::Encrypted => "encrypted".to_owned(),
             Variant::Policies => "with policies".to_owned(),
@@ -64,7 +64,7 @@ impl Variant {
     }
 
     /// Start `binary` in `folder`, and create the bucket of the cells.
-    pub async fn start(self, binary: &Path, folder: &Path) -> Result<Server, String> {
+    pub(crate) async fn start(self, binary: &Path, folder: &Path) -> Result<Server, String> {
         let mut server = match self {
             Variant::Zones | Variant::ZonesTls => servers::three_zones(binary, folder, self == Variant::ZonesTls)?,
             Variant::Tls => servers::keepstone_with_tls(binary, folder).await?,
@@ -87,7 +87,7 @@ impl Variant {
 }
 
 /// Make the bucket of the cells encrypt by default, and check that it does.
-pub async fn encrypt(server: &Server) -> Result<(), String> {
+pub(crate) async fn encrypt(server: &Server) -> Result<(), String> {
     configure(server, "encryption", ENCRYPTION).await?;
     let put = Request::object("PUT", BUCKET, "encrypted").source("probe");
     let (headers, _) = server.client.call_whole(&put).await.map_err(|error| format!("PUT: {error}"))?;

@@ -39,16 +39,16 @@ pub(crate) struct AuditedChange {
 }
 
 impl AuditedChange {
-    pub fn begin(author: String, source: IpAddr, change: String) -> AuditedChange {
+    pub(crate) fn begin(author: String, source: IpAddr, change: String) -> AuditedChange {
         AuditedChange { author, source: source.to_string(), change, body: None, status: None }
     }
 
     /// Also log the document of a PUT to `bucket`, or the keys of a DeleteObjects. The request must carry the result as an extension.
-    pub fn watch_body(&mut self, bucket: &str) -> BodyNotes {
+    pub(crate) fn watch_body(&mut self, bucket: &str) -> BodyNotes {
         self.body.insert((bucket.to_owned(), BodyNotes::default())).1.clone()
     }
 
-    pub fn end(mut self, status: http::StatusCode) {
+    pub(crate) fn end(mut self, status: http::StatusCode) {
         self.status = Some(status);
     }
 }
@@ -100,7 +100,7 @@ pub(crate) struct Refusals(Mutex<(u64, BTreeMap<String, u32>)>);
 
 impl Refusals {
     /// Log a request that was not let in, unless its author has had too many.
-    pub fn log(&self, author: &str, source: IpAddr, change: &str, status: http::StatusCode) {
+    pub(crate) fn log(&self, author: &str, source: IpAddr, change: &str, status: http::StatusCode) {
         if let Some(remark) = self.count(author, runtime::time::wall_ms()) {
             log(author, &source.to_string(), &cut(change, NAME_CHARS_MAX), &format!("failed with {}{remark}", status.as_u16()));
         }

@@ -48,47 +48,47 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    pub fn operator(&self) -> &Operator {
+    pub(crate) fn operator(&self) -> &Operator {
         &self.state.operator
     }
 
-    pub fn session(&self) -> &Session {
+    pub(crate) fn session(&self) -> &Session {
         self.session.as_ref().expect("the route is not public")
     }
 
     /// Empty if it is absent.
-    pub fn text(&self, name: &str) -> &str {
+    pub(crate) fn text(&self, name: &str) -> &str {
         self.optional(name).unwrap_or_default()
     }
 
-    pub fn optional(&self, name: &str) -> Option<&str> {
+    pub(crate) fn optional(&self, name: &str) -> Option<&str> {
         self.input[name].as_str()
     }
 
-    pub fn texts(&self, name: &str) -> Option<Vec<String>> {
+    pub(crate) fn texts(&self, name: &str) -> Option<Vec<String>> {
         Some(self.input[name].as_array()?.iter().filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
-    pub fn number(&self, name: &str) -> Option<u64> {
+    pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.input[name].as_u64()
     }
 
     /// False if it is absent.
-    pub fn flag(&self, name: &str) -> bool {
+    pub(crate) fn flag(&self, name: &str) -> bool {
         self.input[name] == true
     }
 
     /// The account that the input names; by default the first.
-    pub async fn account(&self) -> Result<AccountId, Fault> {
+    pub(crate) async fn account(&self) -> Result<AccountId, Fault> {
         Ok(self.operator().account_id(self.optional("account"), now() + ANSWER_WAIT).await?)
     }
 
-    pub fn limit(&self) -> usize {
+    pub(crate) fn limit(&self) -> usize {
         self.number("limit").and_then(|limit| limit.try_into().ok()).unwrap_or(PAGE_ITEMS)
     }
 
     /// The requested page of `items`, in the order of their unique `key`. That is also what `prefix` is compared with.
-    pub fn page<T>(&self, items: impl IntoIterator<Item = T>, key: fn(&T) -> String) -> Page<T> {
+    pub(crate) fn page<T>(&self, items: impl IntoIterator<Item = T>, key: fn(&T) -> String) -> Page<T> {
         let keyed = items.into_iter().map(|item| (key(&item), item));
         let wanted: BTreeMap<String, T> =
             keyed.filter(|(key, _)| key.as_str() > self.text("after") && key.starts_with(self.text("prefix"))).collect();

@@ -31,7 +31,7 @@ pub(crate) struct CommandClient {
 }
 
 impl CommandClient {
-    pub async fn run(self, session: Session, body: Value) -> Result<HttpResponse, Fault> {
+    pub(crate) async fn run(self, session: Session, body: Value) -> Result<HttpResponse, Fault> {
         let (state, author) = (&self.state, session.author());
         let request: CommandRequest =
             serde_json::from_value(body).map_err(|_| Fault::invalid("the body needs `arguments`, and may have only `files` besides"))?;

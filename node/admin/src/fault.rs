@@ -22,27 +22,27 @@ pub(crate) const KINDS: [(u16, &str, &str); 9] = [
 pub(crate) struct Fault(pub StatusCode, pub String);
 
 impl Fault {
-    pub fn invalid(message: &str) -> Fault {
+    pub(crate) fn invalid(message: &str) -> Fault {
         Fault(StatusCode::BAD_REQUEST, message.to_owned())
     }
 
-    pub fn forbidden(message: &str) -> Fault {
+    pub(crate) fn forbidden(message: &str) -> Fault {
         Fault(StatusCode::FORBIDDEN, message.to_owned())
     }
 
-    pub fn not_found(message: &str) -> Fault {
+    pub(crate) fn not_found(message: &str) -> Fault {
         Fault(StatusCode::NOT_FOUND, message.to_owned())
     }
 
-    pub fn too_many(what: &str) -> Fault {
+    pub(crate) fn too_many(what: &str) -> Fault {
         Fault(StatusCode::TOO_MANY_REQUESTS, format!("too many {what}: wait a minute"))
     }
 
-    pub fn unavailable(message: &str) -> Fault {
+    pub(crate) fn unavailable(message: &str) -> Fault {
         Fault(StatusCode::SERVICE_UNAVAILABLE, message.to_owned())
     }
 
-    pub fn code(&self) -> &'static str {
+    pub(crate) fn code(&self) -> &'static str {
         KINDS.iter().find(|(status, ..)| self.0 == *status).expect("every fault has a status of the table").1
     }
 }

@@ -33,24 +33,24 @@ struct Counts<Key>(u64, BTreeMap<Key, u32>);
 
 impl Logins {
     /// 429 unless `source` may try at `now_ms`. That counts as a failure until it is [forgiven](Self::forgive).
-    pub fn admit(&self, source: IpAddr, now_ms: u64) -> Result<(), Fault> {
+    pub(crate) fn admit(&self, source: IpAddr, now_ms: u64) -> Result<(), Fault> {
         let is_admitted = lock(&self.addresses).add(network(source), ADDRESS_FAILURES_MAX, now_ms);
         is_admitted.ok_or_else(|| Fault::too_many("logins from this address have failed"))
     }
 
     /// Takes back one attempt. Earlier failures stay, or the holder of one key could guess others without end.
-    pub fn forgive(&self, source: IpAddr) {
+    pub(crate) fn forgive(&self, source: IpAddr) {
         lock(&self.addresses).take_back(&network(source));
     }
 
     /// The same for a password of `name`, from all addresses together.
-    pub fn admit_name(&self, name: &str, source: IpAddr, now_ms: u64) -> Result<(), Fault> {
+    pub(crate) fn admit_name(&self, name: &str, source: IpAddr, now_ms: u64) -> Result<(), Fault> {
         let is_admitted = self.is_last_source(name, source) || lock(&self.names).add(format!("{name:.65}"), NAME_FAILURES_MAX, now_ms);
         is_admitted.ok_or_else(|| Fault::too_many("logins with this name have failed"))
     }
 
     /// `source` has shown the password of `name`.
-    pub fn forgive_name(&self, name: &str, source: IpAddr) {
+    pub(crate) fn forgive_name(&self, name: &str, source: IpAddr) {
         if !self.is_last_source(name, source) {
             lock(&self.names).take_back(&name.to_owned());
         }
@@ -62,13 +62,13 @@ impl Logins {
     }
 
     /// 429 unless `author` may sign out or change its password at `now_ms`.
-    pub fn admit_change(&self, author: &str, now_ms: u64) -> Result<(), Fault> {
+    pub(crate) fn admit_change(&self, author: &str, now_ms: u64) -> Result<(), Fault> {
         let is_admitted = lock(&self.changes).add(author.to_owned(), CHANGES_MAX, now_ms);
         is_admitted.ok_or_else(|| Fault::too_many("sessions of this caller were ended"))
     }
 
     /// The right to check a password, or 503. Guesses thus take at most one processor.
-    pub async fn turn(&self) -> Result<OwnedMutexGuard<()>, Fault> {
+    pub(crate) async fn turn(&self) -> Result<OwnedMutexGuard<()>, Fault> {
         let turn = runtime::time::timeout(TURN_WAIT, self.hashing.clone().lock_owned()).await;
         turn.map_err(|_| Fault::unavailable("too many logins are being checked: try again, or use a link from `keepstone console`"))
     }

@@ -36,7 +36,7 @@ pub(crate) const TEXTS: Schema = Schema::List(&Schema::Text);
 impl Schema {
     /// Why `value`, which is called `name`, does not fit. The reason quotes no value. A field that is not described never fits.
     /// Only a request is `strict`: its lists have a limit.
-    pub fn check(&self, name: &str, value: &Value, strict: bool) -> Result<(), String> {
+    pub(crate) fn check(&self, name: &str, value: &Value, strict: bool) -> Result<(), String> {
         let expected = match (self, value) {
             (Schema::Flag, Value::Bool(_)) | (Schema::Number, Value::Number(_)) | (Schema::Described(_), Value::Object(_)) => return Ok(()),
             (Schema::Text | Schema::Secret, Value::String(_)) => return Ok(()),
@@ -68,7 +68,7 @@ impl Schema {
     }
 
     /// As JSON Schema.
-    pub fn json(&self, strict: bool) -> Value {
+    pub(crate) fn json(&self, strict: bool) -> Value {
         match self {
             Schema::Flag => json!({ "type": "boolean" }),
             Schema::Whole(min, max) if strict => json!({ "type": "integer", "format": "int64", "minimum": min, "maximum": max }),

@@ -107,7 +107,7 @@ pub(crate) enum Audience {
 }
 
 impl Audience {
-    pub fn scopes(self) -> &'static [&'static str] {
+    pub(crate) fn scopes(self) -> &'static [&'static str] {
         match self {
             Audience::Public | Audience::Any => &["user", "view", "admin"],
             Audience::Objects => &["user", "admin"],
@@ -125,11 +125,11 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
-    pub fn of<Body>(request: &Request<Body>, source: IpAddr) -> Attempt {
+    pub(crate) fn of<Body>(request: &Request<Body>, source: IpAddr) -> Attempt {
         Attempt { source, line: format!("{} {}", request.method(), request.uri().path()) }
     }
 
-    pub fn log_refusal(&self, state: &State, author: &str, fault: &Fault) {
+    pub(crate) fn log_refusal(&self, state: &State, author: &str, fault: &Fault) {
         state.refusals.log(author, self.source, &self.line, fault.0);
     }
 }
@@ -142,7 +142,7 @@ pub(crate) fn link(state: &State, scope: AdminScope, author: &str) -> Option<Str
 
 impl Session {
     /// The holder of the request's bearer token, or 401; 403 unless it belongs to `audience`. A token that is refused is audited.
-    pub async fn admit(state: &State, attempt: &Attempt, headers: &HeaderMap, audience: Audience) -> Result<Session, Fault> {
+    pub(crate) async fn admit(state: &State, attempt: &Attempt, headers: &HeaderMap, audience: Audience) -> Result<Session, Fault> {
         let session = Session::of_request(state, headers).await.inspect_err(|fault| {
             if fault.0 == StatusCode::UNAUTHORIZED && headers.contains_key(header::AUTHORIZATION) {
                 attempt.log_refusal(state, audit::UNKNOWN, fault);
@@ -169,7 +169,7 @@ impl Session {
     }
 
     /// The holder of a download ticket and what it may fetch, or 401.
-    pub async fn of_ticket(state: &State, ticket: &str) -> Result<(Session, [String; 3]), Fault> {
+    pub(crate) async fn of_ticket(state: &State, ticket: &str) -> Result<(Session, [String; 3]), Fault> {
         let Some(Claim { credential, expires_ms, download: Some(download), session }) = Claim::open(state, ticket) else {
             return Err(Fault(StatusCode::UNAUTHORIZED, "this download link has expired: start the download again".to_owned()));
         };
@@ -204,14 +204,14 @@ impl Session {
     }
 
     /// Whose sign-outs are kept together: the operators of one scope, or the users of one account.
-    pub fn realm(&self) -> String {
+    pub(crate) fn realm(&self) -> String {
         match &self.rights {
             Rights::Operator(scope) => scope.name().to_owned(),
             Rights::User(caller) => caller.account().expect("a user has an account").to_string(),
         }
     }
 
-    pub fn scope(&self) -> &'static str {
+    pub(crate) fn scope(&self) -> &'static str {
         match self.rights {
             Rights::Operator(scope) => scope.name(),
             Rights::User(_) => "user",
@@ -219,7 +219,7 @@ impl Session {
     }
 
     /// 403 unless the caller belongs to `audience`.
-    pub fn require(&self, audience: Audience) -> Result<(), Fault> {
+    pub(crate) fn require(&self, audience: Audience) -> Result<(), Fault> {
         if audience.scopes().contains(&self.scope()) {
             return Ok(());
         }
@@ -227,7 +227,7 @@ impl Session {
     }
 
     /// What the audit log calls it.
-    pub fn author(&self) -> String {
+    pub(crate) fn author(&self) -> String {
         match &self.credential {
             Credential::Link { .. } => format!("console link of {}", self.name),
             Credential::Stored(_) => format!("token {}", self.name),
@@ -248,7 +248,7 @@ pub(crate) fn signed_on_author(sign_on: &str, name: &str, subject: &str) -> Stri
 
 impl Credential {
     /// How the caller has signed in.
-    pub fn method(&self) -> &'static str {
+    pub(crate) fn method(&self) -> &'static str {
         match self {
             _ if self.sign_on().is_some() => "sign-on",
             Credential::Link { .. } => "link",
@@ -259,7 +259,7 @@ impl Credential {
     }
 
     /// The name of the sign-on that the caller came through.
-    pub fn sign_on(&self) -> Option<&str> {
+    pub(crate) fn sign_on(&self) -> Option<&str> {
         let voucher = match self {
             Credential::Key(proof) => proof.voucher()?,
             Credential::Login(Login { voucher, subject: Some(_), .. }) => voucher.as_str(),
@@ -269,7 +269,7 @@ impl Credential {
     }
 
     /// The name of the role that a sign-on gave.
-    pub fn role(&self) -> Option<&str> {
+    pub(crate) fn role(&self) -> Option<&str> {
         let Credential::Key(proof) = self else { return None };
         Some(proof.role()?.0)
     }
@@ -300,11 +300,11 @@ fn ended() -> Fault {
 
 impl Claim {
     /// A session that begins now.
-    pub fn begin(credential: Credential) -> Claim {
+    pub(crate) fn begin(credential: Credential) -> Claim {
         Claim { expires_ms: wall_ms() + credential.session_ms(), credential, download: None, session: None }
     }
 
-    pub fn sign(&self, state: &State) -> String {
+    pub(crate) fn sign(&self, state: &State) -> String {
         sign(state, CLAIMS, self)
     }
 

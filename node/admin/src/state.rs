@@ -51,7 +51,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub fn new(
+    pub(crate) fn new(
         mut settings: Settings,
         node: NodeId,
         url: Option<String>,
@@ -83,7 +83,7 @@ impl State {
     }
 
     /// Stores the first operator as soon as the cluster can, if this node was given one.
-    pub async fn create_first_login(&self) {
+    pub(crate) async fn create_first_login(&self) {
         let is_given = self.first_login.lock().await.is_some();
         while is_given && (self.endpoint().is_none() || !self.has_first_login().await) {
             sleep(FIRST_LOGIN_PAUSE).await;
@@ -91,7 +91,7 @@ impl State {
     }
 
     /// Tries to store the first operator. False if that is still to be done.
-    pub async fn has_first_login(&self) -> bool {
+    pub(crate) async fn has_first_login(&self) -> bool {
         let Ok(mut pending) = runtime::time::timeout(ANSWER_WAIT, self.first_login.lock()).await else { return false };
         let Some((name, password)) = pending.as_ref() else { return true };
         match self.operator.create_first_login(name, password, now() + ANSWER_WAIT).await {
@@ -106,18 +106,18 @@ impl State {
     }
 
     /// `None` until S3 is served.
-    pub fn endpoint(&self) -> Option<S3Endpoint> {
+    pub(crate) fn endpoint(&self) -> Option<S3Endpoint> {
         self.ready.borrow().iter().flatten().next().cloned()
     }
 
     /// The gateway, or 503.
-    pub fn gateway(&self) -> Result<Arc<ConsoleEntry>, Fault> {
+    pub(crate) fn gateway(&self) -> Result<Arc<ConsoleEntry>, Fault> {
         let entry = self.endpoint().and_then(|served| served.console.upgrade());
         entry.ok_or_else(|| Fault::unavailable("this node does not serve S3 yet: see `keepstone status`"))
     }
 
     /// A recent overview. Only one is built at a time.
-    pub async fn overview(&self) -> Arc<Overview> {
+    pub(crate) async fn overview(&self) -> Arc<Overview> {
         let mut last = self.overview.lock().await;
         if let Some((_, overview)) = last.as_ref().filter(|(at, _)| since(*at) < OVERVIEW_AGE_MAX) {
             return overview.clone();
@@ -133,12 +133,12 @@ impl State {
     }
 
     /// This node's traffic in the last hour, by the end of each step.
-    pub fn traffic(&self) -> MutexGuard<'_, BTreeMap<u64, Traffic>> {
+    pub(crate) fn traffic(&self) -> MutexGuard<'_, BTreeMap<u64, Traffic>> {
         self.traffic.lock().expect("nothing panics under this lock")
     }
 
     /// Takes a sample at each multiple of [`STEP_MS`], so that those of all nodes can be added.
-    pub async fn record_traffic(&self) {
+    pub(crate) async fn record_traffic(&self) {
         let mut before = Traffic::default();
         loop {
             sleep(Duration::from_millis(STEP_MS - wall_ms() % STEP_MS)).await;

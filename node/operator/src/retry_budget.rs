@@ -17,12 +17,12 @@ pub(crate) struct RetryBudget {
 }
 
 impl RetryBudget {
-    pub fn new(backoff: Backoff, retries_max: u32) -> RetryBudget {
+    pub(crate) fn new(backoff: Backoff, retries_max: u32) -> RetryBudget {
         RetryBudget { backoff, retries_left: retries_max, slow_down_wait: Duration::ZERO }
     }
 
     /// The pause before the next try, or `None` to give up. `code` is that of the store's refusal, if it sent one.
-    pub fn next_pause(&mut self, code: Option<&str>) -> Option<Duration> {
+    pub(crate) fn next_pause(&mut self, code: Option<&str>) -> Option<Duration> {
         let pause = self.backoff.next_pause();
         if code == Some("SlowDown") && self.slow_down_wait < SLOW_DOWN_WAIT_MAX {
             self.slow_down_wait += pause;

@@ -175,7 +175,7 @@ fn status(status: StatusCode) -> Response<Full<Bytes>> {
 }
 
 impl Source {
-    pub fn new(
+    pub(crate) fn new(
         reporter: Arc<Reporter>,
         view: ClusterView,
         ready: Readiness,

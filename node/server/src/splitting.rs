@@ -46,7 +46,7 @@ pub(crate) struct Splitter {
 }
 
 impl Splitter {
-    pub fn new(
+    pub(crate) fn new(
         host: Arc<consensus::Host>,
         control: control::Client,
         desk: SplitDesk,
@@ -59,7 +59,7 @@ impl Splitter {
     }
 
     /// Never returns.
-    pub async fn run(self, job: Job) {
+    pub(crate) async fn run(self, job: Job) {
         let (tools, parts) = (self.tools.clone(), job.clone());
         let round = async move |leaders: &mut Leaders| {
             self.appoint(leaders, &parts);
@@ -76,7 +76,7 @@ impl Splitter {
     }
 
     /// Tells which partitions the node leads and may work on.
-    pub fn led(&self) -> impl Fn() -> Vec<GroupId> + Clone + Send + Sync + use<> {
+    pub(crate) fn led(&self) -> impl Fn() -> Vec<GroupId> + Clone + Send + Sync + use<> {
         // Weak: the caller must not keep the replicas alive.
         let (host, follower, led) = (Arc::downgrade(&self.tools.host), self.tools.follower.clone(), self.tools.led.clone());
         move || {

@@ -5,7 +5,7 @@ use node_local::notes::map_note::MapNote;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme};
 
 /// Of one node with one drive, in the folder `d`.
-pub fn note() -> MapNote {
+pub(crate) fn note() -> MapNote {
     let drives = vec![Drive { id: DriveId(65_536), state: DriveState::In, weight: 100, label: "d".into() }];
     let node = Node { id: NodeId(1), zone: "a".into(), rack: "r".into(), address: ([127, 0, 0, 1], 1).into(), drives };
     let (map, scheme) = (ClusterMap { cluster: ClusterId(5), version: 1, nodes: vec![node] }, Scheme::Replicas { n: 1 });

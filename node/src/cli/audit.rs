@@ -20,14 +20,14 @@ const SECRET: [&str; 3] = ["url", "secret", "token"];
 const NODES_MAX: usize = 3;
 
 /// A command line that is to be logged.
-pub struct AuditedCommand {
+pub(crate) struct AuditedCommand {
     text: String,
     store: StoreFlags,
 }
 
 impl AuditedCommand {
     /// `None` if the command changes nothing.
-    pub fn of(keepstone: &Command, matches: &ArgMatches) -> Option<AuditedCommand> {
+    pub(crate) fn of(keepstone: &Command, matches: &ArgMatches) -> Option<AuditedCommand> {
         let (text, (commands, matches)) = (text(keepstone, matches), path(keepstone, matches));
         let flag = |id| matches.try_get_one::<bool>(id).ok().flatten().copied();
         let is_preview = flag("apply") == Some(false) || flag("dry_run") == Some(true);
@@ -52,7 +52,7 @@ impl AuditedCommand {
 }
 
 /// The commands from `keepstone` down to the one that `matches` call, and the matches of that one.
-pub fn path<'a>(keepstone: &'a Command, mut matches: &'a ArgMatches) -> (Vec<&'a Command>, &'a ArgMatches) {
+pub(crate) fn path<'a>(keepstone: &'a Command, mut matches: &'a ArgMatches) -> (Vec<&'a Command>, &'a ArgMatches) {
     let mut commands = vec![keepstone];
     while let Some((name, inner)) = matches.subcommand() {
         let above: &'a Command = commands[commands.len() - 1];
@@ -63,12 +63,12 @@ pub fn path<'a>(keepstone: &'a Command, mut matches: &'a ArgMatches) -> (Vec<&'a
 }
 
 /// The words after `keepstone` that call the last command of a [`path`].
-pub fn name(path: &[&Command]) -> String {
+pub(crate) fn name(path: &[&Command]) -> String {
     path[1..].iter().map(|command| command.get_name()).collect::<Vec<_>>().join(" ")
 }
 
 /// The command line as the log shows it, without secrets.
-pub fn text(keepstone: &Command, matches: &ArgMatches) -> String {
+pub(crate) fn text(keepstone: &Command, matches: &ArgMatches) -> String {
     let (commands, matches) = path(keepstone, matches);
     let names = commands.iter().map(|command| command.get_name().to_owned());
     names.chain(arguments(commands[commands.len() - 1], matches)).collect::<Vec<_>>().join(" ")
@@ -96,7 +96,7 @@ fn arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
 }
 
 /// Runs `work`, and logs it if it is `audited`.
-pub async fn run(audited: Option<AuditedCommand>, work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+pub(crate) async fn run(audited: Option<AuditedCommand>, work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     // Without its files the command fails too, and says why.
     let Some((text, Ok((own, contacts)))) = audited.map(|audited| (audited.text, audited.store.contacts_to_watch())) else {
         return work.await;

@@ -5,7 +5,7 @@
 use keys::admin_token::AdminScope;
 
 /// What holds for one command. Arguments are named by their ids.
-pub struct CommandRow {
+pub(super) struct CommandRow {
     /// Its words after `keepstone`.
     name: &'static str,
     pub reach: Reach,
@@ -18,7 +18,7 @@ pub struct CommandRow {
 
 /// Where a command can run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reach {
+pub(crate) enum Reach {
     /// On any node, for a token of this scope.
     Served(AdminScope),
     /// It needs no running store, or starts one.
@@ -29,7 +29,7 @@ pub enum Reach {
 
 /// A file that the client reads and sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SentFile {
+pub(crate) enum SentFile {
     /// The audit log shows it, if it has the form of a policy.
     Document,
     Unlogged,
@@ -41,7 +41,7 @@ pub enum SentFile {
 
 /// When a command that runs without a token is logged. The admin port logs the others itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Audit {
+pub(super) enum Audit {
     /// It only reads, or runs before or as a node.
     Never,
     /// It only reads, unless it gets this argument.
@@ -67,7 +67,7 @@ const RECOVERY: Reach = Reach::Refused("no token may recover or give up data");
 const SECRET: Reach = Reach::Refused("it reveals or needs a secret of the cluster");
 const NODE_FILE: Reach = Reach::Refused("the nodes would read one of their files, and send it away");
 const WRAPPING: Reach = Reach::Refused("no token may choose what wraps the keys");
-pub const UNLISTED: Reach = Reach::Refused("it is not offered to tokens");
+pub(super) const UNLISTED: Reach = Reach::Refused("it is not offered to tokens");
 
 /// In the order of `--help`. The preview of `bucket restore` issues a key for itself. Those of `metadata-group confirm` and
 /// `recover --finish` enter forgotten volumes again, or they could not count all that `--apply` deletes.
@@ -235,7 +235,7 @@ const fn row(name: &'static str, reach: Reach, audit: Audit) -> CommandRow {
 
 impl CommandRow {
     /// That of the command whose words after `keepstone` are `name`.
-    pub fn of(name: &str) -> &'static CommandRow {
+    pub(super) fn of(name: &str) -> &'static CommandRow {
         ROWS.iter().find(|row| row.name == name).unwrap_or(WITHOUT_ROW)
     }
 

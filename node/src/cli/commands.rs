@@ -2,10 +2,10 @@
 //!
 //! Each command has a file. One with many subcommands or steps has further files.
 
-pub mod cluster;
-pub mod data_management;
-pub mod getting_started;
-pub mod manual;
-pub mod permissions;
-pub mod recovery;
-pub mod watching;
+pub(crate) mod cluster;
+pub(crate) mod data_management;
+pub(crate) mod getting_started;
+pub(crate) mod manual;
+pub(crate) mod permissions;
+pub(crate) mod recovery;
+pub(crate) mod watching;

@@ -3,9 +3,9 @@
 //! Always holds: the token goes only to the named address, and unencrypted only to loopback or with `--allow-http`. A command that is
 //! refused never falls back to a store on this machine. An answer that ends early is a failure.
 
-pub mod rules;
-pub mod served;
-pub mod serving;
+pub(crate) mod rules;
+pub(crate) mod served;
+pub(crate) mod serving;
 
 use crate::cli::command_table::{Reach, SentFile};
 use crate::cli::commands::getting_started::apply::Declaration;
@@ -39,7 +39,7 @@ const REMARK_AFTER: Duration = Duration::from_secs(4);
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(clap::Args)]
-pub struct EndpointFlags {
+pub(crate) struct EndpointFlags {
     /// Have a node run the command, through its admin port at this URL. It needs a token. Default: $KEEPSTONE_ADMIN_ENDPOINT
     #[arg(long, global = true, help_heading = HEADING, value_name = "URL")]
     endpoint: Option<String>,
@@ -55,7 +55,7 @@ pub struct EndpointFlags {
 }
 
 /// A command that is ready to be sent.
-pub struct RemoteCall {
+pub(crate) struct RemoteCall {
     pool: Pool,
     /// The path under which a proxy serves the admin port, without a final slash.
     prefix: String,
@@ -75,7 +75,7 @@ struct PortError {
 
 impl EndpointFlags {
     /// `None` if the command is to run in this process.
-    pub fn call(&self, judgement: &Judgement) -> Result<Option<RemoteCall>, Failure> {
+    pub(crate) fn call(&self, judgement: &Judgement) -> Result<Option<RemoteCall>, Failure> {
         if self.endpoint.is_some() && judgement.names_store && judgement.reach != Reach::ThisMachine {
             return Err("--endpoint names a store, and so does --config or --data: give only one of them".into());
         }
@@ -189,7 +189,7 @@ impl RemoteCall {
     }
 
     /// Fails as the command does.
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let url = self.pool.origin();
         let mut answer = self.send(self.brief_body.as_ref().unwrap_or(&self.body)).await?;
         if self.brief_body.is_some() && answer.status() == StatusCode::BAD_REQUEST {

@@ -3,7 +3,7 @@
 //!
 //! Always holds: what an editor adds to a file changes neither its meaning nor its size against the limit for its kind.
 
-pub mod syntax;
+pub(super) mod syntax;
 
 use crate::cli::endpoint::served;
 use crate::cli::flags::variables;
@@ -20,10 +20,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The name of a node file that `init` or `node join` writes into a folder, and its place by default.
-pub const NODE_FILE: &str = "node.toml";
-pub const STANDARD_NODE_FILE: &str = "/etc/keepstone/node.toml";
+pub(super) const NODE_FILE: &str = "node.toml";
+pub(super) const STANDARD_NODE_FILE: &str = "/etc/keepstone/node.toml";
 /// Where container engines mount secrets, for all users of the container.
-pub const MOUNTED_SECRETS: &str = "/run/secrets";
+pub(super) const MOUNTED_SECRETS: &str = "/run/secrets";
 /// Most bytes of a certificate chain or a key.
 const PEM_BYTES_MAX: usize = 256 << 10;
 /// Most bytes of any file, blanks included.
@@ -33,7 +33,7 @@ const ALLOW_EXPOSED: &str = "KEEPSTONE_ALLOW_EXPOSED_SECRETS";
 
 /// A file of the operator cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Config(#[from] config::Error),
     #[error("cannot read {path}: {reason}")]
@@ -57,30 +57,30 @@ pub enum Error {
 }
 
 /// Read and parse a TOML file.
-pub fn read_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Error> {
+pub(super) fn read_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Error> {
     Ok(config::parse(path, &read(path)?)?)
 }
 
 /// Read and parse a TOML file that holds secrets.
-pub fn read_secret_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Error> {
+pub(super) fn read_secret_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Error> {
     check_private(path)?;
     syntax::parse_secret(&read(path)?).map_err(|reason| unusable(path, reason))
 }
 
 /// The text of a file that holds secrets, as [`decode_unquoted`] gives it.
-pub fn read_secret_text(path: &Path) -> Result<DecodedText, Error> {
+pub(super) fn read_secret_text(path: &Path) -> Result<DecodedText, Error> {
     check_private(path)?;
     decode_unquoted(path, &read_bytes(path)?)
 }
 
 /// A secret that is all of its file but the blanks and line ends around it.
-pub fn read_secret_line(path: &Path) -> Result<String, Error> {
+pub(super) fn read_secret_line(path: &Path) -> Result<String, Error> {
     check_private(path)?;
     Ok(decode_exactly(path, &read_bytes(path)?)?.trim_matches(is_blank).to_owned())
 }
 
 /// The keys in a credentials file, and the reason if S3 cannot be served with them.
-pub fn read_credentials(path: &Path) -> Result<(Credentials, Option<Error>), Error> {
+pub(super) fn read_credentials(path: &Path) -> Result<(Credentials, Option<Error>), Error> {
     check_private(path)?;
     let text = read(path)?;
     let credentials: Credentials = syntax::parse_secret(&text).map_err(|reason| unusable(path, reason))?;
@@ -91,7 +91,7 @@ pub fn read_credentials(path: &Path) -> Result<(Credentials, Option<Error>), Err
 }
 
 /// Where a cluster file says that the secrets are.
-pub struct SecretFiles {
+pub(crate) struct SecretFiles {
     pub cluster_file: PathBuf,
     cluster: PathBuf,
     /// That of the cluster secret, unless `store_secret_file` is set.
@@ -110,7 +110,7 @@ impl SecretFiles {
     }
 
     /// Reads the cluster file again. Fails if any of the files is a pipe, because reading that again would block.
-    pub fn named_by(cluster_file: &Path) -> Result<SecretFiles, Error> {
+    pub(crate) fn named_by(cluster_file: &Path) -> Result<SecretFiles, Error> {
         let check = |path: &Path| match path.is_file() {
             true => Ok(()),
             false => Err(Error::Read { path: path.to_path_buf(), reason: "it is missing, or not a regular file".to_string() }),
@@ -122,7 +122,7 @@ impl SecretFiles {
     }
 
     /// Fails for two cluster secrets without a separate store secret: either might be meant.
-    pub fn read(&self) -> Result<Secrets, Error> {
+    pub(crate) fn read(&self) -> Result<Secrets, Error> {
         let (cluster, second) = read_secrets(&self.cluster)?;
         let (store, another) = if self.store == self.cluster { (cluster.clone(), second.clone()) } else { read_secrets(&self.store)? };
         if another.is_some() {
@@ -135,7 +135,7 @@ impl SecretFiles {
 }
 
 /// A copy of the store secret, as `keepstone encryption-key export` prints it.
-pub fn read_store_secret(path: &Path) -> Result<Secret, Error> {
+pub(super) fn read_store_secret(path: &Path) -> Result<Secret, Error> {
     match read_secrets(path)? {
         (secret, None) => Ok(secret),
         _ => Err(Error::Content { path: path.to_path_buf(), reason: "it must hold the store secret alone".to_owned() }),
@@ -143,7 +143,7 @@ pub fn read_store_secret(path: &Path) -> Result<Secret, Error> {
 }
 
 /// The backups in a folder, which is neither locked nor changed.
-pub fn read_backups(folder: &Path) -> Result<node_backup::Store, Error> {
+pub(super) fn read_backups(folder: &Path) -> Result<node_backup::Store, Error> {
     let names =
         fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect());
     let names = names.map_err(|error| Error::Read { path: folder.to_path_buf(), reason: error.to_string() })?;
@@ -156,7 +156,7 @@ pub fn read_backups(folder: &Path) -> Result<node_backup::Store, Error> {
 }
 
 /// One or two lines of 64 hex digits.
-pub fn read_secrets(path: &Path) -> Result<(Secret, Option<Secret>), Error> {
+pub(super) fn read_secrets(path: &Path) -> Result<(Secret, Option<Secret>), Error> {
     if matches!(path.try_exists(), Ok(false)) {
         let reason = "the file is missing. If the cluster exists, copy it from another node or a backup: no node hands its secrets out";
         return Err(Error::Read { path: path.to_path_buf(), reason: reason.to_owned() });
@@ -173,13 +173,13 @@ pub fn read_secrets(path: &Path) -> Result<(Secret, Option<Secret>), Error> {
 }
 
 /// Read a certificate chain and its key, which must be private.
-pub fn read_pem(chain: &Path, key: &Path) -> Result<Pem, Error> {
+pub(super) fn read_pem(chain: &Path, key: &Path) -> Result<Pem, Error> {
     check_private(key)?;
     Ok(Pem { chain: read_pem_file(chain)?, key: read_pem_file(key)? })
 }
 
 /// Read a chain or a key, whatever its mode.
-pub fn read_pem_file(path: &Path) -> Result<String, Error> {
+pub(super) fn read_pem_file(path: &Path) -> Result<String, Error> {
     let failed = |error: std::io::Error| Error::Read { path: path.to_path_buf(), reason: error.to_string() };
     // A pipe could be read only once, and would block the next look.
     if !fs::metadata(path).map_err(failed)?.is_file() {
@@ -189,39 +189,39 @@ pub fn read_pem_file(path: &Path) -> Result<String, Error> {
 }
 
 /// Write the key, and then the chain, which everybody may read. So a first chain never exists without its key.
-pub fn write_pem(chain: &Path, key: &Path, pem: &Pem) -> Result<(), Error> {
+pub(super) fn write_pem(chain: &Path, key: &Path, pem: &Pem) -> Result<(), Error> {
     write_secret(key, &pem.key)?;
     write_durably(chain, &pem.chain, 0o644)
 }
 
 /// A random cluster secret, in the format of its file.
-pub fn new_cluster_secret() -> String {
+pub(super) fn new_cluster_secret() -> String {
     let mut secret = [0; 32];
     runtime::entropy::fill(&mut secret);
     hex::encode(secret)
 }
 
 /// Whether the secret looks typed by hand. Of 32 random bytes about 30 are distinct, and hardly ever fewer than 20.
-pub fn is_guessable(secret: &Secret) -> bool {
+pub(super) fn is_guessable(secret: &Secret) -> bool {
     let bytes = &secret.0;
     let repeats = |period: usize| bytes.iter().skip(period).eq(bytes.iter().take(bytes.len() - period));
     bytes.iter().collect::<std::collections::BTreeSet<_>>().len() < 16 || repeats(bytes.len() / 2)
 }
 
 /// Whether what this process prints goes to systemd's journal, which keeps it and shows it to others.
-pub fn prints_to_journal() -> bool {
+pub(super) fn prints_to_journal() -> bool {
     is_journal(1)
 }
 
 /// Whether this file descriptor leads to systemd's journal.
-pub fn is_journal(descriptor: u8) -> bool {
+pub(super) fn is_journal(descriptor: u8) -> bool {
     let Ok(journal) = std::env::var("JOURNAL_STREAM") else { return false };
     // Inherited by whatever a service starts: it counts only if it names our output.
     fs::metadata(format!("/proc/self/fd/{descriptor}")).is_ok_and(|output| format!("{}:{}", output.dev(), output.ino()) == journal)
 }
 
 /// A node's configuration with every path resolved and every file read.
-pub struct NodeConfig {
+pub(crate) struct NodeConfig {
     pub file: NodeFile,
     /// Whether the file sets `[s3] bytes_max`. The default in `file` cannot know of the drives that were added later.
     pub sets_body_memory: bool,
@@ -240,12 +240,12 @@ pub struct NodeConfig {
 }
 
 /// Read the node's file and all that it names.
-pub fn read_node_config(path: &Path) -> Result<NodeConfig, Error> {
+pub(super) fn read_node_config(path: &Path) -> Result<NodeConfig, Error> {
     read_node_config_with(path, SecretFiles::read)
 }
 
 /// The same for a command that derives no key. If the store secret's own file is missing, the cluster secret stands in for it.
-pub fn read_node_config_to_watch(path: &Path) -> Result<NodeConfig, Error> {
+pub(super) fn read_node_config_to_watch(path: &Path) -> Result<NodeConfig, Error> {
     read_node_config_with(path, |files| {
         if files.store.exists() {
             return files.read();
@@ -292,35 +292,35 @@ fn read_node_config_with(path: &Path, read_secrets: fn(&SecretFiles) -> Result<S
 }
 
 /// The node file that `KEEPSTONE_CONFIG` names.
-pub fn named_by_environment() -> Option<PathBuf> {
+pub(super) fn named_by_environment() -> Option<PathBuf> {
     std::env::var_os("KEEPSTONE_CONFIG").filter(|file| !file.is_empty()).map(PathBuf::from)
 }
 
 /// The state folder of a node whose file names none.
-pub fn default_state(node_file: &Path) -> PathBuf {
+pub(super) fn default_state(node_file: &Path) -> PathBuf {
     let is_standard = std::path::absolute(node_file).is_ok_and(|path| path == Path::new(STANDARD_NODE_FILE));
     if is_standard { "/var/lib/keepstone".into() } else { node_file.with_extension("state") }
 }
 
 /// The user id of the owner of `path`, if it can be looked at.
-pub fn owner(path: &Path) -> Option<u32> {
+pub(super) fn owner(path: &Path) -> Option<u32> {
     Some(fs::metadata(path).ok()?.uid())
 }
 
 /// Renames a file within its folder, durably.
-pub fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+pub(super) fn rename(from: &Path, to: &Path) -> Result<(), Error> {
     fs::rename(from, to).and_then(|()| sync_name(to)).map_err(|error| Error::Write { path: to.to_path_buf(), reason: error.to_string() })
 }
 
 /// Writes a small file in place, durably. It leaves no draft, which would make an empty drive folder look used.
-pub fn write_synced(path: &Path, content: &str) -> Result<(), Error> {
+pub(super) fn write_synced(path: &Path, content: &str) -> Result<(), Error> {
     write_over(path, content)?;
     let synced = File::open(path).and_then(|file| file.sync_all()).and_then(|()| sync_name(path));
     synced.map_err(|error| Error::Write { path: path.to_path_buf(), reason: error.to_string() })
 }
 
 /// The text of a credentials file with random keys.
-pub fn new_credentials() -> String {
+pub(super) fn new_credentials() -> String {
     let (mut access, mut secret) = ([0; 10], [0; 20]);
     runtime::entropy::fill(&mut access);
     runtime::entropy::fill(&mut secret);
@@ -328,17 +328,17 @@ pub fn new_credentials() -> String {
 }
 
 /// `relative` as seen from the folder of `file`.
-pub fn beside(file: &Path, relative: &Path) -> PathBuf {
+pub(super) fn beside(file: &Path, relative: &Path) -> PathBuf {
     file.parent().unwrap_or(Path::new(".")).join(relative)
 }
 
 /// Write a file with mode 0600, durably and as a whole.
-pub fn write_secret(path: &Path, content: &str) -> Result<(), Error> {
+pub(super) fn write_secret(path: &Path, content: &str) -> Result<(), Error> {
     write_durably(path, content, 0o600)
 }
 
 /// Write a file with this mode, durably and as a whole.
-pub fn write_durably(path: &Path, content: &(impl AsRef<[u8]> + ?Sized), mode: u32) -> Result<(), Error> {
+pub(super) fn write_durably(path: &Path, content: &(impl AsRef<[u8]> + ?Sized), mode: u32) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::Write { path: path.to_path_buf(), reason: error.to_string() };
     let draft = path.with_extension("draft");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft).map_err(failed)?;
@@ -359,7 +359,7 @@ fn sync_name(path: &Path) -> std::io::Result<()> {
 }
 
 /// Replace a status file that others poll; not durable.
-pub fn write_status(path: &Path, content: &str) -> Result<(), Error> {
+pub(super) fn write_status(path: &Path, content: &str) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::Write { path: path.to_path_buf(), reason: error.to_string() };
     let draft = path.with_extension("draft");
     fs::write(&draft, content).map_err(failed)?;
@@ -367,7 +367,7 @@ pub fn write_status(path: &Path, content: &str) -> Result<(), Error> {
 }
 
 /// Overwrites a small file in place. An existing file needs no new space, so this works on a full disk. It is not atomic.
-pub fn write_over(path: &Path, content: &str) -> Result<(), Error> {
+pub(super) fn write_over(path: &Path, content: &str) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::Write { path: path.to_path_buf(), reason: error.to_string() };
     let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path).map_err(failed)?;
     let written = file.write_all(content.as_bytes());
@@ -377,13 +377,13 @@ pub fn write_over(path: &Path, content: &str) -> Result<(), Error> {
 }
 
 /// Device and inode of the folder. A move within the file system keeps them; a copy does not.
-pub fn mark_of(folder: &Path) -> Result<String, Error> {
+pub(super) fn mark_of(folder: &Path) -> Result<String, Error> {
     let metadata = fs::metadata(folder).map_err(|error| Error::Read { path: folder.to_path_buf(), reason: error.to_string() })?;
     Ok(format!("{}:{}", metadata.dev(), metadata.ino()))
 }
 
 /// Create `folder` and its parents, durably: a power cut could otherwise take a new folder away, with every synced file in it.
-pub fn create_folder(folder: &Path) -> Result<(), Error> {
+pub(super) fn create_folder(folder: &Path) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::Write { path: folder.to_path_buf(), reason: error.to_string() };
     let missing: Vec<&Path> = folder.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.exists()).collect();
     fs::create_dir_all(folder).map_err(failed)?;
@@ -391,7 +391,7 @@ pub fn create_folder(folder: &Path) -> Result<(), Error> {
 }
 
 /// The folders in `folder`, without links, in order. There are none if it cannot be read.
-pub fn subfolders(folder: &Path) -> Vec<PathBuf> {
+pub(super) fn subfolders(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().map_while(Result::ok);
     let mut found = Vec::from_iter(entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()));
     found.sort();
@@ -399,43 +399,43 @@ pub fn subfolders(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Whether `folder` is known to hold nothing.
-pub fn is_empty(folder: &Path) -> bool {
+pub(super) fn is_empty(folder: &Path) -> bool {
     fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
 }
 
 /// Deletes a file, durably.
-pub fn remove(path: &Path) -> Result<(), Error> {
+pub(super) fn remove(path: &Path) -> Result<(), Error> {
     fs::remove_file(path)
         .and_then(|()| sync_name(path))
         .map_err(|error| Error::Write { path: path.to_path_buf(), reason: error.to_string() })
 }
 
 /// Whether `path` exists.
-pub fn exists(path: &Path) -> bool {
+pub(super) fn exists(path: &Path) -> bool {
     path.exists()
 }
 
 /// How long a start waits for a look at a drive's folder, before it leaves that drive to the node.
-pub const LOOK_WAIT: std::time::Duration = std::time::Duration::from_secs(3);
+pub(super) const LOOK_WAIT: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// The only line of a small file.
-pub fn read_line(path: &Path) -> Result<String, Error> {
+pub(super) fn read_line(path: &Path) -> Result<String, Error> {
     Ok(read(path)?.trim_matches(is_blank).to_string())
 }
 
 /// The text of a JSON file that has at most `bytes_max` bytes besides white space.
-pub fn read_document(path: &Path, bytes_max: usize) -> Result<String, Error> {
+pub(super) fn read_document(path: &Path, bytes_max: usize) -> Result<String, Error> {
     within(path, read(path)?, bytes_max)
 }
 
 /// The trimmed lines of a file that has at most `bytes_max` bytes besides white space. It is for PEM and tokens, whose parsers take only
 /// ASCII. The notes around a PEM block may be in any encoding.
-pub fn read_lines(path: &Path, bytes_max: usize) -> Result<String, Error> {
+pub(super) fn read_lines(path: &Path, bytes_max: usize) -> Result<String, Error> {
     within(path, text::trim_lines(&text::decode(&read_bytes(path)?).text), bytes_max)
 }
 
 /// As [`read_lines`], for lines that may hold any character, such as the keys of objects.
-pub fn read_names(path: &Path, bytes_max: usize) -> Result<String, Error> {
+pub(super) fn read_names(path: &Path, bytes_max: usize) -> Result<String, Error> {
     within(path, text::trim_lines(&decode_exactly(path, &read_bytes(path)?)?), bytes_max)
 }
 
@@ -451,12 +451,12 @@ fn read(path: &Path) -> Result<String, Error> {
 }
 
 /// The text in what [`read_bytes`] has returned for `path`.
-pub fn decode_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
+pub(super) fn decode_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
     syntax::decode(bytes).map_err(|reason| unusable(path, reason))
 }
 
 /// As [`decode_text`], for a command's input whose values need no quotes. The caller must refuse the values that are damaged.
-pub fn decode_unquoted(path: &Path, bytes: &[u8]) -> Result<DecodedText, Error> {
+pub(super) fn decode_unquoted(path: &Path, bytes: &[u8]) -> Result<DecodedText, Error> {
     syntax::decode_unquoted(bytes).map_err(|reason| unusable(path, reason))
 }
 
@@ -470,7 +470,7 @@ fn decode_exactly(path: &Path, bytes: &[u8]) -> Result<String, Error> {
 }
 
 /// The content of a file. A served command gets only what its client has sent.
-pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
     if let Some(served) = served::current() {
         let unsent = || Error::Read { path: path.to_path_buf(), reason: "the client has not sent it".to_owned() };
         return served.setting.request.file(&path.to_string_lossy()).ok_or_else(unsent);
@@ -484,7 +484,7 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
 }
 
 /// Fails if others may read or change the file.
-pub fn check_private(path: &Path) -> Result<(), Error> {
+pub(super) fn check_private(path: &Path) -> Result<(), Error> {
     // The file is on the client's machine, which has checked it.
     if served::current().is_some() {
         return Ok(());

@@ -1,17 +1,17 @@
 //! The flags that several commands share, the parsers of their values, and their defaults from variables and files.
 
-pub mod admin_flags;
-pub mod default_config;
-pub mod duration;
-pub mod label;
-pub mod leniency;
-pub mod list;
-pub mod maximum;
-pub mod minio_arguments;
-pub mod mirror_flags;
-pub mod preview;
-pub mod ready_made;
-pub mod remote_flags;
-pub mod size;
-pub mod store_flags;
-pub mod variables;
+pub(crate) mod admin_flags;
+pub(crate) mod default_config;
+pub(crate) mod duration;
+pub(crate) mod label;
+pub(crate) mod leniency;
+pub(crate) mod list;
+pub(crate) mod maximum;
+pub(crate) mod minio_arguments;
+pub(crate) mod mirror_flags;
+pub(crate) mod preview;
+pub(crate) mod ready_made;
+pub(crate) mod remote_flags;
+pub(crate) mod size;
+pub(crate) mod store_flags;
+pub(crate) mod variables;

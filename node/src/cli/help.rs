@@ -19,7 +19,7 @@ const TASKS: [(&str, &str); 7] = [
 const FOR_NEWCOMERS: [&str; 10] = ["data", "folders", "listen", "admin", "tls", "access_key", "secret_key", "region", "bucket", "apply"];
 
 /// Each task's heading, and its commands.
-pub fn tasks(keepstone: &Command) -> Vec<(&'static str, Vec<&Command>)> {
+pub(crate) fn tasks(keepstone: &Command) -> Vec<(&'static str, Vec<&Command>)> {
     let mut tasks: Vec<(_, Vec<_>)> = Vec::new();
     for command in keepstone.get_subcommands().filter(|command| command.get_name() != "help") {
         tasks.extend(TASKS.iter().find(|(_, first)| *first == command.get_name()).map(|(heading, _)| (*heading, Vec::new())));
@@ -29,7 +29,7 @@ pub fn tasks(keepstone: &Command) -> Vec<(&'static str, Vec<&Command>)> {
 }
 
 /// `keepstone` with a page that has the first sentence about each command.
-pub fn by_task(keepstone: Command) -> Command {
+pub(crate) fn by_task(keepstone: Command) -> Command {
     let (strong, literal) = (*keepstone.get_styles().get_header(), *keepstone.get_styles().get_literal());
     let width = keepstone.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
     let mut page = "{about}\n\n{usage-heading} {usage}\n".to_owned();

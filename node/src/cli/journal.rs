@@ -9,7 +9,7 @@ use tracing_subscriber::fmt::MakeWriter;
 static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| files::is_journal(2));
 
 /// Standard error for messages of one level. Each write must be whole lines.
-pub struct Stderr(pub Level);
+pub(super) struct Stderr(pub Level);
 
 impl Write for Stderr {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
@@ -23,7 +23,7 @@ impl Write for Stderr {
 }
 
 /// Gives each event of the log a [`Stderr`] of its level.
-pub struct Log;
+pub(super) struct Log;
 
 impl MakeWriter<'_> for Log {
     type Writer = Stderr;
@@ -38,7 +38,7 @@ impl MakeWriter<'_> for Log {
 }
 
 /// Prints `keepstone: TEXT`, whatever the log's filter says.
-pub fn say(level: Level, text: impl std::fmt::Display) {
+pub(super) fn say(level: Level, text: impl std::fmt::Display) {
     // There is nowhere left to complain.
     let _ = Stderr(level).write_all(format!("keepstone: {text}\n").as_bytes());
 }

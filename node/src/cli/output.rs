@@ -24,7 +24,7 @@ macro_rules! errln {
     ($($text:tt)*) => { $crate::cli::output::to_stderr(format_args!("{}\n", format_args!($($text)*))) };
 }
 
-pub fn to_stdout(text: Arguments<'_>) {
+pub(crate) fn to_stdout(text: Arguments<'_>) {
     if let Some(served) = served::current() {
         return served.print(CommandEvent::Stdout(text.to_string()));
     }
@@ -40,7 +40,7 @@ pub fn to_stdout(text: Arguments<'_>) {
     }
 }
 
-pub fn to_stderr(text: Arguments<'_>) {
+pub(crate) fn to_stderr(text: Arguments<'_>) {
     if let Some(served) = served::current() {
         return served.print(CommandEvent::Stderr(text.to_string()));
     }
@@ -49,27 +49,27 @@ pub fn to_stderr(text: Arguments<'_>) {
 }
 
 /// An answer as one line of JSON, with its keys in alphabetical order.
-pub fn json(answer: &impl Serialize) -> String {
+pub(crate) fn json(answer: &impl Serialize) -> String {
     serde_json::to_value(answer).expect("an answer has only text and numbers as keys").to_string()
 }
 
 /// Whether the output goes to a terminal. A node cannot tell that for a client of `--endpoint`.
-pub fn is_terminal() -> bool {
+pub(crate) fn is_terminal() -> bool {
     served::current().is_none() && stdout().is_terminal()
 }
 
 /// Whether a write to stdout has failed, so that a command that only prints can end.
-pub fn is_closed() -> bool {
+pub(crate) fn is_closed() -> bool {
     served::current().is_none() && CLOSED.get().is_some()
 }
 
 /// Fails if a write failed for another reason than a closed pipe.
-pub fn check() -> Result<(), String> {
+pub(crate) fn check() -> Result<(), String> {
     FAILED.get().map_or(Ok(()), |reason| Err(reason.clone()))
 }
 
 /// Whether a log on stderr may have colours: `no_color` is the variable NO_COLOR.
-pub fn may_colour(no_color: Option<&OsStr>) -> bool {
+pub(crate) fn may_colour(no_color: Option<&OsStr>) -> bool {
     colours(stderr().is_terminal(), no_color)
 }
 

@@ -9,7 +9,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// Runs `command` with the log filter `log`. The exit code is 1 if the command fails, and 2 if the filter is invalid.
-pub fn run(log: &str, command: impl Future<Output = Result<(), Failure>>) -> ExitCode {
+pub(crate) fn run(log: &str, command: impl Future<Output = Result<(), Failure>>) -> ExitCode {
     if let Err(reason) = start_logging(log) {
         journal::say(Level::ERROR, format_args!("--log: {reason}"));
         return ExitCode::from(2);

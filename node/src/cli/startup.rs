@@ -2,18 +2,18 @@
 //!
 //! This file has what `keepstone up`, `node` and `bootstrap` hand to the library: open drive folders, and the default scheme.
 
-pub mod certificate;
-pub mod data_folder;
-pub mod first_login;
-pub mod level_hold;
-pub mod minio_drives;
-pub mod node_folders;
-pub mod run_as;
-pub mod running;
-pub mod secret_watch;
-pub mod setup;
-pub mod start_obstacles;
-pub mod wide_scheme;
+pub(crate) mod certificate;
+pub(crate) mod data_folder;
+pub(crate) mod first_login;
+pub(crate) mod level_hold;
+pub(crate) mod minio_drives;
+pub(crate) mod node_folders;
+pub(crate) mod run_as;
+pub(crate) mod running;
+pub(crate) mod secret_watch;
+pub(crate) mod setup;
+pub(crate) mod start_obstacles;
+pub(crate) mod wide_scheme;
 
 use crate::cli::files;
 use node_local::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The scheme of a new store on this many drives of one machine, unless its disks allow that of `wide_scheme.rs`.
-pub fn default_scheme(drives: usize) -> Scheme {
+pub(crate) fn default_scheme(drives: usize) -> Scheme {
     match u8::try_from(drives) {
         Ok(n @ ..=3) => Scheme::Replicas { n },
         Ok(4 | 5) => Scheme::ReedSolomon { k: 2, m: 2 },
@@ -31,13 +31,13 @@ pub fn default_scheme(drives: usize) -> Scheme {
 }
 
 /// Opens each folder as a drive. A folder that cannot be opened yields its reason.
-pub fn open_folders(node: NodeId, paths: &[PathBuf]) -> Vec<DriveFolder> {
+pub(crate) fn open_folders(node: NodeId, paths: &[PathBuf]) -> Vec<DriveFolder> {
     let open = folders(node, paths);
     (0..paths.len()).map(|place| open(place)).collect()
 }
 
 /// Opens one of these folders as a drive.
-pub fn folders(node: NodeId, paths: &[PathBuf]) -> OpenFolder {
+pub(crate) fn folders(node: NodeId, paths: &[PathBuf]) -> OpenFolder {
     let paths = paths.to_vec();
     Arc::new(move |place| {
         let (path, drive) = (&paths[place], drives::ids(node).nth(place).expect("a node has few drives"));

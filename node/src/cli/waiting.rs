@@ -24,7 +24,7 @@ const NODES_MAX: usize = 8;
 const REQUEST_WAIT: Duration = Duration::from_secs(4);
 
 /// Tells stderr whenever the root group stops answering, until the command ends.
-pub fn explain_silence(contacts: &Contacts) {
+pub(super) fn explain_silence(contacts: &Contacts) {
     static STARTED: Once = Once::new();
     // The node runs the watch beside a served command.
     if served::current().is_none() {
@@ -33,7 +33,7 @@ pub fn explain_silence(contacts: &Contacts) {
 }
 
 /// The work of [`explain_silence`].
-pub async fn watch_root_group(contacts: Contacts) -> Infallible {
+pub(super) async fn watch_root_group(contacts: Contacts) -> Infallible {
     sleep(PAUSE).await;
     let (operator, mut answered) = (Operator::at(contacts.clone()), true);
     loop {
@@ -63,7 +63,7 @@ async fn silent_nodes(contacts: &Contacts) -> String {
 }
 
 /// Follows a request that was just written into a drive's folder.
-pub struct RequestWatch {
+pub(super) struct RequestWatch {
     /// The node's note `waiting`, and the folder's position in it.
     note: Option<(PathBuf, usize)>,
     begun: Instant,
@@ -73,14 +73,14 @@ pub struct RequestWatch {
 
 impl RequestWatch {
     /// Without the `folders` of its node, only the node's log has the cause.
-    pub fn new(folder: &Path, folders: Option<&NodeFolders>) -> RequestWatch {
+    pub(super) fn new(folder: &Path, folders: Option<&NodeFolders>) -> RequestWatch {
         let place = |folders: &NodeFolders| folders.drives().iter().position(|drive| resolved(drive) == resolved(folder));
         let note = folders.and_then(|folders| Some((folders.state.join(waiting_note::NOTE), place(folders)?)));
         RequestWatch { note, begun: now(), begun_ms: wall_ms(), said: None }
     }
 
     /// What to print now, while the request still waits.
-    pub fn news(&mut self) -> Option<String> {
+    pub(super) fn news(&mut self) -> Option<String> {
         let noted = |(path, place): &(PathBuf, usize)| waiting_note::cause(&std::fs::read_to_string(path).ok()?, *place, self.begun_ms);
         let unknown = "the node of this folder must be running, and the root group must have a quorum. The node's log shows other causes";
         let is_overdue = self.said.is_none() && since(self.begun) >= REQUEST_WAIT;

@@ -12,7 +12,7 @@ const NO_SECRETS: &str = r#"{"Version": "2012-10-17", "Statement": [{"Sid": "NoS
   "Resource": "arn:aws:s3:::*/secret", "Condition": {"NotIpAddress": {"aws:SourceIp": "10.0.0.0/8"}}}]}"#;
 
 /// Wait until `request` is answered with `expected`, where 200 stands for any success.
-pub fn becomes(client: &Client, request: &Request, expected: u16) {
+pub(crate) fn becomes(client: &Client, request: &Request, expected: u16) {
     let end = Instant::now() + Duration::from_secs(40);
     block_on(async {
         loop {
@@ -27,25 +27,25 @@ pub fn becomes(client: &Client, request: &Request, expected: u16) {
 }
 
 /// The commands for the `up` in this folder. Arguments are separated by spaces.
-pub struct Commands<'a>(pub &'a Path);
+pub(crate) struct Commands<'a>(pub &'a Path);
 
 impl Commands<'_> {
-    pub fn run(&self, line: &str) -> CommandOutput {
+    pub(crate) fn run(&self, line: &str) -> CommandOutput {
         said(&line.split(' ').chain(["--data", self.0.to_str().unwrap()]).collect::<Vec<_>>())
     }
 
-    pub fn ok(&self, line: &str) -> String {
+    pub(crate) fn ok(&self, line: &str) -> String {
         let said = self.run(line);
         assert!(said.success, "{line}: {said:?}");
         said.stdout
     }
 
     /// The lines of a list, with one space between their cells.
-    pub fn rows(&self, line: &str) -> Vec<String> {
+    pub(crate) fn rows(&self, line: &str) -> Vec<String> {
         self.ok(line).lines().map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
     }
 
-    pub fn fails(&self, line: &str, why: &str) {
+    pub(crate) fn fails(&self, line: &str, why: &str) {
         let said = self.run(line);
         assert!(!said.success && format!("{}{}", said.stdout, said.stderr).contains(why), "{line}: {said:?}");
     }

@@ -1,6 +1,6 @@
 //! The admin port, `keepstone trace` and the audit log. A debug build also checks each answer against its route's schema.
 
-pub mod port;
+pub(crate) mod port;
 mod tenants;
 
 use crate::machines::{Machines, eventually};

@@ -18,13 +18,13 @@ fn run(data: &Path, arguments: &[&str]) -> CommandOutput {
     said(&[arguments, &["--data", data.to_str().unwrap()]].concat())
 }
 
-pub fn done(data: &Path, arguments: &[&str]) -> String {
+pub(crate) fn done(data: &Path, arguments: &[&str]) -> String {
     let output = run(data, arguments);
     assert!(output.success, "{output:?}");
     output.stdout
 }
 
-pub async fn ok(client: &Client, request: Request) -> String {
+pub(crate) async fn ok(client: &Client, request: Request) -> String {
     String::from_utf8(client.call_whole(&request).await.unwrap().1.to_vec()).unwrap()
 }
 
@@ -32,7 +32,7 @@ async fn refused(client: &Client, request: Request) -> String {
     client.call_whole(&request).await.unwrap_err().code().unwrap().to_owned()
 }
 
-pub fn object(method: &str, key: &str) -> Request {
+pub(crate) fn object(method: &str, key: &str) -> Request {
     Request::object(method, "bucket", key)
 }
 
@@ -49,19 +49,19 @@ fn until_metric(up: &Up, name: &str, is_so: impl Fn(f64) -> bool) {
     }
 }
 
-pub fn rule(target: &str, events: &[&str], prefix: &str) -> String {
+pub(crate) fn rule(target: &str, events: &[&str], prefix: &str) -> String {
     let events: String = events.iter().map(|event| format!("<Event>s3:{event}</Event>")).collect();
     let filter = format!("<Filter><S3Key><FilterRule><Name>prefix</Name><Value>{prefix}</Value></FilterRule></S3Key></Filter>");
     format!("<QueueConfiguration><Queue>{ARN}:{target}</Queue>{events}{filter}</QueueConfiguration>")
 }
 
-pub fn notify(rules: &str) -> Request {
+pub(crate) fn notify(rules: &str) -> Request {
     let document = format!("<NotificationConfiguration>{rules}</NotificationConfiguration>");
     Request::bucket("PUT", "bucket").query("notification", "").source(document)
 }
 
 /// The next `count` records, without repeats.
-pub fn records(webhook: &Webhook, count: usize) -> Vec<Value> {
+pub(crate) fn records(webhook: &Webhook, count: usize) -> Vec<Value> {
     let mut seen = BTreeSet::new();
     let all = std::iter::repeat_with(|| webhook.next().body["Records"][0].clone());
     all.filter(|record| seen.insert(record.to_string())).take(count).collect()

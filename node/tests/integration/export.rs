@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The folder of an export that has ended.
-pub struct Exported {
+pub(crate) struct Exported {
     out: PathBuf,
     pub lines: Vec<Value>,
     pub summary: Value,
@@ -16,7 +16,7 @@ pub struct Exported {
 
 impl Exported {
     /// Panics if it changes the `drives`, or if its exit code, summary, index and files disagree.
-    pub fn of(drives: &[PathBuf], out: &Path, flags: &[&str]) -> Exported {
+    pub(crate) fn of(drives: &[PathBuf], out: &Path, flags: &[&str]) -> Exported {
         let look = |path: PathBuf| (path.metadata().unwrap().modified().unwrap(), erasure::checksum(&fs::read(&path).unwrap()), path);
         let state = || Vec::from_iter(drives.iter().flat_map(|drive| files_below(drive)).map(look));
         let (before, folders) = (state(), Vec::from_iter(drives.iter().map(|drive| drive.to_str().unwrap())));
@@ -33,17 +33,17 @@ impl Exported {
     }
 
     /// The line of a version, or else of the current one.
-    pub fn line(&self, bucket: &str, key: &str, version: Option<&str>) -> Option<&Value> {
+    pub(crate) fn line(&self, bucket: &str, key: &str, version: Option<&str>) -> Option<&Value> {
         let is_version = |line: &Value| version.map_or(line["is_current"] == true, |id| line["version"] == id);
         self.lines.iter().find(|line| line["bucket"] == bucket && line["key"] == key && is_version(line))
     }
 
-    pub fn sha256(&self, line: &Value) -> Option<String> {
+    pub(crate) fn sha256(&self, line: &Value) -> Option<String> {
         Some(sha256(&fs::read(self.out.join(line["path"].as_str()?)).unwrap()))
     }
 
     /// Only objects with a customer's key may be missing.
-    pub fn assert_whole(&self) {
+    pub(crate) fn assert_whole(&self) {
         assert!(self.summary["doubts"][0].is_null(), "{}", self.summary);
         self.lines.iter().for_each(|line| assert!(line["reason"].as_str().is_none_or(|why| why.contains("SSE-C")), "{line}"));
     }

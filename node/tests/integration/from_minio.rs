@@ -17,7 +17,7 @@ use std::time::Duration;
 const OWN_KEYS: [(&str, &str); 2] = [("KEEPSTONE_ACCESS_KEY", ACCESS_KEY), ("KEEPSTONE_SECRET_KEY", SECRET_KEY)];
 
 /// Runs `keepstone server LINE` in `folder`. An empty value unsets one of the root's keys.
-pub fn server(folder: &Path, line: &str, variables: &[(&str, &str)]) -> Result<Up, String> {
+pub(crate) fn server(folder: &Path, line: &str, variables: &[(&str, &str)]) -> Result<Up, String> {
     let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()));
     // One stream, so that all remarks come before the end of the banner.
     let mut command = std::process::Command::new("sh");
@@ -29,7 +29,7 @@ pub fn server(folder: &Path, line: &str, variables: &[(&str, &str)]) -> Result<U
 }
 
 /// The status of the answer, and its headers and body as text.
-pub fn ask(up: &Up, region: &str, request: Request) -> (u16, String) {
+pub(crate) fn ask(up: &Up, region: &str, request: Request) -> (u16, String) {
     block_on(async {
         let reply = Client::new(up.address, Credentials::new(ACCESS_KEY, SECRET_KEY), region).send(&request).await.unwrap();
         let (status, headers) = (reply.status, format!("{:?}", reply.headers));
@@ -37,11 +37,11 @@ pub fn ask(up: &Up, region: &str, request: Request) -> (u16, String) {
     })
 }
 
-pub fn anonymous(up: &Up, method: &str, path: &str) -> (u16, String) {
+pub(crate) fn anonymous(up: &Up, method: &str, path: &str) -> (u16, String) {
     ask(up, "", Request::new(method, path).auth(Auth::Anonymous))
 }
 
-pub fn preflight(up: &Up, path: &str, origin: &str) -> u16 {
+pub(crate) fn preflight(up: &Up, path: &str, origin: &str) -> u16 {
     ask(up, "", Request::new("OPTIONS", path).header("origin", origin).header("access-control-request-method", "PUT").auth(Auth::Anonymous))
         .0
 }

@@ -20,7 +20,7 @@ const SIZE: &str = "768m";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A file system of its own, unmounted when dropped.
-pub struct Mount {
+pub(crate) struct Mount {
     pub folder: tempfile::TempDir,
     tenant: Option<Tenant>,
 }
@@ -33,7 +33,7 @@ struct Tenant {
 
 impl Mount {
     /// Where mounting is not allowed, reports the calling test as skipped and returns `None`.
-    pub fn new(size: &str) -> Option<Mount> {
+    pub(crate) fn new(size: &str) -> Option<Mount> {
         let folder = tempfile::tempdir().unwrap();
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]).arg(folder.path()).output();
         if mounted.is_ok_and(|output| output.status.success()) {

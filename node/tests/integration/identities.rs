@@ -11,7 +11,7 @@ const BUCKET: &str = "identities";
 const BOUND: Duration = Duration::from_secs(30);
 
 /// The keys that `create` or `rotate` printed.
-pub fn printed(stdout: &str) -> Credentials {
+pub(crate) fn printed(stdout: &str) -> Credentials {
     let value = |name: &str| {
         let line = stdout.lines().find(|line| line.starts_with(name)).unwrap_or_else(|| panic!("no {name}: {stdout}"));
         line.split('"').nth(1).unwrap().to_string()
@@ -41,7 +41,7 @@ async fn answers(client: &Client) -> Vec<String> {
 }
 
 /// Wait until every gateway answers everything with `expected`; how long it took.
-pub async fn until(clients: &[Client], credentials: &Credentials, expected: &str) -> Duration {
+pub(crate) async fn until(clients: &[Client], credentials: &Credentials, expected: &str) -> Duration {
     let began = Instant::now();
     for client in clients {
         let client = client.with_credentials(credentials.clone());
@@ -58,7 +58,7 @@ pub async fn until(clients: &[Client], credentials: &Credentials, expected: &str
 }
 
 /// Files below `folder` in which `secret` stands.
-pub fn holding(folder: &Path, secret: &str) -> Vec<String> {
+pub(crate) fn holding(folder: &Path, secret: &str) -> Vec<String> {
     // The logs are large, and this crate is not optimised.
     let found = std::process::Command::new("grep").env("LC_ALL", "C").args(["-rlF", "-e", secret]).arg(folder).output().unwrap();
     assert!(matches!(found.status.code(), Some(0 | 1)), "{found:?}");

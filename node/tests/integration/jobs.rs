@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
-pub async fn until_overview(operator: &Operator, is_so: impl Fn(&Overview) -> bool) -> Overview {
+pub(crate) async fn until_overview(operator: &Operator, is_so: impl Fn(&Overview) -> bool) -> Overview {
     let end = now() + Duration::from_secs(180);
     loop {
         let overview = operator.overview(now() + Duration::from_secs(5)).await;

@@ -24,7 +24,7 @@ int clock_gettime(clockid_t id, struct timespec *now) {
 }";
 
 /// All servers are killed when it is dropped.
-pub struct Machines {
+pub(crate) struct Machines {
     root: tempfile::TempDir,
     /// The first port of each block. A block serves five machines.
     port_blocks: [u16; 2],
@@ -33,7 +33,7 @@ pub struct Machines {
 }
 
 impl Machines {
-    pub fn new() -> Machines {
+    pub(crate) fn new() -> Machines {
         let machines = Machines {
             root: roomy_folder(),
             port_blocks: [ports::reserve(), ports::reserve()],
@@ -44,18 +44,18 @@ impl Machines {
         machines
     }
 
-    pub fn path(&self, machine: &str, path: &str) -> PathBuf {
+    pub(crate) fn path(&self, machine: &str, path: &str) -> PathBuf {
         self.root.path().join(machine).join(path)
     }
 
     /// The RPC port. S3 has the next one.
-    pub fn port(&self, machine: &str) -> u16 {
+    pub(crate) fn port(&self, machine: &str) -> u16 {
         let nth = NAMES.iter().zip(0_u16..).find(|(name, _)| **name == machine).unwrap().1;
         self.port_blocks[usize::from(nth / 5)] + 2 * (nth % 5)
     }
 
     /// Shifts the wall clock of all that starts from now on. With 0 it is true again.
-    pub fn shift_clocks(&mut self, days: i64) {
+    pub(crate) fn shift_clocks(&mut self, days: i64) {
         self.clock_shim = (days != 0).then(|| {
             fs::write(self.path("a1", "shim.c"), SHIM).unwrap();
             self.run("a1", &format!("cc -shared -fPIC -DDAYS={days} -o /shim{days}.so /shim.c -ldl"));
@@ -83,34 +83,34 @@ impl Machines {
     }
 
     /// What a command prints, as an error if it fails.
-    pub fn attempt(&self, machine: &str, line: &str) -> Result<String, String> {
+    pub(crate) fn attempt(&self, machine: &str, line: &str) -> Result<String, String> {
         let output = self.command(machine, line).output().unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if output.status.success() { Ok(text) } else { Err(text) }
     }
 
-    pub fn run(&self, machine: &str, line: &str) -> String {
+    pub(crate) fn run(&self, machine: &str, line: &str) -> String {
         self.attempt(machine, line).unwrap_or_else(|text| panic!("{machine}: {line}\n{text}"))
     }
 
-    pub fn refuses(&self, machine: &str, line: &str, reason: &str) {
+    pub(crate) fn refuses(&self, machine: &str, line: &str, reason: &str) {
         let outcome = self.attempt(machine, line);
         assert!(outcome.as_ref().is_err_and(|text| text.contains(reason)), "{machine}: {line}\n{outcome:?}");
     }
 
     /// Repeats a command until it succeeds and prints `wanted`.
-    pub fn until(&self, machine: &str, line: &str, wanted: &str) {
+    pub(crate) fn until(&self, machine: &str, line: &str, wanted: &str) {
         eventually(|| self.attempt(machine, line).and_then(|text| if text.contains(wanted) { Ok(()) } else { Err(text) }));
     }
 
-    pub fn start(&mut self, machine: &str, line: &str) {
+    pub(crate) fn start(&mut self, machine: &str, line: &str) {
         let log = File::create(self.path(machine, "log")).unwrap();
         let server = Process::start(self.command(machine, line).stdout(log.try_clone().unwrap()).stderr(log));
         assert!(self.servers.insert(machine.to_owned(), server).is_none());
     }
 
     /// Waits until the machine's server has printed `wanted`.
-    pub fn logs(&mut self, machine: &str, wanted: &str) {
+    pub(crate) fn logs(&mut self, machine: &str, wanted: &str) {
         eventually(|| {
             let ended = self.servers.get_mut(machine).unwrap().has_ended();
             let log = fs::read_to_string(self.path(machine, "log")).unwrap();
@@ -119,23 +119,23 @@ impl Machines {
         });
     }
 
-    pub fn serve(&mut self, machine: &str, line: &str) {
+    pub(crate) fn serve(&mut self, machine: &str, line: &str) {
         self.start(machine, line);
         self.logs(machine, "serves S3");
     }
 
     /// Sends `signal` to the machine's server.
-    pub fn signal(&self, machine: &str, signal: &str) {
+    pub(crate) fn signal(&self, machine: &str, signal: &str) {
         self.servers[machine].signal(signal);
     }
 
     /// Sends `signal` to the machine's server, and waits for its end.
-    pub fn stop(&mut self, machine: &str, signal: &str) {
+    pub(crate) fn stop(&mut self, machine: &str, signal: &str) {
         self.servers.remove(machine).unwrap().stop(signal);
     }
 
     /// A client with the keys in the machine's own file.
-    pub fn client(&self, machine: &str) -> Client {
+    pub(crate) fn client(&self, machine: &str) -> Client {
         let text = fs::read_to_string(self.path(machine, "etc/keepstone/credentials.toml")).unwrap();
         let keys: node_local::config::Credentials = toml::from_str(&text).unwrap();
         Client::new(([127, 0, 0, 1], self.port(machine) + 1).into(), Credentials::new(keys.access_key, keys.secret_key), "us-east-1")
@@ -152,7 +152,7 @@ impl Drop for Machines {
 }
 
 /// Each block of commands in `page`, with its machine: the last that the text before it names, as in "on `a1`".
-pub fn documented_blocks(page: &str) -> impl Iterator<Item = (&'static str, &str)> {
+pub(crate) fn documented_blocks(page: &str) -> impl Iterator<Item = (&'static str, &str)> {
     page.split("```").zip(page.split("```").skip(1)).filter_map(|(text, block)| {
         let lines = block.strip_prefix("sh\n")?;
         let text = text.to_lowercase();
@@ -163,7 +163,7 @@ pub fn documented_blocks(page: &str) -> impl Iterator<Item = (&'static str, &str
 }
 
 /// A temporary folder on a file system with room to spare: drains, the balance and the movers leave a tenth of theirs free.
-pub fn roomy_folder() -> tempfile::TempDir {
+pub(crate) fn roomy_folder() -> tempfile::TempDir {
     let has_room = |parent: &PathBuf| {
         let space = tempfile::tempdir_in(parent).ok().and_then(|probe| runtime::disk::open_folder(probe.path()).ok()?.space().ok());
         space.is_some_and(|space| space.free > space.total / 10 + (2 << 30))
@@ -173,7 +173,7 @@ pub fn roomy_folder() -> tempfile::TempDir {
 }
 
 /// Panics with the last error if `check` does not pass within three minutes.
-pub fn eventually(mut check: impl FnMut() -> Result<(), String>) {
+pub(crate) fn eventually(mut check: impl FnMut() -> Result<(), String>) {
     let end = Instant::now() + Duration::from_secs(180);
     while let Err(why) = check() {
         assert!(Instant::now() < end, "{why}");

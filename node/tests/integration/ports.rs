@@ -18,7 +18,7 @@ thread_local! {
 }
 
 /// Reserves ten consecutive free ports until the calling thread ends, and returns the first.
-pub fn reserve() -> u16 {
+pub(crate) fn reserve() -> u16 {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("ports");
     fs::create_dir_all(&folder).unwrap();
     // A random start avoids the ports of a test that just ended, and those of tests in another checkout.

@@ -6,28 +6,28 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// The path of the binary under test.
-pub const BINARY: &str = env!("CARGO_BIN_EXE_keepstone");
+pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_keepstone");
 const START: Duration = Duration::from_secs(60);
 const STOP: Duration = Duration::from_secs(180);
 
 /// The binary under test.
-pub fn keepstone() -> Command {
+pub(crate) fn keepstone() -> Command {
     Command::new(BINARY)
 }
 
 /// A child process; killed with SIGKILL when dropped.
 #[derive(Debug)]
-pub struct Process(Child);
+pub(crate) struct Process(Child);
 
 impl Process {
     /// Starts `command` without input. Its output goes where `command` sends it.
-    pub fn start(command: &mut Command) -> Process {
+    pub(crate) fn start(command: &mut Command) -> Process {
         Process(command.stdin(Stdio::null()).spawn().unwrap())
     }
 
     /// Starts `command`, and waits until a line of its output contains `word`. Returns what it has printed, as an error if it has ended
     /// or a minute has passed.
-    pub fn start_until(mut command: Command, word: &str) -> Result<(Process, String), String> {
+    pub(crate) fn start_until(mut command: Command, word: &str) -> Result<(Process, String), String> {
         let mut process = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
         let (sender, lines) = mpsc::channel();
         let streams: [Box<dyn Read + Send>; 2] = [Box::new(process.0.stdout.take().unwrap()), Box::new(process.0.stderr.take().unwrap())];
@@ -52,31 +52,31 @@ impl Process {
         Err(printed)
     }
 
-    pub fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.0.id()
     }
 
     /// Closes the pipes of its output, as a reader does that has seen enough.
-    pub fn close_output(&mut self) {
+    pub(crate) fn close_output(&mut self) {
         drop((self.0.stdout.take(), self.0.stderr.take()));
     }
 
-    pub fn has_ended(&mut self) -> bool {
+    pub(crate) fn has_ended(&mut self) -> bool {
         self.0.try_wait().unwrap().is_some()
     }
 
     /// Waits for its end, however long that takes.
-    pub fn wait(&mut self) -> ExitStatus {
+    pub(crate) fn wait(&mut self) -> ExitStatus {
         self.0.wait().unwrap()
     }
 
     /// Sends `signal`, such as `TERM`. Panics if the process is gone.
-    pub fn signal(&self, signal: &str) {
+    pub(crate) fn signal(&self, signal: &str) {
         assert!(Command::new("kill").args(["-s", signal, &self.pid().to_string()]).status().unwrap().success());
     }
 
     /// Sends `signal` unless it has ended, and waits for its end. Panics if that does not come.
-    pub fn stop(mut self, signal: &str) {
+    pub(crate) fn stop(mut self, signal: &str) {
         if !self.has_ended() {
             self.signal(signal);
         }

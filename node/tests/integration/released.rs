@@ -1,7 +1,7 @@
 //! Today's binary on what earlier releases stored, and on what their users typed. `tests/released/README.md` describes the data.
 
 mod answers;
-pub mod archive;
+pub(crate) mod archive;
 mod features;
 mod help;
 mod level_10;
@@ -12,7 +12,7 @@ mod rise;
 mod status;
 mod stored_zones;
 mod upgrade;
-pub mod want;
+pub(crate) mod want;
 
 use crate::export::Exported;
 use crate::server::Up;

@@ -9,13 +9,13 @@ use serde_json::json;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-pub const KEYS: &str = include_str!("../../../crates/keys/tests/oidc/keys.json");
+pub(crate) const KEYS: &str = include_str!("../../../crates/keys/tests/oidc/keys.json");
 const TOKEN: &str = include_str!("../../../crates/keys/tests/oidc/rs256.jwt");
 const TRUST: &str = r#"{"Statement": {"Effect": "Allow", "Action": "sts:AssumeRoleWithWebIdentity",
   "Principal": {"Federated": "PROVIDER"}, "Condition": {"StringLike": {"cluster.test:sub": "system:serviceaccount:shop:*"}}}}"#;
 
 /// The keys and the token that `call` is answered with, as soon as it is.
-pub fn session(client: &Client, call: &Request) -> (Credentials, String) {
+pub(crate) fn session(client: &Client, call: &Request) -> (Credentials, String) {
     becomes(client, call, 200);
     let answer = String::from_utf8(block_on(client.call_whole(call)).unwrap().1.to_vec()).unwrap();
     let text = |element: &str| answer.split_once(element).unwrap().1.split_once('<').unwrap().0;
@@ -79,7 +79,7 @@ fn sessions_outlast_a_kill_and_end_when_the_operator_says() {
 }
 
 /// The URL of a server on loopback. `answer` gets that URL, a request's path and its bearer token, and returns a document or refuses.
-pub fn publish(answer: impl Fn(&str, &str, Option<&str>) -> Option<String> + Send + 'static) -> String {
+pub(crate) fn publish(answer: impl Fn(&str, &str, Option<&str>) -> Option<String> + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let own = url.clone();

@@ -21,7 +21,7 @@ const THIS: NodeId = NodeId(1);
 const CLUSTER: ClusterId = ClusterId(7);
 const KEYS: (&str, &str) = ("TESTACCESSKEY", "test-secret-key-0123456789");
 
-pub fn settings() -> Settings {
+pub(crate) fn settings() -> Settings {
     let drive =
         |ordinal| Drive { id: DriveId::at_bootstrap(THIS, ordinal), state: DriveState::In, weight: 100, label: format!("drive {ordinal}") };
     let address = "127.0.0.1:1".parse().unwrap();

@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Starts a cluster whose file has these `settings`, with the bucket `small`. Also returns what `bootstrap` printed.
-pub fn three_machines(folder: &Path, drives: u16, settings: &str) -> (Zones, String) {
+pub(crate) fn three_machines(folder: &Path, drives: u16, settings: &str) -> (Zones, String) {
     let zones = Zones::new(folder);
     fs::create_dir_all(&zones.data).unwrap();
     let write = |name: &str, text: &str| {
@@ -38,7 +38,7 @@ pub fn three_machines(folder: &Path, drives: u16, settings: &str) -> (Zones, Str
 }
 
 /// A PUT that, like an SDK's, is tried five times while the answer is 503.
-pub async fn put_with_retries(client: &Client, bucket: &str, key: &str, content: Content) -> Result<(), Error> {
+pub(crate) async fn put_with_retries(client: &Client, bucket: &str, key: &str, content: Content) -> Result<(), Error> {
     for pause_ms in [250, 500, 1000, 2000] {
         match client.put(bucket, key, content).await {
             Err(error) if error.status() == Some(503) => runtime::time::sleep(Duration::from_millis(pause_ms)).await,
@@ -49,7 +49,7 @@ pub async fn put_with_retries(client: &Client, bucket: &str, key: &str, content:
 }
 
 /// Repeats a command until it prints `wanted`.
-pub fn until_it_says(zones: &Zones, arguments: &[&str], wanted: &str) -> CommandOutput {
+pub(crate) fn until_it_says(zones: &Zones, arguments: &[&str], wanted: &str) -> CommandOutput {
     let end = Instant::now() + Duration::from_secs(90);
     loop {
         let output = zones.try_keepstone(1, arguments);

@@ -18,18 +18,18 @@ fn content(number: u64) -> Content {
     Content::new(number, if number.is_multiple_of(8) { 20_000 } else { 200 })
 }
 
-pub fn fill(client: &Client, bucket: &str, keys: u64) {
+pub(crate) fn fill(client: &Client, bucket: &str, keys: u64) {
     (0..keys).for_each(|number| block_on(put_with_retries(client, bucket, &key(number), content(number))).unwrap());
 }
 
-pub fn assert_read(client: &Client, bucket: &str, numbers: impl IntoIterator<Item = u64>) {
+pub(crate) fn assert_read(client: &Client, bucket: &str, numbers: impl IntoIterator<Item = u64>) {
     for number in numbers {
         assert!(block_on(client.get(bucket, &key(number))).unwrap().1 == content(number).bytes(), "{number}");
     }
 }
 
 /// The keys from `token` on, in small pages.
-pub fn listed(client: &Client, bucket: &str, token: Option<String>) -> Vec<String> {
+pub(crate) fn listed(client: &Client, bucket: &str, token: Option<String>) -> Vec<String> {
     let (mut keys, mut list) = (Vec::new(), List { token, keys_max: Some(7), ..List::default() });
     loop {
         let page = block_on(client.list(bucket, ListKind::V2, &list)).unwrap();

@@ -8,12 +8,12 @@ use runtime::rpc::Secret;
 use std::fs;
 use std::path::Path;
 
-pub fn read_secret(file: &Path) -> Secret {
+pub(crate) fn read_secret(file: &Path) -> Secret {
     Secret(hex::decode(fs::read_to_string(file).unwrap().trim()).unwrap().as_slice().into())
 }
 
 /// An operator in this process, for the cluster of the folder `drive`. Call it within a runtime.
-pub fn operator(drive: &Path, cluster_secret: &Path, store_secret: &Path) -> Operator {
+pub(crate) fn operator(drive: &Path, cluster_secret: &Path, store_secret: &Path) -> Operator {
     let note = MapNote::decode(&fs::read(drive.join("map")).unwrap()).unwrap();
     let secrets = Secrets { store: read_secret(store_secret), ..Secrets::undivided(read_secret(cluster_secret), Default::default()) };
     Operator::at(Contacts { note: Some(note.clone()), ..Contacts::of(&note.founding, secrets) })

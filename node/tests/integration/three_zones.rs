@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The example's cluster in a folder; all of it is killed when dropped.
-pub struct Zones {
+pub(crate) struct Zones {
     pub data: PathBuf,
     /// Node n listens for other nodes on this port plus n.
     pub rpc_port: u16,
@@ -18,12 +18,12 @@ pub struct Zones {
 }
 
 impl Zones {
-    pub fn new(folder: &Path) -> Zones {
+    pub(crate) fn new(folder: &Path) -> Zones {
         Zones { data: folder.join("zones"), rpc_port: ports::reserve(), s3_port: ports::reserve() }
     }
 
     /// Run the script.
-    pub fn script(&self, arguments: &[&str]) -> String {
+    pub(crate) fn script(&self, arguments: &[&str]) -> String {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/three-zones/start.sh");
         let output = Command::new("bash")
             .arg(script)
@@ -41,7 +41,7 @@ impl Zones {
     }
 
     /// A client of each node's gateway.
-    pub fn clients(&self) -> Vec<Client> {
+    pub(crate) fn clients(&self) -> Vec<Client> {
         let text = std::fs::read_to_string(self.data.join("credentials.toml")).unwrap();
         let value = |name: &str| {
             let line = text.lines().find(|line| line.starts_with(name)).unwrap();
@@ -56,7 +56,7 @@ impl Zones {
     }
 
     /// Start one node.
-    pub fn start(&self, node: u16) {
+    pub(crate) fn start(&self, node: u16) {
         let path = |what: &str| self.data.join(format!("node-{node}.{what}"));
         let log = std::fs::File::create(path("log")).unwrap();
         let mut command = keepstone();
@@ -65,12 +65,12 @@ impl Zones {
     }
 
     /// The folder of a node's drive, from 1 on.
-    pub fn drive(&self, node: u16, drive: u16) -> PathBuf {
+    pub(crate) fn drive(&self, node: u16, drive: u16) -> PathBuf {
         self.data.join(format!("node-{node}/drive-{drive}"))
     }
 
     /// Wait until a node that was started says that it serves S3.
-    pub fn serves(&self, node: u16) {
+    pub(crate) fn serves(&self, node: u16) {
         let log = || std::fs::read_to_string(self.data.join(format!("node-{node}.log"))).unwrap();
         let end = Instant::now() + Duration::from_secs(40);
         while !log().contains("serves S3") {
@@ -80,7 +80,7 @@ impl Zones {
     }
 
     /// Tell all nodes to end, and wait until they have.
-    pub fn down(&self) {
+    pub(crate) fn down(&self) {
         let pid = |node: u16| std::fs::read_to_string(self.data.join(format!("node-{node}.pid"))).ok();
         let processes: Vec<String> = (1..=6).filter_map(pid).collect();
         self.script(&["down"]);
@@ -94,12 +94,12 @@ impl Zones {
     }
 
     /// SIGKILL to one node. Waits until it has let go of its files and ports.
-    pub fn kill(&self, node: u16) {
+    pub(crate) fn kill(&self, node: u16) {
         self.kill_together(&[node]);
     }
 
     /// The same for several nodes at one moment.
-    pub fn kill_together(&self, nodes: &[u16]) {
+    pub(crate) fn kill_together(&self, nodes: &[u16]) {
         let mut pids = Vec::new();
         for node in nodes {
             let file = self.data.join(format!("node-{node}.pid"));
@@ -119,20 +119,20 @@ impl Zones {
     }
 
     /// What `keepstone metadata-group` prints, asked through the configuration of `node`.
-    pub fn group(&self, node: u16, arguments: &[&str]) -> String {
+    pub(crate) fn group(&self, node: u16, arguments: &[&str]) -> String {
         let said = self.keepstone(node, &[&["metadata-group"], arguments].concat());
         format!("{}{}", said.stdout, said.stderr)
     }
 
     /// What `keepstone` says to these arguments, asked through the configuration of `node`; panics if it fails.
-    pub fn keepstone(&self, node: u16, arguments: &[&str]) -> CommandOutput {
+    pub(crate) fn keepstone(&self, node: u16, arguments: &[&str]) -> CommandOutput {
         let said = self.try_keepstone(node, arguments);
         assert!(said.success, "{arguments:?}: {said:?}");
         said
     }
 
     /// The same, whatever comes of it.
-    pub fn try_keepstone(&self, node: u16, arguments: &[&str]) -> CommandOutput {
+    pub(crate) fn try_keepstone(&self, node: u16, arguments: &[&str]) -> CommandOutput {
         let config = self.data.join(format!("node-{node}.toml"));
         said(&[arguments, &["--config", config.to_str().unwrap()]].concat())
     }
@@ -145,7 +145,7 @@ fn has_threads(pid: &str) -> bool {
 }
 
 /// What `keepstone` says to these arguments, whatever comes of it.
-pub fn said(arguments: &[&str]) -> CommandOutput {
+pub(crate) fn said(arguments: &[&str]) -> CommandOutput {
     let output = keepstone().args(arguments).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     CommandOutput { success: output.status.success(), stdout: text(&output.stdout), stderr: text(&output.stderr) }
@@ -153,7 +153,7 @@ pub fn said(arguments: &[&str]) -> CommandOutput {
 
 /// What a command said.
 #[derive(Debug)]
-pub struct CommandOutput {
+pub(crate) struct CommandOutput {
     pub success: bool,
     pub stdout: String,
     pub stderr: String,

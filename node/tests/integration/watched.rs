@@ -13,12 +13,12 @@ use std::process::Stdio;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-pub fn status_of(data: &Path, more: &[&str]) -> CommandOutput {
+pub(crate) fn status_of(data: &Path, more: &[&str]) -> CommandOutput {
     said(&[&["status", "--data", data.to_str().unwrap()], more].concat())
 }
 
 /// Ask until `is_so`; the last answer.
-pub fn until(ask: impl Fn() -> CommandOutput, is_so: impl Fn(&CommandOutput) -> bool) -> CommandOutput {
+pub(crate) fn until(ask: impl Fn() -> CommandOutput, is_so: impl Fn(&CommandOutput) -> bool) -> CommandOutput {
     let end = Instant::now() + Duration::from_secs(60);
     loop {
         let said = ask();
@@ -33,7 +33,7 @@ pub fn until(ask: impl Fn() -> CommandOutput, is_so: impl Fn(&CommandOutput) -> 
 /// Has the metadata copy renewed every few seconds, until the result is dropped. Deleted and moved bytes stay on their drives until the
 /// next copy. Writing copies may take only 2% of the time, so on a busy machine the store would put that one off for many minutes.
 #[must_use]
-pub fn keep_renewing_copies(data: &Path) -> SyncSender<()> {
+pub(crate) fn keep_renewing_copies(data: &Path) -> SyncSender<()> {
     let (guard, dropped) = sync_channel(0);
     let data = data.to_owned();
     std::thread::spawn(move || {
@@ -57,7 +57,7 @@ fn exchange(address: SocketAddr, request: &str) -> (u16, String) {
     (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_string())
 }
 
-pub fn get(address: SocketAddr, path: &str) -> (u16, String) {
+pub(crate) fn get(address: SocketAddr, path: &str) -> (u16, String) {
     exchange(address, &format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"))
 }
 

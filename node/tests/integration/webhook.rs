@@ -8,27 +8,27 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 /// In place of a status: the request is read and never answered.
-pub const SILENCE: u16 = 0;
+pub(crate) const SILENCE: u16 = 0;
 
-pub struct Webhook {
+pub(crate) struct Webhook {
     pub url: String,
     status: Arc<AtomicU16>,
     posts: mpsc::Receiver<Post>,
 }
 
-pub struct Post {
+pub(crate) struct Post {
     pub head: String,
     pub body: Value,
     answered: u16,
 }
 
 impl Webhook {
-    pub fn start(status: u16) -> Webhook {
+    pub(crate) fn start(status: u16) -> Webhook {
         Webhook::start_with(status, |_, status| status)
     }
 
     /// `decide` gets each body and the status that is set, and returns the status to answer.
-    pub fn start_with(status: u16, decide: impl Fn(&Value, u16) -> u16 + Clone + Send + 'static) -> Webhook {
+    pub(crate) fn start_with(status: u16, decide: impl Fn(&Value, u16) -> u16 + Clone + Send + 'static) -> Webhook {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/hidden-path", listener.local_addr().unwrap());
         let (sender, posts) = mpsc::channel();
@@ -43,12 +43,12 @@ impl Webhook {
         webhook
     }
 
-    pub fn answer(&self, status: u16) {
+    pub(crate) fn answer(&self, status: u16) {
         self.status.store(status, Ordering::SeqCst);
     }
 
     /// The next post that got the status that is now set.
-    pub fn next(&self) -> Post {
+    pub(crate) fn next(&self) -> Post {
         loop {
             let post = self.posts.recv_timeout(Duration::from_secs(90)).expect("a post");
             if post.answered == self.status.load(Ordering::SeqCst) {

@@ -11,7 +11,7 @@ const PART_BYTES: u64 = 8 << 20;
 /// Of an object. All are under way at once.
 const PARTS: u16 = 8;
 
-pub async fn run(server: &Server, plan: &Plan, round: usize) -> Result<[Cell; 2], String> {
+pub(super) async fn run(server: &Server, plan: &Plan, round: usize) -> Result<[Cell; 2], String> {
     let (prefix, size) = (format!("parts-{round}"), u64::from(PARTS) * PART_BYTES);
     let (client, name, before) = (server.client.clone(), prefix.clone(), server.usage());
     let upload = move |index| upload_in_parts(client.clone(), key(&name, index), content(&name, index, size));

@@ -13,7 +13,7 @@ use super::shape::{ClusterShape, DRIVE_BYTES};
 use super::{Figures, Outcome};
 
 /// Places `volumes` on empty drives, or as many as `time` allows.
-pub fn place(shape: &ClusterShape, map: &LiveMap, volumes: u64, time: Duration) -> Outcome<Figures> {
+pub(super) fn place(shape: &ClusterShape, map: &LiveMap, volumes: u64, time: Duration) -> Outcome<Figures> {
     let cluster = Bootstrap { map: map.for_shards(), ..shape.founding() };
     let (allocator, mut open, mut by_age) = (Allocator::new(&cluster.map), OpenVolumes::default(), VecDeque::new());
     open.allows_many = true;

@@ -24,18 +24,18 @@ use super::shape::{DRIVE_BYTES, SCHEME};
 use super::{Outcome, soon};
 
 /// The RPC services of reports and of map notes.
-pub const REPORTS: u8 = 5;
+pub(super) const REPORTS: u8 = 5;
 const NOTES: u8 = 7;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Falls silent when dropped.
-pub struct MadeUpNode {
+pub(super) struct MadeUpNode {
     pub inner: Arc<NodeLoops>,
     tasks: Vec<Task<()>>,
 }
 
 /// What the node's tasks share.
-pub struct NodeLoops {
+pub(super) struct NodeLoops {
     id: NodeId,
     pub control: Client,
     groups: consensus::Client,
@@ -43,7 +43,7 @@ pub struct NodeLoops {
 }
 
 #[derive(Default)]
-pub struct State {
+pub(super) struct State {
     slots: BTreeMap<DriveId, Vec<VolumeId>>,
     pub dead_drive: Option<DriveId>,
     /// When it was first told to fill each slot.
@@ -55,7 +55,7 @@ pub struct State {
 
 impl MadeUpNode {
     /// Answers requests for its inventory, its report and its note.
-    pub async fn listen(rpc: Rpc, groups: consensus::Client, slots: BTreeMap<DriveId, Vec<VolumeId>>) -> Outcome<MadeUpNode> {
+    pub(super) async fn listen(rpc: Rpc, groups: consensus::Client, slots: BTreeMap<DriveId, Vec<VolumeId>>) -> Outcome<MadeUpNode> {
         let (control, state) = (Client::new(rpc.clone(), groups.clone()), Mutex::new(State { slots, ..State::default() }));
         let inner = Arc::new(NodeLoops { id: rpc.node(), control, groups, state });
         let (listed, reported) = (inner.clone(), inner.clone());
@@ -73,7 +73,7 @@ impl MadeUpNode {
     }
 
     /// Begins to call the root group, out of step with the other nodes.
-    pub fn start(&mut self) {
+    pub(super) fn start(&mut self) {
         let (node, beating) = (self.inner.clone(), self.inner.clone());
         self.tasks.push(spawn(async move {
             sleep(Duration::from_millis(runtime::entropy::u64() % 2000)).await;
@@ -84,7 +84,7 @@ impl MadeUpNode {
 }
 
 impl NodeLoops {
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
     }
 

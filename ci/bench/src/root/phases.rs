@@ -30,7 +30,7 @@ const FIND_WAIT: Duration = Duration::from_secs(2);
 /// A writer finds a volume full at one in so many of its requests. That is 800 MB/s for each node.
 const FULL_EVERY: u64 = 1000;
 
-pub struct RunningCluster {
+pub(super) struct RunningCluster {
     shape: ClusterShape,
     nodes: Vec<MadeUpNode>,
     voters: Vec<VoterProcess>,
@@ -40,14 +40,14 @@ pub struct RunningCluster {
 }
 
 /// Measures the voters' processes.
-pub struct LeaderMeter {
+pub(super) struct LeaderMeter {
     processes: Vec<u32>,
     groups: consensus::Client,
     control: Client,
 }
 
 impl RunningCluster {
-    pub async fn start(shape: &ClusterShape, mut rows: RootRows, folder: &Path) -> Outcome<RunningCluster> {
+    pub(super) async fn start(shape: &ClusterShape, mut rows: RootRows, folder: &Path) -> Outcome<RunningCluster> {
         let mut voters = (1..=VOTERS).map(|number| VoterProcess::spawn(shape, number, folder)).collect::<Outcome<Vec<_>>>()?;
         let (founding, secrets) = (shape.founding(), Secrets::undivided(shape.secret(), Encryption::Require));
         let rpc = connect_rpc(&founding.map, &secrets);
@@ -64,13 +64,13 @@ impl RunningCluster {
         Ok(RunningCluster { shape: shape.clone(), nodes, voters, contacts, control: Client::new(rpc, groups.clone()), groups })
     }
 
-    pub fn meter(&self) -> LeaderMeter {
+    pub(super) fn meter(&self) -> LeaderMeter {
         let processes = self.voters.iter().map(VoterProcess::id).collect();
         LeaderMeter { processes, groups: self.groups.clone(), control: self.control.clone() }
     }
 
     /// Until the leader has read all layouts and inventories.
-    pub async fn first_census(&self) -> Outcome<Figures> {
+    pub(super) async fn first_census(&self) -> Outcome<Figures> {
         until(async || {
             sleep(10 * POLL).await;
             let head = &self.control.seeded_map(soon()).await?.head;
@@ -83,7 +83,7 @@ impl RunningCluster {
     }
 
     /// The calls of `keepstone status`, on new connections.
-    pub async fn status(&self, is_well: bool) -> Outcome<Figures> {
+    pub(super) async fn status(&self, is_well: bool) -> Outcome<Figures> {
         let begun = Instant::now();
         let operator = Operator::find_at(self.contacts.clone(), now() + FIND_WAIT).await;
         let mut overview = operator.brief_overview(&[], soon()).await;
@@ -99,13 +99,13 @@ impl RunningCluster {
     }
 
     /// Every node asks for volumes once a second.
-    pub async fn write(&self, time: Duration) -> Outcome<Figures> {
+    pub(super) async fn write(&self, time: Duration) -> Outcome<Figures> {
         let mut waits = try_join_all(self.nodes.iter().map(|node| spawn(write(node.inner.clone(), time)))).await?.concat();
         waits.sort_unstable();
         Ok(vec![("requests", waits.len() as f64), ("ms for 99 % of them", waits[waits.len() * 99 / 100].as_secs_f64() * 1000.0)])
     }
 
-    pub async fn fail_drive(&self) -> Outcome<Figures> {
+    pub(super) async fn fail_drive(&self) -> Outcome<Figures> {
         let drives = [self.shape.node(*self.shape.made_up().start()).drives[0].id];
         let slots = self.slots_on(&drives).await?;
         self.nodes[0].inner.state().dead_drive = Some(drives[0]);
@@ -113,7 +113,7 @@ impl RunningCluster {
     }
 
     /// `status` runs while the leader waits for the node's heartbeats.
-    pub async fn fail_node(&mut self) -> Outcome<Figures> {
+    pub(super) async fn fail_node(&mut self) -> Outcome<Figures> {
         let drives: Vec<_> = self.shape.node(*self.shape.made_up().end()).drives.iter().map(|drive| drive.id).collect();
         let slots = self.slots_on(&drives).await?;
         self.nodes.pop();
@@ -155,7 +155,7 @@ impl RunningCluster {
     }
 
     /// A follower loses its drive, and its successor fetches a snapshot.
-    pub async fn replace_voter(&self) -> Outcome<Figures> {
+    pub(super) async fn replace_voter(&self) -> Outcome<Figures> {
         let view = self.groups.members(ROOT, soon()).await?;
         let lost = view.members.voters.iter().rfind(|voter| Some(voter.replica) != view.leader).ok_or("there is no follower")?;
         self.control.lose_drive(lost.drive, soon()).await?;
@@ -172,7 +172,7 @@ impl RunningCluster {
     }
 
     /// A node joins and adds its drives, until all nodes know of them.
-    pub async fn join(&self) -> Outcome<Figures> {
+    pub(super) async fn join(&self) -> Outcome<Figures> {
         self.until_known(self.control.live_map_now(soon()).await?.head.version).await?;
         let (new, before, begun) = (self.shape.newcomer(), self.map_bytes(), Instant::now());
         let newcomer = Newcomer { nonce: 1, zone: new.zone.clone(), rack: String::new(), address: new.address.to_string() };
@@ -200,7 +200,7 @@ impl RunningCluster {
 
 impl LeaderMeter {
     /// Runs `phase`, and adds its cost to its figures. The slowest answer to a trivial request bounds how long the leader held its lock.
-    pub async fn beside(&self, phase: impl Future<Output = Outcome<Figures>>) -> Outcome<Figures> {
+    pub(super) async fn beside(&self, phase: impl Future<Output = Outcome<Figures>>) -> Outcome<Figures> {
         let (leader, begun, before) = (self.leader().await?, Instant::now(), self.cpu_s());
         let (slowest, probed) = runtime::sync::watch::channel(Duration::ZERO);
         let control = self.control.clone();
@@ -240,7 +240,7 @@ impl LeaderMeter {
     }
 }
 
-pub async fn idle(time: Duration) -> Outcome<Figures> {
+pub(super) async fn idle(time: Duration) -> Outcome<Figures> {
     sleep(time).await;
     Ok(Vec::new())
 }

@@ -18,7 +18,7 @@ use super::{Figures, Outcome};
 
 const PAGE_ROWS: usize = 8192;
 
-pub struct RootRows {
+pub(super) struct RootRows {
     rows: MemoryRows,
     pub map: LiveMap,
     /// The volumes with a slot on each drive.
@@ -35,7 +35,7 @@ struct ZoneRounds {
 
 impl RootRows {
     /// A cluster that has grown to `shape`, without volumes.
-    pub fn new(shape: &ClusterShape) -> Outcome<RootRows> {
+    pub(super) fn new(shape: &ClusterShape) -> Outcome<RootRows> {
         let (mut rows, mut grown) = (MemoryRows::default(), shape.founding());
         rows.set_version(Root.version());
         apply(&mut rows, &Command::Bootstrap(shape.founding()))?;
@@ -62,7 +62,7 @@ impl RootRows {
     }
 
     /// Adds `count` volumes. The last ones stay open, with two slots on each drive.
-    pub fn add_volumes(&mut self, count: u64) -> Outcome<Figures> {
+    pub(super) fn add_volumes(&mut self, count: u64) -> Outcome<Figures> {
         let mut zones: BTreeMap<&str, ZoneRounds> = BTreeMap::new();
         self.map.members().filter(|node| node.id.0 > VOTERS).for_each(|node| zones.entry(&node.zone).or_default().nodes.push(node.id));
         let (before, open) = (self.bytes(), (2 * self.map.drives.len() / SCHEME.total()) as u64);
@@ -86,7 +86,7 @@ impl RootRows {
     }
 
     /// The rows after the key `after`; empty at the end.
-    pub fn page(&self, after: &[u8]) -> RowPage {
+    pub(super) fn page(&self, after: &[u8]) -> RowPage {
         let mut page = Vec::new();
         self.rows.rows().scan(&[after, &[0]].concat(), &[u8::MAX], &mut |key, value| {
             page.push((key.to_vec(), value.to_vec()));
@@ -124,7 +124,7 @@ impl ZoneRounds {
     }
 }
 
-pub fn open_volume(id: u64, slots: Vec<SlotPlace>) -> Volume {
+pub(super) fn open_volume(id: u64, slots: Vec<SlotPlace>) -> Volume {
     Volume { id: VolumeId(id), scheme: SCHEME, epoch: FIRST, generation: Generation(0), state: VolumeState::Open, slots, at_risk: false }
 }
 

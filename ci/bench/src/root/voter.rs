@@ -17,20 +17,20 @@ use super::shape::ClusterShape;
 use super::{Outcome, require};
 
 /// The first argument of such a process.
-pub const FLAG: &str = "--root-voter";
+pub(crate) const FLAG: &str = "--root-voter";
 /// Begins a command that holds a [`RowPage`]. No command of the product begins so.
-pub const LOAD: &[u8] = b"\xffload";
+pub(crate) const LOAD: &[u8] = b"\xffload";
 const DELAYS: RebuildDelays = RebuildDelays { drive: Duration::ZERO, zone: Duration::from_hours(1) };
 
 /// Keys and values.
-pub type RowPage = Vec<(Vec<u8>, Vec<u8>)>;
+pub(crate) type RowPage = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Killed when dropped.
-pub struct VoterProcess(Child);
+pub(crate) struct VoterProcess(Child);
 
 impl VoterProcess {
     /// Starts its replicas, but not its placement service, which would bootstrap the empty group.
-    pub fn spawn(shape: &ClusterShape, number: u64, folder: &Path) -> Outcome<VoterProcess> {
+    pub(crate) fn spawn(shape: &ClusterShape, number: u64, folder: &Path) -> Outcome<VoterProcess> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg(FLAG).args([number.to_string(), shape.nodes.to_string(), shape.ip.to_string()]).arg(folder);
         let mut voter = VoterProcess(command.stdin(Stdio::piped()).spawn()?);
@@ -38,11 +38,11 @@ impl VoterProcess {
         Ok(voter)
     }
 
-    pub fn start_service(&mut self) -> Outcome<()> {
+    pub(crate) fn start_service(&mut self) -> Outcome<()> {
         self.tell("start")
     }
 
-    pub fn id(&self) -> u32 {
+    pub(crate) fn id(&self) -> u32 {
         self.0.id()
     }
 
@@ -59,7 +59,7 @@ impl Drop for VoterProcess {
 }
 
 /// The process itself. It blocks its caller's thread, on which no task runs.
-pub async fn serve(arguments: &[String]) -> Outcome<()> {
+pub(crate) async fn serve(arguments: &[String]) -> Outcome<()> {
     let [number, nodes, ip, folder] = arguments else { return Err(format!("{FLAG} is for the benchmark's own use").into()) };
     let next_line = || std::io::stdin().lines().next().and_then(Result::ok).ok_or("the benchmark has ended");
     let shape = ClusterShape { nodes: nodes.parse()?, ip: ip.parse()?, secret: next_line()? };

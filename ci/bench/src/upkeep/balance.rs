@@ -26,7 +26,7 @@ struct Listing {
     balance: String,
 }
 
-pub async fn run(binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
+pub(super) async fn run(binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
     let mut found = Vec::new();
     for added in ADDED {
         found.extend(measure(binary, folder, plan, added).await?);

@@ -13,7 +13,7 @@ use crate::limits::Limits;
 use crate::servers::{self, Server};
 use crate::store::Store;
 
-pub const NAME: &str = "rebuild";
+pub(crate) const NAME: &str = "rebuild";
 const PREFIX: &str = "filled";
 const LARGE_BYTES: u64 = 64 << 20;
 const POLL: Duration = Duration::from_millis(25);
@@ -28,7 +28,7 @@ struct Sample {
     has_begun: bool,
 }
 
-pub async fn run(stores: &[Store<'_>], folder: &Path, plan: &Plan, limits: &Limits) -> Result<Vec<Upkeep>, String> {
+pub(crate) async fn run(stores: &[Store<'_>], folder: &Path, plan: &Plan, limits: &Limits) -> Result<Vec<Upkeep>, String> {
     let mut found = Vec::new();
     for (size, of_what) in [(OBJECT_BYTES, ""), (LARGE_BYTES, " of large objects")] {
         let objects = (plan.bytes_max / size).max(4);

@@ -25,7 +25,7 @@ use std::sync::Arc;
 const LISTED_AT_ONCE: u32 = 1000;
 const FETCHED_AT_ONCE: usize = 32;
 
-pub const BUCKET: Fields = &[
+pub(super) const BUCKET: Fields = &[
     ("name", Text),
     ("account", Text),
     ("account_name?", Text),
@@ -40,7 +40,7 @@ pub const BUCKET: Fields = &[
 
 /// What the caller may not learn is `None`.
 #[derive(Serialize)]
-pub struct BucketRow {
+pub(super) struct BucketRow {
     name: String,
     account: String,
     account_name: Option<String>,
@@ -59,7 +59,7 @@ struct Viewer {
     user: Option<(Arc<Caller>, GivenValues)>,
 }
 
-pub async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
+pub(super) async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
     let (viewer, control, prefix) = (Viewer::of(call).await?, call.operator().control(), call.text("prefix"));
     let account = match (&viewer.user, call.optional("account")) {
         (Some(_), Some(_)) => return Err(Fault::forbidden("only an operator can choose the account")),
@@ -90,7 +90,7 @@ pub async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
     Ok(call.page(rows, |row| row.name.clone()))
 }
 
-pub async fn get_bucket(call: &Call) -> Outcome<BucketRow> {
+pub(super) async fn get_bucket(call: &Call) -> Outcome<BucketRow> {
     let (viewer, view) =
         (Viewer::of(call).await?, call.operator().control().bucket_view_now(call.text("bucket"), now() + ANSWER_WAIT).await?);
     if !viewer.sees(&view) {

@@ -12,7 +12,7 @@ use runtime::time::now;
 use serde::Serialize;
 
 const LOSSES: Schema = Object(&[("drives", COUNT), ("nodes", COUNT), ("racks", COUNT), ("zones", COUNT)]);
-pub const CLASS: Fields = &[
+pub(super) const CLASS: Fields = &[
     ("class", Text),
     ("like?", Text),
     ("scheme", Text),
@@ -23,7 +23,7 @@ pub const CLASS: Fields = &[
     ("nines", COUNT),
     ("stored_bytes", COUNT),
 ];
-pub const CHANGED: Schema = Object(&[
+pub(super) const CHANGED: Schema = Object(&[
     ("class", Text),
     ("like?", Text),
     ("scheme", Text),
@@ -39,7 +39,7 @@ pub const CHANGED: Schema = Object(&[
     ("added_bytes?", Number),
     ("side_effects", TEXTS),
 ]);
-pub const CHANGE: Fields = &[
+pub(super) const CHANGE: Fields = &[
     ("scheme?", Text),
     ("survives?", OneOf(&["zone", "rack", "node", "drive", "nothing"])),
     ("media?", Text),
@@ -50,17 +50,17 @@ pub const CHANGE: Fields = &[
 ];
 
 #[derive(Serialize)]
-pub struct ChangedClass {
+pub(super) struct ChangedClass {
     #[serde(flatten)]
     class: ClassChange,
     side_effects: Vec<String>,
 }
 
-pub async fn list_classes(call: &Call) -> Outcome<Page<ListedClass>> {
+pub(super) async fn list_classes(call: &Call) -> Outcome<Page<ListedClass>> {
     Ok(call.page(call.operator().classes(now() + ANSWER_WAIT).await?, |row| row.class.to_owned()))
 }
 
-pub async fn change_class(call: &Call) -> Outcome<ChangedClass> {
+pub(super) async fn change_class(call: &Call) -> Outcome<ChangedClass> {
     let domain = |word| [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive].into_iter().find(|domain| domain.to_string() == word);
     let request = ClassRequest {
         class: call

@@ -24,7 +24,7 @@ const CHECK: Schema = Object(&[
     ("remedy", Text),
     ("waits_for?", Text),
 ]);
-pub const STATUS: Schema = Partly("As `keepstone status --json`", &[("well", Flag), ("checks", List(&CHECK))]);
+pub(super) const STATUS: Schema = Partly("As `keepstone status --json`", &[("well", Flag), ("checks", List(&CHECK))]);
 const LOAD: Schema = Object(&[
     ("drive", COUNT),
     ("slots", COUNT),
@@ -35,7 +35,7 @@ const LOAD: Schema = Object(&[
     ("blocked", TEXTS),
     ("files?", Object(&[("slots", COUNT), ("replicas", COUNT)])),
 ]);
-pub const HARDWARE: Schema = Object(&[
+pub(super) const HARDWARE: Schema = Object(&[
     ("drives", List(&Described("As in `keepstone drive list --json`, with `membership`: waiting, in, draining or null"))),
     ("movement?", Object(&[("counted", Flag), ("drives", List(&LOAD)), ("moves", COUNT), ("moved_bytes", COUNT), ("balance", Text)])),
 ]);
@@ -48,14 +48,14 @@ const SAMPLE: Schema = Object(&[
     ("p50_ms?", Number),
     ("p99_ms?", Number),
 ]);
-pub const TRAFFIC: Schema = Object(&[("step_ms", COUNT), ("silent_nodes", List(&COUNT)), ("samples", List(&SAMPLE))]);
-pub const NODE: Fields = &[("node", COUNT), ("zone", Text), ("rack", Text), ("address?", Text), ("drives", List(&COUNT))];
-pub const GROUP: Fields =
+pub(super) const TRAFFIC: Schema = Object(&[("step_ms", COUNT), ("silent_nodes", List(&COUNT)), ("samples", List(&SAMPLE))]);
+pub(super) const NODE: Fields = &[("node", COUNT), ("zone", Text), ("rack", Text), ("address?", Text), ("drives", List(&COUNT))];
+pub(super) const GROUP: Fields =
     &[("group", COUNT), ("leader?", COUNT), ("voters", List(&Object(&[("replica", COUNT), ("node", COUNT), ("drive", COUNT)])))];
-pub const DRAIN: Fields = &[("drive?", COUNT), ("node?", COUNT), ("zone?", Text), ("cancel?", Flag), ("dry_run?", Flag)];
+pub(super) const DRAIN: Fields = &[("drive?", COUNT), ("node?", COUNT), ("zone?", Text), ("cancel?", Flag), ("dry_run?", Flag)];
 
 #[derive(Serialize)]
-pub struct HardwareAnswer {
+pub(super) struct HardwareAnswer {
     drives: Vec<DriveRow>,
     /// `None` if the root leader did not answer.
     movement: Option<MovementAnswer>,
@@ -79,7 +79,7 @@ struct MovementAnswer {
 }
 
 #[derive(Serialize)]
-pub struct TrafficAnswer {
+pub(super) struct TrafficAnswer {
     step_ms: u64,
     silent_nodes: Vec<NodeId>,
     samples: Vec<TrafficSample>,
@@ -98,26 +98,26 @@ struct TrafficSample {
 }
 
 #[derive(Serialize)]
-pub struct StartedScrubs {
+pub(super) struct StartedScrubs {
     drives: Vec<DriveScrub>,
 }
 
 #[derive(Serialize)]
-pub struct DrainAnswer {
+pub(super) struct DrainAnswer {
     #[serde(flatten)]
     effect: DrainEffect,
     side_effects: Vec<String>,
 }
 
-pub async fn get_status(call: &Call) -> Outcome {
+pub(super) async fn get_status(call: &Call) -> Outcome {
     Ok(serde_json::from_str(&call.state.overview().await.json()).expect("it was written as JSON"))
 }
 
-pub async fn get_backups(call: &Call) -> Outcome<BackupList> {
+pub(super) async fn get_backups(call: &Call) -> Outcome<BackupList> {
     Ok(call.operator().backups(now() + ANSWER_WAIT).await?)
 }
 
-pub async fn get_hardware(call: &Call) -> Outcome<HardwareAnswer> {
+pub(super) async fn get_hardware(call: &Call) -> Outcome<HardwareAnswer> {
     let control = call.operator().control();
     let (overview, movement) = futures::join!(call.state.overview(), control.movement(now() + BRIEF_WAIT));
     let map = control.known_map();
@@ -135,7 +135,7 @@ pub async fn get_hardware(call: &Call) -> Outcome<HardwareAnswer> {
     Ok(HardwareAnswer { drives: drives.collect(), movement })
 }
 
-pub async fn get_traffic(call: &Call) -> Outcome<TrafficAnswer> {
+pub(super) async fn get_traffic(call: &Call) -> Outcome<TrafficAnswer> {
     let (steps, silent_nodes) = call.operator().traffic(now() + BRIEF_WAIT).await;
     let per_s = |count: u64| count as f64 * 1000.0 / STEP_MS as f64;
     let samples = steps.iter().map(|(end_ms, step)| TrafficSample {
@@ -150,13 +150,13 @@ pub async fn get_traffic(call: &Call) -> Outcome<TrafficAnswer> {
     Ok(TrafficAnswer { step_ms: STEP_MS, silent_nodes, samples: samples.collect() })
 }
 
-pub async fn list_nodes(call: &Call) -> Outcome<Page<NodeRow<DriveId>>> {
+pub(super) async fn list_nodes(call: &Call) -> Outcome<Page<NodeRow<DriveId>>> {
     let map = call.operator().control().live_map_now(now() + ANSWER_WAIT).await?;
     let rows = map.members().map(|node| NodeRow::new(node, map.drives_of(node.id).map(|drive| drive.id).collect()));
     Ok(call.page(rows, |row| sortable(row.node.0)))
 }
 
-pub async fn list_groups(call: &Call) -> Outcome<Page<GroupRow>> {
+pub(super) async fn list_groups(call: &Call) -> Outcome<Page<GroupRow>> {
     let groups = call.operator().status(now() + ANSWER_WAIT).await?.groups;
     Ok(call.page(groups.into_iter().map(GroupRow::from), |row| sortable(row.group.0)))
 }
@@ -166,7 +166,7 @@ pub(super) fn sortable(id: u64) -> String {
     format!("{id:020}")
 }
 
-pub async fn start_scrubs(call: &Call) -> Outcome<StartedScrubs> {
+pub(super) async fn start_scrubs(call: &Call) -> Outcome<StartedScrubs> {
     let drive = call.number("drive").map(DriveId);
     let drives = call.operator().start_scrubs(drive, now() + ANSWER_WAIT).await?;
     // Sound drives may still lack what the records name.
@@ -176,7 +176,7 @@ pub async fn start_scrubs(call: &Call) -> Outcome<StartedScrubs> {
     Ok(StartedScrubs { drives })
 }
 
-pub async fn drain(call: &Call) -> Outcome<DrainAnswer> {
+pub(super) async fn drain(call: &Call) -> Outcome<DrainAnswer> {
     let hardware = match (call.number("drive"), call.number("node"), call.optional("zone")) {
         (Some(drive), None, None) => Hardware::Drive(DriveId(drive)),
         (None, Some(node), None) => Hardware::Node(NodeId(node)),
@@ -187,28 +187,28 @@ pub async fn drain(call: &Call) -> Outcome<DrainAnswer> {
     Ok(DrainAnswer { effect: DrainEffect::from(&change), side_effects: change.side_effects() })
 }
 
-pub async fn set_balance(call: &Call) -> Outcome<Done> {
+pub(super) async fn set_balance(call: &Call) -> Outcome<Done> {
     done(call.operator().change_map(&MapEdit::PauseBalance(call.flag("paused")), false, now() + ANSWER_WAIT).await)
 }
 
-pub async fn list_keys(call: &Call) -> Outcome<Page<EncryptionKeyRow>> {
+pub(super) async fn list_keys(call: &Call) -> Outcome<Page<EncryptionKeyRow>> {
     let keys = call.operator().key_ring(now() + ANSWER_WAIT).await?.keys;
     Ok(call.page(keys.into_iter().map(|(name, key)| EncryptionKeyRow::new(name, &key)), |row| row.name.clone()))
 }
 
-pub async fn create_key(call: &Call) -> Outcome<Done> {
+pub(super) async fn create_key(call: &Call) -> Outcome<Done> {
     done(call.operator().create_key(call.text("key"), now() + ANSWER_WAIT).await)
 }
 
-pub async fn rotate_key(call: &Call) -> Outcome<Done> {
+pub(super) async fn rotate_key(call: &Call) -> Outcome<Done> {
     done(call.operator().rotate_key(call.text("key"), now() + ANSWER_WAIT).await)
 }
 
-pub const TRANSIT: Schema = Object(&[("address?", Text), ("mount?", Text), ("namespace?", Text), ("token_file?", Text)]);
+pub(super) const TRANSIT: Schema = Object(&[("address?", Text), ("mount?", Text), ("namespace?", Text), ("token_file?", Text)]);
 
 /// All fields are null unless an engine is set.
 #[derive(Default, Serialize)]
-pub struct TransitAnswer {
+pub(super) struct TransitAnswer {
     address: Option<String>,
     mount: Option<String>,
     namespace: Option<String>,
@@ -216,7 +216,7 @@ pub struct TransitAnswer {
 }
 
 /// No route sets the engine: its caller could make the nodes send any of their files to any host.
-pub async fn get_transit(call: &Call) -> Outcome<TransitAnswer> {
+pub(super) async fn get_transit(call: &Call) -> Outcome<TransitAnswer> {
     let Some(engine) = call.operator().transit_engine(now() + ANSWER_WAIT).await? else { return Ok(TransitAnswer::default()) };
     Ok(TransitAnswer {
         address: Some(engine.address),

@@ -10,8 +10,8 @@ use node_operator::operator::{KeyRights, RequestedOwner};
 use runtime::time::now;
 use std::collections::BTreeMap;
 
-pub const USER: Fields = &[("account", Text), ("name", Text), ("id", Text), ("policies", TEXTS), ("keys", TEXTS)];
-pub const IDENTITY: Fields = &[
+pub(super) const USER: Fields = &[("account", Text), ("name", Text), ("id", Text), ("policies", TEXTS), ("keys", TEXTS)];
+pub(super) const IDENTITY: Fields = &[
     ("access_key", Text),
     ("name", Text),
     ("enabled", Flag),
@@ -26,19 +26,19 @@ pub const IDENTITY: Fields = &[
     ("last_used_service?", Text),
     ("last_use_known?", Flag),
 ];
-pub const NEW_IDENTITY: Fields =
+pub(super) const NEW_IDENTITY: Fields =
     &[("name?", Text), ("description?", Text), ("account?", Text), ("root?", Flag), ("user?", Text), ("policies?", TEXTS)];
 
-pub async fn list_users(call: &Call) -> Outcome<Page<UserRow>> {
+pub(super) async fn list_users(call: &Call) -> Outcome<Page<UserRow>> {
     let users = call.operator().users(now() + ANSWER_WAIT).await?;
     Ok(call.page(users.into_iter().map(UserRow::from), |row| format!("{}/{}", row.name, row.account)))
 }
 
-pub async fn remove_user(call: &Call) -> Outcome<Done> {
+pub(super) async fn remove_user(call: &Call) -> Outcome<Done> {
     done(call.operator().remove_user(call.account().await?, call.text("user"), now() + ANSWER_WAIT).await)
 }
 
-pub async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> {
+pub(super) async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> {
     let identities = call.operator().identities(now() + ANSWER_WAIT).await?.0;
     let rights: BTreeMap<String, KeyRights> =
         call.operator().accounts(now() + ANSWER_WAIT).await?.into_iter().flat_map(|listed| listed.keys).collect();
@@ -51,34 +51,34 @@ pub async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> {
     Ok(call.page(rows, |row| row.access_key.clone()))
 }
 
-pub async fn create_identity(call: &Call) -> Outcome<KeyPair> {
+pub(super) async fn create_identity(call: &Call) -> Outcome<KeyPair> {
     let [account, user] = ["account", "user"].map(|name| call.optional(name).map(str::to_owned));
     let owner = RequestedOwner { account, root: call.flag("root"), user, policies: call.texts("policies") };
     Ok(KeyPair::from(&call.operator().create_described_identity(call.text("name"), call.text("description"), owner, ANSWER_WAIT).await?))
 }
 
-pub async fn change_identity(call: &Call) -> Outcome<Done> {
+pub(super) async fn change_identity(call: &Call) -> Outcome<Done> {
     done(call.operator().set_identity_enabled(stored_key(call)?, call.flag("enabled"), now() + ANSWER_WAIT).await)
 }
 
-pub async fn describe_identity(call: &Call) -> Outcome<Done> {
+pub(super) async fn describe_identity(call: &Call) -> Outcome<Done> {
     done(call.operator().describe_identity(stored_key(call)?, call.text("description"), now() + ANSWER_WAIT).await)
 }
 
-pub async fn remove_identity(call: &Call) -> Outcome<Done> {
+pub(super) async fn remove_identity(call: &Call) -> Outcome<Done> {
     done(call.operator().remove_identity(stored_key(call)?, now() + ANSWER_WAIT).await)
 }
 
-pub async fn rotate_identity(call: &Call) -> Outcome<KeyPair> {
+pub(super) async fn rotate_identity(call: &Call) -> Outcome<KeyPair> {
     Ok(KeyPair::from(&call.operator().rotate_identity(stored_key(call)?, now() + ANSWER_WAIT).await?))
 }
 
-pub async fn restrict_identity(call: &Call) -> Outcome<Done> {
+pub(super) async fn restrict_identity(call: &Call) -> Outcome<Done> {
     let policies = call.texts("policies").unwrap_or_default();
     done(call.operator().restrict_identity(stored_key(call)?, call.optional("user"), &policies, now() + ANSWER_WAIT).await)
 }
 
-pub async fn end_identity_sessions(call: &Call) -> Outcome<Done> {
+pub(super) async fn end_identity_sessions(call: &Call) -> Outcome<Done> {
     let access_key = call.text("access_key");
     done(call.operator().end_identity_sessions(access_key, access_key == call.state.settings.node_key, now() + ANSWER_WAIT).await)
 }

@@ -173,7 +173,7 @@ pub(super) const ROUTES: &[Route] = routes! {
 
 impl Route {
     /// The decoded parameters of `path`, if it is this route's.
-    pub fn parameters(&self, path: &str) -> Option<Map<String, Value>> {
+    pub(crate) fn parameters(&self, path: &str) -> Option<Map<String, Value>> {
         let (mut parts, mut parameters) = (path.split('/'), Map::new());
         for pattern in self.path.split('/') {
             let part = parts.next()?;
@@ -188,12 +188,12 @@ impl Route {
         parts.next().is_none().then_some(parameters)
     }
 
-    pub fn has_body(&self) -> bool {
+    pub(crate) fn has_body(&self) -> bool {
         !matches!(self.method, "GET" | "DELETE") && !self.input.is_empty()
     }
 
     /// Whether it changes the cluster or hands out access.
-    pub fn is_audited(&self) -> bool {
+    pub(crate) fn is_audited(&self) -> bool {
         matches!(self.audience, Audience::Admin | Audience::Objects)
     }
 }

@@ -16,9 +16,9 @@ use keys::operators::{OperatorLogin, PasswordHash};
 use node_operator::operator::ListedLogin;
 use runtime::time::{now, wall_ms};
 
-pub const OPERATOR: Fields = &[("name", Text), SCOPE, ("password_set_ms", COUNT)];
+pub(super) const OPERATOR: Fields = &[("name", Text), SCOPE, ("password_set_ms", COUNT)];
 
-pub async fn log_in_with_password(call: &Call) -> Outcome<OpenedSession> {
+pub(super) async fn log_in_with_password(call: &Call) -> Outcome<OpenedSession> {
     let Some(login) = authenticate(call, call.text("name").trim()).await? else {
         // Not the claimed name: it may be a password in the wrong field.
         audit::log(audit::UNKNOWN, &call.source.to_string(), "login", "failed with 403");
@@ -28,18 +28,18 @@ pub async fn log_in_with_password(call: &Call) -> Outcome<OpenedSession> {
     Ok(OpenedSession::new(call, Credential::Login(login), None))
 }
 
-pub async fn change_password(call: &Call) -> Outcome<OpenedSession> {
+pub(super) async fn change_password(call: &Call) -> Outcome<OpenedSession> {
     let audited = AuditedChange::begin(call.session().author(), call.source, "change of password".to_owned());
     let outcome = replace_password(call).await;
     audited.end(outcome.as_ref().map_or_else(|fault| fault.0, |_| StatusCode::OK));
     outcome
 }
 
-pub async fn list_operators(call: &Call) -> Outcome<Page<ListedLogin>> {
+pub(super) async fn list_operators(call: &Call) -> Outcome<Page<ListedLogin>> {
     Ok(call.page(call.operator().logins(now() + ANSWER_WAIT).await?, |row| row.name.clone()))
 }
 
-pub async fn remove_operator(call: &Call) -> Outcome<Done> {
+pub(super) async fn remove_operator(call: &Call) -> Outcome<Done> {
     done(call.operator().remove_login(call.text("operator"), now() + ANSWER_WAIT).await)
 }
 

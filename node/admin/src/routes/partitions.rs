@@ -20,7 +20,7 @@ const SPLIT: Schema = Object(&[
     ("stuck", Flag),
     ("text", Text),
 ]);
-pub const PARTITION: Fields = &[
+pub(super) const PARTITION: Fields = &[
     ("partition", COUNT),
     ("lineage", COUNT),
     ("parent?", COUNT),
@@ -30,7 +30,7 @@ pub const PARTITION: Fields = &[
     ("measured", Flag),
     ("split?", SPLIT),
 ];
-pub const STEP: Schema = Object(&[
+pub(super) const STEP: Schema = Object(&[
     ("partition", COUNT),
     ("last_child", COUNT),
     ("child?", COUNT),
@@ -39,12 +39,12 @@ pub const STEP: Schema = Object(&[
     ("text", Text),
 ]);
 
-pub async fn list_partitions(call: &Call) -> Outcome<Page<PartitionRow>> {
+pub(super) async fn list_partitions(call: &Call) -> Outcome<Page<PartitionRow>> {
     let (rows, _) = call.operator().list_partitions(now() + ANSWER_WAIT).await?;
     Ok(call.page(rows, |row| sortable(row.partition.0)))
 }
 
-pub async fn request_split(call: &Call) -> Outcome<SplitStep> {
+pub(super) async fn request_split(call: &Call) -> Outcome<SplitStep> {
     let partition = GroupId(call.number("partition").expect("the route requires it"));
     Ok(call.operator().request_split(partition, call.number("last_child").map(GroupId), now() + ANSWER_WAIT).await?)
 }

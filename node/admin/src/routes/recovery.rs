@@ -14,11 +14,11 @@ use runtime::time::now;
 use serde::Serialize;
 
 const STEP: Schema = Object(&[("text", Text), ("commands", TEXTS), ("losses", TEXTS)]);
-pub const PLAN: Schema = Object(&[("well", Flag), ("causes", TEXTS), ("steps", List(&STEP))]);
+pub(super) const PLAN: Schema = Object(&[("well", Flag), ("causes", TEXTS), ("steps", List(&STEP))]);
 const NO_FOLDERS: &str = "the admin port touches no folder: run `keepstone recover` on the node";
 
 #[derive(Serialize)]
-pub struct PlanAnswer {
+pub(super) struct PlanAnswer {
     well: bool,
     causes: Vec<String>,
     steps: Vec<StepAnswer>,
@@ -31,7 +31,7 @@ struct StepAnswer {
     losses: Vec<String>,
 }
 
-pub async fn get_recovery(call: &Call) -> Outcome<PlanAnswer> {
+pub(super) async fn get_recovery(call: &Call) -> Outcome<PlanAnswer> {
     // A plan may read the whole metadata copy.
     let busy = |_| Fault::unavailable("this node is making a plan for another request: try again");
     let _seat = call.state.recovery_plans.try_acquire().map_err(busy)?;

@@ -9,7 +9,7 @@ use node_operator::operator::ListedRemote;
 use node_replication::LinkSummary;
 use runtime::time::now;
 
-pub const REMOTE: Fields = &[
+pub(super) const REMOTE: Fields = &[
     ("owner", Text),
     ("name", Text),
     ("url", Text),
@@ -17,7 +17,7 @@ pub const REMOTE: Fields = &[
     ("bytes_per_s?", COUNT),
     ("buckets", TEXTS),
 ];
-pub const LINK: Fields = &[
+pub(super) const LINK: Fields = &[
     ("bucket", Text),
     ("account", Text),
     ("remote", Text),
@@ -38,16 +38,16 @@ pub const LINK: Fields = &[
     ("differing_by_bytes", COUNT),
 ];
 
-pub async fn list_remotes(call: &Call) -> Outcome<Page<ListedRemote>> {
+pub(super) async fn list_remotes(call: &Call) -> Outcome<Page<ListedRemote>> {
     Ok(call.page(call.operator().remotes(now() + ANSWER_WAIT).await?, |row| format!("{}/{}", row.name, row.owner)))
 }
 
-pub async fn list_links(call: &Call) -> Outcome<Page<LinkSummary>> {
+pub(super) async fn list_links(call: &Call) -> Outcome<Page<LinkSummary>> {
     let links = call.operator().replication_links(None, now() + ANSWER_WAIT).await?;
     Ok(call.page(call.operator().link_summaries(&links, now() + ANSWER_WAIT).await?, |row| format!("{}/{}", row.bucket, row.remote)))
 }
 
-pub async fn change_link(call: &Call) -> Outcome<Done> {
+pub(super) async fn change_link(call: &Call) -> Outcome<Done> {
     let links = call.operator().replication_links(Some(call.text("bucket")), now() + ANSWER_WAIT).await?;
     let link = links.iter().find(|link| link.remote_name() == call.text("remote"));
     let link = link.ok_or_else(|| Fault::not_found("the bucket has no replication rule for this remote"))?;

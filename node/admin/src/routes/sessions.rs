@@ -15,11 +15,11 @@ use runtime::time::{now, wall_ms};
 use serde::Serialize;
 use std::time::Duration;
 
-pub const OPENED: Schema = Object(&[("token", Secret), ("expires_ms", COUNT)]);
-pub const SCOPE: (&str, Schema) = ("scope", OneOf(&["view", "admin"]));
-pub const TOKEN: Fields = &[("name", Text), SCOPE, ("created_ms", COUNT), ("expires_ms?", COUNT)];
-pub const NEW_TOKEN: Fields = &[("name", Text), SCOPE, ("expires_s?", Whole(1, 36_500 * 86_400))];
-pub const SESSION: Schema = Object(&[
+pub(super) const OPENED: Schema = Object(&[("token", Secret), ("expires_ms", COUNT)]);
+pub(super) const SCOPE: (&str, Schema) = ("scope", OneOf(&["view", "admin"]));
+pub(super) const TOKEN: Fields = &[("name", Text), SCOPE, ("created_ms", COUNT), ("expires_ms?", COUNT)];
+pub(super) const NEW_TOKEN: Fields = &[("name", Text), SCOPE, ("expires_s?", Whole(1, 36_500 * 86_400))];
+pub(super) const SESSION: Schema = Object(&[
     ("scope", OneOf(&["user", "view", "admin"])),
     ("name", Text),
     ("method", OneOf(&["link", "token", "key", "password", "sign-on"])),
@@ -39,13 +39,13 @@ pub const SESSION: Schema = Object(&[
 ]);
 
 #[derive(Serialize)]
-pub struct OpenedSession {
+pub(super) struct OpenedSession {
     token: String,
     expires_ms: u64,
 }
 
 #[derive(Serialize)]
-pub struct SessionAnswer {
+pub(super) struct SessionAnswer {
     scope: &'static str,
     name: String,
     method: &'static str,
@@ -75,19 +75,19 @@ struct KeyHolder {
 }
 
 #[derive(Serialize)]
-pub struct CreatedToken {
+pub(super) struct CreatedToken {
     token: String,
 }
 
 impl OpenedSession {
     /// A session of 12 hours, or until `ends_ms` if its credential ends sooner.
-    pub fn new(call: &Call, credential: Credential, ends_ms: Option<u64>) -> OpenedSession {
+    pub(super) fn new(call: &Call, credential: Credential, ends_ms: Option<u64>) -> OpenedSession {
         let claim = Claim::begin(credential);
         OpenedSession { token: claim.sign(&call.state), expires_ms: claim.expires_ms.min(ends_ms.unwrap_or(u64::MAX)) }
     }
 }
 
-pub async fn log_in(call: &Call) -> Outcome<OpenedSession> {
+pub(super) async fn log_in(call: &Call) -> Outcome<OpenedSession> {
     let (gateway, logins) = (call.state.gateway()?, &call.state.logins);
     logins.admit(call.source, wall_ms())?;
     let Some(proof) = gateway.log_in(call.text("access_key").trim(), call.text("secret_key").trim()).await? else {
@@ -101,7 +101,7 @@ pub async fn log_in(call: &Call) -> Outcome<OpenedSession> {
 }
 
 /// A browser then keeps something that ends, in place of the token.
-pub async fn log_in_with_token(call: &Call) -> Outcome<OpenedSession> {
+pub(super) async fn log_in_with_token(call: &Call) -> Outcome<OpenedSession> {
     let session = call.session();
     if session.id.is_some() {
         return Err(Fault::invalid("a session cannot begin another: send a stored token"));
@@ -110,7 +110,7 @@ pub async fn log_in_with_token(call: &Call) -> Outcome<OpenedSession> {
     Ok(OpenedSession::new(call, session.credential.clone(), session.credential_ends_ms))
 }
 
-pub async fn log_out(call: &Call) -> Outcome<Done> {
+pub(super) async fn log_out(call: &Call) -> Outcome<Done> {
     let session = call.session();
     let id = session.id.ok_or_else(|| Fault::invalid("a stored token is no session: `keepstone token remove` ends it"))?;
     call.state.logins.admit_change(&session.author(), wall_ms())?;
@@ -120,7 +120,7 @@ pub async fn log_out(call: &Call) -> Outcome<Done> {
     outcome
 }
 
-pub async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
+pub(super) async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
     let session = call.session();
     let mut answer = SessionAnswer {
         scope: session.scope(),
@@ -156,15 +156,15 @@ pub async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
     Ok(answer)
 }
 
-pub async fn list_tokens(call: &Call) -> Outcome<Page<AdminToken>> {
+pub(super) async fn list_tokens(call: &Call) -> Outcome<Page<AdminToken>> {
     Ok(call.page(call.operator().tokens(now() + ANSWER_WAIT).await?, |row| row.name.clone()))
 }
 
-pub async fn create_token(call: &Call) -> Outcome<CreatedToken> {
+pub(super) async fn create_token(call: &Call) -> Outcome<CreatedToken> {
     let (scope, lifetime) = (call.text("scope").parse().map_err(Fault::invalid)?, call.number("expires_s").map(Duration::from_secs));
     Ok(CreatedToken { token: call.operator().create_token(call.text("name"), scope, lifetime, now() + ANSWER_WAIT).await? })
 }
 
-pub async fn remove_token(call: &Call) -> Outcome<Done> {
+pub(super) async fn remove_token(call: &Call) -> Outcome<Done> {
     done(call.operator().remove_token(call.text("token"), now() + ANSWER_WAIT).await)
 }

@@ -23,14 +23,14 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// What the paths of [`SignOn::redirect_url`] begin with.
-pub const REDIRECTS: &str = "/sign-on/";
+pub(crate) const REDIRECTS: &str = "/sign-on/";
 const ATTEMPTS: &str = "keepstone sign-on attempts 1";
 const ATTEMPT_MS: u64 = 900_000;
 
-pub const ANSWER: Fields = &[("attempt", Secret), ("code", Secret), ("state", Secret), ("issuer?", Text)];
+pub(crate) const ANSWER: Fields = &[("attempt", Secret), ("code", Secret), ("state", Secret), ("issuer?", Text)];
 const CHOICE: Fields = &[("scope", OneOf(&["user", "view", "admin"])), ("role?", Text), ("token", Secret), ("expires_ms", COUNT)];
-pub const CHOICES: Schema = Object(&[("sessions", List(&Object(CHOICE)))]);
-pub const SIGN_ON: Fields = &[
+pub(crate) const CHOICES: Schema = Object(&[("sessions", List(&Object(CHOICE)))]);
+pub(crate) const SIGN_ON: Fields = &[
     ("name", Text),
     ("account", Text),
     ("issuer", Text),
@@ -51,18 +51,18 @@ struct SignOnAttempt {
 }
 
 #[derive(Serialize)]
-pub struct SignOnNames {
+pub(crate) struct SignOnNames {
     names: Vec<String>,
 }
 
 #[derive(Serialize)]
-pub struct BegunSignOn {
+pub(crate) struct BegunSignOn {
     url: String,
     attempt: String,
 }
 
 #[derive(Serialize)]
-pub struct OfferedSessions {
+pub(crate) struct OfferedSessions {
     sessions: Vec<OfferedSession>,
 }
 
@@ -74,13 +74,13 @@ struct OfferedSession {
     opened: OpenedSession,
 }
 
-pub async fn name_sign_ons(call: &Call) -> Outcome<SignOnNames> {
+pub(crate) async fn name_sign_ons(call: &Call) -> Outcome<SignOnNames> {
     let directory = call.operator().control().directory(now() + BRIEF_WAIT).await.map_err(unchecked)?;
     let usable = directory.all::<SignOn>().into_iter().filter(|(_, sign_on)| sign_on.provider(&directory).is_some());
     Ok(SignOnNames { names: usable.map(|(name, _)| name).collect() })
 }
 
-pub async fn begin_sign_on(call: &Call) -> Outcome<BegunSignOn> {
+pub(crate) async fn begin_sign_on(call: &Call) -> Outcome<BegunSignOn> {
     let ((_, sign_on, voucher), console) = (find(call).await?, call.text("console").trim_end_matches('/'));
     if !sign_on.consoles.iter().any(|known| known == console) {
         let advice = "open the console at its usual address, or add this one with `keepstone sign-on put --console-url`";
@@ -92,7 +92,7 @@ pub async fn begin_sign_on(call: &Call) -> Outcome<BegunSignOn> {
 }
 
 /// Answers the provider's redirect. It hands the query to the console's page in the fragment, which no server or log gets again.
-pub fn pass_answer(uri: &Uri) -> Option<HttpResponse> {
+pub(crate) fn pass_answer(uri: &Uri) -> Option<HttpResponse> {
     let name = uri.path().strip_prefix(REDIRECTS).filter(|name| !name.contains('/'))?;
     let [name, answer] = [name, uri.query()?].map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
     let mut response = HttpResponse::new(Body::empty());
@@ -101,7 +101,7 @@ pub fn pass_answer(uri: &Uri) -> Option<HttpResponse> {
     Some(response)
 }
 
-pub async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
+pub(crate) async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
     let source = call.source.to_string();
     call.state.logins.admit(call.source, wall_ms())?;
     let log_failure = |fault: &Fault| audit::log(audit::UNKNOWN, &source, "login", &format!("failed with {}", fault.0.as_u16()));
@@ -126,11 +126,11 @@ pub async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
     Ok(OfferedSessions { sessions })
 }
 
-pub async fn list_sign_ons(call: &Call) -> Outcome<Page<ListedSignOn>> {
+pub(crate) async fn list_sign_ons(call: &Call) -> Outcome<Page<ListedSignOn>> {
     Ok(call.page(call.operator().sign_ons(now() + ANSWER_WAIT).await?, |row| row.name.clone()))
 }
 
-pub async fn remove_sign_on(call: &Call) -> Outcome<Done> {
+pub(crate) async fn remove_sign_on(call: &Call) -> Outcome<Done> {
     done(call.operator().remove_sign_on(call.text("sign_on"), now() + ANSWER_WAIT).await)
 }
 

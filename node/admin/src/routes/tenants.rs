@@ -17,13 +17,13 @@ use std::collections::BTreeMap;
 
 const OWNERSHIP: Schema = OneOf(&["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]);
 const RATE: Schema = Whole(1, i64::MAX as u64);
-pub const USAGE: (&str, Schema) = ("usage?", Described("As in `keepstone usage --json`"));
-pub const BUCKET_QUOTA: Fields = &[("bytes?", COUNT), ("objects?", COUNT)];
-pub const QUOTA: Fields = &[("bytes?", COUNT), ("objects?", COUNT), ("buckets?", COUNT)];
-pub const RATES: Fields = &[("requests_per_s?", RATE), ("read_bytes_per_s?", RATE), ("write_bytes_per_s?", RATE)];
-pub const NEW_ACCOUNT: Fields = &[("name", Text), ("email?", Text), ("new_buckets?", OWNERSHIP), ("block_public_access?", Flag)];
-pub const CHANGE: Fields = &[("name?", Text), ("email?", Text), ("new_buckets?", OWNERSHIP), ("block_public_access?", Flag)];
-pub const ACCOUNT: Fields = &[
+pub(super) const USAGE: (&str, Schema) = ("usage?", Described("As in `keepstone usage --json`"));
+pub(super) const BUCKET_QUOTA: Fields = &[("bytes?", COUNT), ("objects?", COUNT)];
+pub(super) const QUOTA: Fields = &[("bytes?", COUNT), ("objects?", COUNT), ("buckets?", COUNT)];
+pub(super) const RATES: Fields = &[("requests_per_s?", RATE), ("read_bytes_per_s?", RATE), ("write_bytes_per_s?", RATE)];
+pub(super) const NEW_ACCOUNT: Fields = &[("name", Text), ("email?", Text), ("new_buckets?", OWNERSHIP), ("block_public_access?", Flag)];
+pub(super) const CHANGE: Fields = &[("name?", Text), ("email?", Text), ("new_buckets?", OWNERSHIP), ("block_public_access?", Flag)];
+pub(super) const ACCOUNT: Fields = &[
     ("account", Text),
     ("name", Text),
     ("email?", Text),
@@ -37,10 +37,10 @@ pub const ACCOUNT: Fields = &[
     ("limit", Object(RATES)),
 ];
 
-pub const ALLOWANCE: Fields = &[("account", Text), ("name", Text), ("buckets?", COUNT), USAGE, ("quota", Object(QUOTA))];
+pub(super) const ALLOWANCE: Fields = &[("account", Text), ("name", Text), ("buckets?", COUNT), USAGE, ("quota", Object(QUOTA))];
 
 #[derive(Serialize)]
-pub struct AccountWithUsage {
+pub(super) struct AccountWithUsage {
     #[serde(flatten)]
     row: AccountRow,
     /// This and the next are `None` if they could not be counted in time.
@@ -52,7 +52,7 @@ pub struct AccountWithUsage {
 
 /// What an account holds and may hold.
 #[derive(Serialize)]
-pub struct Allowance {
+pub(super) struct Allowance {
     account: String,
     name: String,
     /// This and the next are `None` if they could not be counted in time.
@@ -62,11 +62,11 @@ pub struct Allowance {
 }
 
 #[derive(Serialize)]
-pub struct CreatedAccount {
+pub(super) struct CreatedAccount {
     account: String,
 }
 
-pub async fn list_accounts(call: &Call) -> Outcome<Page<AccountWithUsage>> {
+pub(super) async fn list_accounts(call: &Call) -> Outcome<Page<AccountWithUsage>> {
     let accounts = call.operator().accounts(now() + ANSWER_WAIT).await?;
     let directory = call.operator().control().directory(now() + ANSWER_WAIT).await?;
     let report = call.operator().usage(&UsageScope::All, now() + 2 * BRIEF_WAIT).await;
@@ -85,7 +85,7 @@ pub async fn list_accounts(call: &Call) -> Outcome<Page<AccountWithUsage>> {
     Ok(call.page(rows, |account| account.row.name.clone()))
 }
 
-pub async fn get_account(call: &Call) -> Outcome<Allowance> {
+pub(super) async fn get_account(call: &Call) -> Outcome<Allowance> {
     let id = match &call.session().rights {
         Rights::Operator(_) => call.account().await?,
         Rights::User(caller) => own_account(call, caller).await?,
@@ -110,29 +110,29 @@ async fn own_account(call: &Call, caller: &Caller) -> Result<AccountId, Fault> {
     Ok(id)
 }
 
-pub async fn create_account(call: &Call) -> Outcome<CreatedAccount> {
+pub(super) async fn create_account(call: &Call) -> Outcome<CreatedAccount> {
     Ok(CreatedAccount {
         account: call.operator().create_account(call.text("name"), &settings(call), now() + ANSWER_WAIT).await?.account.id.to_string(),
     })
 }
 
-pub async fn change_account(call: &Call) -> Outcome<Done> {
+pub(super) async fn change_account(call: &Call) -> Outcome<Done> {
     done(call.operator().change_account(call.account().await?, call.optional("name"), &settings(call), now() + ANSWER_WAIT).await)
 }
 
-pub async fn remove_account(call: &Call) -> Outcome<Done> {
+pub(super) async fn remove_account(call: &Call) -> Outcome<Done> {
     done(call.operator().remove_account(call.account().await?, now() + ANSWER_WAIT).await)
 }
 
-pub async fn set_account_quota(call: &Call) -> Outcome<Done> {
+pub(super) async fn set_account_quota(call: &Call) -> Outcome<Done> {
     done(call.operator().set_quota(&QuotaTarget::Account(call.account().await?), quota(call), now() + ANSWER_WAIT).await)
 }
 
-pub async fn set_bucket_quota(call: &Call) -> Outcome<Done> {
+pub(super) async fn set_bucket_quota(call: &Call) -> Outcome<Done> {
     done(call.operator().set_quota(&QuotaTarget::Bucket(call.text("bucket").to_owned()), quota(call), now() + ANSWER_WAIT).await)
 }
 
-pub async fn set_limit(call: &Call) -> Outcome<Done> {
+pub(super) async fn set_limit(call: &Call) -> Outcome<Done> {
     let limit = RateLimit {
         requests_per_s: call.number("requests_per_s"),
         read_bytes_per_s: call.number("read_bytes_per_s"),

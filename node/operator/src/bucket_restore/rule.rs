@@ -24,19 +24,19 @@ pub(super) struct KeyHistory {
 }
 
 impl KeyHistory {
-    pub fn new(current: Entry, time_ms: u64) -> KeyHistory {
+    pub(super) fn new(current: Entry, time_ms: u64) -> KeyHistory {
         KeyHistory { wanted: (current.modified_ms <= time_ms).then(|| current.clone()), current, time_ms }
     }
 
     /// Takes the other versions, newest first.
-    pub fn add(&mut self, older: Entry) {
+    pub(super) fn add(&mut self, older: Entry) {
         if self.wanted.is_none() && older.modified_ms <= self.time_ms {
             self.wanted = Some(older);
         }
     }
 
     /// The action, and the version that it copies or hides. The caller skips a revert if both versions hold the same.
-    pub fn step(&self, keep_new: bool) -> Option<(RestoreAction, &Entry)> {
+    pub(super) fn step(&self, keep_new: bool) -> Option<(RestoreAction, &Entry)> {
         match self.wanted.as_ref().filter(|wanted| !wanted.is_marker) {
             Some(wanted) if wanted.version_id == self.current.version_id => None,
             Some(wanted) if self.current.is_marker => Some((RestoreAction::Undelete, wanted)),

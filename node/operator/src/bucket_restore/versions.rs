@@ -60,12 +60,12 @@ pub(super) async fn retry<T, F: Future<Output = Result<T, Error>>>(request: impl
 }
 
 impl BucketVersions {
-    pub fn new(bucket: Bucket) -> BucketVersions {
+    pub(super) fn new(bucket: Bucket) -> BucketVersions {
         BucketVersions { bucket, uploads: Mutex::default() }
     }
 
     /// Whether two versions of a key have the same bytes, metadata, tags, class and encryption. False also if one cannot be read.
-    pub async fn hold_the_same(&self, one: &Entry, other: &Entry) -> Result<bool, Error> {
+    pub(super) async fn hold_the_same(&self, one: &Entry, other: &Entry) -> Result<bool, Error> {
         if one.size != other.size {
             return Ok(false);
         }
@@ -84,7 +84,7 @@ impl BucketVersions {
     }
 
     /// Puts a delete marker on `current`, unless that was replaced. Returns whether the bucket still kept versions.
-    pub async fn hide(&self, current: &Entry) -> Result<bool, Error> {
+    pub(super) async fn hide(&self, current: &Entry) -> Result<bool, Error> {
         match retry(|| self.bucket.delete_object(&current.key, None, condition(current))).await {
             Ok(marker) => Ok(marker.version_id.is_some()),
             // An earlier try, or a client, has deleted it.
@@ -94,7 +94,7 @@ impl BucketVersions {
     }
 
     /// Puts a copy of `wanted` on `current`, unless that was replaced. Returns whether the bucket still kept versions.
-    pub async fn copy(&self, wanted: &Entry, current: &Entry) -> Result<bool, Error> {
+    pub(super) async fn copy(&self, wanted: &Entry, current: &Entry) -> Result<bool, Error> {
         let key = &wanted.key;
         let source = self.describe(key, wanted.version_id.as_deref()).await?;
         let path = format!("{}/{}?versionId={}", self.bucket.name(), encode(key), encode(&source.id));
@@ -123,7 +123,7 @@ impl BucketVersions {
     }
 
     /// Aborts the copies that were interrupted.
-    pub async fn abort_uploads(&self) {
+    pub(super) async fn abort_uploads(&self) {
         let uploads = std::mem::take(&mut *self.uploads());
         for (upload, key) in uploads {
             // One that stays expires.

@@ -94,7 +94,7 @@ pub(super) async fn prepare(pass: &BucketPass, view: &BucketView) -> Attempt<()>
 impl LateSettings {
     /// Reads them, and reports the settings that are known to be left out. `owner` has the bucket here.
     #[runtime::boxed]
-    pub async fn fetch(pass: &BucketPass, owner: AccountId) -> Attempt<LateSettings> {
+    pub(super) async fn fetch(pass: &BucketPass, owner: AccountId) -> Attempt<LateSettings> {
         let (mut documents, mut knows_block) = (Vec::new(), true);
         for (name, marks) in LATE.into_iter().chain(LEFT_OUT).chain([("acl", &[][..])]) {
             let is_late = LATE.contains(&(name, marks));
@@ -141,7 +141,7 @@ impl LateSettings {
 
     /// Names those that differ from the bucket here, or that it lacks. Lacking one is a finding only once its import is finished.
     #[runtime::boxed]
-    pub async fn compare(&self, pass: &BucketPass, operator: &Operator, view: Option<&BucketView>) -> Attempt<()> {
+    pub(super) async fn compare(&self, pass: &BucketPass, operator: &Operator, view: Option<&BucketView>) -> Attempt<()> {
         let mut missing = Vec::new();
         for (name, marks, bytes) in &self.documents {
             let present = if view.is_some() { fetch_here(pass, name, marks).await } else { Ok(None) };
@@ -179,12 +179,12 @@ impl LateSettings {
     }
 
     /// Whether they could expire or expose objects.
-    pub fn affect_objects(&self) -> bool {
+    pub(super) fn affect_objects(&self) -> bool {
         self.documents.iter().any(|(name, ..)| [LIFECYCLE, POLICY].contains(name))
     }
 
     /// Sets them, and reports those that this store refuses.
-    pub async fn apply(self, pass: &BucketPass, operator: &Operator) -> Attempt<()> {
+    pub(super) async fn apply(self, pass: &BucketPass, operator: &Operator) -> Attempt<()> {
         // Not before the last copy: MinIO lets a bucket exceed its quota.
         if self.quota_bytes.is_some() {
             let target = QuotaTarget::Bucket(pass.destination.name().to_owned());

@@ -40,7 +40,7 @@ pub(super) struct ImportDestination<'a> {
 impl<'a> ImportDestination<'a> {
     /// `node` must run on this machine. S3 requests need [`Self::issue_key`] first.
     #[runtime::boxed(?Send)]
-    pub async fn open(operator: &'a Operator, node: NodeId, account: Option<&str>) -> Result<Self, Error> {
+    pub(super) async fn open(operator: &'a Operator, node: NodeId, account: Option<&str>) -> Result<Self, Error> {
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
         let port = operator.s3_port(node, now() + REPLY_TIMEOUT).await.map_err(no_port)?;
         operator.control().require_level_of(feature::IMPORTS, now() + REPLY_TIMEOUT).await?;
@@ -59,7 +59,7 @@ impl<'a> ImportDestination<'a> {
 
     /// Creates a key of the account's root for a pass over this bucket. [`Self::remove_own_key`] removes it.
     #[runtime::boxed(?Send)]
-    pub async fn issue_key(&mut self, bucket: &str) -> Result<(), Error> {
+    pub(super) async fn issue_key(&mut self, bucket: &str) -> Result<(), Error> {
         let account = self.account;
         let label = if self.brings_export { export_label(bucket) } else { label(bucket) };
         let new = self.operator.issue_key(&label, |_| Holder::Root(account), now() + REPLY_TIMEOUT).await?;
@@ -70,7 +70,7 @@ impl<'a> ImportDestination<'a> {
     }
 
     /// Removes the keys of other passes over this bucket, whenever those were killed. With `also_unnamed`, also those that name no bucket.
-    pub async fn remove_other_keys(&self, bucket: &str, also_unnamed: bool) -> Attempt<()> {
+    pub(super) async fn remove_other_keys(&self, bucket: &str, also_unnamed: bool) -> Attempt<()> {
         let labels = [label(bucket), export_label(bucket)];
         for identity in self.operator.control().identities(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)? {
             let is_left = labels.contains(&identity.name) || (also_unnamed && identity.name == LABEL);
@@ -82,7 +82,7 @@ impl<'a> ImportDestination<'a> {
     }
 
     /// The bucket of this name, if it exists. Fails if it is another account's.
-    pub async fn find(&self, name: &str) -> Attempt<Option<BucketView>> {
+    pub(super) async fn find(&self, name: &str) -> Attempt<Option<BucketView>> {
         match self.operator.control().bucket_view_now(name, now() + REPLY_TIMEOUT).await {
             Ok(view) if view.owner() == self.account => Ok(Some(view)),
             Ok(view) => Err(ImportObstacle::Failed(format!("it exists here in account {}: name that with --account", view.owner()))),
@@ -92,18 +92,18 @@ impl<'a> ImportDestination<'a> {
     }
 
     /// Whether the bucket is known to exist, in any account.
-    pub async fn has(&self, name: &str) -> bool {
+    pub(super) async fn has(&self, name: &str) -> bool {
         self.operator.control().bucket_view_now(name, now() + REPLY_TIMEOUT).await.is_ok()
     }
 
-    pub async fn create(&self, name: &str) -> Attempt<BucketView> {
+    pub(super) async fn create(&self, name: &str) -> Attempt<BucketView> {
         let created = retry(|| self.client.send(Request::new(Method::PUT, name, "")).map_err(ImportObstacle::Here)).await;
         // A retry may have met the bucket that the first try created.
         self.find(name).await?.ok_or_else(|| created.err().unwrap_or_else(|| ImportObstacle::failed("it was deleted here meanwhile")))
     }
 
     /// Lets this import write into the bucket, and no other.
-    pub async fn take_over(&self, view: &BucketView) -> Attempt<()> {
+    pub(super) async fn take_over(&self, view: &BucketView) -> Attempt<()> {
         let (control, name) = (self.operator.control(), &view.bucket.name);
         for other in view.access.replication.iter().flat_map(|row| &row.senders).filter(|sender| sender.kind == SenderKind::Import) {
             withdraw(control, &self.metadata, name, &other.access_key).await.map_err(ImportObstacle::failed)?;
@@ -113,7 +113,7 @@ impl<'a> ImportDestination<'a> {
     }
 
     /// Undoes [`Self::take_over`], if that happened.
-    pub async fn release(&self, name: &str) -> Attempt<()> {
+    pub(super) async fn release(&self, name: &str) -> Attempt<()> {
         let (Some(access_key), Some(view)) = (&self.access_key, self.find(name).await?) else { return Ok(()) };
         if view.access.replication.as_ref().is_some_and(|row| row.accepts(access_key, SenderKind::Import)) {
             withdraw(self.operator.control(), &self.metadata, name, access_key).await.map_err(ImportObstacle::failed)?;
@@ -122,12 +122,12 @@ impl<'a> ImportDestination<'a> {
     }
 
     /// No import writes into the bucket afterwards.
-    pub async fn finish(&self, name: &str) -> Attempt<()> {
+    pub(super) async fn finish(&self, name: &str) -> Attempt<()> {
         finish_import(self.operator.control(), &self.metadata, name).await.map_err(ImportObstacle::failed)
     }
 
     #[runtime::boxed(?Send)]
-    pub async fn remove_own_key(&mut self) -> Result<(), Error> {
+    pub(super) async fn remove_own_key(&mut self) -> Result<(), Error> {
         let Some(key) = self.access_key.take() else { return Ok(()) };
         let stays = |error| {
             Error::Incomplete(format!("the import's temporary key may still exist: {error}. Run `keepstone access-key remove {key}`"))

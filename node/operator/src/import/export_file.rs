@@ -58,7 +58,7 @@ pub(super) struct ExportFile {
 }
 
 impl IndexLine {
-    pub fn entry(&self) -> Entry {
+    pub(super) fn entry(&self) -> Entry {
         Entry {
             key: self.key.clone(),
             version_id: Some(self.version.clone()),
@@ -73,7 +73,7 @@ impl IndexLine {
 }
 
 impl ExportFile {
-    pub async fn open(folder: &FolderReader, line: &IndexLine) -> Attempt<ExportFile> {
+    pub(super) async fn open(folder: &FolderReader, line: &IndexLine) -> Attempt<ExportFile> {
         if line.is_delete_marker {
             return Ok(ExportFile::default());
         }
@@ -119,11 +119,11 @@ impl ExportFile {
     }
 
     /// Those that a copy gets besides [`attributes::of_copy`].
-    pub fn own_headers(&self) -> HeaderMap {
+    pub(super) fn own_headers(&self) -> HeaderMap {
         OWN_HEADERS.into_iter().filter_map(|name| Some((HeaderName::from_static(name), self.headers.get(name)?.clone()))).collect()
     }
 
-    pub fn chunks(&self, range: Range<u64>) -> BoxStream<'static, io::Result<Bytes>> {
+    pub(super) fn chunks(&self, range: Range<u64>) -> BoxStream<'static, io::Result<Bytes>> {
         let file = self.file.clone().expect("no bytes of a delete marker are read");
         let end = range.end;
         let read = move |offset: u64| {

@@ -19,12 +19,12 @@ pub(super) struct LateCount<'a> {
 }
 
 impl<'a> LateCount<'a> {
-    pub fn new(import: &'a Import) -> LateCount<'a> {
+    pub(super) fn new(import: &'a Import) -> LateCount<'a> {
         LateCount { import, logs: Vec::new() }
     }
 
     /// A log whose end the import's observer sees as progress.
-    pub fn open_log(&mut self, bucket: &str) -> Arc<PassLog> {
+    pub(super) fn open_log(&mut self, bucket: &str) -> Arc<PassLog> {
         let observer = self.import.observer.clone();
         let holding: Observer = Arc::new(move |event: ImportEvent<'_>| match event {
             ImportEvent::Done(report) => observer(ImportEvent::Progress(report)),
@@ -36,7 +36,7 @@ impl<'a> LateCount<'a> {
     }
 
     /// Says that the writers may switch, and awaits the count. Fails at once if they may not, because they are waiting.
-    pub async fn conclude(&self, accepted: &AcceptedGaps, source_count: &mut SourceCount) -> Result<(), &'static str> {
+    pub(super) async fn conclude(&self, accepted: &AcceptedGaps, source_count: &mut SourceCount) -> Result<(), &'static str> {
         let reports = Vec::from_iter(self.logs.iter().map(|log| log.report()));
         if !reports.iter().all(|report| report.finished && (report.failed == 0 || self.import.options.force)) {
             return Err("the buckets named above are not complete here, so their writers must not switch yet");

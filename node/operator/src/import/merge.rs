@@ -29,12 +29,12 @@ pub(super) struct LocalListing {
 }
 
 impl MergedListing {
-    pub fn new(source: Listing, metadata: metadata::Client, bucket: Option<BucketRef>) -> MergedListing {
+    pub(super) fn new(source: Listing, metadata: metadata::Client, bucket: Option<BucketRef>) -> MergedListing {
         MergedListing { source, local: LocalListing::new(metadata, bucket) }
     }
 
     /// The next key that either side has. Both listings have passed it, so writing it does not change what follows.
-    pub async fn next(&mut self, from: &SourceBucket) -> Attempt<Option<KeyPlan>> {
+    pub(super) async fn next(&mut self, from: &SourceBucket) -> Attempt<Option<KeyPlan>> {
         let of_source = self.source.peek().await.map_err(ImportObstacle::Source)?.map(|entry| entry.key.clone());
         let Some(key) = of_source.into_iter().chain(self.local.peek().await?.cloned()).min() else { return Ok(None) };
         let (mut source, mut local) = (Vec::new(), Vec::new());
@@ -53,12 +53,12 @@ impl MergedListing {
 }
 
 impl LocalListing {
-    pub fn new(metadata: metadata::Client, bucket: Option<BucketRef>) -> LocalListing {
+    pub(super) fn new(metadata: metadata::Client, bucket: Option<BucketRef>) -> LocalListing {
         LocalListing { metadata, bucket, page: VecDeque::new(), after: None }
     }
 
     /// Skips the keys before `key`, and returns its versions.
-    pub async fn versions_of(&mut self, key: &str) -> Attempt<Vec<DestinationVersion>> {
+    pub(super) async fn versions_of(&mut self, key: &str) -> Attempt<Vec<DestinationVersion>> {
         let mut versions = Vec::new();
         while self.peek().await?.is_some_and(|next| next.as_str() <= key) {
             versions.extend(self.page.pop_front().filter(|(next, _)| next == key).map(|(_, version)| version));

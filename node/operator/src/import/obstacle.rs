@@ -43,12 +43,12 @@ pub(super) async fn retry<T, F: Future<Output = Attempt<T>>>(step: impl Fn() -> 
 }
 
 impl ImportObstacle {
-    pub fn failed(reason: impl fmt::Display) -> ImportObstacle {
+    pub(super) fn failed(reason: impl fmt::Display) -> ImportObstacle {
         ImportObstacle::Failed(reason.to_string())
     }
 
     /// Whether no later pass would do better.
-    pub fn is_permanent(&self) -> bool {
+    pub(super) fn is_permanent(&self) -> bool {
         match self {
             ImportObstacle::Source(error) => is_archived(error) || needs_customer_key(error),
             ImportObstacle::Here(error) => error.code().is_some_and(|code| BEYOND_LIMITS.contains(&code)),
@@ -58,7 +58,7 @@ impl ImportObstacle {
     }
 
     /// Whether the other objects of the bucket would fail too. One damaged or forbidden object at the source must not hold them up.
-    pub fn ends_pass(&self) -> bool {
+    pub(super) fn ends_pass(&self) -> bool {
         match self {
             _ if self.is_permanent() => false,
             ImportObstacle::Source(Error::Refused { status: 500.., .. }) => false,

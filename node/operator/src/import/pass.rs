@@ -47,38 +47,38 @@ pub(super) struct State {
 
 impl<S> BucketPass<S> {
     /// Reports a finding, or only remarks on it if the operator has accepted its kind.
-    pub fn gap(&self, gap: ImportGap, key: Option<&str>, reason: &str) {
+    pub(super) fn gap(&self, gap: ImportGap, key: Option<&str>, reason: &str) {
         self.log.gap(&self.accepted, gap, key, reason);
     }
 
     /// Waits until a transfer of so many bytes may begin.
-    pub async fn admit(&self, bytes: u64) -> SemaphorePermit<'_> {
+    pub(super) async fn admit(&self, bytes: u64) -> SemaphorePermit<'_> {
         let weight = if bytes > SMALL_BYTES_MAX { LARGE_WEIGHT.min(self.options.parallel.get()) } else { 1 };
         self.transfers.acquire_many(weight.into()).await.expect("it is never closed")
     }
 }
 
 impl PassLog {
-    pub fn new(bucket: &str, observer: Observer) -> PassLog {
+    pub(super) fn new(bucket: &str, observer: Observer) -> PassLog {
         let report = BucketReport { bucket: bucket.to_owned(), ..BucketReport::default() };
         PassLog { observer, began: now(), state: Mutex::new(State { report, ..State::default() }) }
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
     }
 
-    pub fn report(&self) -> BucketReport {
+    pub(super) fn report(&self) -> BucketReport {
         BucketReport { elapsed_ms: now().saturating_duration_since(self.began).as_millis() as u64, ..self.state().report.clone() }
     }
 
     /// True only for the first call with this `topic`.
-    pub fn is_first(&self, topic: &'static str) -> bool {
+    pub(super) fn is_first(&self, topic: &'static str) -> bool {
         self.state().done_once.insert(topic)
     }
 
     /// Reports a failure that concerns only this key or version. Returns any other.
-    pub fn settle(&self, key: &str, version: Option<&str>, result: Attempt<()>) -> Attempt<()> {
+    pub(super) fn settle(&self, key: &str, version: Option<&str>, result: Attempt<()>) -> Attempt<()> {
         match result {
             Err(obstacle) if !obstacle.ends_pass() => {
                 self.note_obstacle(Some(key), version, &obstacle);
@@ -88,12 +88,12 @@ impl PassLog {
         }
     }
 
-    pub fn note_obstacle(&self, key: Option<&str>, version: Option<&str>, obstacle: &ImportObstacle) {
+    pub(super) fn note_obstacle(&self, key: Option<&str>, version: Option<&str>, obstacle: &ImportObstacle) {
         self.note(if obstacle.is_permanent() { FindingKind::LeftOut } else { FindingKind::Failed }, key, version, &obstacle.to_string());
     }
 
     /// See [`BucketPass::gap`].
-    pub fn gap(&self, accepted: &AcceptedGaps, gap: ImportGap, key: Option<&str>, reason: &str) {
+    pub(super) fn gap(&self, accepted: &AcceptedGaps, gap: ImportGap, key: Option<&str>, reason: &str) {
         if accepted.contains(gap) {
             let (bucket, key) = (self.report().bucket.escape_debug().to_string(), key.map_or(String::new(), |key| format!(" {key:?}")));
             return accepted.remark(&format!("accepted as {gap}: {bucket}{key}: {reason}"));
@@ -103,11 +103,11 @@ impl PassLog {
     }
 
     /// Reports what is left out of a version, or of the bucket.
-    pub fn leave_out(&self, of: Option<&Entry>, reason: &str) {
+    pub(super) fn leave_out(&self, of: Option<&Entry>, reason: &str) {
         self.note(FindingKind::LeftOut, of.map(|entry| entry.key.as_str()), of.and_then(|entry| entry.version_id.as_deref()), reason);
     }
 
-    pub fn note(&self, kind: FindingKind, key: Option<&str>, version: Option<&str>, reason: &str) {
+    pub(super) fn note(&self, kind: FindingKind, key: Option<&str>, version: Option<&str>, reason: &str) {
         let report = &mut self.state().report;
         match kind {
             FindingKind::LeftOut => report.left_out += 1,

@@ -51,12 +51,12 @@ pub(super) struct KeyPlan {
 }
 
 impl DestinationVersion {
-    pub fn is_imported(&self) -> bool {
+    pub(super) fn is_imported(&self) -> bool {
         self.facts.source == VersionSource::Import
     }
 
     /// Names it in a change or removal.
-    pub fn header(&self) -> ReplicaHeader {
+    pub(super) fn header(&self) -> ReplicaHeader {
         let RankedId { rank, name } = self.facts.id;
         ReplicaHeader { name, rank, import: true, null: self.is_null, ..ReplicaHeader::default() }
     }
@@ -65,7 +65,7 @@ impl DestinationVersion {
 impl KeyPlan {
     /// `source` and `local` are in the order of their listings, newest first. `now_ms` caps the source's times: a rank from the future
     /// would raise those of all later writes.
-    pub fn new(key: String, mut source: Vec<Entry>, local: &[DestinationVersion], now_ms: u64) -> KeyPlan {
+    pub(super) fn new(key: String, mut source: Vec<Entry>, local: &[DestinationVersion], now_ms: u64) -> KeyPlan {
         source.sort_by_key(|entry| !entry.is_latest);
         let mut unmatched: BTreeMap<Option<u64>, &DestinationVersion> =
             local.iter().map(|version| ((!version.is_null).then_some(version.facts.id.name), version)).collect();

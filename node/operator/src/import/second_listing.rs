@@ -19,12 +19,12 @@ pub(super) struct SecondListing {
 }
 
 impl SecondListing {
-    pub fn new(listing: Listing) -> SecondListing {
+    pub(super) fn new(listing: Listing) -> SecondListing {
         SecondListing { listing: Ok(listing), named: Vec::new(), differing: 0 }
     }
 
     /// Takes the next key of the first listing, with its current object. `None` is the end of that listing.
-    pub async fn advance(&mut self, key: Option<&str>, current: Option<&Entry>) -> Attempt<()> {
+    pub(super) async fn advance(&mut self, key: Option<&str>, current: Option<&Entry>) -> Attempt<()> {
         let mut second = None;
         while let Ok(listing) = &mut self.listing {
             match next_up_to(listing, key).await {
@@ -45,7 +45,7 @@ impl SecondListing {
         Ok(())
     }
 
-    pub fn report(&self, pass: &BucketPass) {
+    pub(super) fn report(&self, pass: &BucketPass) {
         for key in &self.named {
             pass.gap(ImportGap::Unlisted, Some(key), &format!("two listings of the source disagree on this key. {REMEDY}"));
         }

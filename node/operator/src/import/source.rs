@@ -27,7 +27,7 @@ pub(super) struct SourceBucket {
 }
 
 impl SourceBucket {
-    pub async fn open(bucket: remote::Bucket) -> Attempt<SourceBucket> {
+    pub(super) async fn open(bucket: remote::Bucket) -> Attempt<SourceBucket> {
         let (sorts_first, sorts_second) = (AtomicBool::new(false), AtomicBool::new(false));
         let mut source =
             SourceBucket { bucket, versioning: None, has_lock: false, is_minio: false, is_ceph: false, sorts_first, sorts_second };
@@ -39,23 +39,23 @@ impl SourceBucket {
         Ok(source)
     }
 
-    pub fn client(&self) -> &remote::Client {
+    pub(super) fn client(&self) -> &remote::Client {
         self.bucket.client()
     }
 
-    pub fn listing(&self, prefix: &str) -> Listing {
+    pub(super) fn listing(&self, prefix: &str) -> Listing {
         let listing = if self.versioning.is_some() { self.bucket.versions(prefix) } else { self.bucket.objects(prefix) };
         if self.sorts_first.load(Ordering::Relaxed) { listing.sorted() } else { listing }
     }
 
     /// The current objects, by another operation than [`Self::listing`] uses.
-    pub fn second_listing(&self) -> Listing {
+    pub(super) fn second_listing(&self) -> Listing {
         let listing = if self.versioning.is_some() { self.bucket.objects("") } else { self.bucket.objects_by_marker("") };
         if self.sorts_second.load(Ordering::Relaxed) { listing.sorted() } else { listing }
     }
 
     /// Makes later listings sort their keys: the second one alone if that may suffice, or else both. False if both do already.
-    pub fn sort_more(&self, second_may_suffice: bool) -> bool {
+    pub(super) fn sort_more(&self, second_may_suffice: bool) -> bool {
         let is_new = !self.sorts_second.swap(true, Ordering::Relaxed);
         (is_new && second_may_suffice) || !self.sorts_first.swap(true, Ordering::Relaxed)
     }
@@ -78,7 +78,7 @@ impl SourceBucket {
     }
 
     /// A subresource of the bucket, or of a version. `None` if it is not set, or the source does not know it.
-    pub async fn subresource(&self, name: &str, of: Option<&Entry>) -> Attempt<Option<Bytes>> {
+    pub(super) async fn subresource(&self, name: &str, of: Option<&Entry>) -> Attempt<Option<Bytes>> {
         retry(|| async {
             let request = of.map_or_else(|| self.bucket.request(Method::GET, ""), |entry| self.request(Method::GET, entry));
             match self.send(request.query(name, "")).await {
@@ -98,18 +98,18 @@ impl SourceBucket {
     }
 
     /// The same as XML. It is empty if there is none.
-    pub async fn document(&self, name: &str, of: Option<&Entry>) -> Attempt<Element> {
+    pub(super) async fn document(&self, name: &str, of: Option<&Entry>) -> Attempt<Element> {
         let bytes = self.subresource(name, of).await?.filter(|bytes| !bytes.is_empty());
         bytes.map_or(Ok(Element::default()), |bytes| Element::parse(&bytes).map_err(ImportObstacle::Source))
     }
 
     /// Sorted by key.
-    pub async fn tags(&self, entry: &Entry) -> Attempt<Vec<(String, String)>> {
+    pub(super) async fn tags(&self, entry: &Entry) -> Attempt<Vec<(String, String)>> {
         Ok(tags_of(&self.document("tagging", Some(entry)).await?))
     }
 
     /// `entry` with its ETag. Ceph 16 can list a version without one after its tags have changed.
-    pub async fn with_etag(&self, entry: Entry) -> Attempt<Entry> {
+    pub(super) async fn with_etag(&self, entry: Entry) -> Attempt<Entry> {
         if entry.is_marker || !entry.etag.is_empty() {
             return Ok(entry);
         }
@@ -122,7 +122,7 @@ impl SourceBucket {
     }
 
     /// The headers of a version.
-    pub async fn head(&self, entry: &Entry) -> Attempt<Response> {
+    pub(super) async fn head(&self, entry: &Entry) -> Attempt<Response> {
         retry(|| async {
             match self.read(Method::HEAD, entry, None).await {
                 // Only the answer to a GET says why.
@@ -134,12 +134,12 @@ impl SourceBucket {
     }
 
     /// A version, or a range of it that is not empty. It tries once: the caller repeats the whole transfer.
-    pub async fn get(&self, entry: &Entry, range: Option<Range<u64>>) -> Attempt<Response> {
+    pub(super) async fn get(&self, entry: &Entry, range: Option<Range<u64>>) -> Attempt<Response> {
         self.read(Method::GET, entry, range).await
     }
 
     /// The bytes in a part; `None` if the source does not say.
-    pub async fn part_bytes(&self, entry: &Entry, number: usize) -> Attempt<Option<u64>> {
+    pub(super) async fn part_bytes(&self, entry: &Entry, number: usize) -> Attempt<Option<u64>> {
         match retry(|| self.send(self.request(Method::HEAD, entry).query("partNumber", &number.to_string()))).await {
             Err(ImportObstacle::Source(Error::Refused { status: 400 | 405 | 416 | 501, .. })) => Ok(None),
             answer => Ok(answer?.length()),
@@ -147,7 +147,7 @@ impl SourceBucket {
     }
 
     /// What a new listing shows of one key. If that is nothing, the source must also answer 404 for it.
-    pub async fn versions_now(&self, key: &str) -> Attempt<Vec<Entry>> {
+    pub(super) async fn versions_now(&self, key: &str) -> Attempt<Vec<Entry>> {
         let (mut listing, mut versions) = (self.listing(key), Vec::new());
         while let Some(entry) = listing.next().await.map_err(ImportObstacle::Source)?.filter(|entry| entry.key == key) {
             versions.push(entry);
@@ -204,7 +204,7 @@ impl SourceBucket {
     }
 
     /// Sends a GET or HEAD, once.
-    pub async fn send(&self, request: Request<'static>) -> Attempt<Response> {
+    pub(super) async fn send(&self, request: Request<'static>) -> Attempt<Response> {
         self.bucket.client().send(request).await.map_err(ImportObstacle::Source)
     }
 }

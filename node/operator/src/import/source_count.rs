@@ -73,7 +73,7 @@ struct MinioBucketUsage {
 
 impl SourceCount {
     /// Call it before the bucket is copied, so that MinIO can renew its count meanwhile.
-    pub async fn begin(&mut self, pass: &BucketPass) {
+    pub(super) async fn begin(&mut self, pass: &BucketPass) {
         if pass.source.is_minio && !self.is_minio {
             pass.accepted.remark(super::minio::LEADING_SLASH_REMARK);
         }
@@ -85,7 +85,7 @@ impl SourceCount {
     }
 
     /// Reports a gap unless the source's count confirms `listed`, or the source keeps none.
-    pub async fn check(&mut self, pass: &Arc<BucketPass>, listed: ListedCounts) -> Attempt<()> {
+    pub(super) async fn check(&mut self, pass: &Arc<BucketPass>, listed: ListedCounts) -> Attempt<()> {
         if !pass.source.is_minio {
             check_ceph(pass, listed.versions).await?;
         } else if pass.accepted.counts_later() {
@@ -97,7 +97,7 @@ impl SourceCount {
     }
 
     /// Does what [`Self::check`] has put off.
-    pub async fn check_deferred(&mut self, accepted: &AcceptedGaps) {
+    pub(super) async fn check_deferred(&mut self, accepted: &AcceptedGaps) {
         if !self.deferred.is_empty() {
             accepted.remark("Keep MinIO running and unchanged until this command exits with 0: it may have keys that it does not list.");
         }
@@ -130,7 +130,7 @@ impl SourceCount {
     }
 
     /// The buckets that the source counts beyond those `listed`. There may be more unless the count [is current](Self::is_current).
-    pub async fn fetch_unlisted_buckets(&mut self, source: &Client, listed: &[String]) -> Vec<String> {
+    pub(super) async fn fetch_unlisted_buckets(&mut self, source: &Client, listed: &[String]) -> Vec<String> {
         if self.is_minio
             && let Ok(usage) = fetch_usage(source).await
         {
@@ -193,7 +193,7 @@ impl SourceCount {
     }
 
     /// MinIO also renews the time of its count in the middle of a scan, so that alone proves nothing.
-    pub fn is_current(&self) -> bool {
+    pub(super) fn is_current(&self) -> bool {
         remote::parse_time(&self.latest.last_update).is_some_and(|updated_ms| self.scans_ms.range(..updated_ms).count() >= SCANS)
     }
 

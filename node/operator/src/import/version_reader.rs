@@ -23,7 +23,7 @@ pub(super) struct OpenVersion {
 }
 
 impl VersionReader<'_> {
-    pub async fn head(self, entry: &Entry) -> Attempt<HeaderMap> {
+    pub(super) async fn head(self, entry: &Entry) -> Attempt<HeaderMap> {
         match self {
             VersionReader::Store(bucket) => Ok(bucket.head(entry).await?.headers),
             VersionReader::Export(file) => Ok(file.headers.clone()),
@@ -31,7 +31,7 @@ impl VersionReader<'_> {
     }
 
     /// Sorted by key.
-    pub async fn tags(self, entry: &Entry) -> Attempt<Vec<(String, String)>> {
+    pub(super) async fn tags(self, entry: &Entry) -> Attempt<Vec<(String, String)>> {
         match self {
             VersionReader::Store(bucket) => bucket.tags(entry).await,
             VersionReader::Export(file) => Ok(file.tags.clone()),
@@ -39,7 +39,7 @@ impl VersionReader<'_> {
     }
 
     /// The version, or a range of it that is not empty. It tries once: the caller repeats the whole transfer.
-    pub async fn get(self, entry: &Entry, range: Option<Range<u64>>) -> Attempt<OpenVersion> {
+    pub(super) async fn get(self, entry: &Entry, range: Option<Range<u64>>) -> Attempt<OpenVersion> {
         match self {
             VersionReader::Store(bucket) => {
                 let mut answer = bucket.get(entry, range).await?;
@@ -54,7 +54,7 @@ impl VersionReader<'_> {
     }
 
     /// The next bytes of what [`Self::get`] has returned, or `None` at the end.
-    pub async fn next_chunk(self, version: &mut OpenVersion) -> Attempt<Option<Bytes>> {
+    pub(super) async fn next_chunk(self, version: &mut OpenVersion) -> Attempt<Option<Bytes>> {
         version.chunks.try_next().await.map_err(|error| match self {
             VersionReader::Store(_) => ImportObstacle::Source(remote::Error::Unreachable(format!("the answer broke off: {error}"))),
             VersionReader::Export(_) => ImportObstacle::Failed(format!("its file cannot be read: {error}")),

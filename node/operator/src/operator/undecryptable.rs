@@ -29,12 +29,12 @@ pub(super) struct UndecryptableTally<'a> {
 }
 
 impl<'a> UndecryptableTally<'a> {
-    pub fn new(control: &'a control::Client, directory: &'a Directory, current: &'a MasterKey) -> UndecryptableTally<'a> {
+    pub(super) fn new(control: &'a control::Client, directory: &'a Directory, current: &'a MasterKey) -> UndecryptableTally<'a> {
         UndecryptableTally { control, directory, current, has_unacknowledged: false, acknowledged: BTreeSet::new() }
     }
 
     /// The version or upload in `row` cannot be decrypted. Returns whether that is acknowledged.
-    pub async fn add(&mut self, row: &[u8], error: &transit::Error) -> Result<bool, Error> {
+    pub(super) async fn add(&mut self, row: &[u8], error: &transit::Error) -> Result<bool, Error> {
         let name = repair::acknowledgement_name(row).filter(|name| self.directory.get::<AcknowledgedLoss>(name).is_some());
         if let Some(name) = name {
             self.acknowledged.insert(name);
@@ -47,7 +47,7 @@ impl<'a> UndecryptableTally<'a> {
     }
 
     /// The walk stops, because a former generation needs the engine and that is out of service.
-    pub async fn note_outage(&self, error: &transit::Error) -> Result<(), Error> {
+    pub(super) async fn note_outage(&self, error: &transit::Error) -> Result<(), Error> {
         // A token file that this command cannot read says nothing about the nodes.
         let is_local = matches!(error, transit::Error::TokenFile { .. });
         let known = self.directory.get::<KeyObstacle>(self.current.key_name());
@@ -57,12 +57,12 @@ impl<'a> UndecryptableTally<'a> {
         self.store(Some(KeyObstacle::Outage(error.to_string()))).await
     }
 
-    pub fn acknowledged(&self) -> u64 {
+    pub(super) fn acknowledged(&self) -> u64 {
         self.acknowledged.len() as u64
     }
 
     /// The walk has tried every version and upload. `left` of them are still under former generations.
-    pub async fn finish(&self, left: u64) -> Result<(), Error> {
+    pub(super) async fn finish(&self, left: u64) -> Result<(), Error> {
         // The others were deleted, or can be decrypted again.
         let own = AcknowledgedLoss::Key(self.current.key_name().to_owned());
         let mut outdated = self.directory.all::<AcknowledgedLoss>();

@@ -82,7 +82,7 @@ pub(super) struct AwayDrive {
 }
 
 impl Findings {
-    pub fn new(cluster: ClusterId, node: NodeId) -> Findings {
+    pub(super) fn new(cluster: ClusterId, node: NodeId) -> Findings {
         Findings {
             cluster,
             node,
@@ -101,24 +101,24 @@ impl Findings {
         }
     }
 
-    pub fn fails(&self, code: &str) -> bool {
+    pub(super) fn fails(&self, code: &str) -> bool {
         self.problems.iter().any(|(failed, _)| *failed == code)
     }
 
-    pub fn awaits_finish(&self) -> bool {
+    pub(super) fn awaits_finish(&self) -> bool {
         OF_CONFIRMATIONS.iter().any(|code| self.fails(code)) || !self.outdated_notes.is_empty()
     }
 
-    pub fn node_runs(&self) -> bool {
+    pub(super) fn node_runs(&self) -> bool {
         self.away.iter().all(|away| away.drive.node != self.node || away.why.is_some())
     }
 
-    pub fn has_cause(&self, kind: CauseKind) -> bool {
+    pub(super) fn has_cause(&self, kind: CauseKind) -> bool {
         self.diagnosis.iter().any(|cause| cause.kind == kind)
     }
 
     /// Another release hides what the drives hold, so nothing more can be planned.
-    pub fn has_wrong_release(&self) -> bool {
+    pub(super) fn has_wrong_release(&self) -> bool {
         self.has_cause(CauseKind::OlderCommand) || self.has_cause(CauseKind::OlderRelease)
     }
 

@@ -41,12 +41,12 @@ struct FoundObstacle {
 }
 
 impl SplitStarter {
-    pub fn new(walks: Walks, control: control::Client, partition: GroupId) -> SplitStarter {
+    pub(super) fn new(walks: Walks, control: control::Client, partition: GroupId) -> SplitStarter {
         SplitStarter { walks, control, partition, median: None, is_for_load: false, obstacle: None }
     }
 
     /// Whether the root group now has an open split of the partition.
-    pub async fn try_begin(
+    pub(super) async fn try_begin(
         &mut self,
         desk: &SplitDesk,
         facts: &PartitionFacts<'_>,
@@ -86,12 +86,12 @@ impl SplitStarter {
         Ok(true)
     }
 
-    pub fn obstacle(&self) -> Option<SplitObstacle> {
+    pub(super) fn obstacle(&self) -> Option<SplitObstacle> {
         self.obstacle.as_ref().map(|found| found.obstacle.clone())
     }
 
     /// The median at `at`. A successor lacks its counts, which only refine the usage of one bucket until it is pruned.
-    pub fn take_median(&mut self, at: &Position) -> Median {
+    pub(super) fn take_median(&mut self, at: &Position) -> Median {
         self.median.take().map(|(median, _)| median).filter(|median| median.at == *at).unwrap_or_else(|| {
             probe!("split-continued-by-a-successor");
             Median::uncounted(at.clone())

@@ -31,12 +31,12 @@ pub(super) enum CopyProgress {
 }
 
 impl LearnerWatch {
-    pub fn new(child: GroupId, at: Instant) -> LearnerWatch {
+    pub(super) fn new(child: GroupId, at: Instant) -> LearnerWatch {
         LearnerWatch { child, begun: at, all_worked: at }
     }
 
     /// `members` are the parent's.
-    pub fn judge(&mut self, state: ChildState, members: &Members, reports: &[LearnerReport], at: Instant) -> CopyProgress {
+    pub(super) fn judge(&mut self, state: ChildState, members: &Members, reports: &[LearnerReport], at: Instant) -> CopyProgress {
         let mut idle = None;
         for report in reports {
             let of = |what: &str| format!("the copy on drive {} of node {} {what}", report.place.drive, report.place.node);

@@ -54,7 +54,7 @@ pub(super) struct FileWatch {
 
 impl FileWatch {
     /// Whether to look at the file now. If so, that look counts as made.
-    pub fn take_look(&mut self, applied: u64, at: Instant) -> bool {
+    pub(super) fn take_look(&mut self, applied: u64, at: Instant) -> bool {
         self.changed.take_if(|(last, _)| *last != applied);
         let (_, changed) = *self.changed.get_or_insert((applied, at));
         let is_due = at < changed + QUIET || self.looked.is_none_or(|looked| at >= looked + QUIET);
@@ -67,7 +67,7 @@ impl FileWatch {
 
 impl LedPartitions {
     /// The node leads exactly these partitions, in these terms.
-    pub fn follow(&self, terms: &BTreeMap<GroupId, u64>) {
+    pub(super) fn follow(&self, terms: &BTreeMap<GroupId, u64>) {
         let mut all = self.lock();
         all.retain(|partition, findings| terms.get(partition) == Some(&findings.term));
         for (partition, term) in terms {
@@ -76,20 +76,20 @@ impl LedPartitions {
     }
 
     /// `None`, and no change, once the term is over.
-    pub fn edit<T>(&self, partition: GroupId, term: u64, edit: impl FnOnce(&mut LeaderFindings) -> T) -> Option<T> {
+    pub(super) fn edit<T>(&self, partition: GroupId, term: u64, edit: impl FnOnce(&mut LeaderFindings) -> T) -> Option<T> {
         self.lock().get_mut(&partition).filter(|findings| findings.term == term).map(edit)
     }
 
-    pub fn is_checked(&self, partition: GroupId, term: u64) -> bool {
+    pub(super) fn is_checked(&self, partition: GroupId, term: u64) -> bool {
         self.edit(partition, term, |findings| findings.is_checked) == Some(true)
     }
 
-    pub fn all(&self) -> BTreeMap<GroupId, LeaderFindings> {
+    pub(super) fn all(&self) -> BTreeMap<GroupId, LeaderFindings> {
         self.lock().clone()
     }
 
     /// One for each partition whose file size is known.
-    pub fn reports(&self) -> Vec<PartitionReport> {
+    pub(super) fn reports(&self) -> Vec<PartitionReport> {
         let report = |(partition, findings): (&GroupId, &LeaderFindings)| {
             let mut report = PartitionReport::new(*partition, findings.file_bytes?);
             report.used_bytes = findings.measured.map(|measured| measured.used_bytes);
@@ -100,7 +100,7 @@ impl LedPartitions {
     }
 
     /// Keeps the borders of the partitions that the node leads, and returns their loads.
-    pub fn note_loads(&self, mut measured: BTreeMap<GroupId, MeasuredLoad>) -> Vec<PartitionLoad> {
+    pub(super) fn note_loads(&self, mut measured: BTreeMap<GroupId, MeasuredLoad>) -> Vec<PartitionLoad> {
         let note = |(partition, findings): (&GroupId, &mut LeaderFindings)| {
             let (load, border) = measured.remove(partition).unzip();
             findings.load_border = border.flatten();
@@ -110,7 +110,7 @@ impl LedPartitions {
     }
 
     /// Of the first partition that has one.
-    pub fn failure(&self) -> Option<String> {
+    pub(super) fn failure(&self) -> Option<String> {
         self.lock().iter().find_map(|(partition, findings)| Some(format!("partition {partition}: {}", findings.failure.as_ref()?)))
     }
 

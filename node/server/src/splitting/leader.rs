@@ -66,14 +66,14 @@ enum NextRound {
 }
 
 impl PartitionLeader {
-    pub fn new(tools: Arc<LeaderTools>, partition: GroupId, term: u64) -> PartitionLeader {
+    pub(super) fn new(tools: Arc<LeaderTools>, partition: GroupId, term: u64) -> PartitionLeader {
         let walks = Walks::new(tools.groups.clone());
         let starter = SplitStarter::new(walks.clone(), tools.control.clone(), partition);
         PartitionLeader { tools, walks, partition, term, starter, learners: None, frozen: None, activated: None }
     }
 
     /// Never returns.
-    pub async fn run(mut self) {
+    pub(super) async fn run(mut self) {
         let mut pauses = PAUSES;
         loop {
             let noted = self.tools.follower.table();

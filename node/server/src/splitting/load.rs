@@ -29,7 +29,7 @@ pub(super) struct LoadHistory(VecDeque<(u64, Vec<Position>)>);
 
 impl LoadWindow {
     /// `position` is called only for the few requests that enter the sample.
-    pub fn count(&mut self, weight: u64, position: impl FnOnce() -> Option<Position>) {
+    pub(super) fn count(&mut self, weight: u64, position: impl FnOnce() -> Option<Position>) {
         let position = LazyCell::new(position);
         for _ in 0..weight {
             self.weight += 1;
@@ -44,7 +44,7 @@ impl LoadWindow {
 }
 
 impl LoadHistory {
-    pub fn push(&mut self, window: LoadWindow, lasted: Duration, limits: &LoadLimits) {
+    pub(super) fn push(&mut self, window: LoadWindow, lasted: Duration, limits: &LoadLimits) {
         let (sampled, keyed) = (window.samples.len() as u64, Vec::from_iter(window.samples.into_iter().flatten()));
         let lasted_ms = u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX);
         let per_minute = window.weight * keyed.len() as u64 / sampled.max(1) * 60_000 / lasted_ms.max(1);
@@ -55,7 +55,7 @@ impl LoadHistory {
     }
 
     /// `None` if there is too little load to report.
-    pub fn judge(&self, partition: GroupId, limits: &LoadLimits) -> Option<MeasuredLoad> {
+    pub(super) fn judge(&self, partition: GroupId, limits: &LoadLimits) -> Option<MeasuredLoad> {
         let rates = || self.0.iter().map(|(per_minute, _)| *per_minute);
         let mean = rates().sum::<u64>().checked_div(self.0.len() as u64).filter(|mean| *mean >= limits.noticed_per_minute())?;
         let mut load = PartitionLoad::new(partition, mean);

@@ -36,7 +36,7 @@ struct MeteredMachine {
 
 impl LoadMeters {
     /// The `machine` of one replica of `partition`, with a meter.
-    pub fn attach(&self, partition: GroupId, machine: Arc<dyn StateMachine>) -> Arc<dyn StateMachine> {
+    pub(crate) fn attach(&self, partition: GroupId, machine: Arc<dyn StateMachine>) -> Arc<dyn StateMachine> {
         let metered = Arc::new(MeteredMachine { machine, window: Mutex::default() });
         let (machine, history) = (Arc::downgrade(&metered), LoadHistory::default());
         lock(&self.0).push(ReplicaMeter { partition, machine, opened: None, measured_under: None, history, verdict: None });

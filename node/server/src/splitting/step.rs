@@ -141,7 +141,7 @@ fn step_of_split<'a>(facts: &PartitionFacts<'a>, row: &'a ChildRow) -> SplitStep
 
 impl SplitStep<'_> {
     /// Whether the partition that has this step to take owns no key that the table gives to another.
-    pub fn confirms_range(&self, state: &SplitState) -> bool {
+    pub(super) fn confirms_range(&self, state: &SplitState) -> bool {
         let is_about_range =
             matches!(self, Self::AwaitParent | Self::ReportActive | Self::ActivateByTable | Self::Narrow(_) | Self::Disagree(_));
         !is_about_range && !state.awaits_range

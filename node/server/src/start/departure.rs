@@ -29,12 +29,12 @@ pub(super) struct StoppingDrives {
 }
 
 impl StoppingDrives {
-    pub fn of(follower: &MapFollower) -> StoppingDrives {
+    pub(super) fn of(follower: &MapFollower) -> StoppingDrives {
         StoppingDrives { drives: follower.drive_table.open(), state: follower.state_folder.disk() }
     }
 
     /// Waits for `work`. Meanwhile it gives up each drive that stands still, which for that drive is a crash.
-    pub async fn abandon_stalled_during(&self, host: &consensus::Host, work: impl Future) {
+    pub(super) async fn abandon_stalled_during(&self, host: &consensus::Host, work: impl Future) {
         let abandoning = futures::future::join_all(self.drives.iter().cloned().map(|(id, disk)| async move {
             let Some(timer) = disk.timer() else { return };
             timer.count_until_stalled(STALL_MAX).await;

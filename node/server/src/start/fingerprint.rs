@@ -29,7 +29,7 @@ pub(crate) struct FingerprintCheck {
 
 impl FingerprintCheck {
     /// Runs `serve` once nothing speaks against the secret, and goes on comparing beside it.
-    pub async fn before(self, serve: impl Future<Output = ()>) {
+    pub(super) async fn before(self, serve: impl Future<Output = ()>) {
         let mut logged = None;
         loop {
             match self.control.directory_now(time::now() + TRY).await {

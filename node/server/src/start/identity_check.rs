@@ -82,7 +82,7 @@ pub(crate) struct IdentityCheck {
 
 impl IdentityCheck {
     /// Registers the service. Call it before `rpc` listens: a process without the service passes for another one.
-    pub fn new(rpc: &Rpc) -> Arc<IdentityCheck> {
+    pub(crate) fn new(rpc: &Rpc) -> Arc<IdentityCheck> {
         let (standing, number) = (watch::channel(Standing::Unconfirmed).0, runtime::entropy::u64().into());
         let check = Arc::new(IdentityCheck { rpc: rpc.clone(), standing, number, has_diverged: false.into() });
         // Weak: the registry must not keep itself alive.
@@ -92,18 +92,18 @@ impl IdentityCheck {
     }
 
     /// Stands aside, if the process has drives that a copy could have too, and peers to ask. Call it before the replicas start.
-    pub fn begin(&self, has_drives: bool) {
+    pub(crate) fn begin(&self, has_drives: bool) {
         self.set_serving(!has_drives || self.rpc.known_peers().is_empty());
     }
 
     /// Waits a while for the process to be confirmed. A gateway that starts sooner would take its own drives for failed.
-    pub async fn confirmed_soon(&self) {
+    pub(crate) async fn confirmed_soon(&self) {
         let mut standing = self.standing.subscribe();
         let _ = timeout(PATIENCE, async { standing.wait_for(|standing| *standing == Standing::Confirmed).await.is_ok() }).await;
     }
 
     /// Waits until the process must end, and returns what to tell the operator.
-    pub async fn displaced(&self) -> String {
+    pub(crate) async fn displaced(&self) -> String {
         let mut standing = self.standing.subscribe();
         loop {
             if let Standing::Displaced(why) = standing.borrow_and_update().clone() {
@@ -114,7 +114,7 @@ impl IdentityCheck {
     }
 
     /// Asks diallers until the process is displaced.
-    pub async fn run(self: Arc<Self>, follower: Arc<MapFollower>, repairer: Weak<repair::SlotRepairer>) {
+    pub(crate) async fn run(self: Arc<Self>, follower: Arc<MapFollower>, repairer: Weak<repair::SlotRepairer>) {
         let (begun, mut retries, mut has_warned) = (now(), RETRIES, false);
         let (mut has_served, mut proofs, mut first) = (!self.rpc.stands_aside(), 0, 0);
         // It serves without a dialler's word; a dialler has failed to reach it.

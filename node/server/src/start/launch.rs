@@ -62,7 +62,7 @@ pub(super) struct Launch<'a> {
 
 impl<'a> Launch<'a> {
     /// Follows the cluster's level, map and partition table, watches the drives, sends heartbeats, and splits partitions.
-    pub fn follow_cluster(
+    pub(super) fn follow_cluster(
         settings: &'a Settings,
         state_folder: Arc<StateFolder>,
         member: &mut Membership,
@@ -131,14 +131,14 @@ impl<'a> Launch<'a> {
     }
 
     /// Compares the notes `reached` with the groups, and keeps them current.
-    pub fn watch_progress(&mut self, found: FoundNotes) -> Arc<ProgressWatch> {
+    pub(super) fn watch_progress(&mut self, found: FoundNotes) -> Arc<ProgressWatch> {
         let progress_watch = ProgressWatch::new(self.follower.clone(), found);
         self.tasks.push(self.job("note-progress").spawn_vital(progress_watch.clone().run()));
         progress_watch
     }
 
     /// Applies lifecycle rules and counts usage in the partitions that the node leads. Returns what the rules expire.
-    pub fn walk_partitions(&mut self, is_new_cluster: bool) -> repair::Expiries {
+    pub(super) fn walk_partitions(&mut self, is_new_cluster: bool) -> repair::Expiries {
         let (every, day_ms) = (self.settings.lifecycle_every, self.settings.gateway.day_ms);
         let drive_table = self.follower.drive_table.clone();
         let disks = move || drive_table.disks_for_notes();
@@ -152,7 +152,7 @@ impl<'a> Launch<'a> {
     }
 
     /// Audits, collects and repairs slots, and takes part in restores. Returns the repairer of this node's slots, and the client of all.
-    pub fn keep_slots(&mut self, member: &Membership, ready: &Readiness) -> (Arc<repair::SlotRepairer>, storage::Client) {
+    pub(super) fn keep_slots(&mut self, member: &Membership, ready: &Readiness) -> (Arc<repair::SlotRepairer>, storage::Client) {
         let (settings, Stores { host, storage, without_replicas, .. }) = (self.settings, self.stores);
         let (shards, walks, served) = (storage::Client::new(member.rpc.clone()), self.walks(), ready.clone());
         let reading = move || served.borrow().iter().flatten().map(|served: &S3Endpoint| served.reads.report()).next().unwrap_or_default();
@@ -205,7 +205,7 @@ impl<'a> Launch<'a> {
     }
 
     /// Scrubs the drives, answers requests for the node's report, and opens the monitoring port.
-    pub async fn report(
+    pub(super) async fn report(
         &mut self,
         member: &mut Membership,
         repairer: &Arc<repair::SlotRepairer>,
@@ -231,7 +231,7 @@ impl<'a> Launch<'a> {
     }
 
     /// Watches over the two drives of a mirror.
-    pub fn watch_mirror(&mut self, auto_failover: bool, single_copy: bool) -> mirror::FailoverAlarm {
+    pub(super) fn watch_mirror(&mut self, auto_failover: bool, single_copy: bool) -> mirror::FailoverAlarm {
         let (due, _) = watch::channel(None);
         let orders = mirror::MirrorOrders { auto_failover, single_copy, due, newer_drive: watch::channel(None).0 };
         let alarm = mirror::FailoverAlarm::of(&orders);
@@ -240,13 +240,13 @@ impl<'a> Launch<'a> {
     }
 
     /// Watches the state folder, and opens it again after it was closed.
-    pub fn watch_state_folder(&mut self) {
+    pub(super) fn watch_state_folder(&mut self) {
         let follower = self.follower.clone();
         self.tasks.push(task::spawn(self.job("watch-state-folder").keep(move || state_watch::watch(follower.clone()))));
     }
 
     /// Takes in each of the `skipped` drives when it answers, and each that waits for space when it has some.
-    pub fn rejoin_drives(&mut self, skipped: Vec<SkippedDrive>, repairer: &Arc<repair::SlotRepairer>) {
+    pub(super) fn rejoin_drives(&mut self, skipped: Vec<SkippedDrive>, repairer: &Arc<repair::SlotRepairer>) {
         let rejoiner = Rejoiner {
             follower: self.follower.clone(),
             host: self.stores.host.clone(),
@@ -262,13 +262,13 @@ impl<'a> Launch<'a> {
     }
 
     /// Closes the drives that take no writes, unless reads need them.
-    pub fn close_unwritable_drives(&mut self, view: &ClusterView) {
+    pub(super) fn close_unwritable_drives(&mut self, view: &ClusterView) {
         let watch = unwritable::watch(self.job("close-unwritable-drives"), self.follower.drive_table.clone(), view.clone());
         self.tasks.push(task::spawn(watch));
     }
 
     /// Carries out the requests in drive folders.
-    pub fn replace_drives(&mut self, view: &ClusterView, repairer: &Arc<repair::SlotRepairer>) {
+    pub(super) fn replace_drives(&mut self, view: &ClusterView, repairer: &Arc<repair::SlotRepairer>) {
         let view = view.clone();
         let replacer = DriveReplacer {
             node: self.settings.node,
@@ -287,13 +287,13 @@ impl<'a> Launch<'a> {
     }
 
     /// Holds the master keys that the Transit engine unwraps. Nothing of the start waits for that.
-    pub fn renew_keys(&mut self, reporter: &Reporter, keys: &SecretKeys) {
+    pub(super) fn renew_keys(&mut self, reporter: &Reporter, keys: &SecretKeys) {
         reporter.note_transit_keys(keys.transit_keys().clone());
         self.tasks.push(node_local::transit::start(&self.follower.rpc, self.control(), keys.transit_keys().clone()));
     }
 
     /// Verifies replication links and takes scheduled backups, while the node leads the root group.
-    pub fn guard_copies(&mut self, view: ClusterView, keys: &SecretKeys) {
+    pub(super) fn guard_copies(&mut self, view: ClusterView, keys: &SecretKeys) {
         let host = &self.stores.host;
         let backups = BackupClient { rpc: view.rpc.clone(), control: self.control(), groups: host.client(), keys: keys.clone() };
         let (keys, leads) = (keys.clone(), leads_root(host));
@@ -303,7 +303,7 @@ impl<'a> Launch<'a> {
     }
 
     /// Keeps the metadata copies on the node's drives, and has all of them renewed while the node leads the root group.
-    pub fn copy_metadata(
+    pub(super) fn copy_metadata(
         &mut self,
         reporter: &Reporter,
         keys: &SecretKeys,
@@ -334,13 +334,13 @@ impl<'a> Launch<'a> {
     }
 
     /// Compares the bootstrap record on `mounted` with the root group's, once that answers.
-    pub fn confirm_founding(&mut self, mounted: Vec<MountedDrive>) {
+    pub(super) fn confirm_founding(&mut self, mounted: Vec<MountedDrive>) {
         self.tasks.push(self.job("start").spawn_vital(confirm(self.control(), self.follower.founding.clone(), mounted)));
     }
 
     /// Admits new nodes. Serves S3 once the store is at the base level, the map has this node and its drives, and the store secret
     /// is the cluster's.
-    pub fn serve(
+    pub(super) fn serve(
         &mut self,
         member: &Membership,
         reporter: &Arc<Reporter>,

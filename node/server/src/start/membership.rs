@@ -48,7 +48,7 @@ pub(super) struct Membership {
 
 impl Membership {
     /// Fails if the node must not run. In a new cluster, this waits until all nodes have taken part in the bootstrap.
-    pub async fn establish(settings: &mut Settings, drives: Vec<DriveFolder>) -> Result<Membership, Error> {
+    pub(super) async fn establish(settings: &mut Settings, drives: Vec<DriveFolder>) -> Result<Membership, Error> {
         let has_base_level = settings.has_base_level;
         settings.addresses = take(&mut settings.addresses).or_from(&settings.configured.map);
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
@@ -103,7 +103,7 @@ impl Membership {
     }
 
     /// The gate of a node that has this `hold`.
-    pub fn level_gate(&self, hold: Option<u32>) -> LevelGate {
+    pub(super) fn level_gate(&self, hold: Option<u32>) -> LevelGate {
         // A start with a hold below the base comes this far only if the store has risen.
         let level = if self.has_base_level { self.level.max(BASE_LEVEL) } else { self.level };
         if hold.is_some_and(|hold| hold < level) {
@@ -114,7 +114,7 @@ impl Membership {
     }
 
     /// Opens the RPC port, unless the bootstrap has needed it earlier. Call it once the replicas can be served.
-    pub async fn listen_with_replicas(&mut self, listens: ListenPolicy) -> Result<(), Error> {
+    pub(super) async fn listen_with_replicas(&mut self, listens: ListenPolicy) -> Result<(), Error> {
         if !self.listens_early {
             self.listener = listen(&self.rpc, listens).await?;
         }

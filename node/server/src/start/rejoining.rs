@@ -55,14 +55,14 @@ pub(super) struct Rejoiner {
 
 impl Rejoiner {
     /// Ends when the drive is refused, waits for space, or is in full service.
-    pub async fn run(self, skipped: SkippedDrive) {
+    pub(super) async fn run(self, skipped: SkippedDrive) {
         let place = skipped.place;
         let disk = skipped.reopen().await;
         self.rejoin(place, disk, Absence::Skipped).await;
     }
 
     /// Opens each drive that waits for space, until it is in service or refused. Never returns.
-    pub async fn reopen_full_drives(self) {
+    pub(super) async fn reopen_full_drives(self) {
         let mut attempts: BTreeMap<usize, Attempt> = BTreeMap::new();
         loop {
             for (place, closed) in self.follower.drive_table.take_full() {

@@ -47,7 +47,7 @@ pub(super) struct SkippedDrive {
 
 impl SkippedDrive {
     /// Waits until the drive answers, and returns it with a new timer.
-    pub async fn reopen(self) -> Arc<dyn Disk> {
+    pub(super) async fn reopen(self) -> Arc<dyn Disk> {
         timer(&self.revoked).until_idle().await;
         instrument(self.untimed)
     }
@@ -63,12 +63,12 @@ impl Drop for Access {
 }
 
 impl StartingDrives {
-    pub fn new(folders: Vec<DriveFolder>) -> StartingDrives {
+    pub(super) fn new(folders: Vec<DriveFolder>) -> StartingDrives {
         StartingDrives { folders, skipped: Vec::new(), stall_max: HUNG_AFTER, has_told: false }
     }
 
     /// Repeats `attempt` until no drive hangs in it. If the node cannot run without the skipped or full drives, this waits for them.
-    pub async fn start<F>(mut self, attempt: impl Fn(Vec<DriveFolder>, Vec<SkippedDrive>) -> F) -> Result<Roles, Error>
+    pub(super) async fn start<F>(mut self, attempt: impl Fn(Vec<DriveFolder>, Vec<SkippedDrive>) -> F) -> Result<Roles, Error>
     where
         F: Future<Output = Result<Roles, Error>>,
     {

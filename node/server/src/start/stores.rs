@@ -34,7 +34,7 @@ pub(super) struct Stores {
 }
 
 impl Stores {
-    pub async fn open(settings: &Settings, member: &mut Membership, mirror: &MirrorRecord, reached: &ReachedNote) -> Stores {
+    pub(super) async fn open(settings: &Settings, member: &mut Membership, mirror: &MirrorRecord, reached: &ReachedNote) -> Stores {
         let sources = if reached.is_empty() { None } else { Some(newer_sources(settings, member).await) };
         let level_gate = member.level_gate(settings.hold_level);
         let Membership { rpc, founded, fences, mounted, refused, .. } = member;

@@ -21,13 +21,13 @@ pub(super) struct SizeClass(usize);
 impl SizeClass {
     /// `None` if such blocks are not cached.
     #[inline(always)]
-    pub fn of(layout: Layout) -> Option<SizeClass> {
+    pub(super) fn of(layout: Layout) -> Option<SizeClass> {
         let index = layout.size().wrapping_sub(1) / STEP_BYTES;
         (index < CLASSES && layout.align() <= STEP_BYTES).then_some(SizeClass(index))
     }
 
     #[inline(always)]
-    pub fn layout(self) -> Layout {
+    pub(super) fn layout(self) -> Layout {
         // SAFETY: the alignment is a power of two, and the size is at most 1 KiB.
         unsafe { Layout::from_size_align_unchecked((self.0 + 1) * STEP_BYTES, STEP_BYTES) }
     }
@@ -49,13 +49,13 @@ pub(super) struct ThreadCache<A: GlobalAlloc> {
 }
 
 impl<A: GlobalAlloc> ThreadCache<A> {
-    pub const fn new(inner: A) -> Self {
+    pub(super) const fn new(inner: A) -> Self {
         ThreadCache { inner, lists: [const { FreeList { first: Cell::new(None), bytes: Cell::new(0) } }; CLASSES] }
     }
 
     /// The block of `class` that was kept last.
     #[inline(always)]
-    pub fn take(&self, class: SizeClass) -> Option<*mut u8> {
+    pub(super) fn take(&self, class: SizeClass) -> Option<*mut u8> {
         let list = &self.lists[class.0];
         let block = list.first.get()?;
         // SAFETY: `keep` wrote it, and the list has owned the block since.
@@ -69,7 +69,7 @@ impl<A: GlobalAlloc> ThreadCache<A> {
     /// # Safety
     /// The block came from the inner allocator with the layout of `class`, and is no longer used.
     #[inline(always)]
-    pub unsafe fn keep(&self, class: SizeClass, block: *mut u8) -> bool {
+    pub(super) unsafe fn keep(&self, class: SizeClass, block: *mut u8) -> bool {
         let (list, block) = (&self.lists[class.0], block.cast::<FreeBlock>());
         let bytes = list.bytes.get() + class.layout().size();
         if bytes > CLASS_BYTES_MAX {

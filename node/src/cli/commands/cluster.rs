@@ -1,19 +1,19 @@
 //! The commands under "Set up and change a cluster": its nodes, drives, zones, storage classes and partitions.
 
-pub mod adopt;
-pub mod bootstrap;
-pub mod class;
-pub mod drain;
-pub mod drive;
-pub mod drive_add;
-pub mod drive_failover;
-pub mod drive_list;
-pub mod init;
-pub mod join;
-pub mod node;
-pub mod ok_to_stop;
-pub mod partition;
-pub mod plan;
-pub mod reshape;
-pub mod secret;
-pub mod settings;
+pub(crate) mod adopt;
+pub(crate) mod bootstrap;
+pub(crate) mod class;
+pub(crate) mod drain;
+pub(crate) mod drive;
+pub(crate) mod drive_add;
+pub(crate) mod drive_failover;
+pub(crate) mod drive_list;
+pub(crate) mod init;
+pub(crate) mod join;
+pub(crate) mod node;
+pub(crate) mod ok_to_stop;
+pub(crate) mod partition;
+pub(crate) mod plan;
+pub(crate) mod reshape;
+pub(crate) mod secret;
+pub(crate) mod settings;

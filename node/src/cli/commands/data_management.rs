@@ -1,8 +1,8 @@
 //! The commands under "Manage data": imports and exports, encryption keys, webhooks and unfinished uploads.
 
-pub mod encryption_key;
-pub mod export;
-pub mod import;
-pub mod transit;
-pub mod uploads;
-pub mod webhook;
+pub(crate) mod encryption_key;
+pub(crate) mod export;
+pub(crate) mod import;
+pub(crate) mod transit;
+pub(crate) mod uploads;
+pub(crate) mod webhook;

@@ -1,11 +1,11 @@
 //! The commands under "Get started": run a store on one machine, and give it buckets and keys.
 
-pub mod access_key;
-pub mod apply;
-pub mod bucket;
-pub mod bucket_restore;
-pub mod console;
-pub mod mc;
-pub mod server;
-pub mod status;
-pub mod up;
+pub(crate) mod access_key;
+pub(crate) mod apply;
+pub(crate) mod bucket;
+pub(crate) mod bucket_restore;
+pub(crate) mod console;
+pub(crate) mod mc;
+pub(crate) mod server;
+pub(crate) mod status;
+pub(crate) mod up;

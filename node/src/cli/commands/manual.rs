@@ -1,4 +1,4 @@
 //! The commands under "Shell and manual": completions and reference pages, generated from the definition of the command line.
 
-pub mod markdown;
-pub mod reference;
+pub(crate) mod markdown;
+pub(crate) mod reference;

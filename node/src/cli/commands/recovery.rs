@@ -1,9 +1,9 @@
 //! The commands under "Back up, replicate and recover": keep copies elsewhere, and bring a damaged store back.
 
-pub mod backup;
-pub mod clock;
-pub mod lost_objects;
-pub mod metadata_group;
-pub mod recover;
-pub mod remotes;
-pub mod replication;
+pub(crate) mod backup;
+pub(crate) mod clock;
+pub(crate) mod lost_objects;
+pub(crate) mod metadata_group;
+pub(crate) mod recover;
+pub(crate) mod remotes;
+pub(crate) mod replication;

@@ -1,6 +1,6 @@
 //! The commands under "Watch and check": usage, live requests, the health of one node, and scrubs.
 
-pub mod health;
-pub mod scrub;
-pub mod trace;
-pub mod usage;
+pub(crate) mod health;
+pub(crate) mod scrub;
+pub(crate) mod trace;
+pub(crate) mod usage;

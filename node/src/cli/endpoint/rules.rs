@@ -17,7 +17,7 @@ use std::path::PathBuf;
 const VIEW_ARGUMENTS: &str = "json, brief, verbose, account, bucket, name, nodes, signer, action, resource, with";
 
 /// What the rules say about one command line.
-pub struct Judgement {
+pub(crate) struct Judgement {
     /// The command, and the argument that has decided its reach if one has.
     pub subject: String,
     pub reach: Reach,
@@ -29,7 +29,7 @@ pub struct Judgement {
 
 impl Judgement {
     /// `keepstone` has parsed `matches`. It must not be built, or the global flags would count as each command's own.
-    pub fn of(keepstone: &Command, matches: &ArgMatches) -> Judgement {
+    pub(crate) fn of(keepstone: &Command, matches: &ArgMatches) -> Judgement {
         let (path, matches) = audit::path(keepstone, matches);
         let name = audit::name(&path);
         let row = CommandRow::of(&name);
@@ -61,7 +61,7 @@ impl Judgement {
     }
 
     /// Why the command does not run through the admin port, and what to do.
-    pub fn refusal(&self) -> String {
+    pub(crate) fn refusal(&self) -> String {
         let (why, advice) = match self.reach {
             Reach::Refused(why) => (why, "Run it on a node, with --config or --data"),
             _ => ("it works only on the machine that runs it", "Run it there, without --endpoint"),
@@ -96,7 +96,7 @@ fn spelling(argument: &Arg) -> String {
 
 /// The sentence of the reference on what `--endpoint` does with `command`, whose words are `name`. `None` if that, or the fate of one of its
 /// paths, is not decided.
-pub fn describe(name: &str, command: &Command) -> Option<String> {
+pub(crate) fn describe(name: &str, command: &Command) -> Option<String> {
     let row = CommandRow::of(name);
     let scope = match row.reach {
         UNLISTED => return None,

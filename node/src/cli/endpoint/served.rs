@@ -23,7 +23,7 @@ thread_local! {
     static CURRENT: RefCell<Option<Arc<ServedCommand>>> = const { RefCell::new(None) };
 }
 
-pub struct ServedCommand {
+pub(crate) struct ServedCommand {
     pub setting: CommandSetting,
     output: Mutex<ServedOutput>,
     interruption: Notify,
@@ -32,7 +32,7 @@ pub struct ServedCommand {
 
 /// What a command has produced since its last step.
 #[derive(Default)]
-pub struct ServedOutput {
+pub(crate) struct ServedOutput {
     pub events: Vec<CommandEvent>,
     /// The access keys that it has made, for the audit log.
     pub keys: Vec<String>,
@@ -48,31 +48,31 @@ impl Drop for PollGuard {
 }
 
 /// The commands that reach this process. Panics at a second call.
-pub fn take_calls() -> Receiver<CommandCall> {
+pub(crate) fn take_calls() -> Receiver<CommandCall> {
     let (sender, calls) = channel(1);
     assert!(CALLS.set(sender).is_ok(), "only `main` serves commands");
     calls
 }
 
 /// Where the admin port hands its commands over. Panics before [`take_calls`].
-pub fn calls() -> Sender<CommandCall> {
+pub(crate) fn calls() -> Sender<CommandCall> {
     CALLS.get().expect("`main` serves commands").clone()
 }
 
 /// `None` on the command line.
-pub fn current() -> Option<Arc<ServedCommand>> {
+pub(crate) fn current() -> Option<Arc<ServedCommand>> {
     CURRENT.with_borrow(Option::clone)
 }
 
 /// Has the audit log name an access key that the command has made.
-pub fn note_key(access_key: &str) {
+pub(crate) fn note_key(access_key: &str) {
     if let Some(served) = current() {
         served.output().keys.push(access_key.to_owned());
     }
 }
 
 /// Waits for a signal, or until the client has left. A command that awaits this gets time to clean up.
-pub async fn interrupted() {
+pub(crate) async fn interrupted() {
     match current() {
         None => _ = runtime::process::stop_requested().await,
         Some(served) => {
@@ -83,16 +83,16 @@ pub async fn interrupted() {
 }
 
 impl ServedCommand {
-    pub fn new(setting: CommandSetting) -> Arc<ServedCommand> {
+    pub(crate) fn new(setting: CommandSetting) -> Arc<ServedCommand> {
         Arc::new(ServedCommand { setting, output: Mutex::default(), interruption: Notify::new(), cleans_up: AtomicBool::new(false) })
     }
 
-    pub fn print(&self, event: CommandEvent) {
+    pub(crate) fn print(&self, event: CommandEvent) {
         self.output().events.push(event);
     }
 
     /// Polls `work` in this setting until it ends or prints. It rests until the next step, so a slow client cannot fill the node's memory.
-    pub async fn step<F: Future>(self: &Arc<Self>, mut work: Pin<&mut F>) -> (ServedOutput, Option<F::Output>) {
+    pub(crate) async fn step<F: Future>(self: &Arc<Self>, mut work: Pin<&mut F>) -> (ServedOutput, Option<F::Output>) {
         let polling = poll_fn(|context| {
             CURRENT.set(Some(self.clone()));
             let _guard = PollGuard;
@@ -108,7 +108,7 @@ impl ServedCommand {
     }
 
     /// Tells the command that its client has left, and returns when it may be dropped.
-    pub async fn interrupt(&self) {
+    pub(crate) async fn interrupt(&self) {
         self.interruption.notify_one();
         if self.cleans_up.load(Ordering::Relaxed) {
             sleep(CLEANUP_WAIT).await;

@@ -18,18 +18,18 @@ use std::pin::pin;
 use std::sync::Arc;
 
 /// A command that has not begun.
-pub type CommandWork = LocalBoxFuture<'static, Result<(), Failure>>;
+pub(crate) type CommandWork = LocalBoxFuture<'static, Result<(), Failure>>;
 
 /// The command line of the binary.
 #[derive(Clone, Copy)]
-pub struct CommandLine {
+pub(crate) struct CommandLine {
     pub definition: fn() -> Command,
     pub dispatch: fn(&ArgMatches) -> Result<CommandWork, clap::Error>,
 }
 
 impl CommandLine {
     /// Call it once. The admin port limits how many commands run.
-    pub fn serve(self) -> impl Future<Output = Infallible> {
+    pub(crate) fn serve(self) -> impl Future<Output = Infallible> {
         let mut calls = served::take_calls();
         async move {
             let mut running = FuturesUnordered::<LocalBoxFuture<'static, bool>>::new();

@@ -11,7 +11,7 @@ const QUOTES: [&str; 4] = ["\"\"\"", "'''", "\"", "'"];
 ///
 /// Nodes read other formats through this too, such as a mounted secret, where quotes and `#` are plain characters. A change in what counts
 /// as a string or a comment would change those values, and could stop a node after an upgrade.
-pub fn decode(bytes: &[u8]) -> Result<String, String> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
     let decoded = text::decode(bytes);
     let plain = with_plain_blanks(&decoded.text, ' ');
     let invalid = plain.find(char::REPLACEMENT_CHARACTER).filter(|_| decoded.is_lossy);
@@ -24,7 +24,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 
 /// As [`decode`], for a command's input in which a `#` can also be part of a value. Invalid bytes behind it stay visible, and the caller
 /// asks [`DecodedText::is_damaged`] about each value.
-pub fn decode_unquoted(bytes: &[u8]) -> Result<DecodedText, String> {
+pub(crate) fn decode_unquoted(bytes: &[u8]) -> Result<DecodedText, String> {
     decode(bytes)?;
     let DecodedText { text, is_lossy } = text::decode(bytes);
     Ok(DecodedText { text: with_plain_blanks(&text, char::REPLACEMENT_CHARACTER), is_lossy })
@@ -64,7 +64,7 @@ fn string_bytes(text: &[u8], quote: &[u8]) -> usize {
 }
 
 /// Parses TOML whose values are secret strings. The parser's own messages quote lines, keys and values.
-pub fn parse_secret<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
+pub(crate) fn parse_secret<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
         let (message, line) = (error.message(), line_at(text, error.span().map_or(0, |span| span.start)));
         match message.rsplit_once(", expected ") {
@@ -77,7 +77,7 @@ pub fn parse_secret<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, Str
 }
 
 /// The number, from 1, of the line that holds the byte at `offset`.
-pub fn line_at(text: &str, offset: usize) -> usize {
+pub(crate) fn line_at(text: &str, offset: usize) -> usize {
     1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
 }
 

@@ -13,7 +13,7 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 /// Parses the command line by `command`, which is that of `T`, or exits with clap's message.
-pub fn parse<T: Parser>(command: Command) -> (T, ArgMatches) {
+pub(crate) fn parse<T: Parser>(command: Command) -> (T, ArgMatches) {
     let arguments = minio_arguments::translate(std::env::args_os().collect());
     let typed = command.clone().ignore_errors(true).try_get_matches_from(&arguments).unwrap_or_default();
     let arguments =

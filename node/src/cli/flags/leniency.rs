@@ -4,7 +4,7 @@ use node_local::config;
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(clap::Args, Debug, Clone, Default)]
-pub struct LeniencyFlags {
+pub(crate) struct LeniencyFlags {
     /// Accept requests that are signed for any region
     #[arg(long)]
     pub any_region: bool,
@@ -20,7 +20,7 @@ pub struct LeniencyFlags {
 }
 
 impl LeniencyFlags {
-    pub fn leniency(&self) -> gateway::Leniency {
+    pub(crate) fn leniency(&self) -> gateway::Leniency {
         gateway::Leniency {
             any_region: self.any_region,
             cors_origins: self.cors_origin.clone(),

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(clap::Args)]
-pub struct ListFlags {
+pub(crate) struct ListFlags {
     #[command(flatten)]
     pub store: StoreFlags,
     /// Print JSON
@@ -18,7 +18,7 @@ pub struct ListFlags {
 }
 
 /// Something that a command lists. If an admin route lists the same, it is or contains a type of [`node_operator::answers`].
-pub trait Listed: Serialize {
+pub(crate) trait Listed: Serialize {
     /// The key of the list in JSON.
     const KEY: &'static str;
     const HEADER: &'static [&'static str];
@@ -31,7 +31,7 @@ pub trait Listed: Serialize {
 
 impl ListFlags {
     /// Prints `items` as a table, or as one JSON object.
-    pub fn print<T: Listed>(&self, items: &[T]) {
+    pub(crate) fn print<T: Listed>(&self, items: &[T]) {
         match self.json {
             true => outln!("{}", json_list(T::KEY, items)),
             false => print_table(T::HEADER, items.iter().map(T::cells).collect(), T::NONE),
@@ -40,12 +40,12 @@ impl ListFlags {
 }
 
 /// One JSON object with the list `items` under `key`.
-pub fn json_list<T: Serialize>(key: &str, items: &[T]) -> String {
+pub(crate) fn json_list<T: Serialize>(key: &str, items: &[T]) -> String {
     json(&BTreeMap::from([(key, items)]))
 }
 
 /// Prints the table, or the remark `none` if it has no rows.
-pub fn print_table(header: &[&str], rows: Vec<Vec<String>>, none: &str) {
+pub(crate) fn print_table(header: &[&str], rows: Vec<Vec<String>>, none: &str) {
     if rows.is_empty() {
         return errln!("{none}");
     }
@@ -55,7 +55,7 @@ pub fn print_table(header: &[&str], rows: Vec<Vec<String>>, none: &str) {
 }
 
 /// The header and the rows as lines, in columns. An empty cell shows a dash.
-pub fn aligned(header: &[&str], rows: Vec<Vec<String>>) -> Vec<String> {
+pub(crate) fn aligned(header: &[&str], rows: Vec<Vec<String>>) -> Vec<String> {
     let shown = |cell: String| if cell.is_empty() { "-".to_owned() } else { cell.replace(char::is_control, "?") };
     let header = header.iter().map(|name| (*name).to_owned()).collect();
     let rows: Vec<Vec<String>> = [header].into_iter().chain(rows).map(|row: Vec<String>| row.into_iter().map(shown).collect()).collect();
@@ -65,6 +65,6 @@ pub fn aligned(header: &[&str], rows: Vec<Vec<String>>) -> Vec<String> {
 }
 
 /// The cell of a value that may be missing.
-pub fn optional(value: Option<impl ToString>) -> String {
+pub(crate) fn optional(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }

@@ -4,14 +4,14 @@ use crate::cli::flags::size;
 
 /// `None` is unlimited.
 #[derive(Clone, Copy)]
-pub struct Maximum(Option<u64>);
+pub(crate) struct Maximum(Option<u64>);
 
 impl Maximum {
-    pub fn count(text: &str) -> Result<Maximum, &'static str> {
+    pub(crate) fn count(text: &str) -> Result<Maximum, &'static str> {
         Maximum::or_none(text, text.parse().ok()).ok_or("give a whole number, or `none`")
     }
 
-    pub fn bytes(text: &str) -> Result<Maximum, &'static str> {
+    pub(crate) fn bytes(text: &str) -> Result<Maximum, &'static str> {
         Maximum::or_none(text, size::parse(text).ok()).ok_or("give a size such as 500MB or 1.5TiB, or `none`")
     }
 
@@ -21,11 +21,11 @@ impl Maximum {
 }
 
 /// What a flag says, or `present` if it was not given.
-pub fn changed(flag: Option<Maximum>, present: Option<u64>) -> Option<u64> {
+pub(crate) fn changed(flag: Option<Maximum>, present: Option<u64>) -> Option<u64> {
     flag.map_or(present, |maximum| maximum.0)
 }
 
 /// The maximums that are set, or `none`.
-pub fn listed(maximums: [Option<String>; 3]) -> String {
+pub(crate) fn listed(maximums: [Option<String>; 3]) -> String {
     maximums.into_iter().flatten().reduce(|list, next| format!("{list}, {next}")).unwrap_or_else(|| "none".to_owned())
 }

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 const GLOBAL_FLAGS: [&str; 7] = ["-S", "--certs-dir", "-C", "--config-dir", "--quiet", "--anonymous", "--json"];
 
 /// Turns `PROGRAM [minio] [FLAGS] server ...` into `PROGRAM server [FLAGS] ...`. The entry point of MinIO's image takes the extra word.
-pub fn translate(mut arguments: Vec<OsString>) -> Vec<OsString> {
+pub(crate) fn translate(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if arguments.get(1).is_some_and(|word| word == "minio") {
         arguments.remove(1);
     }

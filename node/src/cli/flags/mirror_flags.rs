@@ -2,7 +2,7 @@
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(clap::Args, Debug, Clone, Default)]
-pub struct MirrorFlags {
+pub(crate) struct MirrorFlags {
     /// Whether reads resume by themselves after one of exactly two drives has failed: within seconds, or a minute if it hangs. Default: true
     #[arg(long, value_name = "BOOLEAN")]
     auto_failover: Option<bool>,
@@ -13,18 +13,18 @@ pub struct MirrorFlags {
 
 impl MirrorFlags {
     /// What the owner of a new mirror should know before a drive fails. `setting` is how to choose writes on one drive.
-    pub fn founding_advice(setting: &str) -> String {
+    pub(crate) fn founding_advice(setting: &str) -> String {
         format!(
             "if one of the two drives fails, writes get 503 until it is replaced. With {setting} they go on, but are LOST if the other \
              drive fails too"
         )
     }
 
-    pub fn takes_single_copies(&self) -> bool {
+    pub(crate) fn takes_single_copies(&self) -> bool {
         self.single_copy_writes
     }
 
-    pub fn fails_over_by_itself(&self) -> bool {
+    pub(crate) fn fails_over_by_itself(&self) -> bool {
         self.auto_failover.unwrap_or(true)
     }
 }

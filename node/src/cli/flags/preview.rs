@@ -9,7 +9,7 @@ use clap::{Arg, Args};
 
 // The audit log tells a preview by the id `apply`. Whether it logs one stands in the row of the command.
 #[derive(Args)]
-pub struct PreviewFlags {
+pub(crate) struct PreviewFlags {
     /// Make the changes
     #[arg(long)]
     pub apply: bool,
@@ -19,11 +19,11 @@ pub struct PreviewFlags {
 }
 
 /// Gives `--apply` the `help` of one command. It is for `mut_args`, which unlike `mut_arg` keeps the order of the arguments.
-pub fn apply_help(help: &'static str) -> impl Fn(Arg) -> Arg {
+pub(crate) fn apply_help(help: &'static str) -> impl Fn(Arg) -> Arg {
     move |argument| if argument.get_id() == "apply" { argument.help(help) } else { argument }
 }
 
 /// The same for `--dry-run`, in a command whose preview may change something.
-pub fn preview_help(help: &'static str) -> impl Fn(Arg) -> Arg {
+pub(crate) fn preview_help(help: &'static str) -> impl Fn(Arg) -> Arg {
     move |argument| if argument.get_id() == "preview" { argument.help(help) } else { argument }
 }

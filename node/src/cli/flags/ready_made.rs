@@ -5,7 +5,7 @@ use node_operator::operator::Operator;
 use runtime::time::now;
 
 /// Says which of these policies name a bucket that does not exist. That is no error, as a key may be made before its bucket.
-pub async fn warn_of_missing_buckets(operator: &Operator, policies: &[String]) {
+pub(crate) async fn warn_of_missing_buckets(operator: &Operator, policies: &[String]) {
     let deadline = now() + ANSWER_WAIT;
     for policy in policies {
         let Some(bucket) = access::bucket_of_ready_made(policy) else { continue };

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 const TRUSTED_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Args)]
-pub struct RemoteFlags {
+pub(crate) struct RemoteFlags {
     /// A private file with one key pair of the other store: Keepstone's or AWS's credentials file, environment lines, or JSON
     #[arg(long, value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
@@ -23,7 +23,7 @@ pub struct RemoteFlags {
 
 impl RemoteFlags {
     /// Reads the files, for the store at `origin`.
-    pub fn endpoint(&self, origin: &str) -> Result<Endpoint, String> {
+    pub(crate) fn endpoint(&self, origin: &str) -> Result<Endpoint, String> {
         let RemoteSettings { credentials, region, trusted, .. } = self.settings()?;
         let credentials = credentials.ok_or_else(|| format!("give --credentials-file, with a key pair for {origin}"))?;
         if trusted.is_some() && !origin.starts_with("https:") {
@@ -33,7 +33,7 @@ impl RemoteFlags {
     }
 
     /// Reads the files that were named.
-    pub fn settings(&self) -> Result<RemoteSettings, String> {
+    pub(crate) fn settings(&self) -> Result<RemoteSettings, String> {
         let credentials = self.credentials_file.as_deref().map(read_credentials).transpose()?;
         let trusted = self.ca_file.as_deref().map(read_trusted).transpose()?;
         Ok(RemoteSettings { credentials, region: self.remote_region.clone(), trusted, ..RemoteSettings::default() })

@@ -15,7 +15,7 @@ use runtime::time::now;
 use std::path::PathBuf;
 
 #[derive(Args)]
-pub struct StoreFlags {
+pub(crate) struct StoreFlags {
     /// The configuration file of any node of the cluster
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
     pub config: Option<PathBuf>,
@@ -26,7 +26,7 @@ pub struct StoreFlags {
 
 impl StoreFlags {
     /// Reads the store's addresses and secret. It waits for no answer.
-    pub fn connect(&self) -> Result<Operator, Failure> {
+    pub(crate) fn connect(&self) -> Result<Operator, Failure> {
         let Some(config) = &self.config else {
             return Ok(insisting_on_base(Operator::at(self.contacts_to_watch().map(|(_, contacts)| contacts).inspect(explain_silence)?)));
         };
@@ -41,32 +41,32 @@ impl StoreFlags {
     }
 
     /// Like [`Self::connect`], but first asks the nodes for the cluster's map and bootstrap record.
-    pub async fn find(&self) -> Result<Operator, Failure> {
+    pub(crate) async fn find(&self) -> Result<Operator, Failure> {
         let Some(config) = &self.config else { return self.connect() };
         let (contacts, _) = files::read_node_config(config)?.contacts()?;
         Ok(insisting_on_base(Operator::find_at(contacts, now() + FIND_WAIT).await))
     }
 
     /// The folders of the node that the flags name.
-    pub fn folders(&self) -> Result<NodeFolders, Failure> {
+    pub(crate) fn folders(&self) -> Result<NodeFolders, Failure> {
         let Some(config) = &self.config else { return Ok(data_folder::node_folders(&data_folder::find(&self.data))?) };
         Ok(files::read_node_config(config)?.folders())
     }
 
     /// The node that the flags name.
-    pub fn node(&self) -> Result<NodeId, Failure> {
+    pub(crate) fn node(&self) -> Result<NodeId, Failure> {
         served::current().map_or_else(|| Ok(self.folders()?.node), |served| Ok(served.setting.node))
     }
 
     /// Connects with the bootstrap record that the nodes have. The operator may lack the store secret, so it must derive no key.
-    pub async fn find_to_watch(&self) -> Result<Operator, Failure> {
+    pub(crate) async fn find_to_watch(&self) -> Result<Operator, Failure> {
         let (_, contacts) = self.contacts_to_watch()?;
         explain_silence(&contacts);
         Ok(Operator::find_at(contacts, now() + FIND_WAIT).await)
     }
 
     /// The node that the flags name, and how to reach the cluster. The store secret may be missing.
-    pub fn contacts_to_watch(&self) -> Result<(NodeId, Contacts), Failure> {
+    pub(crate) fn contacts_to_watch(&self) -> Result<(NodeId, Contacts), Failure> {
         if let Some(served) = served::current() {
             return Ok((served.setting.node, served.setting.contacts.clone()));
         }
@@ -76,19 +76,19 @@ impl StoreFlags {
     }
 
     /// Connects, and looks up an account by name or number. `None` means the first account.
-    pub async fn connect_to_account(&self, named: Option<&str>) -> Result<(Operator, AccountId), Failure> {
+    pub(crate) async fn connect_to_account(&self, named: Option<&str>) -> Result<(Operator, AccountId), Failure> {
         let operator = self.connect()?;
         let account = operator.account_id(named, now() + ANSWER_WAIT).await?;
         Ok((operator, account))
     }
 
     /// Whether `access_key` is the one in the node's credentials file.
-    pub fn is_own_key(&self, access_key: &str) -> Result<bool, Failure> {
+    pub(crate) fn is_own_key(&self, access_key: &str) -> Result<bool, Failure> {
         Ok(self.own_key()?.is_some_and(|(own, _)| own == access_key))
     }
 
     /// The access key in the node's credentials file, and where that file is. An `up` that was given its keys has none.
-    pub fn own_key(&self) -> Result<Option<(String, String)>, Failure> {
+    pub(crate) fn own_key(&self) -> Result<Option<(String, String)>, Failure> {
         if let Some(served) = served::current() {
             return Ok(Some((served.setting.node_key.clone(), format!("on node {}", served.setting.node))));
         }

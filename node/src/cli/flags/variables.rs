@@ -9,16 +9,16 @@ use std::ffi::OsString;
 
 const PREFIX: &str = "KEEPSTONE_UP_";
 /// It also tells the other commands where the store is.
-pub const DATA: &str = "KEEPSTONE_UP_DATA";
+pub(crate) const DATA: &str = "KEEPSTONE_UP_DATA";
 
 /// The value of a variable, without the blanks around it.
-pub fn get(name: &str) -> Option<String> {
+pub(crate) fn get(name: &str) -> Option<String> {
     let value = std::env::var_os(name)?.to_string_lossy().trim_matches(runtime::text::is_blank).to_owned();
     (!value.is_empty()).then_some(value)
 }
 
 /// The variables whose names begin with `prefix`, but for those that describe another container.
-pub fn with_prefix(prefix: &str) -> BTreeMap<String, String> {
+pub(crate) fn with_prefix(prefix: &str) -> BTreeMap<String, String> {
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(|name| name.starts_with(prefix));
     names.filter_map(|name| get(&name).filter(|value| !is_injected(&name, value)).map(|value| (name, value))).collect()
 }
@@ -30,7 +30,7 @@ fn is_injected(name: &str, value: &str) -> bool {
 }
 
 /// `None` if the text means neither on nor off.
-pub fn switch(text: &str) -> Option<bool> {
+pub(crate) fn switch(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "1" | "true" | "yes" | "on" => Some(true),
         "0" | "false" | "no" | "off" => Some(false),
@@ -39,7 +39,7 @@ pub fn switch(text: &str) -> Option<bool> {
 }
 
 /// The `arguments` of this process, which were parsed as `typed`, and the flags that variables add.
-pub fn complete(keepstone: &Command, mut arguments: Vec<OsString>, typed: &ArgMatches) -> Result<Vec<OsString>, String> {
+pub(crate) fn complete(keepstone: &Command, mut arguments: Vec<OsString>, typed: &ArgMatches) -> Result<Vec<OsString>, String> {
     let Some((name @ ("up" | "server"), typed)) = typed.subcommand() else { return Ok(arguments) };
     let command = keepstone.find_subcommand(name).expect("this definition has parsed it");
     let is_typed = |flag: &&Arg| typed.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine);

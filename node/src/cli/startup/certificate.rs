@@ -17,7 +17,7 @@ const WARNING_DAYS: u64 = 14;
 
 /// TLS cannot be served from these files.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Files(#[from] files::Error),
     #[error("cannot use the certificate {chain} with the key {key}: {reason}")]
@@ -29,7 +29,7 @@ pub enum Error {
 }
 
 /// The two files, and the certificate that is served from them.
-pub struct CertificateFiles {
+pub(crate) struct CertificateFiles {
     chain: PathBuf,
     key: PathBuf,
     served: Pem,
@@ -41,7 +41,7 @@ pub struct CertificateFiles {
 impl CertificateFiles {
     /// Fails if the files are unusable, or if others may read the key. An expired certificate is served: the cluster needs the node's
     /// drives all the same.
-    pub fn open(chain: &Path, key: &Path) -> Result<CertificateFiles, Error> {
+    pub(crate) fn open(chain: &Path, key: &Path) -> Result<CertificateFiles, Error> {
         let served = files::read_pem(chain, key)?;
         let acceptor = Acceptor::new(parse(&served, chain, key)?);
         Ok(CertificateFiles { chain: chain.to_path_buf(), key: key.to_path_buf(), served, acceptor, is_mounted: false })
@@ -49,7 +49,7 @@ impl CertificateFiles {
 
     /// The same for files that may be mounted in a container, before the process leaves root. A key that others may read gets only a
     /// warning, because engines mount secrets so. A key that only root may read is not needed again until the chain changes.
-    pub fn open_mounted(chain: &Path, key: &Path) -> Result<CertificateFiles, Error> {
+    pub(crate) fn open_mounted(chain: &Path, key: &Path) -> Result<CertificateFiles, Error> {
         let served = Pem { chain: files::read_pem_file(chain)?, key: files::read_pem_file(key)? };
         if let Err(exposed) = files::check_private(key) {
             tracing::warn!("{exposed}");
@@ -59,17 +59,17 @@ impl CertificateFiles {
     }
 
     /// For the gateway. It follows the files while [`Self::watch`] runs.
-    pub fn acceptor(&self) -> Acceptor {
+    pub(crate) fn acceptor(&self) -> Acceptor {
         self.acceptor.clone()
     }
 
     /// The file of the certificate.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.chain
     }
 
     /// Follows the files for ever. A problem is logged when it appears, and then once a day.
-    pub async fn watch(mut self) {
+    pub(crate) async fn watch(mut self) {
         let mut logged = Vec::new();
         loop {
             let now_ms = time::wall_ms();
@@ -124,7 +124,7 @@ fn parse(pem: &Pem, chain: &Path, key: &Path) -> Result<Certificate, Error> {
 }
 
 /// For a port without TLS: warns if other machines can reach it. `remedy` says how to turn TLS on.
-pub fn warn_if_exposed(listen: SocketAddr, remedy: &str) {
+pub(crate) fn warn_if_exposed(listen: SocketAddr, remedy: &str) {
     if !listen.ip().to_canonical().is_loopback() {
         tracing::warn!("S3 is served at {listen} without TLS, so requests can be read and replayed on the network: {remedy}");
     }

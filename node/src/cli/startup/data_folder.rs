@@ -16,14 +16,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The data folder, unless another one is named.
-pub const DATA: &str = "./keepstone-data";
+pub(crate) const DATA: &str = "./keepstone-data";
 const PARTITIONS: u64 = 4;
 /// The id of the node.
-pub const THIS: NodeId = NodeId(1);
+pub(crate) const THIS: NodeId = NodeId(1);
 
 /// The folder leads to no store.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Files(#[from] files::Error),
     #[error(transparent)]
@@ -41,7 +41,7 @@ pub enum Error {
 /// The identity of a one-machine cluster, kept in `DIR/cluster.toml` with mode 0600.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Identity {
+pub(crate) struct Identity {
     id: String,
     secret: String,
     pub region: String,
@@ -49,16 +49,16 @@ pub struct Identity {
 
 impl Identity {
     /// Writes the file at `path`, durably. `region` must have been checked.
-    pub fn write(path: &Path, id: &str, secret: &[u8], region: &str) -> Result<(), files::Error> {
+    pub(crate) fn write(path: &Path, id: &str, secret: &[u8], region: &str) -> Result<(), files::Error> {
         let identity = Identity { id: id.to_owned(), secret: hex::encode(secret), region: region.to_owned() };
         files::write_secret(path, &identity.text())
     }
 
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         toml::to_string(self).expect("three strings")
     }
 
-    pub fn proved(&self) -> Result<(ClusterId, Secrets), Error> {
+    pub(crate) fn proved(&self) -> Result<(ClusterId, Secrets), Error> {
         let mut secret = [0; 32];
         hex::decode_to_slice(self.secret.trim_matches(runtime::text::is_blank), &mut secret)
             .map_err(|_| Error::Credentials("the store's secret must be 64 hex digits".to_string()))?;
@@ -68,23 +68,23 @@ impl Identity {
 }
 
 /// The id and secret in the identity file at `path`.
-pub fn read_identity(path: &Path) -> Result<StoreIdentity, String> {
+pub(crate) fn read_identity(path: &Path) -> Result<StoreIdentity, String> {
     let identity: Identity = files::read_secret_toml(path).map_err(|error| error.to_string())?;
     identity.proved().map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// The identity in any folder of a store; `None` if it has no such file.
-pub fn identity_of(folder: &Path) -> Result<Option<Identity>, files::Error> {
+pub(crate) fn identity_of(folder: &Path) -> Result<Option<Identity>, files::Error> {
     layout::identity_file(folder).map(|path| files::read_secret_toml(&path)).transpose()
 }
 
 /// The folder that commands use when they are given `data`: see [`address::entrance`].
-pub fn find(data: &Path) -> PathBuf {
+pub(crate) fn find(data: &Path) -> PathBuf {
     address::entrance(data, read_identity)
 }
 
 /// The address and secret needed to reach the `keepstone up` that runs on `data`.
-pub fn running_on(data: &Path) -> Result<(control::Bootstrap, Secrets), Error> {
+pub(crate) fn running_on(data: &Path) -> Result<(control::Bootstrap, Secrets), Error> {
     let not_running = |why| Error::NotRunning { data: data.to_path_buf(), why };
     let folder = find(data);
     let identity = identity_of(&folder)?.ok_or(not_running("the folder has no cluster.toml"))?;
@@ -94,7 +94,7 @@ pub fn running_on(data: &Path) -> Result<(control::Bootstrap, Secrets), Error> {
 }
 
 /// As [`running_on`], with the nodes that have joined.
-pub fn contacts(data: &Path) -> Result<Contacts, Error> {
+pub(crate) fn contacts(data: &Path) -> Result<Contacts, Error> {
     let data = &find(data);
     let (mut configured, secrets) = running_on(data)?;
     let addresses = AddressBook { overrides: [(THIS, configured.map.nodes[0].address.to_string())].into(), ..AddressBook::default() };
@@ -106,24 +106,24 @@ pub fn contacts(data: &Path) -> Result<Contacts, Error> {
 }
 
 /// The folders of the `keepstone up` on `data`.
-pub fn node_folders(data: &Path) -> Result<NodeFolders, store_folders::Error> {
+pub(crate) fn node_folders(data: &Path) -> Result<NodeFolders, store_folders::Error> {
     Ok(NodeFolders::new(THIS, data.join(STATE), layout::read(data)?))
 }
 
 /// The region of the store in `data`, if there is one.
-pub fn region_of(data: &Path) -> Option<String> {
+pub(crate) fn region_of(data: &Path) -> Option<String> {
     Some(identity_of(data).ok()??.region)
 }
 
 /// Records the founding `drives` in `data`, whose identity file has this name.
-pub fn write_list(data: &Path, identity_name: &str, drives: &[PathBuf]) -> Result<(), files::Error> {
+pub(crate) fn write_list(data: &Path, identity_name: &str, drives: &[PathBuf]) -> Result<(), files::Error> {
     let path = data.join(layout::LIST);
     let text = layout::encode(data, identity_name, drives).map_err(|reason| files::Error::Write { path: path.clone(), reason })?;
     files::write_durably(&path, &text, 0o644)
 }
 
 /// The bootstrap record of a store on the drives at `paths`.
-pub fn bootstrap(cluster: ClusterId, address: SocketAddr, paths: &[PathBuf], region: &str) -> control::Bootstrap {
+pub(crate) fn bootstrap(cluster: ClusterId, address: SocketAddr, paths: &[PathBuf], region: &str) -> control::Bootstrap {
     control::Bootstrap {
         map: map(cluster, address, paths),
         partitions: (1..=PARTITIONS).map(GroupId).collect(),

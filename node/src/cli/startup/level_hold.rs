@@ -9,13 +9,13 @@ use node_local::notes::level_note::{BASE_FILE, check_hold};
 use std::path::PathBuf;
 
 /// The level that this node holds, if any. A bad value is an error: to ignore it would end the trial for good.
-pub fn read() -> Result<Option<u32>, String> {
+pub(crate) fn read() -> Result<Option<u32>, String> {
     variables::get(HOLD_VARIABLE).as_deref().map(parse).transpose()
 }
 
 /// Refuses a `hold` that the node would refuse, before `up` or `server` has written to its `folders`. A folder that hangs leaves the
 /// decision to the node.
-pub fn check_folders(hold: Option<u32>, folders: &NodeFolders) -> Result<(), String> {
+pub(crate) fn check_folders(hold: Option<u32>, folders: &NodeFolders) -> Result<(), String> {
     let Err(refusal) = check_hold(hold) else { return Ok(()) };
     let lacks_note =
         |path: PathBuf| runtime::disk::unless_blocked(files::LOOK_WAIT, move || files::exists(&path.join(BASE_FILE))) == Some(false);

@@ -4,13 +4,13 @@ use crate::cli::files;
 use std::path::{Path, PathBuf};
 
 /// The drive of MinIO that `folder` is, holds or lies in. It looks one level up and down.
-pub fn find(folder: &Path) -> Option<PathBuf> {
+pub(crate) fn find(folder: &Path) -> Option<PathBuf> {
     let near = folder.ancestors().take(2).map(Path::to_owned).chain(files::subfolders(folder));
     near.into_iter().find(|near| files::exists(&near.join(".minio.sys")))
 }
 
 /// What was found at `drive`, and the steps of an import.
-pub fn advice(drive: &Path) -> String {
+pub(crate) fn advice(drive: &Path) -> String {
     format!(
         "{} holds MinIO's data, which Keepstone cannot read in place. It was not changed. To import it:\n\
          \x20 1. Start MinIO on that folder again.\n\

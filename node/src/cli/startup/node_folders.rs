@@ -31,7 +31,7 @@ use std::time::Duration;
 const STATE_WAIT: Duration = Duration::from_secs(20);
 
 #[derive(Clone)]
-pub struct NodeFolders {
+pub(crate) struct NodeFolders {
     pub node: NodeId,
     pub state: PathBuf,
     /// The drives in the node file.
@@ -43,12 +43,12 @@ pub struct NodeFolders {
 }
 
 impl NodeConfig {
-    pub fn folders(&self) -> NodeFolders {
+    pub(crate) fn folders(&self) -> NodeFolders {
         NodeFolders::new(NodeId(self.file.node), self.state.clone(), self.drives.clone())
     }
 
     /// How to reach the cluster, and the invalid parts of the cluster file.
-    pub fn contacts(&self) -> Result<(Contacts, Vec<settings::Error>), settings::Error> {
+    pub(crate) fn contacts(&self) -> Result<(Contacts, Vec<settings::Error>), settings::Error> {
         let (configured, mut faults) = settings::configured(&self.cluster)?;
         let rpc = &self.file.rpc;
         faults.retain(|fault| *fault != settings::Error::NoNodes || rpc.seeds.is_empty());
@@ -60,7 +60,7 @@ impl NodeConfig {
 }
 
 impl NodeFolders {
-    pub fn new(node: NodeId, state: PathBuf, listed: Vec<PathBuf>) -> NodeFolders {
+    pub(crate) fn new(node: NodeId, state: PathBuf, listed: Vec<PathBuf>) -> NodeFolders {
         NodeFolders { node, state, listed, gathered: None, known: AddedDrives::default() }
     }
 
@@ -77,7 +77,7 @@ impl NodeFolders {
     }
 
     /// Those of the node file, and then the added ones.
-    pub fn drives(&self) -> Vec<PathBuf> {
+    pub(crate) fn drives(&self) -> Vec<PathBuf> {
         let mut drives = self.listed.clone();
         let read = || self.answering_state().map(AddedDrives::read).unwrap_or_default();
         for path in self.gathered.as_ref().map_or_else(read, AddedDrives::all) {
@@ -89,12 +89,12 @@ impl NodeFolders {
     }
 
     /// The name under which the node knows `folder`, if it does.
-    pub fn find(&self, folder: &Path) -> Option<PathBuf> {
+    pub(crate) fn find(&self, folder: &Path) -> Option<PathBuf> {
         self.drives().into_iter().find(|drive| resolved(drive) == resolved(folder))
     }
 
     /// Lines for people if listed folders share a disk, or may.
-    pub fn disk_warnings(&self) -> Vec<String> {
+    pub(crate) fn disk_warnings(&self) -> Vec<String> {
         let traced = Vec::from_iter(self.listed.iter().filter_map(|folder| Some((Backing::of(folder)?, folder.display().to_string()))));
         let shared = shared_disks(traced.iter().flat_map(|(backing, name)| backing.disks.iter().map(|disk| (disk, name.clone()))));
         let folders =
@@ -103,7 +103,7 @@ impl NodeFolders {
     }
 
     /// A warning if the new drive `folder` seems to lack a disk of its own.
-    pub fn missing_mount(&self, folder: &Path) -> Option<String> {
+    pub(crate) fn missing_mount(&self, folder: &Path) -> Option<String> {
         let (own, mut others) = (Backing::of(folder)?, self.drives());
         others.retain(|other| resolved(other) != resolved(folder));
         let is_on_root = !others.is_empty() && Backing::of(Path::new("/")).is_some_and(|root| root.space == own.space);
@@ -115,13 +115,13 @@ impl NodeFolders {
     }
 
     /// Adds an absolute path without line breaks to the list, durably.
-    pub fn remember(&self, folder: &Path) -> Result<(), Error> {
+    pub(crate) fn remember(&self, folder: &Path) -> Result<(), Error> {
         let path = self.state.join(AddedDrives::FILE);
         AddedDrives::append(&self.state, folder).map_err(|error| Error::Write { path, reason: error.to_string() })
     }
 
     /// The note of `cluster`. Drives are read only if the state folder has none, because one of them may hang.
-    pub fn read_note(&self, cluster: ClusterId) -> Option<MapNote> {
+    pub(crate) fn read_note(&self, cluster: ClusterId) -> Option<MapNote> {
         self.answering_state().ok().and_then(|state| read_map(state, cluster).intact()).or_else(|| {
             let mut drives = self.drives();
             // One beside the state folder is the least likely to hang.
@@ -131,7 +131,7 @@ impl NodeFolders {
     }
 
     /// The scheme with which `cluster` was founded. Without its map `note`, the bootstrap record on a drive tells.
-    pub fn founding_scheme(&self, cluster: ClusterId, note: Option<&MapNote>) -> Option<Scheme> {
+    pub(crate) fn founding_scheme(&self, cluster: ClusterId, note: Option<&MapNote>) -> Option<Scheme> {
         let on_drive = |drive: PathBuf| {
             let content = unless_blocked(files::LOOK_WAIT, move || fs::read(drive.join(FOUNDING.name())))?;
             let founding = FOUNDING.decode_file(content).intact()?;
@@ -141,7 +141,7 @@ impl NodeFolders {
     }
 
     /// Fails if `cluster` has grown, or may have, and must not be founded again.
-    pub fn permit_founding(&self, cluster: ClusterId) -> Result<(), String> {
+    pub(crate) fn permit_founding(&self, cluster: ClusterId) -> Result<(), String> {
         let folders = [self.answering_state()?.to_owned()].into_iter().chain(self.drives());
         let permitted = match MAP.merge(folders.map(|folder| read_map(&folder, cluster))) {
             Reading::Present(note) => note.permit_founding(),
@@ -154,7 +154,7 @@ impl NodeFolders {
     }
 
     /// Forgets a former node of this machine.
-    pub fn clear_state(&self) -> Result<(), Error> {
+    pub(crate) fn clear_state(&self) -> Result<(), Error> {
         for path in [AddedDrives::FILE, map_note::NOTE, node_server::start::joining::NONCE_NOTE].map(|name| self.state.join(name)) {
             match fs::remove_file(&path).and_then(|()| File::open(&self.state)?.sync_all()) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(Error::Write { path, reason: error.to_string() }),
@@ -165,13 +165,13 @@ impl NodeFolders {
     }
 
     /// Creates the state folder if need be, and locks it.
-    pub fn open_state(&self) -> Result<Arc<dyn Disk>, String> {
+    pub(crate) fn open_state(&self) -> Result<Arc<dyn Disk>, String> {
         files::create_folder(&self.state).map_err(|error| error.to_string())?;
         runtime::disk::open_folder(&self.state).map_err(|error| error.to_string())
     }
 
     /// A node runs without its state folder: the files of an earlier release may lie in a read-only place.
-    pub fn state_for_node(&self) -> Option<Arc<dyn Disk>> {
+    pub(crate) fn state_for_node(&self) -> Option<Arc<dyn Disk>> {
         let warn = |error: &String| tracing::warn!(error, "no state folder: set `state` in the node's file before you add nodes or drives");
         let opener = self.clone();
         let opened = self.answering_state().ok().and_then(|_| unless_blocked(STATE_WAIT, move || opener.open_state()));
@@ -185,7 +185,7 @@ impl NodeFolders {
     }
 
     /// The default settings of a node on these folders. The caller adds the [state folder](Self::state_for_node).
-    pub fn node_settings(&self, secrets: Secrets, configured: Bootstrap, gateway: gateway::Settings) -> Settings {
+    pub(crate) fn node_settings(&self, secrets: Secrets, configured: Bootstrap, gateway: gateway::Settings) -> Settings {
         let folders = self.clone();
         Settings {
             folder_count: Some(Arc::new(move || folders.count_drives())),
@@ -203,7 +203,7 @@ impl NodeFolders {
 
     /// Opens the state folder of a running node of `cluster` again, and gives it back the list of added drives. It creates no folder:
     /// one on a bare mount point would be hidden when the disk comes back, and the outdated notes on that disk would be believed.
-    pub fn state_opener(&self, cluster: ClusterId) -> StateOpener {
+    pub(crate) fn state_opener(&self, cluster: ClusterId) -> StateOpener {
         StateOpener::new(self.open_state_later(cluster))
     }
 
@@ -233,7 +233,7 @@ impl NodeFolders {
     }
 
     /// Opens a folder only while it holds a request. Any other may be in the middle of being wiped or unmounted.
-    pub fn opener(&self) -> OpenFolder {
+    pub(crate) fn opener(&self) -> OpenFolder {
         let folders = self.clone();
         Arc::new(move |place| {
             let drives = folders.drives();
@@ -261,12 +261,12 @@ fn read_map(folder: &Path, cluster: ClusterId) -> Reading<MapNote> {
 }
 
 /// `path` from the root, without links if it exists.
-pub fn resolved(path: &Path) -> PathBuf {
+pub(crate) fn resolved(path: &Path) -> PathBuf {
     fs::canonicalize(path).or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.to_owned())
 }
 
 /// The absolute name of a new drive's folder. Fails if it is, holds or lies in one of `drives`, or holds one of `others`.
-pub fn name_apart(folder: &Path, drives: &[PathBuf], others: &[&Path]) -> Result<PathBuf, String> {
+pub(crate) fn name_apart(folder: &Path, drives: &[PathBuf], others: &[&Path]) -> Result<PathBuf, String> {
     let own = resolved(folder);
     let around = drives.iter().map(PathBuf::as_path).find(|drive| own.starts_with(resolved(drive)));
     let within = drives.iter().map(PathBuf::as_path).chain(others.iter().copied()).find(|path| resolved(path).starts_with(&own));
@@ -278,7 +278,7 @@ pub fn name_apart(folder: &Path, drives: &[PathBuf], others: &[&Path]) -> Result
 }
 
 /// Fails if the node, which owns its state folder, could not open a file that this process has made.
-pub fn check_owner(made: &Path, state: &Path) -> Result<(), String> {
+pub(crate) fn check_owner(made: &Path, state: &Path) -> Result<(), String> {
     let owner = |path: &Path| fs::metadata(path).map(|found| found.uid()).ok();
     match owner(&state.join("lock")) {
         Some(user) if user != 0 && owner(made) != Some(user) => {

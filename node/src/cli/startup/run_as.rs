@@ -12,7 +12,7 @@ const VARIABLE: &str = "KEEPSTONE_RUN_AS";
 /// If the process is root and [`VARIABLE`] is set, becomes the first owner of `folders` that is not root, or else the variable's user.
 /// That user first gets root's part of the folders, and of the entries whose name `is_of_store`. Missing folders are created.
 /// Under a rootless engine, root keeps its folders, and the process stays root.
-pub fn leave_root(folders: &[PathBuf], is_of_store: impl Fn(&OsStr) -> bool) -> Result<(), Failure> {
+pub(crate) fn leave_root(folders: &[PathBuf], is_of_store: impl Fn(&OsStr) -> bool) -> Result<(), Failure> {
     let Some(text) = std::env::var_os(VARIABLE).filter(|text| !text.is_empty() && owner::is_root()) else { return Ok(()) };
     let named =
         parse(&text).ok_or_else(|| format!("{VARIABLE} must be USER:GROUP in numbers, such as 10001:10001, or empty to stay root"))?;

@@ -14,7 +14,7 @@ const STOP_WAIT: &str = "15s";
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(clap::Args, Clone, Copy, Debug)]
-pub struct StopFlags {
+pub(crate) struct StopFlags {
     /// After SIGTERM, keep serving for this long while /health/ready answers 503, so that load balancers notice
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::between(duration::or_seconds, "0s", "1d"))]
     stop_delay: Duration,
@@ -30,7 +30,7 @@ impl Default for StopFlags {
 }
 
 /// Follows the given files until `stop` completes or the node is removed, then shuts the node down.
-pub async fn run_until(
+pub(crate) async fn run_until(
     stop: impl Future<Output = std::io::Result<()>>,
     node: node::Node,
     certificate: Option<CertificateFiles>,
@@ -76,7 +76,7 @@ pub async fn run_until(
 }
 
 /// Lets the node's requests end as `flags` allow. Then stops it, and waits at most 10 s for that.
-pub async fn shut_down(node: node::Node, flags: StopFlags) -> Result<(), Failure> {
+pub(crate) async fn shut_down(node: node::Node, flags: StopFlags) -> Result<(), Failure> {
     let StopFlags { stop_delay: delay, stop_wait: wait } = flags;
     let finishing = async {
         errln!("keepstone: stopping; running requests get up to {} s, or until a second signal", (delay + wait).as_secs());

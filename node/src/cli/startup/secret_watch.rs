@@ -13,7 +13,7 @@ const RELOAD_EVERY: Duration = Duration::from_secs(2);
 /// How often the same problem is logged.
 const REPEAT_EVERY: Duration = Duration::from_mins(10);
 
-pub struct SecretWatch {
+pub(crate) struct SecretWatch {
     /// Read anew each time, because it names the secret files.
     pub cluster_file: PathBuf,
     pub in_use: Secrets,
@@ -21,7 +21,7 @@ pub struct SecretWatch {
 
 impl SecretWatch {
     /// Never returns. Reads files without yielding, so it must not run on a thread that serves requests.
-    pub async fn run(&mut self, node: &Node) {
+    pub(crate) async fn run(&mut self, node: &Node) {
         let mut logged: Option<(String, Instant)> = None;
         loop {
             time::sleep(RELOAD_EVERY).await;

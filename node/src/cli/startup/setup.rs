@@ -23,16 +23,16 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pub const CLUSTER_FILE: &str = "cluster.toml";
-pub const CLUSTER_SECRET: &str = "cluster.secret";
-pub const STORE_SECRET: &str = "store.secret";
-pub const CREDENTIALS: &str = "credentials.toml";
+pub(crate) const CLUSTER_FILE: &str = "cluster.toml";
+pub(crate) const CLUSTER_SECRET: &str = "cluster.secret";
+pub(crate) const STORE_SECRET: &str = "store.secret";
+pub(crate) const CREDENTIALS: &str = "credentials.toml";
 /// What the cluster file of a joined node has in place of the founders.
-pub const NO_NODES: &str = "# `keepstone node list` shows the nodes.\nnode = []";
+pub(crate) const NO_NODES: &str = "# `keepstone node list` shows the nodes.\nnode = []";
 const FOLDERS_MAX: usize = 64;
 
 #[derive(clap::Args)]
-pub struct SetupFlags {
+pub(crate) struct SetupFlags {
     /// Where other nodes reach this one. A host name is resolved at each connection
     #[arg(long, value_name = "HOST:PORT", value_parser = config::dial_address)]
     pub address: String,
@@ -75,13 +75,13 @@ struct ExistingNode<'a> {
 }
 
 impl SetupFlags {
-    pub fn node_file(&self) -> PathBuf {
+    pub(crate) fn node_file(&self) -> PathBuf {
         let given = self.data.as_ref().map(|data| data.join(files::NODE_FILE)).or(self.config.clone());
         given.or_else(files::named_by_environment).unwrap_or_else(|| files::STANDARD_NODE_FILE.into())
     }
 
     /// The file of this name beside the node file.
-    pub fn beside(&self, name: &str) -> PathBuf {
+    pub(crate) fn beside(&self, name: &str) -> PathBuf {
         self.node_file().with_file_name(name)
     }
 
@@ -91,12 +91,12 @@ impl SetupFlags {
     }
 
     /// Whether an earlier `command` was interrupted.
-    pub fn is_resumed(&self, command: &str) -> bool {
+    pub(crate) fn is_resumed(&self, command: &str) -> bool {
         files::exists(&self.marker(command))
     }
 
     /// Whether this machine is set up already, which it then says. Fails if that was with other folders.
-    pub fn report_if_done(&self, folders: &[PathBuf]) -> Result<bool, Failure> {
+    pub(crate) fn report_if_done(&self, folders: &[PathBuf]) -> Result<bool, Failure> {
         let path = self.node_file();
         if !files::exists(&path) {
             return Ok(false);
@@ -111,12 +111,12 @@ impl SetupFlags {
         Ok(true)
     }
 
-    pub fn report(&self, text: &str, answer: &impl Serialize) {
+    pub(crate) fn report(&self, text: &str, answer: &impl Serialize) {
         outln!("{}", if self.json { json(answer) } else { text.to_owned() });
     }
 
     /// Checks, without changing anything, that no file is in the way and that the folders are distinct. Their node id is a founder's.
-    pub fn check(&self, command: &str, folders: &[PathBuf]) -> Result<NodeFolders, Failure> {
+    pub(crate) fn check(&self, command: &str, folders: &[PathBuf]) -> Result<NodeFolders, Failure> {
         if folders.len() > FOLDERS_MAX {
             return Err(format!("{} folders were given; a node starts with at most {FOLDERS_MAX}", folders.len()).into());
         }
@@ -134,7 +134,7 @@ impl SetupFlags {
     }
 
     /// Fails if a file with one of these names is in the way.
-    pub fn check_absent(&self, command: &str, names: &[&str]) -> Result<(), Failure> {
+    pub(crate) fn check_absent(&self, command: &str, names: &[&str]) -> Result<(), Failure> {
         let mut written = names.iter().map(|name| self.beside(name));
         if let Some(file) = written.find(|file| *file == self.node_file() || (files::exists(file) && !self.is_resumed(command))) {
             let advice = "It may belong to another store: move it away, or choose another folder with --data";
@@ -144,7 +144,7 @@ impl SetupFlags {
     }
 
     /// The part of [`check`](Self::check) that looks at no content.
-    pub fn check_folders(&self, folders: &[PathBuf]) -> Result<NodeFolders, Failure> {
+    pub(crate) fn check_folders(&self, folders: &[PathBuf]) -> Result<NodeFolders, Failure> {
         if self.admin.section().needs_tls() {
             return Err(format!("{NEEDS_TLS}. Add --admin-plain, or set `[admin] listen` once the node's file names a certificate").into());
         }
@@ -157,7 +157,7 @@ impl SetupFlags {
     }
 
     /// Creates the folders and the marker. The returned state folder is locked, which keeps out a second command.
-    pub fn begin(&self, command: &str, folders: &NodeFolders) -> Result<Arc<dyn Disk>, Failure> {
+    pub(crate) fn begin(&self, command: &str, folders: &NodeFolders) -> Result<Arc<dyn Disk>, Failure> {
         files::create_folder(&std::path::absolute(self.node_file())?.with_file_name(""))?;
         let state = folders.open_state()?;
         if files::exists(&self.node_file()) {
@@ -172,7 +172,7 @@ impl SetupFlags {
     }
 
     /// Writes the node file in the place of the marker.
-    pub fn finish(&self, command: &str, folders: &NodeFolders, repair: &Repair, seeds: &BTreeMap<NodeId, String>) -> Result<(), Failure> {
+    pub(crate) fn finish(&self, command: &str, folders: &NodeFolders, repair: &Repair, seeds: &BTreeMap<NodeId, String>) -> Result<(), Failure> {
         let drives = folders.listed.iter().map(|folder| quoted(folder.display())).collect::<Vec<_>>().join(", ");
         let rpc_listen = self.rpc_listen.map_or("# listen = \":7100\"".to_owned(), |listen| format!("listen = \"{listen}\""));
         let metrics = match self.metrics.unwrap_or_default() {
@@ -233,7 +233,7 @@ credentials_file = "{CREDENTIALS}"
     }
 
     /// The command that starts the node.
-    pub fn start_command(&self) -> String {
+    pub(crate) fn start_command(&self) -> String {
         let usual = files::named_by_environment().unwrap_or_else(|| files::STANDARD_NODE_FILE.into());
         let file = self.node_file();
         if file == usual { "keepstone node".to_owned() } else { format!("keepstone node --config {}", file.display()) }
@@ -241,12 +241,12 @@ credentials_file = "{CREDENTIALS}"
 }
 
 /// Fails if one of the folders holds anything, or is a mount point without its disk.
-pub fn check_empty(folders: &NodeFolders) -> Result<(), String> {
+pub(crate) fn check_empty(folders: &NodeFolders) -> Result<(), String> {
     folders.listed.iter().filter(|folder| files::exists(folder)).try_for_each(|folder| drive::check(folder))
 }
 
 /// The text of a cluster file, which ends with `nodes`. Those of `cluster` are not written.
-pub fn cluster_text(cluster: &Bootstrap, stand_ins: StandIns, nodes: &str) -> String {
+pub(crate) fn cluster_text(cluster: &Bootstrap, stand_ins: StandIns, nodes: &str) -> String {
     let Bootstrap { map, partitions, scheme, best_effort, region } = cluster;
     let (id, partitions, region) = (map.cluster, partitions.len(), quoted(region));
     let stand_ins = toml::Value::try_from(stand_ins).expect("it is a name");
@@ -270,12 +270,12 @@ region = {region}
 }
 
 /// The names and the texts of the files with the two secrets.
-pub fn secret_texts(secrets: &Secrets) -> [(&'static str, String); 2] {
+pub(crate) fn secret_texts(secrets: &Secrets) -> [(&'static str, String); 2] {
     let line = |secret: &Secret| format!("{}\n", hex::encode(&secret.0));
     [(CLUSTER_SECRET, [&secrets.cluster].into_iter().chain(&secrets.second).map(line).collect()), (STORE_SECRET, line(&secrets.store))]
 }
 
 /// `text` as a TOML string.
-pub fn quoted(text: impl Display) -> String {
+pub(crate) fn quoted(text: impl Display) -> String {
     toml::Value::String(text.to_string()).to_string()
 }

@@ -17,7 +17,7 @@ use std::path::Path;
 const NOTE_AGE_MAX_MS: u64 = 600_000;
 
 /// The addresses in the node's files that this machine does not have.
-pub async fn of_addresses(config: &files::NodeConfig) -> Vec<Cause> {
+pub(crate) async fn of_addresses(config: &files::NodeConfig) -> Vec<Cause> {
     let node = NodeId(config.file.node);
     let dialled = config.contacts().ok().and_then(|(contacts, _)| contacts.addresses.address(node, contacts.note.as_ref()));
     let rpc = config.file.rpc.listen.or_else(|| node_local::discovery::default_listen(&dialled?));
@@ -33,7 +33,7 @@ pub async fn of_addresses(config: &files::NodeConfig) -> Vec<Cause> {
 }
 
 /// The node's folders that it could not use. Blocks for a few seconds on each that hangs.
-pub fn of_folders(folders: &NodeFolders) -> Vec<Cause> {
+pub(crate) fn of_folders(folders: &NodeFolders) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (place, folder) in folders.drives().into_iter().enumerate() {
         let label = folder.display().to_string();
@@ -70,7 +70,7 @@ fn look_at_request(folder: &Path, state: &Path, place: usize, since_ms: u64) -> 
 }
 
 /// Those of the node's own drives among `found` that lie in none of its folders.
-pub fn of_paths<'a>(folders: &NodeFolders, found: impl Iterator<Item = (DriveId, &'a str)>) -> Vec<Cause> {
+pub(crate) fn of_paths<'a>(folders: &NodeFolders, found: impl Iterator<Item = (DriveId, &'a str)>) -> Vec<Cause> {
     let node = folders.node;
     let listed = Vec::from_iter(folders.drives().iter().map(|folder| resolved(folder)));
     let moved = found.filter(|(drive, folder)| drive.is_of(node) && !listed.contains(&resolved(Path::new(folder))));

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The wide scheme, if `folders` lie on enough separate disks. `None` also if one of them hangs.
-pub fn for_folders(folders: &[PathBuf]) -> Option<Scheme> {
+pub(crate) fn for_folders(folders: &[PathBuf]) -> Option<Scheme> {
     if folders.len() < WIDE_DRIVES_MIN {
         return None;
     }
@@ -22,7 +22,7 @@ pub fn for_folders(folders: &[PathBuf]) -> Option<Scheme> {
 }
 
 /// Logs a notice if a store of one machine still has the `rs(4,2)` of its founding, and a new one on its `folders` would get more.
-pub fn suggest(note: Option<&MapNote>, folders: &[PathBuf]) {
+pub(crate) fn suggest(note: Option<&MapNote>, folders: &[PathBuf]) {
     let narrow = Scheme::ReedSolomon { k: 4, m: 2 };
     // After a change of its drives or nodes, `status` suggests a scheme.
     let is_as_founded = |note: &MapNote| !note.has_grown() && note.founding.map.nodes.len() == 1 && note.founding.scheme == narrow;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 #[derive(Deserialize)]
-pub struct ExpectedAnswers {
+pub(super) struct ExpectedAnswers {
     /// Access key and secret key of each caller but `owner` and `anonymous`.
     keys: BTreeMap<String, (String, String)>,
     cases: Vec<Case>,
@@ -50,12 +50,12 @@ struct Case {
 }
 
 impl ExpectedAnswers {
-    pub fn read(path: &Path) -> ExpectedAnswers {
+    pub(super) fn read(path: &Path) -> ExpectedAnswers {
         serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
     }
 
     /// Panics unless an export of all versions has each object that these requests read whole, and do not write.
-    pub fn assert_exported(&self, exported: &Exported) {
+    pub(super) fn assert_exported(&self, exported: &Exported) {
         let is_written = |path: &str| self.cases.iter().any(|case| case.path == path && ["PUT", "POST"].contains(&case.method.as_str()));
         for case in self.cases.iter().filter(|case| case.sha256.is_some() && case.headers.is_empty() && !is_written(&case.path)) {
             let (bucket, key) = case.path[1..].split_once('/').unwrap();
@@ -65,7 +65,7 @@ impl ExpectedAnswers {
     }
 
     /// Panics unless the `up` on `data` reports what it did then, and lets its operators in. Call it before `check`, which writes.
-    pub fn assert_reports(&self, data: &Path) {
+    pub(super) fn assert_reports(&self, data: &Path) {
         for Report { line, json } in &self.commands {
             eventually(|| {
                 let said = Commands(data).run(&format!("{line} --json"));
@@ -79,7 +79,7 @@ impl ExpectedAnswers {
     }
 
     /// Send all requests in order; says what is wrong. Some of them write.
-    pub async fn check(&self, owner: &Client) -> Vec<String> {
+    pub(super) async fn check(&self, owner: &Client) -> Vec<String> {
         let mut wrong = Vec::new();
         for case in &self.cases {
             let (client, request) = match case.caller.as_str() {
@@ -103,7 +103,7 @@ impl ExpectedAnswers {
 }
 
 /// Panics unless the console of the `up` on `data` lets this operator in.
-pub fn assert_signs_in(data: &Path, name: &str, password: &str) {
+pub(super) fn assert_signs_in(data: &Path, name: &str, password: &str) {
     let port = Port::of(&Commands(data).ok("console")).with("");
     let session = port.obtain("POST session/password", json!({ "name": name, "password": password }));
     assert_eq!(session.get("session")["name"], name);

@@ -10,7 +10,7 @@ const BLOCK: usize = 512;
 const PIECE: usize = 4096;
 
 /// Unpack a tar file, compressed with zstd, below `folder`. Returns the time of its newest entry, in seconds since 1970.
-pub fn unpack(archive: &Path, folder: &Path) -> u64 {
+pub(crate) fn unpack(archive: &Path, folder: &Path) -> u64 {
     let file = BufReader::new(File::open(archive).unwrap());
     let mut tar = ruzstd::decoding::StreamingDecoder::new(file).unwrap();
     let mut newest_s = 0;

@@ -16,7 +16,7 @@ const REMOTES: [&str; 5] = ["127.0.0.1:59893", "127.0.0.1:59917", "127.0.0.1:362
 
 /// A store verifies even a paused link. Until this process ends, that reaches a silent port of the tests, and no other program.
 /// Of several test processes, the one with the lock listens, and the others wait in the background to take over.
-pub fn hold_remote(release: &Path) {
+pub(super) fn hold_remote(release: &Path) {
     static HELD: Once = Once::new();
     if !release.join("features.json").exists() {
         return;
@@ -37,7 +37,7 @@ pub fn hold_remote(release: &Path) {
 }
 
 /// Panics at the first difference. `list` returns what `keepstone NOUN list` prints.
-pub fn assert_kept(want: &Value, client: &Client, list: impl Fn(&str) -> String) {
+pub(super) fn assert_kept(want: &Value, client: &Client, list: impl Fn(&str) -> String) {
     for (name, bucket, query) in [("website", "tiers", "website"), ("lifecycle", "tiers", "lifecycle"), ("rules", "copied", "replication")]
     {
         let text = String::from_utf8(fetch(client, &Request::bucket("GET", bucket).query(query, ""), 200)).unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 /// What `released` (each command's `--help` behind a line `$ keepstone COMMAND --help`) offers and `today` does not, and what is asked for
 /// only today.
-pub fn missing(released: &str, today: impl Fn(&[&str]) -> String) -> Vec<String> {
+pub(super) fn missing(released: &str, today: impl Fn(&[&str]) -> String) -> Vec<String> {
     let mut wrong = Vec::new();
     let sections: Vec<&str> = released.split("$ keepstone ").skip(1).collect();
     assert!(sections.len() > 5);

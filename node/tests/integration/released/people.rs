@@ -10,7 +10,7 @@ const BUCKET: &str = "people";
 const USER: (&str, &str) = ("UserName", "iam-app");
 
 /// Panics at the first difference. `operators` is what `keepstone operator list` prints.
-pub fn assert_kept(want: &Value, root: &Client, operators: &str) {
+pub(super) fn assert_kept(want: &Value, root: &Client, operators: &str) {
     let document = |text: String| percent_decode_str(&text).decode_utf8().unwrap().parse::<Value>().unwrap();
     assert_eq!(ask_iam(root, "GetUser", &[USER], "UserId"), want["user"]);
     assert_eq!(ask_iam(root, "ListGroupsForUser", &[USER], "GroupName"), want["groups"][0]);

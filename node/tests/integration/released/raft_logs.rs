@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// For each group, the number of replicas on `drives` whose log raises it to its base version. Their nodes may run.
-pub fn count_raises(drives: &[PathBuf]) -> BTreeMap<GroupId, usize> {
+pub(super) fn count_raises(drives: &[PathBuf]) -> BTreeMap<GroupId, usize> {
     let mut counts = BTreeMap::new();
     for drive in drives {
         let view = read_log(drive);

@@ -25,7 +25,7 @@ type Keys = (String, String);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ExpectedRights {
+pub(super) struct ExpectedRights {
     /// The root of a second account.
     shop: Keys,
     /// A read-only user that may assume the role `writer`.
@@ -41,7 +41,7 @@ pub struct ExpectedRights {
 
 impl ExpectedRights {
     /// Panics at the first difference. Writes one object.
-    pub fn assert_kept(&self, root: &Client) {
+    pub(super) fn assert_kept(&self, root: &Client) {
         self.assert_permissions(root);
         self.assert_settings(root);
         assert_decrypted(root);
@@ -74,7 +74,7 @@ impl ExpectedRights {
     }
 
     /// For data from before level 3, whose policies may hold such ids.
-    pub fn assert_user_id_is_by_name(&self, root: &Client) {
+    pub(super) fn assert_user_id_is_by_name(&self, root: &Client) {
         let ask = Request::new("POST", "/").query("Action", "GetCallerIdentity");
         let ask = ask.tamper(Tamper { service: Some("sts".into()), ..Tamper::default() });
         let told = fetch(&root.with_credentials(Credentials::new(&self.reader.0, &self.reader.1)), &ask, 200);
@@ -119,7 +119,7 @@ fn get(key: &str) -> Request {
 
 /// The body of the reply, which must have this status.
 #[track_caller]
-pub fn fetch(client: &Client, request: &Request, status: u16) -> Vec<u8> {
+pub(super) fn fetch(client: &Client, request: &Request, status: u16) -> Vec<u8> {
     let (got, body) = block_on(async {
         let reply = client.send(request).await.unwrap();
         (reply.status, reply.bytes(1 << 20).await.unwrap())
@@ -137,7 +137,7 @@ fn xml_leaves(element: &Element) -> Vec<(String, String)> {
 }
 
 /// The same for boto3's form of a document, which names lists in the plural and `Queue` as `QueueArn`.
-pub fn json_leaves(name: &str, value: &Value) -> Vec<(String, String)> {
+pub(super) fn json_leaves(name: &str, value: &Value) -> Vec<(String, String)> {
     match value {
         Value::Object(fields) => fields.iter().flat_map(|(name, field)| json_leaves(name.trim_end_matches("Arn"), field)).collect(),
         Value::Array(items) => items.iter().flat_map(|item| json_leaves(name.trim_end_matches('s'), item)).collect(),

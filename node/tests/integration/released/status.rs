@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 /// The paths of the keys of `released` that `today` lacks. Numbers as keys, as in `by_spare`, are measurements and may differ.
-pub fn missing(released: &Value, today: &Value) -> Vec<String> {
+pub(super) fn missing(released: &Value, today: &Value) -> Vec<String> {
     match released {
         Value::Object(fields) => fields
             .iter()
@@ -20,7 +20,7 @@ pub fn missing(released: &Value, today: &Value) -> Vec<String> {
 
 /// Panics unless the first level that the status names is the base level, or a later one. Call it once the store serves S3.
 /// `ask` gives the output of `status --json`.
-pub fn assert_has_risen(ask: impl Fn() -> String) {
+pub(super) fn assert_has_risen(ask: impl Fn() -> String) {
     crate::machines::eventually(|| {
         let status: Value = serde_json::from_str(&ask()).map_err(|error| error.to_string())?;
         // The status has no level while the root group does not answer.
@@ -32,7 +32,7 @@ pub fn assert_has_risen(ask: impl Fn() -> String) {
 
 /// Waits until the store has the highest level and has compared its notes. An upgrade loses nothing, so no doubt may stand then.
 /// `ask` gives the output of `status --json`.
-pub fn assert_no_doubt(ask: impl Fn() -> String) {
+pub(super) fn assert_no_doubt(ask: impl Fn() -> String) {
     crate::machines::eventually(|| {
         let status: Value = serde_json::from_str(&ask()).map_err(|error| error.to_string())?;
         let passes = |code: &str| status["checks"].as_array().unwrap().iter().any(|row| row["code"] == code && row["result"] == "passed");

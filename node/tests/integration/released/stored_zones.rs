@@ -20,7 +20,7 @@ const WRITTEN: [(&str, u64); 2] = [("small", 3000), ("large", 700_000)];
 const DELETED: (&str, &str) = ("plain", "sizes/300000");
 
 /// Unpacks the zones of `release` into `folder`, and gives them free ports. No node runs yet.
-pub fn unpack(release: &Path, folder: &Path) -> Zones {
+pub(super) fn unpack(release: &Path, folder: &Path) -> Zones {
     features::hold_remote(release);
     archive::unpack(&release.join("three-zones-stopped.tar.zst"), folder);
     let zones = Zones::new(folder);
@@ -45,7 +45,7 @@ pub fn unpack(release: &Path, folder: &Path) -> Zones {
 }
 
 /// Zone `a` misses the upgrade and some changes. After its return it must serve all of that without zone `b`.
-pub fn read_back(release: &Path) {
+pub(super) fn read_back(release: &Path) {
     let folder = tempfile::tempdir().unwrap();
     let zones = unpack(release, folder.path());
     let mut want = ExpectedContent::read(&release.join("want-zones.json"));
@@ -89,7 +89,7 @@ pub fn read_back(release: &Path) {
 }
 
 /// Stores new objects in a new bucket. It retries as a client would, because the first volumes may still be opening.
-pub fn write(client: &Client) {
+pub(super) fn write(client: &Client) {
     becomes(client, &Request::bucket("PUT", BUCKET), 200);
     for (key, bytes) in WRITTEN {
         eventually(|| block_on(client.put(BUCKET, key, Content::new(bytes, bytes))).map(drop).map_err(|error| error.to_string()));
@@ -97,7 +97,7 @@ pub fn write(client: &Client) {
 }
 
 /// Panics unless the objects of [`write`] have their bytes.
-pub fn assert_written(client: &Client) {
+pub(super) fn assert_written(client: &Client) {
     for (key, bytes) in WRITTEN {
         block_on(async { client.get_stream(BUCKET, key).await.unwrap().verify(Content::new(bytes, bytes)).await.unwrap() });
     }

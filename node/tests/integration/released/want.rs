@@ -9,7 +9,7 @@ use std::fmt::Debug;
 use std::path::Path;
 
 #[derive(Deserialize)]
-pub struct ExpectedContent {
+pub(crate) struct ExpectedContent {
     objects: Vec<Object>,
     versions: Vec<Object>,
     uploads: Vec<Upload>,
@@ -67,12 +67,12 @@ impl Wrong {
 }
 
 impl ExpectedContent {
-    pub fn read(path: &Path) -> ExpectedContent {
+    pub(crate) fn read(path: &Path) -> ExpectedContent {
         serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
     }
 
     /// Delete all objects that have no versions. How many bytes they had.
-    pub async fn delete_objects(&self, client: &Client) -> u64 {
+    pub(crate) async fn delete_objects(&self, client: &Client) -> u64 {
         for object in &self.objects {
             client.delete(&object.bucket, &object.key).await.unwrap();
         }
@@ -80,14 +80,14 @@ impl ExpectedContent {
     }
 
     /// Delete one object that has no versions, and expect it no longer.
-    pub async fn delete_object(&mut self, client: &Client, bucket: &str, key: &str) {
+    pub(crate) async fn delete_object(&mut self, client: &Client, bucket: &str, key: &str) {
         client.delete(bucket, key).await.unwrap();
         self.objects.retain(|object| object.bucket != bucket || object.key != key);
         self.buckets.get_mut(bucket).unwrap().versions.retain(|(listed, ..)| listed != key);
     }
 
     /// Read back everything but the uploads; says what is wrong.
-    pub async fn check(&self, client: &Client) -> Vec<String> {
+    pub(crate) async fn check(&self, client: &Client) -> Vec<String> {
         let mut wrong = Wrong::default();
         for object in self.objects.iter().chain(&self.versions) {
             object.check(client, &mut wrong).await;
@@ -116,7 +116,7 @@ impl ExpectedContent {
     }
 
     /// Panics unless an export of all versions has exactly this content in these buckets.
-    pub fn assert_exported(&self, exported: &Exported) {
+    pub(crate) fn assert_exported(&self, exported: &Exported) {
         for object in self.objects.iter().chain(&self.versions) {
             let line = exported.line(&object.bucket, &object.key, object.version.as_deref()).expect(&object.key);
             assert_eq!((exported.sha256(line).as_ref(), &line["etag"].to_string()), (Some(&object.sha256), &object.etag));
@@ -133,7 +133,7 @@ impl ExpectedContent {
     }
 
     /// Go on with the uploads that were begun, and complete them.
-    pub async fn complete_uploads(&self, client: &Client) -> Vec<String> {
+    pub(crate) async fn complete_uploads(&self, client: &Client) -> Vec<String> {
         let mut wrong = Wrong::default();
         for Upload { bucket, key, upload, parts } in &self.uploads {
             let (listed, _) = client.list_parts(bucket, key, upload, 0, 1000).await.unwrap();

@@ -85,7 +85,7 @@ struct LineReader {
 }
 
 impl ExportIndex {
-    pub async fn scan(folder: &FolderReader) -> io::Result<ExportIndex> {
+    pub(super) async fn scan(folder: &FolderReader) -> io::Result<ExportIndex> {
         let missing = |error| io::Error::other(format!("{INDEX}: {error}. Name a folder that `keepstone export` has written"));
         let file = folder.file(INDEX).await.map_err(missing)?;
         let mut lines = LineReader::new(file.clone(), 0..file.bytes(), READ_BYTES);
@@ -169,7 +169,7 @@ impl ExportIndex {
         }
     }
 
-    pub async fn listing(&self, bucket: &IndexedBucket) -> io::Result<IndexListing> {
+    pub(super) async fn listing(&self, bucket: &IndexedBucket) -> io::Result<IndexListing> {
         let read_bytes = (BUFFERS_BYTES / bucket.runs.len().max(1) as u64).min(READ_BYTES);
         let runs = bucket.runs.iter().map(|run| LineReader::new(self.file.clone(), run.clone(), read_bytes)).collect();
         let mut listing = IndexListing { runs, heads: BTreeMap::new(), is_ordered: self.is_ordered };
@@ -209,7 +209,7 @@ async fn read_summary(folder: &FolderReader) -> io::Result<ExportSummary> {
 
 impl IndexListing {
     /// The versions of the next key, newest first. Empty at the end.
-    pub async fn next(&mut self) -> io::Result<Vec<IndexLine>> {
+    pub(super) async fn next(&mut self) -> io::Result<Vec<IndexLine>> {
         let mut lines: Vec<IndexLine> = Vec::new();
         while let Some(head) = self.heads.first_entry().filter(|head| lines.first().is_none_or(|line| line.key == head.key().0)) {
             let ((_, run), line) = head.remove_entry();

@@ -20,12 +20,12 @@ pub(super) struct WriteStamp {
 }
 
 impl WriteStamp {
-    pub fn new(key: &str, etag: &str, written_ms: u64) -> WriteStamp {
+    pub(super) fn new(key: &str, etag: &str, written_ms: u64) -> WriteStamp {
         WriteStamp { written_ms, key_hash: alias_of(key), etag_hash: alias_of(etag) }
     }
 
     /// `None` unless `text` is a stamp of this key.
-    pub fn parse(text: &str, key: &str) -> Option<WriteStamp> {
+    pub(super) fn parse(text: &str, key: &str) -> Option<WriteStamp> {
         let mut fields = text.split('-');
         let mut next = |radix: u32| u64::from_str_radix(fields.next()?, radix).ok();
         let stamp = WriteStamp { written_ms: next(10)?, key_hash: next(16)?, etag_hash: next(16)? };
@@ -33,7 +33,7 @@ impl WriteStamp {
     }
 
     /// False after a client's edit, but also for a copy that got another ETag, as under SSE-KMS.
-    pub fn vouches_for(self, etag: &str) -> bool {
+    pub(super) fn vouches_for(self, etag: &str) -> bool {
         self.etag_hash == alias_of(etag)
     }
 }

@@ -86,7 +86,7 @@ impl ServiceAccount {
     ///
     /// MinIO judges requests by the claims. The export's field is a copy of the policy in them, but some releases leave it empty if that
     /// policy cannot be read. So a key inherits only if both agree.
-    pub fn own_policy(&self) -> Result<Option<&Value>, &'static str> {
+    pub(super) fn own_policy(&self) -> Result<Option<&Value>, &'static str> {
         let kind = self.claims["sa-policy"].as_str().ok_or("its claims lack `sa-policy`, so MinIO refuses its requests too")?;
         if !is_empty_policy(&self.session_policy) {
             return Ok(Some(&self.session_policy));
@@ -107,23 +107,23 @@ impl ServiceAccount {
     }
 
     /// Whether its parent signed in elsewhere, and so is not MinIO's own user of that name.
-    pub fn is_external(&self) -> bool {
+    pub(super) fn is_external(&self) -> bool {
         ["ldapUser", "roleArn", "sub"].into_iter().any(|claim| self.claims.get(claim).is_some())
     }
 
     /// Milliseconds since 1970. MinIO writes the start of that year, or of year 1, for never.
-    pub fn expiry_ms(&self) -> Result<Option<u64>, &'static str> {
+    pub(super) fn expiry_ms(&self) -> Result<Option<u64>, &'static str> {
         let at_ms = self.expiration.as_deref().map_or(Some(0), remote::parse_time).ok_or("its expiry cannot be read")?;
         Ok((at_ms > 0).then_some(at_ms))
     }
 }
 
 impl PolicyMappings {
-    pub fn of<'a>(&'a self, holder: &str) -> Vec<&'a str> {
+    pub(super) fn of<'a>(&'a self, holder: &str) -> Vec<&'a str> {
         self.0.get(holder).map(|mapping| mapping.policy.split(',').map(str::trim).collect()).unwrap_or_default()
     }
 
-    pub fn holders(&self) -> impl Iterator<Item = &String> {
+    pub(super) fn holders(&self) -> impl Iterator<Item = &String> {
         self.0.iter().filter(|(_, mapping)| !mapping.policy.is_empty()).map(|(holder, _)| holder)
     }
 }

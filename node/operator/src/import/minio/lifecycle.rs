@@ -18,7 +18,7 @@ pub(in crate::import) struct TranslatedLifecycle {
 }
 
 impl TranslatedLifecycle {
-    pub fn new(original: &Element) -> TranslatedLifecycle {
+    pub(crate) fn new(original: &Element) -> TranslatedLifecycle {
         let mut lifecycle = TranslatedLifecycle::default();
         let rules: String = original.all("Rule").filter_map(|rule| lifecycle.restate(rule)).collect();
         lifecycle.document = (!rules.is_empty()).then(|| format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>"));

@@ -45,7 +45,7 @@ struct TextSet(Patterns);
 
 impl TranslatedPolicy {
     /// `bucket` has the policy; `None` for that of a user. Fails with the reason if the document has an unknown form.
-    pub fn new(document: &Value, bucket: Option<&str>) -> Result<TranslatedPolicy, String> {
+    pub(crate) fn new(document: &Value, bucket: Option<&str>) -> Result<TranslatedPolicy, String> {
         let statements = document.get("Statement").ok_or("it is no policy of MinIO")?;
         let statements = Option::<Vec<MinioStatement>>::deserialize(statements).map_err(|error| format!("it cannot be read: {error}"))?;
         let mut policy = TranslatedPolicy::default();
@@ -77,7 +77,7 @@ impl TranslatedPolicy {
     }
 
     /// `None` if it has no statement.
-    pub fn to_bucket_policy(&self) -> Option<String> {
+    pub(crate) fn to_bucket_policy(&self) -> Option<String> {
         let mut statements = Vec::from_iter(self.rules.iter().map(AccessRule::to_statement));
         for statement in &mut statements {
             statement["Principal"] = "*".into();

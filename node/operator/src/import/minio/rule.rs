@@ -22,23 +22,23 @@ pub(super) struct AccessRule {
 }
 
 impl AccessRule {
-    pub fn allow_all() -> AccessRule {
+    pub(super) fn allow_all() -> AccessRule {
         let resources = ["*".to_owned()].into();
         AccessRule { allows: true, actions: actions::all().collect(), resources, is_negated: false, conditions: BTreeMap::new() }
     }
 
     /// The same rule for all resources.
-    pub fn everywhere(self) -> AccessRule {
+    pub(super) fn everywhere(self) -> AccessRule {
         AccessRule { resources: ["*".to_owned()].into(), is_negated: false, ..self }
     }
 
     /// Whether it applies to no request.
-    pub fn is_void(&self) -> bool {
+    pub(super) fn is_void(&self) -> bool {
         self.actions.is_empty() || self.resources.is_empty() || self.conditions.values().any(Patterns::is_empty)
     }
 
     /// What it means for `user`, whichever user holds it. `None` if it never applies to `user`.
-    pub fn of_user(&self, user: &str) -> Option<AccessRule> {
+    pub(super) fn of_user(&self, user: &str) -> Option<AccessRule> {
         let fill = |patterns: &Patterns| Patterns::from_iter(patterns.iter().map(|pattern| pattern.replace(USER_NAME, user)));
         let mut conditions = BTreeMap::new();
         for ((operator, key), values) in &self.conditions {
@@ -57,7 +57,7 @@ impl AccessRule {
     }
 
     /// An Allow of what both allow. `None` if no single statement can say that. Neither may have variables.
-    pub fn intersect(&self, other: &AccessRule) -> Option<AccessRule> {
+    pub(super) fn intersect(&self, other: &AccessRule) -> Option<AccessRule> {
         let mut both = AccessRule { actions: &self.actions & &other.actions, ..self.clone() };
         match (self.is_negated, other.is_negated) {
             _ if both.is_void() => {}
@@ -84,7 +84,7 @@ impl AccessRule {
         Some(both)
     }
 
-    pub fn to_statement(&self) -> Value {
+    pub(super) fn to_statement(&self) -> Value {
         let mut statement = json!({ "Effect": if self.allows { "Allow" } else { "Deny" } });
         let others: Actions = actions::all().filter(|action| !self.actions.contains(action)).collect();
         // `NotAction` also covers IAM and STS. Only a list of S3's resources keeps those out.

@@ -43,7 +43,7 @@ pub(crate) struct Admissions {
 
 impl Admissions {
     /// `fingerprint` is that of the store secret in `settings`.
-    pub fn start(follower: Arc<MapFollower>, settings: &Settings, fingerprint: Fingerprint) -> Arc<Admissions> {
+    pub(crate) fn start(follower: Arc<MapFollower>, settings: &Settings, fingerprint: Fingerprint) -> Arc<Admissions> {
         let whole = |time: Duration, unit_s: u64| u32::try_from(time.as_secs().div_ceil(unit_s)).unwrap_or(u32::MAX);
         let delays = settings.rebuild_after;
         let repair = Repair {

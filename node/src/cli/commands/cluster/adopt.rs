@@ -33,7 +33,7 @@ const INVITED_WAIT: Duration = Duration::from_secs(30);
 /// A store on one machine needs --store-secret-file. A node of a larger cluster needs an invitation from `node invite --adopt`, or both
 /// secret files. Files that are still in their places are kept and used. The command can be interrupted and repeated
 #[derive(clap::Args)]
-pub struct Adopt {
+pub(crate) struct Adopt {
     /// The node's drives, or the folders that `up` or `server` was given
     #[arg(value_name = "DIR", required = true)]
     folders: Vec<PathBuf>,
@@ -113,7 +113,7 @@ struct AdoptAnswer {
 }
 
 /// `folders`, with each that is no drive replaced by the drives in it, if it has any.
-pub fn drives_in(folders: &[PathBuf]) -> Vec<PathBuf> {
+pub(crate) fn drives_in(folders: &[PathBuf]) -> Vec<PathBuf> {
     let expand = |folder: &PathBuf| {
         let inner = Vec::from_iter(files::subfolders(folder).into_iter().filter(|inner| drive::has_superblock(inner)));
         if inner.is_empty() || drive::has_superblock(folder) { vec![folder.clone()] } else { inner }
@@ -127,12 +127,12 @@ fn peer(text: &str) -> Result<(NodeId, String), String> {
 }
 
 impl Adopt {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         self.write_files().await.map(|(run, changed)| run.report(changed))
     }
 
     /// Prints no result. Returns whether files were written, and what the operator must know.
-    pub async fn run_quietly(&self) -> Result<(bool, Vec<String>), Failure> {
+    pub(crate) async fn run_quietly(&self) -> Result<(bool, Vec<String>), Failure> {
         self.write_files().await.map(|(run, changed)| (changed, run.notes))
     }
 

@@ -11,7 +11,7 @@ use node_server::start::founding;
 use protocol::NodeId;
 use std::path::Path;
 
-pub async fn run(config: &Path) -> Result<(), Failure> {
+pub(crate) async fn run(config: &Path) -> Result<(), Failure> {
     let config = files::read_node_config(config)?;
     // Checked only here, so that existing clusters with such a secret still start.
     if [&config.secrets.cluster, &config.secrets.store].into_iter().chain(&config.secrets.second).any(files::is_guessable) {

@@ -27,7 +27,7 @@ const HEADER: [&str; 8] = ["CLASS", "SCHEME", "DRIVES", "COST", "STORED", "PROMI
 const DOMAINS: [Domain; 4] = [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive];
 
 #[derive(Subcommand)]
-pub enum ClassCommand {
+pub(crate) enum ClassCommand {
     /// List each class's scheme, its cost in space, and the losses that it survives
     List(ListFlags),
     /// Change how a class is stored, and wait until its objects are re-encoded. Setting STANDARD also puts waiting drives to use
@@ -36,7 +36,7 @@ pub enum ClassCommand {
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("values").multiple(true)))]
-pub struct SetFlags {
+pub(crate) struct SetFlags {
     /// One of S3's names, such as STANDARD, STANDARD_IA or GLACIER
     class: ClassName,
     /// Erasure coding with data and parity shards, such as 'rs(8,4)', or whole copies, such as 'replicas(3)'
@@ -86,7 +86,7 @@ struct ClassAnswer {
 }
 
 impl ClassCommand {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         match self {
             ClassCommand::Set(flags) => flags.run().await,
             ClassCommand::List(ListFlags { store, json: is_json }) => {

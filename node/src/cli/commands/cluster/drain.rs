@@ -25,7 +25,7 @@ const FILES_WAIT: Duration = Duration::from_secs(60);
 
 // The flags of every command that changes the map.
 #[derive(Args)]
-pub struct ChangeFlags {
+pub(crate) struct ChangeFlags {
     #[command(flatten)]
     pub store: StoreFlags,
     /// Check and say what would happen, but change nothing
@@ -37,7 +37,7 @@ pub struct ChangeFlags {
 }
 
 #[derive(Args)]
-pub struct DrainFlags {
+pub(crate) struct DrainFlags {
     /// Stop draining, and use the drives again
     #[arg(long)]
     cancel: bool,
@@ -52,7 +52,7 @@ pub struct DrainFlags {
 }
 
 #[derive(Args)]
-pub struct RemoveFlags {
+pub(crate) struct RemoveFlags {
     /// The hardware is permanently lost, or cannot be drained: rebuild its data from the other drives. This cannot be undone
     #[arg(long)]
     lost: bool,
@@ -94,18 +94,18 @@ struct RemovedDrive {
 }
 
 /// The deadline of one step.
-pub fn step_end() -> Instant {
+pub(crate) fn step_end() -> Instant {
     now() + STEP_WAIT
 }
 
 /// Prints the side effects of a change at once, before the command waits.
-pub fn tell(side_effects: &[String]) {
+pub(crate) fn tell(side_effects: &[String]) {
     side_effects.iter().for_each(|line| errln!("keepstone: {line}"));
 }
 
 impl ChangeFlags {
     /// Prints a result, as `text` or as the object `answer`.
-    pub fn print(&self, text: &str, answer: impl Serialize) {
+    pub(crate) fn print(&self, text: &str, answer: impl Serialize) {
         match (self.json, self.dry_run) {
             (true, _) => outln!("{}", json(&ChangeAnswer { answer, dry_run: self.dry_run })),
             (false, true) => outln!("dry run, nothing was changed. Otherwise: {text}"),
@@ -115,7 +115,7 @@ impl ChangeFlags {
 }
 
 impl DrainFlags {
-    pub async fn run(self, hardware: Hardware) -> Result<(), Failure> {
+    pub(crate) async fn run(self, hardware: Hardware) -> Result<(), Failure> {
         let (flags, operator) = (&self.change, self.change.store.connect()?);
         let change = operator.drain(&hardware, self.cancel, flags.dry_run, step_end()).await?;
         tell(&change.side_effects());
@@ -140,7 +140,7 @@ impl DrainFlags {
 }
 
 impl RemoveFlags {
-    pub async fn run(self, hardware: Hardware) -> Result<(), Failure> {
+    pub(crate) async fn run(self, hardware: Hardware) -> Result<(), Failure> {
         let (flags, operator) = (&self.change, self.change.store.connect()?);
         // A cluster that does not answer at all is not waited for.
         let before = operator.control().seeded_map(now() + crate::cli::ANSWER_WAIT).await?;

@@ -29,12 +29,12 @@ const CONTINUES: &str = "the drive is replaced, but the rebuild is not complete;
 const REMOVED: &str =
     "the new drive was removed from the cluster before its rebuild ended. `keepstone status` shows what is left to rebuild";
 /// What [`awaits_use`] means for a command that has waited long enough.
-pub const AWAITS_USE: &str = "the drive is formatted and in the map, but its node does not use it yet. If its file system is full, free space there; the node's log shows other causes";
+pub(crate) const AWAITS_USE: &str = "the drive is formatted and in the map, but its node does not use it yet. If its file system is full, free space there; the node's log shows other causes";
 /// Created by the file system; it does not count as content.
 const LOST_AND_FOUND: &str = "lost+found";
 
 #[derive(Subcommand)]
-pub enum Drive {
+pub(crate) enum Drive {
     /// Replace a permanently lost drive with an empty folder, and wait until its data is rebuilt
     ///
     /// Swap the disk or empty the folder first. The node may be running or stopped. For `up` and `server` the folder is DIR/drive-N. The old
@@ -60,7 +60,7 @@ struct Progress {
     warning: String,
 }
 
-pub async fn run(command: Drive) -> Result<(), String> {
+pub(crate) async fn run(command: Drive) -> Result<(), String> {
     match command {
         Drive::Replace { folder, drive, wait } => replace(folder, drive, wait).await,
     }
@@ -77,7 +77,7 @@ async fn replace(folder: PathBuf, drive: Option<u64>, wait: Duration) -> Result<
 }
 
 /// Checks the folder, and writes the request into it. Returns the folder's device.
-pub fn request(folder: &Path, lost: Option<DriveId>) -> Result<u64, String> {
+pub(crate) fn request(folder: &Path, lost: Option<DriveId>) -> Result<u64, String> {
     if is_on_empty_disk(folder) {
         create_for_owner(folder).map_err(|error| told(folder, &error))?;
     }
@@ -118,7 +118,7 @@ fn node_of(folder: &Path) -> Option<NodeFolders> {
 }
 
 /// The text of a file; `None` only if it does not exist.
-pub fn read_note(path: &Path) -> Result<Option<String>, String> {
+pub(crate) fn read_note(path: &Path) -> Result<Option<String>, String> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -149,12 +149,12 @@ fn is_removed(folder: &Path) -> bool {
     note.is_some_and(|note| note.map.drives.get(&identity.drive).is_some_and(|drive| drive.state == Membership::Removed))
 }
 
-pub fn has_superblock(folder: &Path) -> bool {
+pub(crate) fn has_superblock(folder: &Path) -> bool {
     folder.join("superblock-a").exists() || folder.join("superblock-b").exists()
 }
 
 /// Whether a node has formatted `folder`, but does not use it yet, as when its file system is full.
-pub fn awaits_use(folder: &Path) -> bool {
+pub(crate) fn awaits_use(folder: &Path) -> bool {
     has_superblock(folder) && !folder.join(REPLICAS_CREATED_FILE).exists()
 }
 
@@ -228,7 +228,7 @@ impl Progress {
 }
 
 /// Checks that the folder is empty, and is not a mount point without its disk.
-pub fn check(folder: &Path) -> Result<(), String> {
+pub(crate) fn check(folder: &Path) -> Result<(), String> {
     let entries = fs::read_dir(folder).map_err(|error| told(folder, &error))?;
     for entry in entries {
         let name = entry.map_err(|error| told(folder, &error))?.file_name();

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 ///
 /// Run it as the node's user, while the node runs. The node remembers the folder. The command can be interrupted and repeated
 #[derive(clap::Args)]
-pub struct Add {
+pub(crate) struct Add {
     /// An empty folder on a disk of its own
     #[arg(value_name = "FOLDER")]
     folder: PathBuf,
@@ -44,7 +44,7 @@ pub struct Add {
 }
 
 #[derive(clap::Args)]
-pub struct DriveFlags {
+pub(crate) struct DriveFlags {
     /// A label such as `hdd` or `ssd`. Drives are balanced against those with the same label
     #[arg(long, value_name = "LABEL", value_parser = crate::cli::flags::label::parse)]
     media: Option<String>,
@@ -74,7 +74,7 @@ struct AddedDrive {
 
 impl DriveFlags {
     /// A request under a new uuid, or under that of an `earlier` one, which may be in the map already.
-    pub fn request(&self, earlier: Option<AdditionRequest>) -> AdditionRequest {
+    pub(crate) fn request(&self, earlier: Option<AdditionRequest>) -> AdditionRequest {
         let uuid = earlier.map_or_else(node_server::start::joining::new_nonce, |earlier| earlier.uuid);
         AdditionRequest {
             uuid,
@@ -87,7 +87,7 @@ impl DriveFlags {
 }
 
 impl Add {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let (folders, operator) = (self.store.folders()?, self.store.connect()?);
         let known = folders.find(&self.folder);
         let folder = known.clone().map_or_else(|| name_apart(&self.folder, &folders.drives(), &[&folders.state]), Ok)?;

@@ -9,7 +9,7 @@ use crate::cli::flags::store_flags::StoreFlags;
 /// This command does not wait, and also allows deletions and small writes. Run it while the node runs; it is safe to repeat. It refuses an
 /// outdated drive. The other drive gets a new copy when it returns, or after `keepstone drive replace`
 #[derive(clap::Args)]
-pub struct Failover {
+pub(crate) struct Failover {
     #[command(flatten)]
     store: StoreFlags,
     /// Fail over even if it is unknown whether the store has continued on the other drive, such as when that drive's node does not answer.
@@ -19,7 +19,7 @@ pub struct Failover {
 }
 
 impl Failover {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let operator =
             self.store.connect().map_err(|error| format!("{error}\nA failover needs a running node. It starts without a quorum."))?;
         outln!("checking which drive holds all metadata");

@@ -12,7 +12,7 @@ const HEADINGS: [&str; 13] =
     ["DRIVE", "NODE", "ZONE", "STATE", "SIZE", "USED", "SHARDS", "METADATA", "READ", "SYNC", "ERRORS", "SCRUBBED", "FOLDER"];
 
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -21,7 +21,7 @@ pub struct Flags {
 }
 
 /// Fails only if no node reports on its drives.
-pub async fn run(flags: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let drives = flags.store.find_to_watch().await?.brief_overview(&[], now() + ANSWER_WAIT).await.drives();
     if drives.iter().all(|drive| drive.state == DriveCondition::Unknown) {
         return Err("no node reports on its drives: see `keepstone status`".into());

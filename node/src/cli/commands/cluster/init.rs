@@ -24,7 +24,7 @@ const SSD_ADVICE: &str =
 ///
 /// Then start it with `keepstone node`. Further machines use `keepstone node join`. Repeating the command changes nothing
 #[derive(clap::Args)]
-pub struct Init {
+pub(crate) struct Init {
     /// Empty folders, each on a disk of its own
     #[arg(value_name = "FOLDER", required = true)]
     folders: Vec<PathBuf>,
@@ -45,7 +45,7 @@ pub struct Init {
     setup: SetupFlags,
 }
 
-pub fn run(init: &Init) -> Result<(), Failure> {
+pub(crate) fn run(init: &Init) -> Result<(), Failure> {
     let setup = &init.setup;
     if setup.report_if_done(&init.folders)? {
         return Ok(());

@@ -27,7 +27,7 @@ const INVITE_WAIT: Duration = Duration::from_secs(30);
 
 /// Print an invitation that lets a machine join. Keep it private: until it expires, it gives access to all secrets of the cluster
 #[derive(clap::Args)]
-pub struct Invite {
+pub(crate) struct Invite {
     /// The zone that the machine must join, new or existing. Default: the machine chooses, with `node join --zone`
     #[arg(long, value_name = "NAME", value_parser = crate::cli::flags::label::parse)]
     zone: Option<String>,
@@ -54,7 +54,7 @@ pub struct Invite {
 ///
 /// The command can be interrupted and repeated. Once the node file exists, it needs no invitation and only runs the node
 #[derive(clap::Args)]
-pub struct Join {
+pub(crate) struct Join {
     /// Empty folders, each on a disk of its own. Without any, the node serves S3 but stores nothing
     #[arg(value_name = "FOLDER")]
     folders: Vec<PathBuf>,
@@ -98,7 +98,7 @@ enum JoinAnswer<'a> {
 }
 
 impl Invite {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let Invite { zone, adopt, uses, expires: lifetime, dry_run, json: is_json, store } = self;
         let minutes = lifetime.as_secs() / 60;
         let (operator, deadline) = (store.connect()?, now() + INVITE_WAIT);
@@ -126,7 +126,7 @@ impl Invite {
 }
 
 impl Join {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         if !self.setup.report_if_done(&self.folders)? {
             self.enter().await?;
         }
@@ -195,7 +195,7 @@ impl Join {
 }
 
 /// The invitation in `file`, or in standard input for `-`.
-pub fn read_token(file: &Path) -> Result<Token, Failure> {
+pub(crate) fn read_token(file: &Path) -> Result<Token, Failure> {
     let mut text = String::new();
     match file.to_str() {
         Some("-") => _ = std::io::stdin().take(TOKEN_BYTES_MAX as u64).read_to_string(&mut text)?,

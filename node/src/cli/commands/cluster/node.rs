@@ -19,7 +19,7 @@ use std::time::Duration;
 use tracing::Level;
 
 /// Serves until a signal asks the process to stop.
-pub async fn run(
+pub(crate) async fn run(
     config: &Path,
     status_file: Option<PathBuf>,
     lifecycle_every: Option<Duration>,

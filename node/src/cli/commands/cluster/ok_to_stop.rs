@@ -8,7 +8,7 @@ use runtime::time::now;
 use serde::Serialize;
 
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// The ids of the nodes that would be stopped together
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<u64>,
@@ -27,7 +27,7 @@ enum StopAnswer<'a> {
 }
 
 /// Prints the answer, and fails unless it is yes.
-pub async fn run(flags: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let nodes: Vec<NodeId> = flags.nodes.iter().copied().map(NodeId).collect();
     let answer = flags.store.find_to_watch().await?.brief_overview(&nodes, now() + ANSWER_WAIT).await.ok_to_stop(&nodes);
     let text = match (&answer, flags.json) {

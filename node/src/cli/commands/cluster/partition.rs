@@ -17,7 +17,7 @@ use std::time::Duration;
 const HEADER: [&str; 6] = ["PARTITION", "PARENT", "LEADER NODE", "SIZE", "SPLIT", "KEYS ABOVE"];
 
 #[derive(Subcommand)]
-pub enum PartitionCommand {
+pub(crate) enum PartitionCommand {
     /// List each partition's size, its split, and what that waits for
     List {
         #[command(flatten)]
@@ -60,7 +60,7 @@ struct NamedBorder {
     key: String,
 }
 
-pub async fn run(command: PartitionCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: PartitionCommand) -> Result<(), Failure> {
     match command {
         PartitionCommand::List { flags, ranges } => list(flags, ranges).await,
         PartitionCommand::Split { group, wait, json, store } => split(&store, GroupId(group), wait, json).await,

@@ -13,7 +13,7 @@ const LINK_BITS_PER_S: u64 = 10_000_000_000;
 /// It shows usable space, the losses that each scheme survives, rebuild time and durability, and the size of the metadata.
 /// It needs no cluster
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Availability zones
     #[arg(long, default_value_t = 1, value_name = "NUMBER")]
     zones: u64,
@@ -59,7 +59,7 @@ pub struct Flags {
     json: bool,
 }
 
-pub fn run(flags: &Flags) -> Result<(), Failure> {
+pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let Flags { zones, nodes_per_zone, drives_per_node, failure_percent, objects, .. } = *flags;
     let racks_per_zone = flags.racks_per_zone.unwrap_or(nodes_per_zone);
     let hardware = Hardware { zones, racks_per_zone, nodes_per_zone, drives_per_node, drive_bytes: flags.drive_size };

@@ -17,7 +17,7 @@ use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Subcommand)]
-pub enum DriveChange {
+pub(crate) enum DriveChange {
     /// Move all data and metadata off a drive, and wait until it is empty
     Drain {
         /// The drive's number, as `drive list` shows it
@@ -50,7 +50,7 @@ pub enum DriveChange {
 }
 
 #[derive(Subcommand)]
-pub enum NodeChange {
+pub(crate) enum NodeChange {
     /// List the nodes with their zones, addresses and drives
     List(ListFlags),
     /// Move all data and metadata off a node, and wait until it is empty
@@ -87,7 +87,7 @@ pub enum NodeChange {
 }
 
 #[derive(Subcommand)]
-pub enum ClusterChange {
+pub(crate) enum ClusterChange {
     /// Drain and remove whole zones
     #[command(subcommand)]
     Zone(ZoneChange),
@@ -100,7 +100,7 @@ pub enum ClusterChange {
 }
 
 #[derive(Subcommand)]
-pub enum ZoneChange {
+pub(crate) enum ZoneChange {
     /// Move all data and metadata out of a zone, and wait until it is empty
     Drain {
         /// The zone's name
@@ -118,7 +118,7 @@ pub enum ZoneChange {
 }
 
 #[derive(Subcommand)]
-pub enum BalanceChange {
+pub(crate) enum BalanceChange {
     /// Pause balancing. Repairs, drains, and moves that make data safer continue
     Pause(ChangeFlags),
     /// Resume balancing
@@ -171,7 +171,7 @@ struct BalanceAnswer {
 }
 
 impl DriveChange {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         match self {
             DriveChange::Drain { drive, flags } => flags.run(Hardware::Drive(DriveId(drive))).await,
             DriveChange::Remove { drive, flags } => flags.run(Hardware::Drive(DriveId(drive))).await,
@@ -188,7 +188,7 @@ impl DriveChange {
 }
 
 impl NodeChange {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         match self {
             NodeChange::List(flags) => list(flags).await,
             NodeChange::Drain { node, flags } => flags.run(Hardware::Node(NodeId(node))).await,
@@ -205,7 +205,7 @@ impl NodeChange {
 }
 
 impl ClusterChange {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         match self {
             ClusterChange::Zone(ZoneChange::Drain { zone, flags }) => flags.run(Hardware::Zone(zone)).await,
             ClusterChange::Zone(ZoneChange::Remove { zone, flags }) => flags.run(Hardware::Zone(zone)).await,
@@ -260,7 +260,7 @@ fn rows(map: &LiveMap, node: &MapNode, loads: &[DriveLoad]) -> Vec<Vec<String>> 
 }
 
 /// A drive's state for people. JSON says `in` for `active`.
-pub fn state_word(drive: &MapDrive) -> String {
+pub(crate) fn state_word(drive: &MapDrive) -> String {
     match drive.state {
         _ if drive.lost => "lost".to_owned(),
         Membership::In => "active".to_owned(),

@@ -2,7 +2,7 @@
 
 use crate::cli::{Failure, files};
 
-pub fn run() -> Result<(), Failure> {
+pub(crate) fn run() -> Result<(), Failure> {
     outln!("{}", files::new_cluster_secret());
     Ok(())
 }

@@ -7,7 +7,7 @@ use runtime::time::now;
 use serde::Serialize;
 
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     store: StoreFlags,
     /// Print JSON
@@ -25,7 +25,7 @@ struct SettingsInForce {
     partitions: usize,
 }
 
-pub async fn run(Flags { store, json }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { store, json }: Flags) -> Result<(), Failure> {
     let operator = store.find().await?;
     let (founded, live) = (operator.founding(now() + ANSWER_WAIT).await?, operator.control().live_map_now(now() + ANSWER_WAIT).await?);
     let settings = SettingsInForce {

@@ -14,7 +14,7 @@ use runtime::time::now;
 const BACK_UP: &str = "Without the store secret, all objects under these keys are lost. Keep what `keepstone encryption-key export` prints on another machine";
 
 #[derive(Subcommand)]
-pub enum EncryptionKeyCommand {
+pub(crate) enum EncryptionKeyCommand {
     /// Create an encryption key that SSE-KMS requests can name. For keys that clients sign in with, see `keepstone access-key`
     Create {
         /// 1 to 128 letters, digits, `-`, `_` and `.`
@@ -69,7 +69,7 @@ fn fingerprint(text: &str) -> Result<Fingerprint, &'static str> {
     Ok(Fingerprint(bytes))
 }
 
-pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
     match command {
         EncryptionKeyCommand::Create { name, store } => {
             let is_new = store.connect()?.create_key(&name, now() + ANSWER_WAIT).await?;

@@ -32,7 +32,7 @@ const PRINTED_MAX: usize = 20;
 /// Older versions, and keys that cannot be paths, go to OUT/_other. OUT/_index.jsonl lists all of them with their headers. After an
 /// interruption, or with more drives, run it again: it keeps the files that are done. `keepstone import OUT` brings them back
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Drive folders, or folders that hold them, such as the data folder of `keepstone up`. Give all that can be read, of all nodes
     #[arg(required = true, value_name = "DIR")]
     folders: Vec<PathBuf>,
@@ -72,7 +72,7 @@ pub struct Flags {
     json: bool,
 }
 
-pub async fn run(flags: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let transit_engine = flags.transit.load()?;
     let progress = ExportProgress::default();
     progress.begin("opening the drives".into());
@@ -149,7 +149,7 @@ fn open_drives(paths: &BTreeSet<PathBuf>) -> Result<Vec<Arc<dyn Disk>>, String> 
 }
 
 /// The store secret for the `drives`, whose paths are resolved: that in `file`, in their data folder, or of this machine's node.
-pub fn find_store_secret(file: Option<&Path>, drives: &BTreeSet<PathBuf>) -> Result<Option<Secret>, Failure> {
+pub(crate) fn find_store_secret(file: Option<&Path>, drives: &BTreeSet<PathBuf>) -> Result<Option<Secret>, Failure> {
     let named = file.map(files::read_store_secret).transpose()?;
     Ok(named.or_else(|| secret_beside(drives)).or_else(|| node_of(drives).map(|(_, secret)| secret)))
 }

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 /// It only reads the source, and copies what is missing here, so it can be interrupted and repeated. Run it, stop the source's writers,
 /// and run it with --finish. It lists all that it leaves out, and exits with 0 only if that is nothing. An export needs no --finish
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// The S3 address of the source, such as https://minio.example:9000. It may end with one bucket. Or the folder that `keepstone export` wrote
     #[allow(rustdoc::bare_urls, reason = "this is the text of --help")]
     url: String,
@@ -55,7 +55,7 @@ struct ImportPrinter {
     reports: Vec<BucketReport>,
 }
 
-pub async fn run(flags: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     if !flags.url.contains("://") && flags.source.credentials_file.is_none() {
         return import_export(flags).await;
     }

@@ -18,7 +18,7 @@ const TRUSTED_BYTES_MAX: usize = 32 << 10;
 const NO_ENGINE: &str = "the store has no Transit engine; `keepstone encryption-key transit set` names one";
 
 #[derive(Subcommand)]
-pub enum TransitCommand {
+pub(crate) enum TransitCommand {
     /// Tell all nodes where the engine is, in place of all former settings. It moves no key, and needs no restart
     Set {
         #[command(flatten)]
@@ -36,7 +36,7 @@ pub enum TransitCommand {
 }
 
 #[derive(Args)]
-pub struct EngineFlags {
+pub(crate) struct EngineFlags {
     /// The address of Vault, OpenBao or their agent, such as https://vault.example.com:8200
     url: String,
     /// The file with the token. Every node reads this path anew for each call. Keep it off the disks, such as in /run
@@ -58,7 +58,7 @@ pub struct EngineFlags {
 
 // The same for `export`. It takes no settings from the drives: whatever they say must not decide which file is sent to which host.
 #[derive(Args)]
-pub struct ExportEngineFlags {
+pub(crate) struct ExportEngineFlags {
     /// The address of Vault or OpenBao, for objects whose master key is in its Transit engine
     #[arg(long, value_name = "URL", requires = "transit_token_file")]
     transit_url: Option<String>,
@@ -80,7 +80,7 @@ pub struct ExportEngineFlags {
 }
 
 #[derive(Args)]
-pub struct MoveFlags {
+pub(crate) struct MoveFlags {
     /// The key's name. The key of SSE-S3 is named `s3`
     name: String,
     /// Have this key of the Transit engine wrap it. If that key is ever lost, so are the objects
@@ -95,7 +95,7 @@ pub struct MoveFlags {
     store: StoreFlags,
 }
 
-pub async fn run(command: TransitCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: TransitCommand) -> Result<(), Failure> {
     match command {
         TransitCommand::Set { engine, store } => {
             let engine = engine.load("--plain")?;
@@ -134,7 +134,7 @@ async fn show(flags: &ListFlags) -> Result<(), Failure> {
 }
 
 /// Warns, and moves the key only with `--apply`.
-pub async fn move_key(flags: MoveFlags) -> Result<(), Failure> {
+pub(crate) async fn move_key(flags: MoveFlags) -> Result<(), Failure> {
     let name = &flags.name;
     let target = flags.to_transit.as_deref();
     let operator = flags.store.connect()?;
@@ -192,7 +192,7 @@ impl EngineFlags {
 
 impl ExportEngineFlags {
     /// `None` if they name no engine.
-    pub fn load(&self) -> Result<Option<TransitEngine>, Failure> {
+    pub(crate) fn load(&self) -> Result<Option<TransitEngine>, Failure> {
         let Some((url, token_file)) = self.transit_url.clone().zip(self.transit_token_file.clone()) else { return Ok(None) };
         let flags = EngineFlags {
             url,

@@ -10,7 +10,7 @@ use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     store: StoreFlags,
     /// Abort uploads this long after their last part, unless a lifecycle rule covers them. Whole days, such as 7d. It also applies to
@@ -31,7 +31,7 @@ struct ExpiryAnswer {
     abort_after_days: Option<u64>,
 }
 
-pub async fn run(Flags { store, abort_after: abort_after_days, keep, json }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { store, abort_after: abort_after_days, keep, json }: Flags) -> Result<(), Failure> {
     let operator = store.connect()?;
     if keep || abort_after_days.is_some() {
         operator

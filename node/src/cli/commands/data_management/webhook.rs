@@ -12,7 +12,7 @@ use std::path::PathBuf;
 const FILE_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Subcommand)]
-pub enum WebhookCommand {
+pub(crate) enum WebhookCommand {
     /// Add a webhook, and print the ARN by which buckets name it
     Add {
         #[command(flatten)]
@@ -39,7 +39,7 @@ pub enum WebhookCommand {
 }
 
 #[derive(Args)]
-pub struct WebhookFlags {
+pub(crate) struct WebhookFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// Up to 64 letters, digits and characters of +=,.@_-
@@ -49,7 +49,7 @@ pub struct WebhookFlags {
     account: Option<String>,
 }
 
-pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: WebhookCommand) -> Result<(), Failure> {
     match command {
         WebhookCommand::Add { target, url, token_file, ca_file, replace } => {
             let read = |file: Option<PathBuf>| file.map(|file| files::read_lines(&file, FILE_BYTES_MAX)).transpose();

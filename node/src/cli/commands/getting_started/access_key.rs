@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Subcommand)]
-pub enum AccessKeyCommand {
+pub(crate) enum AccessKeyCommand {
     /// Create an access key, and print it with its secret key
     ///
     /// The secret key is printed only once, in the format of a credentials file. Without --policy, the key may read, write and delete
@@ -152,7 +152,7 @@ impl From<OwnerFlags> for RequestedOwner {
     }
 }
 
-pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
     match command {
         AccessKeyCommand::Create { store, name, description, owner, json } => {
             create(&store.connect()?, &name, &description.unwrap_or_default(), owner, json).await?

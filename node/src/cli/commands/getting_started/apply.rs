@@ -14,10 +14,10 @@ mod quota;
 mod start;
 mod step;
 
-pub use bucket::{DeclaredBucket, PublicRight};
-pub use declaration::Declaration;
-pub use events::DeclaredWebhook;
-pub use start::{Differences, at_start};
+pub(crate) use bucket::{DeclaredBucket, PublicRight};
+pub(crate) use declaration::Declaration;
+pub(crate) use events::DeclaredWebhook;
+pub(crate) use start::{Differences, at_start};
 
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{Failure, output};
@@ -31,7 +31,7 @@ use std::path::PathBuf;
 /// It prints its plan, names what the store has beyond the file, and then carries the plan out.
 /// docs/operating/apply.md describes the file
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// TOML with the tables `[[bucket]]`, `[[user]]`, `[[key]]`, `[[policy]]`, `[[webhook]]` and `[[account]]`
     file: PathBuf,
     /// Check and say what would happen, but change nothing
@@ -55,7 +55,7 @@ struct ApplyAnswer<'a> {
     remarks: &'a [String],
 }
 
-pub async fn run(Flags { file, dry_run, prune, json, store }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { file, dry_run, prune, json, store }: Flags) -> Result<(), Failure> {
     let declaration = Declaration::read(&file)?;
     let (operator, own_key) = (store.connect()?, store.own_key()?.map(|(own, _)| own));
     let mut plan = Plan::make(&operator, &declaration, own_key.as_deref(), Occasion::Command { prunes: prune }).await?;

@@ -13,7 +13,7 @@ use node_local::units::size;
 use node_operator::operator::BucketSummary;
 
 #[derive(Subcommand)]
-pub enum BucketCommand {
+pub(crate) enum BucketCommand {
     /// Create a private bucket
     Create {
         #[command(flatten)]
@@ -58,14 +58,14 @@ pub enum BucketCommand {
 }
 
 #[derive(Args)]
-pub struct BucketFlags {
+pub(crate) struct BucketFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// The bucket's name
     name: String,
 }
 
-pub async fn run(command: BucketCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: BucketCommand) -> Result<(), Failure> {
     match command {
         BucketCommand::Create { bucket: BucketFlags { store, name }, account, versioning, object_lock } => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;

@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard};
 /// It copies each object's version of that time, and adds a delete marker to objects that did not exist then. It deletes no version, so
 /// another restore undoes it. It can be interrupted and repeated. Without --apply it only lists the changes
 #[derive(clap::Args)]
-pub struct RestoreFlags {
+pub(crate) struct RestoreFlags {
     /// The bucket's name
     name: String,
     /// The time, with its zone, such as 2027-01-31T14:30:00Z or 2027-01-31T15:30:00+01:00. Changes within that second are included
@@ -45,7 +45,7 @@ struct RestoreEnding {
     has_keys: bool,
 }
 
-pub async fn run(RestoreFlags { name, time, prefix, keep_new, mode, json, store }: RestoreFlags) -> Result<(), Failure> {
+pub(crate) async fn run(RestoreFlags { name, time, prefix, keep_new, mode, json, store }: RestoreFlags) -> Result<(), Failure> {
     let apply = mode.apply;
     let restore = BucketRestore { bucket: name, prefix: prefix.unwrap_or_default(), time_ms: time, keep_new, apply };
     let (operator, node) = (store.connect()?, store.node()?);

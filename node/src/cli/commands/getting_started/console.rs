@@ -7,7 +7,7 @@ use node_operator::operator::Operator;
 use runtime::time::now;
 
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// `view` reads state and settings. `admin` also changes them, and can read and write the objects of all accounts
     #[arg(long, value_name = "view|admin", default_value = "admin")]
     scope: AdminScope,
@@ -15,7 +15,7 @@ pub struct Flags {
     store: StoreFlags,
 }
 
-pub async fn run(flags: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let (node, contacts) = flags.store.contacts_to_watch()?;
     let link = Operator::at(contacts).console_link(node, flags.scope, &author::name(), now() + ANSWER_WAIT).await;
     let link = link.map_err(|why| format!("{why}. Start node {node}, or run this command on another node"))?;

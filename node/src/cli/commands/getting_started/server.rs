@@ -28,7 +28,7 @@ const WELL_KNOWN_KEY: &str = "minioadmin";
 /// It is `keepstone up` with one drive in each folder. It accepts signatures for any region unless one is set, and buckets without CORS
 /// rules allow any origin. The keys are MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. It cannot read MinIO's files: see `keepstone import`
 #[derive(clap::Args)]
-pub struct Server {
+pub(crate) struct Server {
     /// The folders, such as /data or /mnt/disk{1...4}. Other commands take any of them as --data. $MINIO_VOLUMES wins, unless these hold
     /// a store. Default: $KEEPSTONE_UP_DATA
     #[arg(value_name = "DIR")]
@@ -63,7 +63,7 @@ pub struct Server {
 }
 
 /// Serves until a signal asks the process to stop.
-pub async fn run(mut server: Server) -> Result<(), Failure> {
+pub(crate) async fn run(mut server: Server) -> Result<(), Failure> {
     let mut environment = Environment::of_process()?;
     let named = volumes::choose(&server.folders, &mut environment)?;
     // All of them, if the store is new.

@@ -14,7 +14,7 @@ use std::time::Duration;
 const COUNT_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     store: StoreFlags,
     /// Print JSON
@@ -29,7 +29,7 @@ pub struct Flags {
 }
 
 /// Prints the overview, and fails unless all is well.
-pub async fn run(Flags { store, json, verbose, brief }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { store, json, verbose, brief }: Flags) -> Result<(), Failure> {
     let overview = match &store.config {
         None => look(&store.find_to_watch().await?).await,
         Some(config) => {

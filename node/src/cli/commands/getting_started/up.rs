@@ -5,8 +5,8 @@ mod key_flags;
 mod tls_flags;
 mod website_flags;
 
-pub use banner::warnings;
-pub use key_flags::HiddenSecret;
+pub(crate) use banner::warnings;
+pub(crate) use key_flags::HiddenSecret;
 
 use crate::cli::commands::getting_started::apply::{self, Declaration, DeclaredBucket};
 use crate::cli::endpoint::served;
@@ -52,7 +52,7 @@ const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0)
 /// One process serves S3 and the web console from six folders, and prints the keys to use. For real disks, see `keepstone init`.
 /// Each flag has a variable, such as KEEPSTONE_UP_TLS_KEY for --tls-key; only those of the two keys have other names
 #[derive(Args)]
-pub struct Up {
+pub(crate) struct Up {
     /// Folder for the drives, the store's secret and its first keys; created if missing
     #[arg(long, default_value = DATA, value_name = "DIR")]
     data: PathBuf,
@@ -70,7 +70,7 @@ pub struct Up {
 
 // What `up` and `server` have in common. No doc comment: clap would show it as their description.
 #[derive(Args)]
-pub struct ServeFlags {
+pub(crate) struct ServeFlags {
     #[command(flatten)]
     pub tls: TlsFlags,
     #[command(flatten)]
@@ -138,7 +138,7 @@ pub struct ServeFlags {
 }
 
 /// A store on this machine, as a command line describes it.
-pub struct Store {
+pub(crate) struct Store {
     /// The folder that is named first.
     pub data: PathBuf,
     pub layout: Layout,
@@ -161,7 +161,7 @@ pub struct Store {
 
 /// `up` cannot start.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Files(#[from] files::Error),
     /// A port cannot be opened. The text is the flag that sets its address.
@@ -176,7 +176,7 @@ pub enum Error {
 }
 
 /// A started one-machine cluster.
-pub struct RunningCluster {
+pub(crate) struct RunningCluster {
     status_file: Option<PathBuf>,
     stop: StopFlags,
     pub node: Node,
@@ -226,7 +226,7 @@ impl FolderWatch {
 }
 
 /// Serves until a signal asks the process to stop.
-pub async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), Failure> {
+pub(crate) async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), Failure> {
     if let Some(drive) = minio_drives::find(&data) {
         tracing::warn!("this store does not show MinIO's buckets. {}", minio_drives::advice(&drive));
     }
@@ -260,7 +260,7 @@ pub async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), F
 }
 
 /// Lets clients in, prints the banner, and serves until a signal asks the process to stop.
-pub async fn serve(running: RunningCluster) -> Result<(), Failure> {
+pub(crate) async fn serve(running: RunningCluster) -> Result<(), Failure> {
     let (status_file, stop) = (running.status_file, running.stop);
     running.node.open();
     // Polled second, when signals are listened for: a script may answer the banner with one at once.
@@ -277,7 +277,7 @@ pub async fn serve(running: RunningCluster) -> Result<(), Failure> {
 
 impl ServeFlags {
     /// What `--apply` and `--bucket` ask for.
-    pub fn declaration(&self) -> Result<Declaration, Failure> {
+    pub(crate) fn declaration(&self) -> Result<Declaration, Failure> {
         let mut declaration = self.apply.as_deref().map(Declaration::read).transpose()?.unwrap_or_default();
         declaration.add_buckets(self.bucket.clone());
         Ok(declaration)
@@ -286,7 +286,7 @@ impl ServeFlags {
 
 impl Store {
     /// Starts everything, and applies the declaration. Clients wait until [`serve`].
-    pub async fn start(mut self) -> Result<RunningCluster, Failure> {
+    pub(crate) async fn start(mut self) -> Result<RunningCluster, Failure> {
         let hold_level = crate::cli::startup::level_hold::read()?;
         let found = StoreFolders::find(&self.data, &self.layout, read_identity)?;
         self.data.clone_from(&found.home);

@@ -34,7 +34,7 @@ An argument that several subcommands share is explained with the first of them. 
 
 ";
 
-pub fn run(mut keepstone: Command) -> Result<(), Failure> {
+pub(crate) fn run(mut keepstone: Command) -> Result<(), Failure> {
     keepstone.build();
     let tasks = help::tasks(&keepstone);
     let shared = shared_flags(tasks.iter().flat_map(|(_, commands)| commands).flat_map(|command| runnable("keepstone", command)));

@@ -12,7 +12,7 @@ use runtime::time::now;
 use std::collections::BTreeMap;
 
 #[derive(Subcommand)]
-pub enum AccountCommand {
+pub(crate) enum AccountCommand {
     /// Create an account, and print its number and canonical id
     Create {
         #[command(flatten)]
@@ -65,7 +65,7 @@ pub struct AccountFlags {
     block_public_access: Option<bool>,
 }
 
-pub async fn run(command: AccountCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: AccountCommand) -> Result<(), Failure> {
     match command {
         AccountCommand::Create { store, name, settings } => {
             let created = store.connect()?.create_account(&name, &settings.into(), now() + ANSWER_WAIT).await?;
@@ -105,12 +105,12 @@ impl Listed for AccountRow {
 }
 
 /// The name of each account by its number.
-pub async fn fetch_names(operator: &Operator) -> Result<BTreeMap<AccountId, String>, Failure> {
+pub(crate) async fn fetch_names(operator: &Operator) -> Result<BTreeMap<AccountId, String>, Failure> {
     Ok(operator.accounts(now() + ANSWER_WAIT).await?.into_iter().map(|listed| (listed.account.id, listed.account.name)).collect())
 }
 
 /// For a review of permissions: prints each account, and below it the owner of each of its keys.
-pub fn print_all(accounts: &[ListedAccount]) {
+pub(crate) fn print_all(accounts: &[ListedAccount]) {
     for ListedAccount { account, canonical_id, keys } in accounts {
         outln!("{}\n  canonical id {canonical_id}", summary(account));
         for (access_key, rights) in keys {

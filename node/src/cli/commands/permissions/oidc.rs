@@ -15,7 +15,7 @@ use std::path::PathBuf;
 const TRUSTED_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Subcommand)]
-pub enum ProviderCommand {
+pub(crate) enum ProviderCommand {
     /// Create or replace a provider, and print the ARN by which trust policies name it
     Put {
         #[command(flatten)]
@@ -33,7 +33,7 @@ pub enum ProviderCommand {
 }
 
 #[derive(Args)]
-pub struct ProviderFlags {
+pub(crate) struct ProviderFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// The issuer, exactly as in the `iss` claim of its tokens, such as https://kubernetes.default.svc.cluster.local
@@ -44,7 +44,7 @@ pub struct ProviderFlags {
 }
 
 #[derive(Args)]
-pub struct KeyFlags {
+pub(crate) struct KeyFlags {
     /// Its public keys, as a JSON Web Key Set. Repeat the command when they change
     #[arg(long, value_name = "FILE", conflicts_with_all = ["keys_url", "ca_file", "token_file"])]
     keys_file: Option<PathBuf>,
@@ -60,7 +60,7 @@ pub struct KeyFlags {
     token_file: Option<String>,
 }
 
-pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: ProviderCommand) -> Result<(), Failure> {
     match command {
         ProviderCommand::Put { provider: ProviderFlags { store, issuer, account }, audience, keys } => {
             let (operator, keys) = (store.connect()?, keys.load(&issuer).await?);
@@ -121,7 +121,7 @@ impl Listed for ProviderWithKeys {
 }
 
 /// For a review of permissions: prints each provider's ARN, and below it what it accepts.
-pub fn print_all(providers: &[ListedProvider]) {
+pub(crate) fn print_all(providers: &[ListedProvider]) {
     for ListedProvider { arn, provider } in providers {
         let source = provider.source.as_ref().map_or("a file", |source| &source.url);
         outln!("{arn}\n  issuer {}\n  audiences {}", provider.issuer, provider.audiences.join(", "));

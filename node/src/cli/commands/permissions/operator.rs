@@ -13,7 +13,7 @@ use runtime::time::now;
 use std::path::PathBuf;
 
 #[derive(clap::Subcommand)]
-pub enum OperatorCommand {
+pub(crate) enum OperatorCommand {
     /// Create a login, and print its random password once. The cluster stores only a hash
     Create {
         #[command(flatten)]
@@ -36,7 +36,7 @@ pub enum OperatorCommand {
 }
 
 #[derive(clap::Args)]
-pub struct LoginFlags {
+pub(crate) struct LoginFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// The name to sign in with: up to 64 letters, digits and characters of +=,.@_-
@@ -46,7 +46,7 @@ pub struct LoginFlags {
     password_file: Option<PathBuf>,
 }
 
-pub async fn run(command: OperatorCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: OperatorCommand) -> Result<(), Failure> {
     match command {
         OperatorCommand::Create { login, scope } => {
             let (operator, password) = (login.store.connect()?, login.password()?);
@@ -96,7 +96,7 @@ impl Listed for ListedLogin {
 }
 
 /// For a review of permissions: prints one line for each login.
-pub fn print_all(logins: &[ListedLogin]) {
+pub(crate) fn print_all(logins: &[ListedLogin]) {
     for login in logins {
         outln!("{}  {} operator  password set {}", login.name, login.scope.name(), format_iso(login.password_set_ms));
     }

@@ -16,7 +16,7 @@ use runtime::time::now;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
-pub enum PolicyCommand {
+pub(crate) enum PolicyCommand {
     /// Create or replace a policy for users and roles. Bucket policies are set through S3
     Put {
         #[command(flatten)]
@@ -55,7 +55,7 @@ pub enum PolicyCommand {
 }
 
 #[derive(Args)]
-pub struct Attachment {
+pub(crate) struct Attachment {
     #[command(flatten)]
     store: StoreFlags,
     /// A stored or ready-made policy
@@ -68,7 +68,7 @@ pub struct Attachment {
     account: Option<String>,
 }
 
-pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: PolicyCommand) -> Result<(), Failure> {
     match command {
         PolicyCommand::Put { store, name, file } => {
             let text = files::read_document(&file, access::POLICY_TEXT_BYTES_MAX)?;

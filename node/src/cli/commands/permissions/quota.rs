@@ -13,7 +13,7 @@ use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Subcommand)]
-pub enum QuotaCommand {
+pub(crate) enum QuotaCommand {
     /// Set a quota. Limits that are not given stay; `none` removes a limit. Nothing is deleted
     #[command(group(ArgGroup::new("maximum").required(true).multiple(true)))]
     Set {
@@ -40,7 +40,7 @@ pub enum QuotaCommand {
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("target").required(true)))]
-pub struct QuotaFlags {
+pub(crate) struct QuotaFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// All buckets of this account together, by name or number
@@ -51,7 +51,7 @@ pub struct QuotaFlags {
     bucket: Option<String>,
 }
 
-pub async fn run(command: QuotaCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: QuotaCommand) -> Result<(), Failure> {
     match command {
         QuotaCommand::Set { target, bytes, objects, buckets } => {
             let set = |old: Quota| Quota {
@@ -105,7 +105,7 @@ async fn change(QuotaFlags { store, account, bucket }: QuotaFlags, change: impl 
 }
 
 /// Such as `1.0 TiB, 20 buckets`.
-pub fn describe(Quota { bytes, objects, buckets }: Quota) -> String {
+pub(crate) fn describe(Quota { bytes, objects, buckets }: Quota) -> String {
     let counted = |count: Option<u64>, noun: &str| count.map(|count| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }));
     listed([bytes.map(size), counted(objects, "object"), counted(buckets, "bucket")])
 }

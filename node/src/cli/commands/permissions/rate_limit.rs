@@ -12,7 +12,7 @@ use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Subcommand)]
-pub enum RateLimitCommand {
+pub(crate) enum RateLimitCommand {
     /// Set rate limits, which apply on each node separately. Limits that are not given stay; `none` removes a limit
     #[command(group(ArgGroup::new("rate").required(true).multiple(true)))]
     Set {
@@ -38,7 +38,7 @@ pub enum RateLimitCommand {
 }
 
 #[derive(Args)]
-pub struct LimitFlags {
+pub(crate) struct LimitFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// The account, by name or number
@@ -46,7 +46,7 @@ pub struct LimitFlags {
     account: String,
 }
 
-pub async fn run(command: RateLimitCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: RateLimitCommand) -> Result<(), Failure> {
     match command {
         RateLimitCommand::Set { target, requests, read, write } => {
             let set = |old: RateLimit| RateLimit {

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Subcommand)]
-pub enum RoleCommand {
+pub(crate) enum RoleCommand {
     /// Create or replace a role, and print its ARN. Sessions of a replaced role continue, with the new policies
     Put {
         #[command(flatten)]
@@ -43,7 +43,7 @@ pub enum RoleCommand {
 }
 
 #[derive(Args)]
-pub struct RoleFlags {
+pub(crate) struct RoleFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// Up to 64 letters, digits and characters of +=,.@_-
@@ -53,7 +53,7 @@ pub struct RoleFlags {
     account: Option<String>,
 }
 
-pub async fn run(command: RoleCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: RoleCommand) -> Result<(), Failure> {
     match command {
         RoleCommand::Put { role, trust, policy, no_policy: _, max_duration } => {
             let trust = files::read_document(&trust, access::POLICY_TEXT_BYTES_MAX)?;
@@ -106,7 +106,7 @@ async fn list(flags: &ListFlags) -> Result<(), Failure> {
 }
 
 /// For a review of permissions: prints one line for each role.
-pub fn print_all(roles: &[ListedRole]) {
+pub(crate) fn print_all(roles: &[ListedRole]) {
     for ListedRole { arn, role } in roles {
         let policies = if role.policies.is_empty() { "no policy".to_owned() } else { role.policies.join(", ") };
         outln!("{arn}  at most {} s  with {policies}", role.duration_s_max);

@@ -10,7 +10,7 @@ use runtime::time::now;
 use std::path::PathBuf;
 
 #[derive(clap::Subcommand)]
-pub enum SignOnCommand {
+pub(crate) enum SignOnCommand {
     /// Create or replace a sign-on, and print the redirect addresses to register at the provider
     ///
     /// Its users get the account's roles that trust them. Replacing a sign-on ends its sessions
@@ -27,7 +27,7 @@ pub enum SignOnCommand {
 }
 
 #[derive(clap::Args)]
-pub struct SignOnFlags {
+pub(crate) struct SignOnFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// The name on the sign-in page, which anybody can see: up to 64 letters, digits, `-` and `_`
@@ -61,7 +61,7 @@ pub struct SignOnFlags {
     session_names: Option<String>,
 }
 
-pub async fn run(command: SignOnCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: SignOnCommand) -> Result<(), Failure> {
     match command {
         SignOnCommand::Put(flags) => put(*flags).await?,
         SignOnCommand::List(flags) => {
@@ -118,7 +118,7 @@ impl Listed for ListedSignOn {
 }
 
 /// For a review of permissions: prints one line for each sign-on.
-pub fn print_all(sign_ons: &[ListedSignOn]) {
+pub(crate) fn print_all(sign_ons: &[ListedSignOn]) {
     for one in sign_ons {
         outln!("sign-on {} of {}: {}, client {}, operators: {}", one.name, one.account, one.issuer, one.client_id, operators(one));
     }

@@ -10,7 +10,7 @@ use runtime::time::now;
 use std::time::Duration;
 
 #[derive(clap::Subcommand)]
-pub enum TokenCommand {
+pub(crate) enum TokenCommand {
     /// Create a token and print it once. The cluster stores only its hash
     Create {
         #[command(flatten)]
@@ -35,7 +35,7 @@ pub enum TokenCommand {
     },
 }
 
-pub async fn run(command: TokenCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {
         TokenCommand::Create { store, name, scope, expires } => {
             outln!("{}", store.connect()?.create_token(&name, scope, expires, now() + ANSWER_WAIT).await?);
@@ -61,7 +61,7 @@ impl Listed for AdminToken {
 }
 
 /// For a review of permissions: prints one line for each token.
-pub fn print_all(tokens: &[AdminToken]) {
+pub(crate) fn print_all(tokens: &[AdminToken]) {
     for token in tokens {
         outln!("{}  {} token  made {}  {}", token.name, token.scope.name(), format_iso(token.created_ms), expiry(token));
     }

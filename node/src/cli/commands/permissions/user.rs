@@ -12,7 +12,7 @@ use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Subcommand)]
-pub enum UserCommand {
+pub(crate) enum UserCommand {
     /// Create a user. Then `access-key create --user NAME` gives it a key
     ///
     /// Without --policy, the user may do only what bucket policies and ACLs allow it
@@ -31,7 +31,7 @@ pub enum UserCommand {
 }
 
 #[derive(Args)]
-pub struct UserFlags {
+pub(crate) struct UserFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// The user's name: up to 64 letters, digits and characters of +=,.@_-
@@ -48,7 +48,7 @@ struct UserInAccount {
     account_name: String,
 }
 
-pub async fn run(command: UserCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: UserCommand) -> Result<(), Failure> {
     match command {
         UserCommand::Create { user: UserFlags { store, name, account }, policy } => {
             let (operator, id) = store.connect_to_account(account.as_deref()).await?;
@@ -89,13 +89,13 @@ impl Listed for UserInAccount {
 }
 
 /// For a review of permissions: prints one line for each user.
-pub fn print_all(users: &[ListedUser]) {
+pub(crate) fn print_all(users: &[ListedUser]) {
     for ListedUser { rights, id, keys } in users {
         outln!("{}  {id}  {rights}  {}", rights.owner.account, if keys.is_empty() { "no key".to_owned() } else { keys.join(" ") });
     }
 }
 
 /// The users that have no key.
-pub async fn without_keys(operator: &Operator) -> Result<Vec<ListedUser>, Failure> {
+pub(crate) async fn without_keys(operator: &Operator) -> Result<Vec<ListedUser>, Failure> {
     Ok(operator.users(now() + ANSWER_WAIT).await?.into_iter().filter(|user| user.keys.is_empty()).collect())
 }

@@ -4,7 +4,7 @@ mod copy;
 mod source;
 mod takeover;
 
-pub use source::SourceFlags;
+pub(crate) use source::SourceFlags;
 
 use crate::cli::flags::duration;
 use crate::cli::flags::list::{ListFlags, Listed, optional, print_table};
@@ -23,7 +23,7 @@ use std::time::Duration;
 const NONE: &str = "There are no backups.";
 
 #[derive(clap::Subcommand)]
-pub enum BackupCommand {
+pub(crate) enum BackupCommand {
     Create(CreateFlags),
     Schedule(ScheduleFlags),
     Copy(copy::CopyFlags),
@@ -65,7 +65,7 @@ pub enum BackupCommand {
 
 /// Back up the metadata of a running store, encrypted under its store secret. Object data is not copied
 #[derive(clap::Args)]
-pub struct CreateFlags {
+pub(crate) struct CreateFlags {
     /// The folder for the files. It may contain other backups
     #[arg(value_name = "DIR", required_unless_present = "to")]
     folder: Option<PathBuf>,
@@ -84,7 +84,7 @@ pub struct CreateFlags {
 
 /// Have the cluster back up its metadata to another S3 store at intervals. The first backup begins at once
 #[derive(clap::Args)]
-pub struct ScheduleFlags {
+pub(crate) struct ScheduleFlags {
     /// A remote from `remote add --backup`
     #[arg(long, value_name = "REMOTE", required_unless_present = "off")]
     to: Option<String>,
@@ -107,7 +107,7 @@ pub struct ScheduleFlags {
     flags: ListFlags,
 }
 
-pub async fn run(command: BackupCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: BackupCommand) -> Result<(), Failure> {
     match command {
         BackupCommand::Create(flags) => flags.run().await?,
         BackupCommand::Schedule(flags) => flags.run().await?,

@@ -17,7 +17,7 @@ use std::time::Duration;
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Subcommand)]
-pub enum ClockCommand {
+pub(crate) enum ClockCommand {
     /// Declare that the nodes' clocks are right, when `status` says that cluster time is ahead of them or has stopped behind them
     #[command(mut_args = apply_help("Accept the clocks. Without it, the command only shows both times and what would happen"))]
     Accept {
@@ -28,7 +28,7 @@ pub enum ClockCommand {
     },
 }
 
-pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(), Failure> {
+pub(crate) async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(), Failure> {
     let apply = mode.apply;
     let operator = store.connect()?;
     operator.control().require_level_of(feature::CLOCK_ACCEPTANCE, now() + ANSWER_WAIT).await?;

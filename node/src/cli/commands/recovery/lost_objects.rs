@@ -13,7 +13,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(clap::Subcommand)]
-pub enum LostObjectsCommand {
+pub(crate) enum LostObjectsCommand {
     /// List every version and upload that cannot be read. Exits with 0 only if there is none and all could be checked
     ///
     /// `lost` means that too few of its shards are left. `away` means that offline drives may still have them, or that
@@ -78,20 +78,20 @@ struct LossSummary<'a> {
 }
 
 /// The names of all buckets.
-pub struct BucketNames(BTreeMap<BucketId, String>);
+pub(crate) struct BucketNames(BTreeMap<BucketId, String>);
 
 impl BucketNames {
-    pub async fn fetch(operator: &Operator) -> Result<BucketNames, Failure> {
+    pub(crate) async fn fetch(operator: &Operator) -> Result<BucketNames, Failure> {
         Ok(BucketNames(operator.buckets(ANSWER_WAIT).await?.into_iter().map(|bucket| (bucket.id, bucket.name)).collect()))
     }
 
     /// Its number if it has no name any more.
-    pub fn of(&self, id: BucketId) -> String {
+    pub(crate) fn of(&self, id: BucketId) -> String {
         self.0.get(&id).cloned().unwrap_or_else(|| format!("bucket {id}"))
     }
 }
 
-pub async fn run(command: LostObjectsCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: LostObjectsCommand) -> Result<(), Failure> {
     match command {
         LostObjectsCommand::List { store, json } => list_lost(&store, json).await,
         LostObjectsCommand::Salvage(flags) => salvage::run(flags).await,

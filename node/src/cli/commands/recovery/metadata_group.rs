@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Subcommand)]
-pub enum GroupCommand {
+pub(crate) enum GroupCommand {
     /// Show each group's replicas, its leader, and replacements in progress
     Status(ListFlags),
     /// Declare a drive permanently lost, and wait until its metadata replicas are rebuilt on other drives.
@@ -88,7 +88,7 @@ pub enum GroupCommand {
 }
 
 #[derive(clap::Args)]
-pub struct SecretFlag {
+pub(crate) struct SecretFlag {
     /// The store secret, to compare the metadata copies with the replicas. Default: that of the data folder, or of this machine's node
     #[arg(long, value_name = "FILE")]
     store_secret_file: Option<PathBuf>,
@@ -103,7 +103,7 @@ impl SecretFlag {
 /// The way that keeps a metadata copy which is newer than the replicas.
 const BY_RESTORE: &str = "recover no group here: start the nodes, and follow `keepstone recover`, which restores from the copy";
 
-pub async fn run(command: GroupCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::Inspect { secret, drives } => inspect_groups(&drives, secret.read(&drives)?).await,
         GroupCommand::Recover { group, lost, from, secret, mode, drives } => {
@@ -192,7 +192,7 @@ async fn recover_group(
 type Drives = Vec<(DriveId, Arc<dyn Disk>)>;
 
 /// Opens and locks the drives in these folders.
-pub fn drives_at(paths: &[PathBuf], open: fn(&Path) -> runtime::disk::Result<Arc<dyn Disk>>) -> Result<Drives, String> {
+pub(crate) fn drives_at(paths: &[PathBuf], open: fn(&Path) -> runtime::disk::Result<Arc<dyn Disk>>) -> Result<Drives, String> {
     let mut drives = Vec::new();
     for path in paths {
         let told = |reason: String| format!("{}: {}", path.display(), drives::without_label(&path.display().to_string(), &reason));

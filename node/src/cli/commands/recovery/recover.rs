@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 /// and the others, and is safe to repeat. It exits with 0 if all is well, or if --apply has carried out a step
 #[derive(clap::Args)]
 #[command(mut_args = apply_help("Carry out the steps that lose nothing"))]
-pub struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     store: StoreFlags,
     /// The drives of a node that cannot start, or that has lost its configuration
@@ -60,7 +60,7 @@ pub struct Flags {
 }
 
 impl Flags {
-    pub async fn run(mut self) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
         // Any folder of `server` has the store's files, so the loss of one calls for no adoption.
         if self.store.config.is_none() && !layout::has_identity(&self.store.data) {
             let mut named = self.drives.iter().flat_map(|drive| drive.ancestors().take(2));

@@ -15,7 +15,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 
 #[derive(Subcommand)]
-pub enum RemoteCommand {
+pub(crate) enum RemoteCommand {
     /// Check a bucket of another store and add it. Prints the ARN by which replication rules name it
     Add {
         #[command(flatten)]
@@ -62,7 +62,7 @@ pub enum RemoteCommand {
 }
 
 #[derive(Args)]
-pub struct NamedRemote {
+pub(crate) struct NamedRemote {
     #[command(flatten)]
     store: StoreFlags,
     /// Up to 64 letters, digits and characters of +=,.@_-
@@ -76,7 +76,7 @@ pub struct NamedRemote {
 }
 
 #[derive(Args)]
-pub struct ConnectionFlags {
+pub(crate) struct ConnectionFlags {
     #[command(flatten)]
     access: RemoteFlags,
     /// Maximum bytes per second that each bucket replicates to it, such as 50MB, or `none`
@@ -91,7 +91,7 @@ pub struct ConnectionFlags {
     kms_key: Vec<String>,
 }
 
-pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: RemoteCommand) -> Result<(), Failure> {
     match command {
         RemoteCommand::Add { named, url, connection, unversioned } => {
             let settings = RemoteSettings { unversioned, ..connection.settings(Some(url))? };

@@ -20,7 +20,7 @@ const SEARCH_WAIT: Duration = Duration::from_secs(10);
 const COMPARING_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
-pub enum ReplicationCommand {
+pub(crate) enum ReplicationCommand {
     /// Let another Keepstone write replicas into a bucket of this cluster. Its access key can then set version ids and dates there
     Accept(SenderFlags),
     /// Stop accepting replicas from an access key. Those that it wrote stay
@@ -59,7 +59,7 @@ pub enum ReplicationCommand {
 }
 
 #[derive(Args)]
-pub struct SenderFlags {
+pub(crate) struct SenderFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// A bucket of this cluster, with versioning enabled
@@ -73,7 +73,7 @@ pub struct SenderFlags {
 }
 
 #[derive(Args)]
-pub struct LinkFlags {
+pub(crate) struct LinkFlags {
     #[command(flatten)]
     store: StoreFlags,
     /// A bucket with replication rules
@@ -87,7 +87,7 @@ pub struct LinkFlags {
 }
 
 #[derive(Args)]
-pub struct CompareFlags {
+pub(crate) struct CompareFlags {
     #[command(flatten)]
     links: LinkFlags,
     /// Also read every version on both sides
@@ -132,7 +132,7 @@ enum LinkOutcome {
     Completed(bool),
 }
 
-pub async fn run(command: ReplicationCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: ReplicationCommand) -> Result<(), Failure> {
     match command {
         ReplicationCommand::Accept(flags) => flags.set_accepted(true).await,
         ReplicationCommand::Revoke(flags) => flags.set_accepted(false).await,

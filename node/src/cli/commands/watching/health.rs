@@ -13,7 +13,7 @@ const WAIT: Duration = Duration::from_secs(5);
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// The node's metrics address, or its S3 address if that has no TLS
     #[arg(value_name = "ADDRESS:PORT", default_value_t = node_local::config::METRICS, value_parser = node_local::config::listen_address)]
     address: SocketAddr,
@@ -23,7 +23,7 @@ pub struct Flags {
 }
 
 /// Fails unless the check is answered with 200 within [`WAIT`].
-pub async fn run(Flags { address, live }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { address, live }: Flags) -> Result<(), Failure> {
     let question = if live { "live" } else { "ready" };
     let answer = runtime::time::timeout(WAIT, fetch_status(address, question)).await.unwrap_or_else(|_| Err("timed out".into()));
     let fault = match answer {

@@ -23,7 +23,7 @@ const STUCK_MAX: Duration = Duration::from_secs(60);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Only this drive, by its number in `keepstone drive list`. The records of objects are not checked then
     #[arg(long, value_name = "NUMBER")]
     drive: Option<u64>,
@@ -55,7 +55,7 @@ struct RecordCheck {
 }
 
 /// Fails unless every drive was read to its end without damage, and every object has its shards.
-pub async fn run(flags: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let operator = flags.store.find_to_watch().await?;
     let mut scrubs = operator.start_scrubs(flags.drive.map(DriveId), now() + ANSWER_WAIT).await?;
     follow(&operator, &mut scrubs).await;

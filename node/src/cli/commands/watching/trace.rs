@@ -16,7 +16,7 @@ use std::time::Duration;
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// Only requests to this bucket
     #[arg(long, value_name = "NAME")]
     bucket: Option<String>,
@@ -47,7 +47,7 @@ struct TraceLine<'a> {
 }
 
 /// Runs until it is interrupted. Fails if no node answers at first.
-pub async fn run(flags: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let operator = &flags.store.find_to_watch().await?;
     let account = match flags.account {
         Some(name) if access::AccountId::parse(&name).is_none() => {

@@ -12,7 +12,7 @@ use runtime::time::now;
 use std::collections::BTreeMap;
 
 #[derive(Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     store: StoreFlags,
     /// Only this account and its buckets, by name or number
@@ -26,7 +26,7 @@ pub struct Flags {
     json: bool,
 }
 
-pub async fn run(Flags { store, account, bucket, json }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { store, account, bucket, json }: Flags) -> Result<(), Failure> {
     let (operator, id) = store.connect_to_account(account.as_deref()).await?;
     let scope = bucket.map(UsageScope::Bucket).or(account.map(|_| UsageScope::Account(id))).unwrap_or(UsageScope::All);
     let report = operator.usage(&scope, now() + ANSWER_WAIT).await?;

@@ -20,8 +20,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 // No bucket's name begins with an underscore.
-pub const INDEX: &str = "_index.jsonl";
-pub const SUMMARY: &str = "_summary.json";
+pub(super) const INDEX: &str = "_index.jsonl";
+pub(super) const SUMMARY: &str = "_summary.json";
 const OTHER: &str = "_other";
 const WORK: &str = "_work";
 /// The index or the summary, before it takes its name.
@@ -32,7 +32,7 @@ const BATCH_BYTES: u64 = 512 << 20;
 /// After so many files in a row have failed, the fault is taken to be the target's.
 const FAILURES_IN_A_ROW_MAX: u32 = 16;
 
-pub struct FileTree {
+pub(super) struct FileTree {
     label: String,
     folder: PrivateFolder,
     scratch: Arc<dyn Disk>,
@@ -86,20 +86,20 @@ enum Outcome {
 
 /// The content of [`SUMMARY`].
 #[derive(Serialize)]
-pub struct Summary<'a> {
+pub(super) struct Summary<'a> {
     complete: bool,
     #[serde(flatten)]
     report: &'a ExportReport,
 }
 
 impl Summary<'_> {
-    pub fn of(report: &ExportReport) -> Summary<'_> {
+    pub(super) fn of(report: &ExportReport) -> Summary<'_> {
         Summary { complete: report.is_complete(), report }
     }
 }
 
 impl FileTree {
-    pub fn open(path: &Path, progress: &ExportProgress) -> Result<FileTree, Failure> {
+    pub(super) fn open(path: &Path, progress: &ExportProgress) -> Result<FileTree, Failure> {
         let folder = PrivateFolder::open(path, INDEX)?;
         [SUMMARY, WORK].iter().try_for_each(|name| folder.remove(name))?;
         let index = folder.create(DRAFT)?;
@@ -127,12 +127,12 @@ impl FileTree {
     }
 
     /// For temporary files. It is emptied at the end, and by the next run.
-    pub fn scratch(&self) -> Arc<dyn Disk> {
+    pub(super) fn scratch(&self) -> Arc<dyn Disk> {
         self.scratch.clone()
     }
 
     /// Makes everything durable, and adds to `report` what went wrong here.
-    pub fn close(mut self, mut report: ExportReport) -> Result<ExportReport, String> {
+    pub(super) fn close(mut self, mut report: ExportReport) -> Result<ExportReport, String> {
         self.end_batch().map_err(|error| self.failed(&error))?;
         (report.files, report.skipped) = (report.files - (self.skipped - report.skipped), self.skipped);
         report.bytes -= self.dropped_bytes;

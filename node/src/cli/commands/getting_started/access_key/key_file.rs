@@ -13,7 +13,7 @@ const UNUSED_FIELDS: &str = "parent parentuser groups claims description comment
     region defaultregion output endpointurl url api path";
 
 /// One key pair as the file has it.
-pub struct KeyEntry {
+pub(super) struct KeyEntry {
     /// Such as `line 3`.
     pub place: String,
     /// No value is empty.
@@ -37,7 +37,7 @@ enum KeyField {
 }
 
 /// All entries, at least one.
-pub fn parse(text: &str) -> Result<Vec<KeyEntry>, String> {
+pub(super) fn parse(text: &str) -> Result<Vec<KeyEntry>, String> {
     let is_json = text.trim_start().trim_start_matches('[').trim_start().starts_with('{');
     let mut entries = match b",;\t|".iter().filter(|_| !is_json).find_map(|delimiter| of_table(text, *delimiter)) {
         Some(entries) => entries?,
@@ -67,12 +67,12 @@ impl KeyEntry {
     }
 
     /// The values of the fields that an import uses.
-    pub fn values(&self) -> impl Iterator<Item = &String> {
+    pub(super) fn values(&self) -> impl Iterator<Item = &String> {
         self.fields.values()
     }
 
     /// The identity, or why it cannot be imported. `default` applies where the entry says nothing.
-    pub fn keys(&self, default: &RequestedOwner) -> Result<ExistingKeys, &'static str> {
+    pub(super) fn keys(&self, default: &RequestedOwner) -> Result<ExistingKeys, &'static str> {
         let get = |field| self.fields.get(&field).cloned();
         let access_key = get(KeyField::AccessKey).ok_or("it has no access key")?;
         let secret_key = get(KeyField::SecretKey).ok_or("it has no secret key")?;

@@ -15,7 +15,7 @@ struct KeyInAccount {
     account_name: Option<String>,
 }
 
-pub async fn run(flags: ListFlags) -> Result<(), Failure> {
+pub(super) async fn run(flags: ListFlags) -> Result<(), Failure> {
     let operator = flags.store.connect()?;
     let (identities, accounts) = (operator.identities(now() + ANSWER_WAIT).await?.0, operator.accounts(now() + ANSWER_WAIT).await?);
     let directory = operator.control().directory_now(now() + ANSWER_WAIT).await?;

@@ -20,7 +20,7 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 /// A setting that is not named stays as it is.
 #[derive(Deserialize, Default, Clone)]
 #[serde(deny_unknown_fields, expecting = "a table with `name`")]
-pub struct DeclaredBucket {
+pub(crate) struct DeclaredBucket {
     pub(super) name: String,
     pub(super) account: Option<String>,
     pub(super) versioning: Option<bool>,
@@ -46,7 +46,7 @@ pub struct DeclaredBucket {
 /// What anybody may do in a bucket, without a key.
 #[derive(Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
-pub enum PublicRight {
+pub(crate) enum PublicRight {
     Read,
     List,
     Write,
@@ -108,7 +108,7 @@ pub(super) struct Setting {
 
 impl DeclaredBucket {
     /// Parses `NAME[:public]`.
-    pub fn of_flag(text: &str) -> Result<DeclaredBucket, String> {
+    pub(crate) fn of_flag(text: &str) -> Result<DeclaredBucket, String> {
         match text.split_once(':') {
             None => DeclaredBucket::if_missing(text, &[]),
             Some((name, "public")) => DeclaredBucket::if_missing(name, &[PublicRight::Read]),
@@ -117,7 +117,7 @@ impl DeclaredBucket {
     }
 
     /// A bucket that is created with these `rights`, unless it exists.
-    pub fn if_missing(name: &str, rights: &[PublicRight]) -> Result<DeclaredBucket, String> {
+    pub(crate) fn if_missing(name: &str, rights: &[PublicRight]) -> Result<DeclaredBucket, String> {
         if !gateway::is_bucket_name(name) {
             return Err(format!("{name:?}: {NAME_RULE}"));
         }

@@ -19,7 +19,7 @@ const TABLES_MAX: usize = 10_000;
 /// What a store is to have. It has no `Debug`, because it holds secret keys.
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields, default)]
-pub struct Declaration {
+pub(crate) struct Declaration {
     pub(super) account: Vec<DeclaredAccount>,
     pub(super) policy: Vec<DeclaredPolicy>,
     pub(super) user: Vec<DeclaredUser>,
@@ -80,7 +80,7 @@ pub(super) struct DeclaredKey {
 
 impl Declaration {
     /// Reads the file and all that it names, and checks what can be checked without the store.
-    pub fn read(path: &Path) -> Result<Declaration, Failure> {
+    pub(crate) fn read(path: &Path) -> Result<Declaration, Failure> {
         let mut inputs = Inputs { path, read: BTreeMap::new() };
         let text = inputs.text(path)?;
         let mut declaration: Declaration = toml::from_str(&text).map_err(|error| {
@@ -102,18 +102,18 @@ impl Declaration {
     }
 
     /// Adds those of `webhooks` that it does not declare yet.
-    pub fn add_webhooks(&mut self, mut webhooks: Vec<DeclaredWebhook>) {
+    pub(crate) fn add_webhooks(&mut self, mut webhooks: Vec<DeclaredWebhook>) {
         webhooks.retain(|new| !self.webhook.iter().any(|old| old.name == new.name && old.account == new.account));
         self.webhook.extend(webhooks);
     }
 
     /// Adds those of `buckets` that it does not declare yet.
-    pub fn add_buckets(&mut self, buckets: Vec<DeclaredBucket>) {
+    pub(crate) fn add_buckets(&mut self, buckets: Vec<DeclaredBucket>) {
         let mut names = BTreeSet::from_iter(self.bucket.iter().map(|bucket| bucket.name.clone()));
         self.bucket.extend(buckets.into_iter().filter(|bucket| names.insert(bucket.name.clone())));
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.tables() == 0
     }
 
@@ -158,7 +158,7 @@ impl DeclaredPolicy {
 
 impl DeclaredUser {
     /// How messages name it.
-    pub fn subject(&self) -> String {
+    pub(super) fn subject(&self) -> String {
         format!("user {}{}", self.name, in_account(self.account.as_deref()))
     }
 }

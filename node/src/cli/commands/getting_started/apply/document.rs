@@ -3,17 +3,17 @@
 use remote::{Element, escape};
 
 /// An element around other elements.
-pub fn element(name: &str, content: &str) -> String {
+pub(super) fn element(name: &str, content: &str) -> String {
     format!("<{name}>{content}</{name}>")
 }
 
 /// One element for each text.
-pub fn leaves(name: &str, texts: impl IntoIterator<Item = impl ToString>) -> String {
+pub(super) fn leaves(name: &str, texts: impl IntoIterator<Item = impl ToString>) -> String {
     texts.into_iter().map(|text| element(name, &escape(&text.to_string()))).collect()
 }
 
 /// Whether two documents, both JSON or both XML, differ only in their layout and in the order of their fields.
-pub fn is_same(one: &str, other: &str) -> bool {
+pub(super) fn is_same(one: &str, other: &str) -> bool {
     let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
     let xml = |text: &str| Element::parse(text.as_bytes()).ok().map(sorted);
     json(one).is_some_and(|one| Some(one) == json(other)) || xml(one).is_some_and(|one| Some(one) == xml(other))

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 /// It has no `Debug`, because URL and token are secrets.
 #[derive(Deserialize, Default, Clone)]
 #[serde(deny_unknown_fields, expecting = "a table with `name` and `url`")]
-pub struct DeclaredWebhook {
+pub(crate) struct DeclaredWebhook {
     pub(super) name: String,
     pub(super) account: Option<String>,
     url: String,
@@ -43,7 +43,7 @@ pub(super) struct DeclaredEventRule {
 
 impl DeclaredWebhook {
     /// A webhook of the first account that no file declares.
-    pub fn of_variables(name: String, url: String, token: Option<String>, variables: String) -> DeclaredWebhook {
+    pub(crate) fn of_variables(name: String, url: String, token: Option<String>, variables: String) -> DeclaredWebhook {
         DeclaredWebhook { name, url, token, variables: Some(variables), ..DeclaredWebhook::default() }
     }
 

@@ -17,12 +17,12 @@ pub(super) struct Inputs<'a> {
 
 impl Inputs<'_> {
     /// The text of a file that the declaration names.
-    pub fn document(&mut self, file: &Path) -> Result<String, Failure> {
+    pub(super) fn document(&mut self, file: &Path) -> Result<String, Failure> {
         self.text(&files::beside(self.path, file))
     }
 
     /// The secret that the keys `STEM_file` and `STEM_variable` name; `None` if neither is given.
-    pub fn secret_text(&mut self, stem: &str, file: Option<&Path>, variable: Option<&str>) -> Result<Option<String>, Failure> {
+    pub(super) fn secret_text(&mut self, stem: &str, file: Option<&Path>, variable: Option<&str>) -> Result<Option<String>, Failure> {
         let secret = match (file, variable) {
             (Some(file), None) => self.secret(file)?,
             (None, Some(name)) => self.variable(stem, name)?,
@@ -55,7 +55,7 @@ impl Inputs<'_> {
         Ok(String::from_utf8_lossy(&self.bytes(Path::new(&sent_as))?).into_owned())
     }
 
-    pub fn text(&mut self, path: &Path) -> Result<String, Failure> {
+    pub(super) fn text(&mut self, path: &Path) -> Result<String, Failure> {
         Ok(files::decode_text(path, &self.bytes(path)?)?)
     }
 

@@ -62,7 +62,7 @@ enum Owner<'a> {
 
 impl<'a> Plan<'a> {
     /// Fails if the store does not answer, or a conflict would leave a bucket without its declared protection.
-    pub async fn make(
+    pub(super) async fn make(
         operator: &'a Operator,
         declaration: &'a Declaration,
         own_key: Option<&'a str>,
@@ -107,17 +107,17 @@ impl<'a> Plan<'a> {
     }
 
     /// Fails with all conflicts, if there is one.
-    pub fn refuse_conflicts(&self) -> Result<(), Failure> {
+    pub(super) fn refuse_conflicts(&self) -> Result<(), Failure> {
         require(self.conflicts.is_empty(), &format!("{}. Nothing was changed", self.conflicts.join("\n")))
     }
 
-    pub fn print(&self) {
+    pub(super) fn print(&self) {
         self.steps.iter().for_each(|(line, _)| outln!("{line}"));
         self.remarks.iter().for_each(|remark| errln!("keepstone: {remark}"));
     }
 
     /// Stops at the first step that fails.
-    pub async fn carry_out(&mut self) -> Result<(), Failure> {
+    pub(super) async fn carry_out(&mut self) -> Result<(), Failure> {
         let taken = self.take_steps().await;
         // Also after a failure: some keys may exist by then.
         let noted = declared_keys::note(self.operator.control(), &self.declaration.key).await;

@@ -18,7 +18,7 @@ pub(super) struct DeclaredQuota {
 
 impl DeclaredQuota {
     /// `old` with the limits that are declared.
-    pub fn over(self, old: Quota) -> Quota {
+    pub(super) fn over(self, old: Quota) -> Quota {
         Quota {
             bytes: changed(self.bytes, old.bytes),
             objects: changed(self.objects, old.objects),
@@ -27,7 +27,7 @@ impl DeclaredQuota {
     }
 
     /// The limits of `old` that are not declared.
-    pub fn leaves(self, old: Quota) -> Quota {
+    pub(super) fn leaves(self, old: Quota) -> Quota {
         Quota {
             bytes: old.bytes.filter(|_| self.bytes.is_none()),
             objects: old.objects.filter(|_| self.objects.is_none()),

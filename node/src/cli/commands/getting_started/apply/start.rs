@@ -28,7 +28,7 @@ const REST: u32 = 20;
 const LINES_MAX: usize = 20;
 
 /// What a start has left undone.
-pub struct Differences {
+pub(crate) struct Differences {
     data: PathBuf,
     declaration: Declaration,
     own_key: String,
@@ -38,7 +38,7 @@ pub struct Differences {
 
 /// Applies `declaration` to `node`, which lies in `data` and has the access key `own_key`. After an error the store must not serve.
 /// A store that `is_new` has no clients yet, so there every difference is an error.
-pub async fn at_start(data: &Path, declaration: Declaration, own_key: &str, is_new: bool, node: &Node) -> Result<Differences, Failure> {
+pub(crate) async fn at_start(data: &Path, declaration: Declaration, own_key: &str, is_new: bool, node: &Node) -> Result<Differences, Failure> {
     name_former_webhooks(node, &declaration);
     let advice = if declaration.file.is_some() { " To work on it, start it without --apply" } else { "" };
     let lines = apply(data, &declaration, own_key, is_new).await.map_err(|why| format!("{why}\nThe store has stopped.{advice}"))?;
@@ -116,7 +116,7 @@ fn name_former_webhooks(node: &Node, declaration: &Declaration) {
 impl Differences {
     /// Compares file and store again until they agree, so that the status follows a remedy without a restart. It carries out no step.
     /// Reads files without yielding: not for a thread that serves requests.
-    pub async fn watch(mut self) -> Infallible {
+    pub(crate) async fn watch(mut self) -> Infallible {
         let mut pause = COMPARE_EVERY;
         while !self.lines.is_empty() {
             sleep(pause).await;

@@ -49,12 +49,12 @@ pub(super) struct ChosenGateway<'a> {
 }
 
 impl<'a> ChosenGateway<'a> {
-    pub fn new(operator: &'a Operator) -> ChosenGateway<'a> {
+    pub(super) fn new(operator: &'a Operator) -> ChosenGateway<'a> {
         ChosenGateway { operator, chosen: None }
     }
 
     /// Fails if no node can do what is `needed`.
-    pub async fn get(&mut self, needed: SettingSupport) -> Result<&SettingsGateway<'a>, Failure> {
+    pub(super) async fn get(&mut self, needed: SettingSupport) -> Result<&SettingsGateway<'a>, Failure> {
         if self.chosen.is_none() {
             self.chosen = Some(self.operator.settings_gateway(ANSWER_WAIT).await?);
         }
@@ -70,7 +70,7 @@ impl<'a> ChosenGateway<'a> {
 }
 
 impl Step<'_> {
-    pub async fn take(&self, operator: &Operator, gateway: &mut ChosenGateway<'_>) -> Result<(), Failure> {
+    pub(super) async fn take(&self, operator: &Operator, gateway: &mut ChosenGateway<'_>) -> Result<(), Failure> {
         let id = async |account: Option<&str>| operator.account_id(account, now() + ANSWER_WAIT).await;
         match self {
             Step::CreateAccount(account) => {

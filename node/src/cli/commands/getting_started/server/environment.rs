@@ -29,11 +29,11 @@ const PROTECTIONS: [(&[&str], &str); 5] = [
 ];
 
 /// The variables that have not been used yet.
-pub struct Environment(BTreeMap<String, String>);
+pub(super) struct Environment(BTreeMap<String, String>);
 
 impl Environment {
     /// As at MinIO, the file wins over the process. Fails if it cannot be read.
-    pub fn of_process() -> Result<Environment, String> {
+    pub(super) fn of_process() -> Result<Environment, String> {
         let mut environment = Environment(variables::with_prefix("MINIO_"));
         if let Some(text) = environment.take_file(FILE)? {
             environment.0.extend(parse_file(&text).map_err(|why| format!("{FILE}: {why}"))?);
@@ -45,12 +45,12 @@ impl Environment {
     }
 
     /// The names that begin with `prefix`.
-    pub fn names_with_prefix(&self, prefix: &str) -> Vec<String> {
+    pub(super) fn names_with_prefix(&self, prefix: &str) -> Vec<String> {
         self.0.keys().filter(|name| name.starts_with(prefix)).cloned().collect()
     }
 
     /// The value of the first of `names` that is set.
-    pub fn take<T>(&mut self, names: &[&str], parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
+    pub(super) fn take<T>(&mut self, names: &[&str], parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
         let found = names.iter().find_map(|name| self.0.remove_entry(*name));
         // Invalid bytes were replaced when the variables were read. A refusal would stop a node that ran before its upgrade.
         if let Some((name, _)) = found.as_ref().filter(|(_, value)| value.contains(char::REPLACEMENT_CHARACTER)) {
@@ -60,7 +60,7 @@ impl Environment {
     }
 
     /// Gives `flag` that value, unless it has one.
-    pub fn fill<T>(&mut self, flag: &mut Option<T>, names: &[&str], parse: impl Fn(&str) -> Result<T, String>) -> Result<(), String> {
+    pub(super) fn fill<T>(&mut self, flag: &mut Option<T>, names: &[&str], parse: impl Fn(&str) -> Result<T, String>) -> Result<(), String> {
         if flag.is_none() {
             *flag = self.take(names, parse)?;
         }
@@ -68,7 +68,7 @@ impl Environment {
     }
 
     /// The root's keys, and what to print in place of the secret key.
-    pub fn take_keys(&mut self) -> Result<Option<(Credentials, Option<HiddenSecret>)>, String> {
+    pub(super) fn take_keys(&mut self) -> Result<Option<(Credentials, Option<HiddenSecret>)>, String> {
         for [user, password] in KEYS {
             // Before `take_key` removes the variable. There too, the file wins.
             let file = self.0.get(&format!("{password}_FILE")).and_then(|file| find_file(file));
@@ -108,7 +108,7 @@ impl Environment {
     }
 
     /// The list of Bitnami's image: `NAME[:POLICY]`, with the policies of `mc anonymous`.
-    pub fn take_buckets(&mut self) -> Result<Vec<DeclaredBucket>, String> {
+    pub(super) fn take_buckets(&mut self) -> Result<Vec<DeclaredBucket>, String> {
         use PublicRight::{List, Read, Write};
         let bucket = |item: &str| match item.split_once(':').unwrap_or((item, "none")) {
             (name, "none" | "private") => DeclaredBucket::if_missing(name, &[]),
@@ -122,7 +122,7 @@ impl Environment {
     }
 
     /// Names the variables that are left. Fails if one asks for protection that the store would lack.
-    pub fn judge_rest(self, has_tls: bool) -> Result<(), String> {
+    pub(super) fn judge_rest(self, has_tls: bool) -> Result<(), String> {
         let unmet = self.0.iter().filter_map(|(name, value)| Some(format!("\n  {name} {}", unmet(name, value, has_tls)?)));
         let unmet: String = unmet.collect();
         if !unmet.is_empty() {

@@ -23,7 +23,7 @@ const LATE_WAIT: Duration = Duration::from_secs(60);
 const LATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The absolute folders that `patterns` stand for. There is at least one, and none overlaps with another.
-pub fn expand(patterns: &[String]) -> Result<Vec<PathBuf>, String> {
+pub(super) fn expand(patterns: &[String]) -> Result<Vec<PathBuf>, String> {
     let (mut left, mut folders) = (Vec::from_iter(patterns.iter().rev().cloned()), Vec::new());
     while let Some(pattern) = left.pop() {
         if pattern.contains("://") {
@@ -58,7 +58,7 @@ fn expand_first(pattern: &str) -> Option<Vec<String>> {
 }
 
 /// Fails if `folder` holds data that a store on it would not show.
-pub fn check(folder: &Path) -> Result<(), String> {
+pub(super) fn check(folder: &Path) -> Result<(), String> {
     if let Some(drive) = minio_drives::find(folder) {
         return Err(minio_drives::advice(&drive));
     }
@@ -74,7 +74,7 @@ pub fn check(folder: &Path) -> Result<(), String> {
 }
 
 /// Makes the store's secrets private again. Under `fsGroup`, Kubernetes opens all files of a volume to the group when it mounts it.
-pub fn protect_secrets(folder: &Path) {
+pub(super) fn protect_secrets(folder: &Path) {
     for name in SECRETS {
         // A file that stays exposed is refused where it is read, with advice.
         let _ = runtime::owner::revoke_group_access(&folder.join(name));
@@ -82,12 +82,12 @@ pub fn protect_secrets(folder: &Path) {
 }
 
 /// Whether a store makes an entry of this name in its folders.
-pub fn is_of_store(name: &OsStr) -> bool {
+pub(super) fn is_of_store(name: &OsStr) -> bool {
     name.to_str().is_some_and(|name| layout::is_drive(name) || name.ends_with(".draft") || OWN.split(' ').any(|own| own == name))
 }
 
 /// The names of the empty folders in `folders` that buckets may have. Warns of those that hold files.
-pub fn find_empty(folders: &[PathBuf]) -> Vec<String> {
+pub(super) fn find_empty(folders: &[PathBuf]) -> Vec<String> {
     let mut names = Vec::new();
     for path in folders.iter().flat_map(|folder| files::subfolders(folder)) {
         match bucket_name(&path) {
@@ -106,7 +106,7 @@ fn bucket_name(folder: &Path) -> Option<&str> {
 }
 
 /// The buckets that the first start owes. `found` are the empty folders, if the store is new.
-pub fn first_buckets(data: &Path, found: Option<&[String]>) -> Result<Vec<DeclaredBucket>, Failure> {
+pub(super) fn first_buckets(data: &Path, found: Option<&[String]>) -> Result<Vec<DeclaredBucket>, Failure> {
     let path = data.join(FIRST_BUCKETS);
     if let Some(names) = found.filter(|names| !names.is_empty()) {
         files::create_folder(data)?;
@@ -117,7 +117,7 @@ pub fn first_buckets(data: &Path, found: Option<&[String]>) -> Result<Vec<Declar
 }
 
 /// Notes that those buckets are created, and names the `empty` folders that are no bucket.
-pub async fn finish_buckets(data: &Path, empty: &[String], control: &control::Client) -> Result<(), files::Error> {
+pub(super) async fn finish_buckets(data: &Path, empty: &[String], control: &control::Client) -> Result<(), files::Error> {
     let (path, deadline) = (data.join(FIRST_BUCKETS), now() + ANSWER_WAIT);
     for name in empty {
         if matches!(control.bucket_now(name, deadline).await, Err(control::Error::NoSuchBucket)) {
@@ -129,7 +129,7 @@ pub async fn finish_buckets(data: &Path, empty: &[String], control: &control::Cl
 
 /// Makes buckets of the empty folders that appear in `data` just after a first start, as by a `postStart` hook of Kubernetes.
 /// The `known` ones are buckets already. Reads without yielding: not for a thread that serves requests.
-pub async fn create_late_buckets(data: &Path, mut known: Vec<String>) {
+pub(super) async fn create_late_buckets(data: &Path, mut known: Vec<String>) {
     let deadline = now() + LATE_WAIT;
     while now() < deadline {
         for path in files::subfolders(data) {

@@ -7,17 +7,17 @@ use node_health::survival::Survival;
 use protocol::Scheme;
 
 /// The variable that asks for a parity.
-pub const VARIABLE: &str = "MINIO_STORAGE_CLASS_STANDARD";
+pub(super) const VARIABLE: &str = "MINIO_STORAGE_CLASS_STANDARD";
 /// Most drives over which MinIO spreads an object.
 const SET_DRIVES_MAX: u8 = 16;
 
 /// The `n` of `EC:n`.
-pub fn parse(text: &str) -> Result<u8, String> {
+pub(super) fn parse(text: &str) -> Result<u8, String> {
     text.strip_prefix("EC:").and_then(|number| number.parse().ok()).ok_or_else(|| "write EC: and a number, such as EC:2".to_owned())
 }
 
 /// A scheme with `parity` for this many folders. As at MinIO, it fails for more parity shards than data shards.
-pub fn scheme(parity: u8, folders: usize) -> Result<Scheme, String> {
+pub(super) fn scheme(parity: u8, folders: usize) -> Result<Scheme, String> {
     let usual = default_scheme(folders);
     let width = u8::try_from(folders).unwrap_or(u8::MAX).min(SET_DRIVES_MAX);
     match parity {
@@ -30,7 +30,7 @@ pub fn scheme(parity: u8, folders: usize) -> Result<Scheme, String> {
 }
 
 /// What to say if a new store survives less than MinIO would on as many `folders`, with the parity that is `asked` for.
-pub fn judge_new(founded: &control::Bootstrap, asked: Option<u8>, folders: usize) -> Option<String> {
+pub(super) fn judge_new(founded: &control::Bootstrap, asked: Option<u8>, folders: usize) -> Option<String> {
     let theirs = asked.map_or_else(|| minio_default(folders), usize::from);
     let ours = Survival::at_bootstrap(founded).losses.drives;
     let parity = founded.scheme.parity();
@@ -45,7 +45,7 @@ pub fn judge_new(founded: &control::Bootstrap, asked: Option<u8>, folders: usize
 }
 
 /// What to say if an existing store has less parity than is `asked` for. It serves anyway: only a running store can change its scheme.
-pub fn judge_existing(stored: Scheme, asked: u8) -> Option<String> {
+pub(super) fn judge_existing(stored: Scheme, asked: u8) -> Option<String> {
     (stored.parity() < usize::from(asked)).then(|| {
         format!("{VARIABLE} asks for a parity of {asked}, but this store keeps its scheme {stored}. `keepstone class set` changes it")
     })

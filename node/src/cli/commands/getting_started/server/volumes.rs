@@ -21,7 +21,7 @@ const IMAGE_DATA: &str = "/data";
 const BITNAMI_DATA: &str = "/bitnami/minio/data";
 
 /// The absolute folders to serve, given the `arguments` of the command. There is at least one.
-pub fn choose(arguments: &[String], environment: &mut Environment) -> Result<Vec<PathBuf>, String> {
+pub(super) fn choose(arguments: &[String], environment: &mut Environment) -> Result<Vec<PathBuf>, String> {
     let volumes = environment.take(&[VOLUMES], |text| Ok(Vec::from_iter(text.split_whitespace().map(str::to_owned))))?;
     let data_dir = environment.take(&[DATA_DIR], |text| Ok(vec![text.to_owned()]))?;
     let given = match arguments {

@@ -8,7 +8,7 @@ use gateway::events::MINIO_PREFIX;
 const ENABLE: &str = "MINIO_NOTIFY_WEBHOOK_ENABLE";
 
 /// The webhooks that are switched on. The variables of others stay, to be named as ignored.
-pub fn take(environment: &mut Environment) -> Result<Vec<DeclaredWebhook>, String> {
+pub(super) fn take(environment: &mut Environment) -> Result<Vec<DeclaredWebhook>, String> {
     let mut webhooks = Vec::new();
     for switch in environment.names_with_prefix(ENABLE) {
         let suffix = &switch[ENABLE.len()..];

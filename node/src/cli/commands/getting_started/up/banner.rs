@@ -14,7 +14,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 /// How clients reach S3.
-pub struct Endpoint<'a> {
+pub(super) struct Endpoint<'a> {
     pub scheme: &'static str,
     pub address: SocketAddr,
     /// The certificate that they must be told to trust.
@@ -25,13 +25,13 @@ pub struct Endpoint<'a> {
 
 impl Endpoint<'_> {
     /// The URL for a client on this machine.
-    pub fn local_url(&self) -> String {
+    pub(super) fn local_url(&self) -> String {
         format!("{}://{}", self.scheme, reachable(self.address))
     }
 }
 
 /// What else there is to say about this start.
-pub struct Circumstances<'a> {
+pub(super) struct Circumstances<'a> {
     pub is_new: bool,
     /// All founding drives lie in the data folder.
     pub is_on_one_disk: bool,
@@ -46,7 +46,7 @@ pub struct Circumstances<'a> {
 }
 
 /// The whole text, for the store in the folder `data`.
-pub fn banner(
+pub(super) fn banner(
     data: &Path,
     endpoint: &Endpoint<'_>,
     credentials: &Credentials,
@@ -145,7 +145,7 @@ fn listed(folders: &[&Path]) -> String {
 }
 
 /// The lines of a `banner` that a quiet start prints too.
-pub fn warnings(banner: &str) -> String {
+pub(crate) fn warnings(banner: &str) -> String {
     let labels = ["protection", "first start", "mirror", "signatures", "CORS", "REFUSED", "WITHOUT METADATA"];
     banner.split_inclusive('\n').filter(|line| labels.iter().any(|label| line.trim_start().starts_with(label))).collect()
 }

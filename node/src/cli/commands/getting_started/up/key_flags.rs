@@ -14,7 +14,7 @@ const SECRET_KEY: &str = "KEEPSTONE_SECRET_KEY";
 
 // No doc comment: clap would show it as the description of `up`.
 #[derive(Args, Clone)]
-pub struct KeyFlags {
+pub(crate) struct KeyFlags {
     /// Access key: 3 to 128 letters, digits and characters of `.@_-`. Needs --secret-key. Default: generated at the first start and kept in
     /// DIR/credentials.toml [env: KEEPSTONE_ACCESS_KEY]
     #[arg(long, requires = "secret_key", value_name = "KEY")]
@@ -32,7 +32,7 @@ pub struct KeyFlags {
 
 /// What is printed in place of a secret key that must stay out of the output.
 #[derive(Clone)]
-pub struct HiddenSecret {
+pub(crate) struct HiddenSecret {
     /// Where the key is, for people.
     pub place: String,
     /// The environment variable from which pasted lines read it.
@@ -40,19 +40,19 @@ pub struct HiddenSecret {
 }
 
 impl HiddenSecret {
-    pub fn in_variable(variable: &'static str) -> HiddenSecret {
+    pub(crate) fn in_variable(variable: &'static str) -> HiddenSecret {
         HiddenSecret { place: variable.to_owned(), variable }
     }
 
     /// The file may be in a container, so pasted lines do not read it. They ask for a variable.
-    pub fn in_file(place: impl std::fmt::Display) -> HiddenSecret {
+    pub(crate) fn in_file(place: impl std::fmt::Display) -> HiddenSecret {
         HiddenSecret { place: place.to_string(), variable: SECRET_KEY }
     }
 }
 
 /// The keys cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Files(#[from] files::Error),
     #[error("{0}")]
@@ -63,12 +63,12 @@ pub enum Error {
 
 impl KeyFlags {
     /// The keys, and what to print in place of a secret key that was given privately. Makes keys in `data` if there are no others.
-    pub fn credentials(&self, data: &Path) -> Result<(Credentials, Option<HiddenSecret>), Error> {
+    pub(crate) fn credentials(&self, data: &Path) -> Result<(Credentials, Option<HiddenSecret>), Error> {
         self.given()?.map_or_else(|| Ok((read_or_make(&data.join(CREDENTIALS))?, None)), Ok)
     }
 
     /// The same, without a look at the data folder. `None`: no keys were given.
-    pub fn given(&self) -> Result<Option<(Credentials, Option<HiddenSecret>)>, Error> {
+    pub(crate) fn given(&self) -> Result<Option<(Credentials, Option<HiddenSecret>)>, Error> {
         if self.known.is_some() {
             return Ok(self.known.clone());
         }

@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 
 /// The validity of a self-signed certificate. Apple's systems refuse more than 825 days.
 const VALID_DAYS: u64 = 820;
-pub const SELF_SIGNED: &str = "self-signed.crt";
-pub const SELF_SIGNED_KEY: &str = "self-signed.key";
+pub(super) const SELF_SIGNED: &str = "self-signed.crt";
+pub(super) const SELF_SIGNED_KEY: &str = "self-signed.key";
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 // No doc comment: clap would show it as the description of `up`.
 #[derive(Args, Debug, Clone)]
-pub struct TlsFlags {
+pub(crate) struct TlsFlags {
     /// Serve HTTPS. Without --tls-certificate, a self-signed certificate is made at the first start and kept in DIR/self-signed.crt
     #[arg(long)]
     tls: bool,
@@ -36,7 +36,7 @@ pub struct TlsFlags {
 
 /// There is no certificate for these flags.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Files(#[from] files::Error),
     #[error(transparent)]
@@ -52,28 +52,28 @@ pub enum Error {
 
 impl TlsFlags {
     /// Whether HTTPS is served.
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.tls || self.tls_certificate.is_some()
     }
 
     /// As if `--tls-certificate` and `--tls-key` had named these files.
-    pub fn set_files(&mut self, chain: PathBuf, key: PathBuf) {
+    pub(crate) fn set_files(&mut self, chain: PathBuf, key: PathBuf) {
         (self.tls_certificate, self.tls_key) = (Some(chain), Some(key));
     }
 
     /// The given certificate, if there is one, as [`CertificateFiles::open_mounted`] reads it.
-    pub fn open_mounted(&self) -> Result<Option<CertificateFiles>, certificate::Error> {
+    pub(crate) fn open_mounted(&self) -> Result<Option<CertificateFiles>, certificate::Error> {
         let given = self.tls_certificate.as_ref().zip(self.tls_key.as_ref());
         given.map(|(chain, key)| CertificateFiles::open_mounted(chain, key)).transpose()
     }
 
     /// Whether the certificate is one that `up` makes.
-    pub fn is_self_signed(&self) -> bool {
+    pub(crate) fn is_self_signed(&self) -> bool {
         self.tls && self.tls_certificate.is_none()
     }
 
     /// The given certificate, or the one in `data`, which is made if it is missing. `None`: no TLS was asked for.
-    pub fn certificate(&self, data: &Path, listen: SocketAddr, domains: &[String]) -> Result<Option<CertificateFiles>, Error> {
+    pub(crate) fn certificate(&self, data: &Path, listen: SocketAddr, domains: &[String]) -> Result<Option<CertificateFiles>, Error> {
         match (&self.tls_certificate, &self.tls_key) {
             (Some(chain), Some(key)) => Ok(Some(CertificateFiles::open(chain, key)?)),
             _ if self.tls => self.self_signed(data, listen, domains).map(Some),

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 // No doc comment: clap would show it as the description of `up`.
 #[derive(Args, Debug, Clone)]
-pub struct WebsiteFlags {
+pub(super) struct WebsiteFlags {
     /// Also serve buckets as static websites at this address, under BUCKET.localhost or the bucket's own name
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = config::listen_address)]
     website: Option<SocketAddr>,
@@ -17,7 +17,7 @@ pub struct WebsiteFlags {
 
 impl WebsiteFlags {
     /// As the node's file would say it. `None`: no websites are served.
-    pub fn section(self) -> Option<Website> {
+    pub(super) fn section(self) -> Option<Website> {
         Some(Website { listen: self.website?, domains: self.website_domains })
     }
 }

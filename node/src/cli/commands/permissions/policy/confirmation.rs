@@ -17,7 +17,7 @@ use std::time::Duration;
 
 #[derive(Args)]
 #[command(mut_args = apply_help("Re-enable the permissions. Without this flag, only print them"))]
-pub struct Confirmation {
+pub(crate) struct Confirmation {
     #[command(flatten)]
     store: StoreFlags,
     #[command(flatten)]
@@ -31,7 +31,7 @@ pub struct Confirmation {
 }
 
 impl Confirmation {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let operator = self.store.connect()?;
         let Some(unconfirmed) = operator.unconfirmed_permissions(now() + ANSWER_WAIT).await? else {
             outln!("the permissions are in force: there is nothing to confirm");

@@ -7,7 +7,7 @@ use node_operator::operator::{AccessQuestion, SigningIdentity};
 use runtime::time::now;
 
 #[derive(Args)]
-pub struct Question {
+pub(crate) struct Question {
     #[command(flatten)]
     store: StoreFlags,
     /// An access key, or `anonymous`
@@ -26,7 +26,7 @@ pub struct Question {
 
 impl Question {
     /// Prints the verdict, and fails unless it allows.
-    pub async fn answer(self) -> Result<(), Failure> {
+    pub(crate) async fn answer(self) -> Result<(), Failure> {
         let values = self.with.iter().map(|pair| pair.split_once('=').ok_or_else(|| format!("--with takes KEY=VALUE, not {pair:?}")));
         let question = AccessQuestion::parse(&self.action, &self.resource, &values.collect::<Result<Vec<_>, _>>()?)?;
         let operator = self.store.connect()?;

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 /// Renew the metadata copy on the data drives now. The store also does that by itself
 #[derive(clap::Args)]
-pub struct CopyFlags {
+pub(crate) struct CopyFlags {
     /// Delete the copies, and make no more. Without a backup, a loss of the metadata then loses all objects
     #[arg(long)]
     off: bool,
@@ -26,7 +26,7 @@ struct CopyAnswer {
 }
 
 impl CopyFlags {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let operator = self.flags.store.connect()?;
         if self.on || self.off {
             operator.set_metadata_copy(self.on).await?;

@@ -6,7 +6,7 @@ use node_backup::{Backup, BackupId, Store};
 use std::path::Path;
 
 #[derive(clap::Args)]
-pub struct SourceFlags {
+pub(crate) struct SourceFlags {
     /// Which backup, as `keepstone backup list SOURCE` prints it. Default: the newest
     #[arg(long, value_name = "ID")]
     id: Option<BackupId>,
@@ -16,12 +16,12 @@ pub struct SourceFlags {
 
 impl SourceFlags {
     /// Whether the operator has chosen a backup by its id.
-    pub fn has_id(&self) -> bool {
+    pub(crate) fn has_id(&self) -> bool {
         self.id.is_some()
     }
 
     /// Opens the chosen backup in `source`: a folder, or the URL of a bucket.
-    pub async fn open(&self, source: &str, store_secret: &[u8]) -> Result<Backup, Failure> {
+    pub(crate) async fn open(&self, source: &str, store_secret: &[u8]) -> Result<Backup, Failure> {
         Ok(Backup::open(&store(source, &self.remote)?, self.id, store_secret).await?)
     }
 }

@@ -17,7 +17,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// `keepstone policy confirm --apply`. It is safe to repeat
 #[derive(clap::Args)]
 #[command(mut_args = apply_help("Make the changes. Without this flag, only print them"))]
-pub struct TakeoverFlags {
+pub(crate) struct TakeoverFlags {
     /// The folder with the other cluster's backups, or https://HOST/BUCKET
     source: String,
     /// The other cluster's store secret, from `keepstone encryption-key export` there
@@ -44,7 +44,7 @@ pub struct TakeoverFlags {
 }
 
 impl TakeoverFlags {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let (operator, is_json) = (self.flags.store.connect()?, self.flags.json);
         let backup = self.chosen.open(&self.source, &files::read_store_secret(&self.store_secret_file)?.0).await?;
         errln!("reading backup {} of cluster {}", backup.manifest().id, backup.manifest().cluster);

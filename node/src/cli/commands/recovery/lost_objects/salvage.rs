@@ -21,7 +21,7 @@ const KEYS_BYTES_MAX: usize = 16 << 20;
 const NAME_LETTERS_MAX: usize = 120;
 
 #[derive(clap::Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     store: StoreFlags,
     /// Where the files go; created if missing. Files of an earlier run are kept
@@ -44,7 +44,7 @@ struct SalvagedFile<'a> {
     former: bool,
 }
 
-pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
+pub(super) async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
     let guesses = keys.map(|file| files::read_names(&file, KEYS_BYTES_MAX)).transpose()?.unwrap_or_default();
     let operator = store.connect()?;
     let failed = |error: &dyn std::fmt::Display| format!("nothing was salvaged; see `keepstone status`: {error}");

@@ -15,14 +15,14 @@ const PREVIEW_HELP: &str =
 #[derive(clap::Args)]
 #[command(mut_args = apply_help("Permanently delete what is listed"))]
 #[command(mut_args = preview_help(PREVIEW_HELP))]
-pub struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     store: StoreFlags,
     #[command(flatten)]
     mode: PreviewFlags,
 }
 
-pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
+pub(super) async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     let apply = mode.apply;
     let operator = store.connect()?;
     operator.control().require_level_of(feature::RECOVERY_CONFIRMATION, now() + ANSWER_WAIT).await?;

@@ -12,7 +12,7 @@ const NO_COPY: &str = "nothing was changed: no drive that answers has a readable
 
 #[derive(clap::Args)]
 #[command(mut_args = apply_help("Carry out the restore. Without this flag, only print the plan and what would be lost"))]
-pub struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     store: StoreFlags,
     /// The folder with the backups, or the URL of their bucket
@@ -33,7 +33,7 @@ pub struct Flags {
     mode: PreviewFlags,
 }
 
-pub async fn run(Flags { store, backup, copy, source, empty, allow_absent, mode }: Flags) -> Result<(), Failure> {
+pub(super) async fn run(Flags { store, backup, copy, source, empty, allow_absent, mode }: Flags) -> Result<(), Failure> {
     let apply = mode.apply;
     let operator =
         store.connect().map_err(|error| format!("{error}\nA restore needs running nodes. They start without their metadata."))?;

@@ -29,7 +29,7 @@ const PRUNE_REMOVES: &str = "`keepstone apply --prune` removes it";
 
 impl<'a> Plan<'a> {
     /// Its steps come last, so that a user has its new key and policies before it loses the old ones.
-    pub async fn add_surplus(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn add_surplus(&mut self) -> Result<(), Failure> {
         let later_remarks = self.add_surplus_of_buckets().await?;
         let row_of = |user: &'a DeclaredUser| match self.owner(user.account.as_deref()) {
             Ok(Owner::Present(account)) => Some((User::row_name(account, &user.name), user)),
