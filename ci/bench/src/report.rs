@@ -131,7 +131,13 @@ fn processor_table(text: &mut String, results: &[Results]) {
     }
 }
 
-pub(crate) fn json(limits: &Limits, results: &[Results], budget: Option<&MetadataBudget>, garage: Option<&str>, upkeep: &[Upkeep]) -> String {
+pub(crate) fn json(
+    limits: &Limits,
+    results: &[Results],
+    budget: Option<&MetadataBudget>,
+    garage: Option<&str>,
+    upkeep: &[Upkeep],
+) -> String {
     let limits_json: serde_json::Map<String, Value> =
         figures(limits).into_iter().map(|(name, value, unit)| (format!("{name} ({unit})"), json!(value))).collect();
     let servers: Vec<Value> = results

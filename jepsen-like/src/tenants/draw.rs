@@ -3,7 +3,8 @@
 use super::model::{Account, Call, Document, Entity, GROUP, KeyNumber, POLICY, USER};
 use crate::workload::Draws;
 
-pub(super) const USERS: [Entity; 3] = [Entity { kind: USER, name: "ann" }, Entity { kind: USER, name: "bob" }, Entity { kind: USER, name: "cy" }];
+pub(super) const USERS: [Entity; 3] =
+    [Entity { kind: USER, name: "ann" }, Entity { kind: USER, name: "bob" }, Entity { kind: USER, name: "cy" }];
 const GROUPS: [Entity; 2] = [Entity { kind: GROUP, name: "red" }, Entity { kind: GROUP, name: "blue" }];
 pub(super) const POLICIES: [Entity; 2] = [Entity { kind: POLICY, name: "one" }, Entity { kind: POLICY, name: "two" }];
 

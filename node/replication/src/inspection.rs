@@ -102,7 +102,11 @@ impl ComparedVersion {
 
 impl KeyInspector<'_> {
     /// `versions` are of one key, newest first. `listed` is `None` if an earlier call has taken the key's entries.
-    pub(crate) async fn compare_key(&self, mut versions: Vec<LocalVersion>, listed: Option<ListedKey>) -> Result<Vec<ComparedVersion>, Error> {
+    pub(crate) async fn compare_key(
+        &self,
+        mut versions: Vec<LocalVersion>,
+        listed: Option<ListedKey>,
+    ) -> Result<Vec<ComparedVersion>, Error> {
         let (slice, slices) = self.slice;
         if let Some(listed) = listed.as_ref().filter(|_| key_hash(self.link.bucket.id, &versions[0].key) / 65_536 % slices != slice) {
             let compared: Vec<_> = versions.iter().map(|version| self.look_at_listing(version, &listed.entries)).collect();

@@ -44,7 +44,12 @@ impl Endpoint {
     /// A client with the keys that `variable` finds. Fails if a key is missing, the host has no address, or HTTPS has nothing to trust.
     ///
     /// The token may be meant for another store, so it is sent only with `session_token`.
-    pub(super) fn client(&self, variable: impl Fn(&str) -> Option<String>, session_token: bool, ca_file: Option<&Path>) -> Result<Client, String> {
+    pub(super) fn client(
+        &self,
+        variable: impl Fn(&str) -> Option<String>,
+        session_token: bool,
+        ca_file: Option<&Path>,
+    ) -> Result<Client, String> {
         let key = |name: &str| variable(name).ok_or_else(|| format!("set {name} to a key that may create buckets in this store"));
         let credentials = Credentials::new(key("AWS_ACCESS_KEY_ID")?, key("AWS_SECRET_ACCESS_KEY")?);
         let addresses = (self.host.as_str(), self.port).to_socket_addrs().map_err(|error| format!("{}: {error}", self.host))?;

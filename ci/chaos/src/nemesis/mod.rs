@@ -77,7 +77,13 @@ struct Strike<'a> {
 
 /// Let `faults` strike beside the scenario's changes, with times counted from `start`. Returns when all faults are healed, all changes are
 /// made, and all nodes were started again.
-pub(crate) fn carry_out(cluster: &Cluster, watch: &Watch, scenario: &Scenario, faults: &[PlannedFault], start: Instant) -> Result<FaultLog> {
+pub(crate) fn carry_out(
+    cluster: &Cluster,
+    watch: &Watch,
+    scenario: &Scenario,
+    faults: &[PlannedFault],
+    start: Instant,
+) -> Result<FaultLog> {
     let over = faults.iter().map(|planned| (planned.number, OnceLock::new())).collect();
     let nemesis = Nemesis { cluster, watch, start, holds: Holds::new(cluster), over, replacing: Mutex::default(), log: Mutex::default() };
     let one = |planned: &PlannedFault| -> Result<()> {

@@ -24,7 +24,12 @@ const FAR: Range<Duration> = Duration::from_millis(250)..Duration::from_millis(3
 const SMALL_BORDER_BYTES: u64 = 256 << 10;
 
 /// Ask for everything. Returns what [`ask_again`] needs, unless the phase is left out.
-pub(super) async fn ask(cluster: &Arc<Cluster>, plan: &Plan, damaged: &BTreeSet<DriveAddress>, findings: &mut Findings) -> Result<Option<Calm>> {
+pub(super) async fn ask(
+    cluster: &Arc<Cluster>,
+    plan: &Plan,
+    damaged: &BTreeSet<DriveAddress>,
+    findings: &mut Findings,
+) -> Result<Option<Calm>> {
     let may_end = |node| plan.shape.drives_of(node).all(|place| damaged.contains(&place));
     let obstacles = [
         (!plan.knobs.calm, "it is switched off"),

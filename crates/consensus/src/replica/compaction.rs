@@ -89,7 +89,12 @@ impl SizeHistory {
     /// Note the present size. True if the state is to be measured now.
     ///
     /// Until it `has_rested` from the last measurement, only deletions are a reason: they have cost more than measuring what is left.
-    pub(crate) fn note(&mut self, StateSize { rows, allocated_bytes, applied, load }: StateSize, is_drive_short: bool, has_rested: bool) -> bool {
+    pub(crate) fn note(
+        &mut self,
+        StateSize { rows, allocated_bytes, applied, load }: StateSize,
+        is_drive_short: bool,
+        has_rested: bool,
+    ) -> bool {
         let (peak, least) = (self.peak_rows.unwrap_or(FIRST_PEAK_ROWS).max(rows), self.least_bytes.min(allocated_bytes));
         let has_shrunk = rows * 4 < peak * 3 && rows <= SMALL_ROWS_MAX;
         // Rows may have come and gone between two looks. A busy state would use the free pages again at once.

@@ -59,7 +59,13 @@ impl Buckets {
     }
 
     /// Create a bucket that is not there. It has `settings` from its first moment, and `tags` before this succeeds.
-    pub(crate) async fn create(&self, name: &str, owner: access::AccountId, settings: BucketAccess, tags: Vec<(String, String)>) -> S3Result<()> {
+    pub(crate) async fn create(
+        &self,
+        name: &str,
+        owner: access::AccountId,
+        settings: BucketAccess,
+        tags: Vec<(String, String)>,
+    ) -> S3Result<()> {
         let (steps, name) = (self.steps.clone(), name.to_owned());
         self.to_the_end(async move { steps.create(&name, owner, &settings, tags).await }).await
     }

@@ -212,7 +212,13 @@ impl Screen {
     }
 
     /// Replace the permit once the document was read. A client can draw that out for hours, and its key or rights may end meanwhile.
-    pub(crate) async fn pass_again(&self, signer: &Credentials, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
+    pub(crate) async fn pass_again(
+        &self,
+        signer: &Credentials,
+        uri: &Uri,
+        headers: HeaderMap,
+        extensions: &mut Extensions,
+    ) -> S3Result<()> {
         // The signature proved the secret of that time. The access key may have been given another since.
         let current_secret = self.identities.get_secret_key(&signer.access_key).await?;
         if !bool::from(current_secret.ct_eq(&signer.secret_key)) {
@@ -230,7 +236,12 @@ impl Screen {
 
     /// The permit that an unauthenticated caller's look-up of bucket `name` must hold. `None` if the bucket is cached, and `SlowDown` if no
     /// permit is free within `wait`.
-    pub(crate) async fn anonymous_turn(&self, control: &control::Client, name: &str, wait: Duration) -> S3Result<Option<SemaphorePermit<'_>>> {
+    pub(crate) async fn anonymous_turn(
+        &self,
+        control: &control::Client,
+        name: &str,
+        wait: Duration,
+    ) -> S3Result<Option<SemaphorePermit<'_>>> {
         if control.cached_bucket(name).is_some() {
             return Ok(None);
         }

@@ -58,7 +58,12 @@ impl Tenants {
 
     /// Count a request until the result is dropped. Waits up to a second under a rate limit. `has_neighbours` says whether the store has
     /// other accounts: a client cannot say whose it is before it has a connection, so some must be free for them.
-    pub(crate) async fn admit(&self, payer: Payer, limit: RateLimit, has_neighbours: impl FnOnce() -> bool) -> Result<TenantRequest, Excess> {
+    pub(crate) async fn admit(
+        &self,
+        payer: Payer,
+        limit: RateLimit,
+        has_neighbours: impl FnOnce() -> bool,
+    ) -> Result<TenantRequest, Excess> {
         let request = self.tenant(payer).begin(limit);
         let tenant = request.tenant();
         if tenant.is_busy() && self.scheduler.requests() > self.room && (self.scheduler.is_contended() || has_neighbours()) {

@@ -73,7 +73,13 @@ impl Router {
 
     /// Send `request` until a partition serves it. It follows `Moved`, and waits out `Frozen` and `Inactive` until `deadline`.
     /// A frozen partition is at work. A range that nobody serves counts towards the client's limit for outages.
-    pub(crate) async fn call(&self, target: Target<'_>, delivery: Delivery<'_>, request: &Bytes, deadline: Instant) -> Result<Served, Error> {
+    pub(crate) async fn call(
+        &self,
+        target: Target<'_>,
+        delivery: Delivery<'_>,
+        request: &Bytes,
+        deadline: Instant,
+    ) -> Result<Served, Error> {
         let mut backoff = BACKOFF;
         let mut unserved_since = None;
         loop {

@@ -97,7 +97,12 @@ impl Machine {
         self.apply(&Command::Delete { bucket: BUCKET, key: key.into(), version, conditions, modified_ms: 12 })
     }
 
-    pub(crate) fn set_tags(&mut self, key: &str, version: Option<VersionId>, tags: Vec<(String, String)>) -> Result<crate::TaggedVersion, Error> {
+    pub(crate) fn set_tags(
+        &mut self,
+        key: &str,
+        version: Option<VersionId>,
+        tags: Vec<(String, String)>,
+    ) -> Result<crate::TaggedVersion, Error> {
         self.apply(&Command::SetTags { bucket: BUCKET, key: key.into(), version, tags })
     }
 

@@ -26,7 +26,11 @@ pub(crate) struct LoadMap {
 
 impl LoadMap {
     /// A voter that is being replaced counts at its successor's drive.
-    pub(crate) fn new<'a>(reported: BTreeMap<GroupId, PartitionLoad>, rows: impl IntoIterator<Item = &'a Group>, busy_from: u64) -> LoadMap {
+    pub(crate) fn new<'a>(
+        reported: BTreeMap<GroupId, PartitionLoad>,
+        rows: impl IntoIterator<Item = &'a Group>,
+        busy_from: u64,
+    ) -> LoadMap {
         let mut map = LoadMap { reported, drives: BTreeMap::new(), total: 0, busy_from };
         for row in rows {
             let (load, leaves) = (map.of(row.group), row.replacing.and_then(|one| one.leaves));
@@ -71,7 +75,12 @@ impl LoadMap {
     }
 
     /// A voter of `rows` that should leave a drive with a tenth over the mean. `fits` tells whether a drive has room for a partition.
-    pub(crate) fn next_voter(&self, rows: &[Group], targets: &VoterTargets<'_>, fits: impl Fn(GroupId, DriveId) -> bool) -> Option<VoterMove> {
+    pub(crate) fn next_voter(
+        &self,
+        rows: &[Group],
+        targets: &VoterTargets<'_>,
+        fits: impl Fn(GroupId, DriveId) -> bool,
+    ) -> Option<VoterMove> {
         let usable = locations(targets.map).filter(|(at, state)| *state == DriveState::In && !targets.barred.contains(&at.drive));
         let mut drives: Vec<_> = usable.map(|(at, _)| (self.on(at.drive), at.node, at.drive)).collect();
         drives.sort_unstable();

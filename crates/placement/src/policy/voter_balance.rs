@@ -65,7 +65,11 @@ impl VoterTargets<'_> {
 }
 
 /// A group of `rows` and the voter that should lead it, on a node that leads at least two groups fewer. `leaders` has all groups.
-pub(crate) fn next_leader(rows: &[Group], leaders: &BTreeMap<GroupId, NodeId>, barred: &BTreeSet<DriveId>) -> Option<(GroupId, ReplicaPlace)> {
+pub(crate) fn next_leader(
+    rows: &[Group],
+    leaders: &BTreeMap<GroupId, NodeId>,
+    barred: &BTreeSet<DriveId>,
+) -> Option<(GroupId, ReplicaPlace)> {
     let led = tally(leaders.values().copied());
     let gain = |group, voter: &ReplicaPlace| led[leaders.get(&group)?].checked_sub(led.get(&voter.node).copied().unwrap_or(0) + 2);
     let voters = rows.iter().filter(|row| row.group != ROOT).flat_map(|row| row.voters.iter().map(|voter| (row.group, *voter)));

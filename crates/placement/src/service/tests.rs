@@ -83,7 +83,11 @@ fn open_volumes_are_bounded_and_an_overtaken_list_or_report_changes_nothing() {
     }
     // Of three volumes that are to be sealed, one was reopened meanwhile, and one sealed.
     assert_eq!([1, 1, 2, 3].map(|id| state.report(VolumeId(id), None, "")), [true, false, true, true]);
-    state.refresh(64, UnsealedVolumes { volumes: vec![open(1), Volume { epoch: Epoch(4), ..open(2) }], ..UnsealedVolumes::default() }, Vec::new());
+    state.refresh(
+        64,
+        UnsealedVolumes { volumes: vec![open(1), Volume { epoch: Epoch(4), ..open(2) }], ..UnsealedVolumes::default() },
+        Vec::new(),
+    );
     assert_eq!(state.seals(9), [(FIRST, Epoch(2), String::new())]);
 }
 

@@ -26,7 +26,11 @@ pub(super) struct TrustedCertificates {
 }
 
 impl TrustedCertificates {
-    pub(super) fn new(all: Vec<CertificateDer<'static>>, is_pinned: bool, provider: Arc<CryptoProvider>) -> io::Result<TrustedCertificates> {
+    pub(super) fn new(
+        all: Vec<CertificateDer<'static>>,
+        is_pinned: bool,
+        provider: Arc<CryptoProvider>,
+    ) -> io::Result<TrustedCertificates> {
         let mut roots = RootCertStore::empty();
         for certificate in &all {
             roots.add(certificate.clone()).map_err(io::Error::other)?;

@@ -171,7 +171,14 @@ impl Services {
     }
 
     /// A call of this node to itself: the same limits, deadline, admission and task, but no socket.
-    pub(super) async fn call_own(&self, method: Method, epoch: u64, meta: Bytes, body: Vec<Bytes>, deadline: Instant) -> Result<Reply, Error> {
+    pub(super) async fn call_own(
+        &self,
+        method: Method,
+        epoch: u64,
+        meta: Bytes,
+        body: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<Reply, Error> {
         let to = self.own;
         let unreachable = |reason: String| Error::Unreachable { to, reason };
         let body_bytes = body.iter().map(Bytes::len).sum();

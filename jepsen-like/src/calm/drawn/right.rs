@@ -119,7 +119,13 @@ impl ExpectedReply {
     }
 
     /// What of an answer is not as it must be, for people. Replies to HEAD have no codes.
-    pub(super) fn differences(&self, head: bool, (status, code): (u16, &str), headers: &BTreeMap<String, String>, body: &[u8]) -> Vec<String> {
+    pub(super) fn differences(
+        &self,
+        head: bool,
+        (status, code): (u16, &str),
+        headers: &BTreeMap<String, String>,
+        body: &[u8],
+    ) -> Vec<String> {
         let fits = |(right, name): &(u16, &str)| *right == status && (head || *name == code);
         if !self.ends.iter().any(fits) {
             let ends: Vec<String> = self.ends.iter().map(|(status, code)| format!("{status} {code}").trim_end().to_owned()).collect();

@@ -48,7 +48,12 @@ impl RebuildEnd {
     }
 
     /// The text of the drive's progress note, given what the nodes have just answered. `None` if the rebuild is complete.
-    pub(super) async fn note(&mut self, map: &LiveMap, heard: &BTreeMap<NodeId, ReportAnswer>, repairer: &Arc<SlotRepairer>) -> Option<String> {
+    pub(super) async fn note(
+        &mut self,
+        map: &LiveMap,
+        heard: &BTreeMap<NodeId, ReportAnswer>,
+        repairer: &Arc<SlotRepairer>,
+    ) -> Option<String> {
         let (reports, repair::Inventory { control, walks, partitions, .. }) = (reports_in(heard), repairer.inventory());
         if control.level() >= feature::LOSS_ROWS {
             let are_checked = self.row_check.as_ref().is_some_and(Task::is_finished);

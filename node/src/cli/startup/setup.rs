@@ -172,7 +172,13 @@ impl SetupFlags {
     }
 
     /// Writes the node file in the place of the marker.
-    pub(crate) fn finish(&self, command: &str, folders: &NodeFolders, repair: &Repair, seeds: &BTreeMap<NodeId, String>) -> Result<(), Failure> {
+    pub(crate) fn finish(
+        &self,
+        command: &str,
+        folders: &NodeFolders,
+        repair: &Repair,
+        seeds: &BTreeMap<NodeId, String>,
+    ) -> Result<(), Failure> {
         let drives = folders.listed.iter().map(|folder| quoted(folder.display())).collect::<Vec<_>>().join(", ");
         let rpc_listen = self.rpc_listen.map_or("# listen = \":7100\"".to_owned(), |listen| format!("listen = \"{listen}\""));
         let metrics = match self.metrics.unwrap_or_default() {

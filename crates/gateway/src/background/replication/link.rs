@@ -72,7 +72,12 @@ fn is_undated(status: &LinkStatus) -> bool {
 }
 
 impl LinkWorker {
-    pub(super) fn new(resources: Arc<Resources>, partition: GroupId, bucket: Arc<Bucket>, statuses: watch::Receiver<LinkStatus>) -> LinkWorker {
+    pub(super) fn new(
+        resources: Arc<Resources>,
+        partition: GroupId,
+        bucket: Arc<Bucket>,
+        statuses: watch::Receiver<LinkStatus>,
+    ) -> LinkWorker {
         let status = statuses.borrow().clone();
         LinkWorker {
             sender: Arc::new(LinkSender::new(resources, partition, status.link(), bucket, status.remote.clone())),

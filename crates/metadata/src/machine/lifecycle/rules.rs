@@ -60,7 +60,13 @@ const ALL: Revision = Revision(u64::MAX);
 
 impl<'a> Judge<'a> {
     /// When cluster time is `now_ms`.
-    pub(super) fn new(lifecycle: &'a Lifecycle, ages: &Ages, now_ms: u64, weaker: Option<&'a [ClassName]>, accepts_replicas: bool) -> Judge<'a> {
+    pub(super) fn new(
+        lifecycle: &'a Lifecycle,
+        ages: &Ages,
+        now_ms: u64,
+        weaker: Option<&'a [ClassName]>,
+        accepts_replicas: bool,
+    ) -> Judge<'a> {
         // Days end at midnight: what was made at t goes at the first midnight that is no earlier than t and so many days.
         let days_ago = |days: u32| {
             let midnight_ms = now_ms - now_ms % lifecycle.day_ms.max(1);

@@ -38,7 +38,13 @@ pub(crate) struct Differences {
 
 /// Applies `declaration` to `node`, which lies in `data` and has the access key `own_key`. After an error the store must not serve.
 /// A store that `is_new` has no clients yet, so there every difference is an error.
-pub(crate) async fn at_start(data: &Path, declaration: Declaration, own_key: &str, is_new: bool, node: &Node) -> Result<Differences, Failure> {
+pub(crate) async fn at_start(
+    data: &Path,
+    declaration: Declaration,
+    own_key: &str,
+    is_new: bool,
+    node: &Node,
+) -> Result<Differences, Failure> {
     name_former_webhooks(node, &declaration);
     let advice = if declaration.file.is_some() { " To work on it, start it without --apply" } else { "" };
     let lines = apply(data, &declaration, own_key, is_new).await.map_err(|why| format!("{why}\nThe store has stopped.{advice}"))?;

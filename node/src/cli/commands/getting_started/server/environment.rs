@@ -60,7 +60,12 @@ impl Environment {
     }
 
     /// Gives `flag` that value, unless it has one.
-    pub(super) fn fill<T>(&mut self, flag: &mut Option<T>, names: &[&str], parse: impl Fn(&str) -> Result<T, String>) -> Result<(), String> {
+    pub(super) fn fill<T>(
+        &mut self,
+        flag: &mut Option<T>,
+        names: &[&str],
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<(), String> {
         if flag.is_none() {
             *flag = self.take(names, parse)?;
         }
