@@ -24,7 +24,7 @@ const SETUP_MAX: Duration = Duration::from_secs(60);
 
 /// A cluster, and what asks and judges it.
 #[derive(Clone, Copy)]
-pub struct Stage<'a> {
+pub(crate) struct Stage<'a> {
     pub cluster: &'a Arc<Cluster>,
     pub judge: &'a Arc<Judge>,
     /// The machine of the clients.
@@ -33,7 +33,7 @@ pub struct Stage<'a> {
 }
 
 /// Companions whose buckets are set up.
-pub struct Companions<'a> {
+pub(crate) struct Companions<'a> {
     stage: Stage<'a>,
     lifecycles: Option<Lifecycles>,
     protected: Vec<Workload>,
@@ -42,7 +42,7 @@ pub struct Companions<'a> {
 }
 
 /// Companions at work.
-pub struct RunningCompanions<'a> {
+pub(crate) struct RunningCompanions<'a> {
     stage: Stage<'a>,
     lifecycles: Option<Task<Lifecycles>>,
     protected: Vec<Task<Workload>>,
@@ -58,7 +58,7 @@ struct IdentityWork {
 
 impl<'a> Companions<'a> {
     /// Set up buckets and identities, before any fault. What the cluster refuses is a violation.
-    pub async fn begin(stage: Stage<'a>, plan: &Plan, scenario: &Scenario, violations: &mut Vec<Violation>) -> Companions<'a> {
+    pub(crate) async fn begin(stage: Stage<'a>, plan: &Plan, scenario: &Scenario, violations: &mut Vec<Violation>) -> Companions<'a> {
         if !plan.knobs.runs(Phase::Companions) {
             return Companions { stage, lifecycles: None, protected: Vec::new(), has_identities: false, tenants: None };
         }
@@ -95,7 +95,7 @@ impl<'a> Companions<'a> {
     }
 
     /// Let them work while faults strike.
-    pub fn work(self, until: Instant) -> RunningCompanions<'a> {
+    pub(crate) fn work(self, until: Instant) -> RunningCompanions<'a> {
         let stage = self.stage;
         let lifecycles = self.lifecycles.map(|mut lifecycles| {
             let clients = stage.clients.to_vec();
@@ -131,7 +131,7 @@ impl<'a> Companions<'a> {
 
 impl RunningCompanions<'_> {
     /// All faults are healed: wait for each, and let it demand its last answers.
-    pub async fn end(self) -> Findings {
+    pub(crate) async fn end(self) -> Findings {
         let mut all = Findings::default();
         let Stage { cluster, judge, machine, clients } = self.stage;
         if let Some(working) = self.lifecycles {

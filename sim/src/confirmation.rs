@@ -14,14 +14,14 @@ const WAIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A key that the root group knew before its recovery. Use it on the clients' machine.
-pub struct Confirmation {
+pub(crate) struct Confirmation {
     cluster: Arc<Cluster>,
     key: Result<Credentials, control::Error>,
 }
 
 impl Confirmation {
     /// Issue the key, before any fault.
-    pub async fn prepare(cluster: Arc<Cluster>) -> Confirmation {
+    pub(crate) async fn prepare(cluster: Arc<Cluster>) -> Confirmation {
         let operator = cluster.operator();
         let issue = async {
             operator.control().require_level_of(control::feature::ACCOUNTS, soon()).await?;
@@ -31,7 +31,7 @@ impl Confirmation {
     }
 
     /// All faults are healed: the key must not work, and must work once the permissions are confirmed.
-    pub async fn confirm(self, judge: Arc<Judge>) -> Vec<Violation> {
+    pub(crate) async fn confirm(self, judge: Arc<Judge>) -> Vec<Violation> {
         let key = match &self.key {
             Ok(key) => key,
             Err(error) => return vec![Violation::new("serves-at-start", format!("identity create fails: {error}"))],

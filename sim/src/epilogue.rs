@@ -21,9 +21,9 @@ use std::time::Duration;
 const SHARE: f64 = 0.7;
 
 /// The name of what was tried, for the run's tally, and what was found.
-pub type EpilogueReport = (Option<&'static str>, Vec<Violation>);
+pub(crate) type EpilogueReport = (Option<&'static str>, Vec<Violation>);
 
-pub struct Epilogue {
+pub(crate) struct Epilogue {
     /// `None` stands for one more fault.
     claim: Option<Claim>,
     /// It takes the place of the run's ending, whose restart and repairs leave every store in much the same state.
@@ -33,7 +33,7 @@ pub struct Epilogue {
 
 impl Epilogue {
     /// Call it when the ending would begin.
-    pub fn draw(plan: &Plan, judge: &Judge) -> Option<Epilogue> {
+    pub(crate) fn draw(plan: &Plan, judge: &Judge) -> Option<Epilogue> {
         let mut random = stream_for(plan.seed, "trial", 0, 0);
         if !random.random_bool(SHARE) {
             return None;
@@ -50,16 +50,16 @@ impl Epilogue {
         Some(Epilogue { claim, is_early, random })
     }
 
-    pub fn replaces_ending(&self) -> bool {
+    pub(crate) fn replaces_ending(&self) -> bool {
         self.is_early
     }
 
     /// Whether the judge can follow it. A trial may destroy what the judge relies on.
-    pub fn is_judged(&self) -> bool {
+    pub(crate) fn is_judged(&self) -> bool {
         self.claim.is_none()
     }
 
-    pub async fn run(mut self, stage: Stage<'_>, plan: &Plan, read_back: ReadBack) -> EpilogueReport {
+    pub(crate) async fn run(mut self, stage: Stage<'_>, plan: &Plan, read_back: ReadBack) -> EpilogueReport {
         let Stage { cluster, judge, machine, .. } = stage;
         if !self.is_early {
             follow_clocks(stage);

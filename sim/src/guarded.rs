@@ -64,7 +64,7 @@ enum Beginning {
 }
 
 /// The workload of one run, between its phases. Each phase runs on the clients' machine.
-pub struct Guard {
+pub(crate) struct Guard {
     cluster: Arc<Cluster>,
     judge: Arc<Judge>,
     seed: u64,
@@ -80,7 +80,7 @@ pub struct Guard {
 
 impl Guard {
     /// Draws whether and when this run has the workload.
-    pub fn new(cluster: &Arc<Cluster>, judge: &Arc<Judge>, plan: &Plan, scenario: &Scenario) -> Guard {
+    pub(crate) fn new(cluster: &Arc<Cluster>, judge: &Arc<Judge>, plan: &Plan, scenario: &Scenario) -> Guard {
         let (mut random, expect) = (stream_for(plan.seed, "guarded", 0, 0), &scenario.expect);
         let mut faults: Vec<Fault> = plan.faults.iter().map(|planned| planned.fault).collect();
         faults.extend((scenario.chores.drive_deaths > 0).then_some(Fault::DriveReplaced));
@@ -110,7 +110,7 @@ impl Guard {
         Guard { cluster, judge, seed, random, beginning, faults, until, has_short_days, begun: None, found: Vec::new() }
     }
 
-    pub async fn before_faults(mut self) -> Guard {
+    pub(crate) async fn before_faults(mut self) -> Guard {
         if self.beginning == Beginning::BeforeFaults {
             self.begin(true).await;
         }
@@ -120,7 +120,7 @@ impl Guard {
         self
     }
 
-    pub async fn under_faults(mut self) -> Guard {
+    pub(crate) async fn under_faults(mut self) -> Guard {
         let (clients, keeps_spools) = (clients(&self.cluster), self.faults.iter().all(|fault| SPARE_SPOOLS.contains(fault)));
         // Wrong clocks make gateways refuse signatures and dates.
         if let (true, Some((guarded, receiver))) = (self.has_steady_clocks(), &mut self.begun) {
@@ -133,7 +133,7 @@ impl Guard {
     }
 
     /// All faults are healed. `is_unharmed`: none has damaged or exchanged a drive.
-    pub async fn in_the_calm(mut self, is_unharmed: bool) -> Guard {
+    pub(crate) async fn in_the_calm(mut self, is_unharmed: bool) -> Guard {
         // It asks every gateway, and restarts nodes.
         if self.cluster.has_node_without_drives() {
             self.found.extend(self.begun.take().into_iter().flat_map(|(guarded, _)| guarded.into_findings().violations));
@@ -151,7 +151,7 @@ impl Guard {
     }
 
     /// The last fault of the calm is over: what must have lasted.
-    pub async fn end(self) -> Findings {
+    pub(crate) async fn end(self) -> Findings {
         let Some((mut guarded, receiver)) = self.begun else { return Findings { violations: self.found, ..Findings::default() } };
         guarded.judge_events();
         if let Some(text) = receiver.wrong() {

@@ -40,7 +40,7 @@ enum SecretState {
 
 /// Every secret key that was issued, and how often gateways said what.
 #[derive(Default)]
-pub struct Book {
+pub(crate) struct Book {
     keys: Mutex<Vec<(Credentials, SecretState)>>,
     said: Mutex<BTreeMap<&'static str, usize>>,
 }
@@ -122,7 +122,7 @@ impl Book {
     }
 
     /// How often gateways said what.
-    pub fn tally(&self) -> BTreeMap<String, usize> {
+    pub(crate) fn tally(&self) -> BTreeMap<String, usize> {
         let said = self.said.lock().expect("nothing panics under this lock");
         said.iter().map(|(what, count)| (what.to_string(), *count)).collect()
     }
@@ -148,7 +148,7 @@ struct LiveIdentity {
 }
 
 /// The operator's work until `until`. A command of unknown outcome ends what is known of its identity.
-pub async fn work(operator: Operator, book: Arc<Book>, until: Instant) {
+pub(crate) async fn work(operator: Operator, book: Arc<Book>, until: Instant) {
     let mut owned: Vec<LiveIdentity> = Vec::new();
     for step in 0_usize.. {
         if time::now() >= until {
@@ -227,7 +227,7 @@ async fn ask(client: &Client, credentials: &Credentials) -> AuthVerdict {
 }
 
 /// Ask all gateways until `until`.
-pub async fn watch(clients: &[Client], book: &Book, until: Instant) -> Vec<Violation> {
+pub(crate) async fn watch(clients: &[Client], book: &Book, until: Instant) -> Vec<Violation> {
     let watching = clients.iter().enumerate().map(async |(gateway, client)| {
         let mut found = Vec::new();
         for turn in 0.. {
@@ -256,14 +256,14 @@ pub async fn watch(clients: &[Client], book: &Book, until: Instant) -> Vec<Viola
 }
 
 /// Nothing strikes: some are made and ended, and every gateway obeys.
-pub async fn in_the_calm(operator: Operator, clients: &[Client]) -> Vec<Violation> {
+pub(crate) async fn in_the_calm(operator: Operator, clients: &[Client]) -> Vec<Violation> {
     let book = Arc::<Book>::default();
     work(operator, book.clone(), time::now() + CALM).await;
     ends(clients, &book).await
 }
 
 /// All is healed: every gateway takes exactly the valid identities.
-pub async fn ends(clients: &[Client], book: &Book) -> Vec<Violation> {
+pub(crate) async fn ends(clients: &[Client], book: &Book) -> Vec<Violation> {
     let deadline = time::now() + OBEY_WITHIN;
     loop {
         let mut found = Vec::new();

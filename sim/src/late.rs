@@ -20,7 +20,7 @@ const MENDED_WITHIN: Duration = Duration::from_secs(120);
 
 /// Seal all volumes now, so that those which are written to next take blobs again. Where rounds are short, returns the task that lets shards
 /// rot while clients go on.
-pub async fn begin(judge: &Arc<Judge>, plan: &Plan) -> Option<Task<()>> {
+pub(crate) async fn begin(judge: &Arc<Judge>, plan: &Plan) -> Option<Task<()>> {
     if judge.may_make_slots() {
         judge.seal_all().await;
     }
@@ -41,7 +41,7 @@ async fn rot(judge: Arc<Judge>, seed: u64) {
 }
 
 /// Clients are done: whether all is whole again soon.
-pub async fn ends(judge: &Arc<Judge>, plan: &Plan, rotting: Option<Task<()>>) -> Vec<Violation> {
+pub(crate) async fn ends(judge: &Arc<Judge>, plan: &Plan, rotting: Option<Task<()>>) -> Vec<Violation> {
     let Some(rotting) = rotting else { return Vec::new() };
     rotting.await;
     judge.is_whole_by(time::now() + Duration::from_millis(plan.knobs.scrub_within_ms) * 2 + MENDED_WITHIN).await.into_iter().collect()

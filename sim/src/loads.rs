@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-pub const BUCKET: &str = "loads";
+pub(crate) const BUCKET: &str = "loads";
 /// As long as boto3 waits.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest pause after SlowDown; it is drawn.
@@ -31,7 +31,7 @@ const STAGGER: Duration = Duration::from_millis(1);
 const LISTED_KEYS_MAX: usize = 1_000_000;
 
 /// Runs `loads` from the clients' `machine`. Returns the violations, and each load's figures.
-pub async fn run(
+pub(crate) async fn run(
     cluster: Arc<Cluster>,
     judge: Arc<Judge>,
     machine: Machine,

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The longest wait for an overview.
 const ANSWER: Duration = Duration::from_secs(10);
 
-pub struct SimulatedWorld(pub Arc<Cluster>);
+pub(crate) struct SimulatedWorld(pub Arc<Cluster>);
 
 impl World for SimulatedWorld {
     fn clients(&self) -> Vec<Client> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 const COUNT: &[u8] = b"\xff\xffapplied at the next version";
 
 /// The machine of a group as the next program has it.
-pub fn machine(group: GroupId) -> Arc<dyn StateMachine> {
+pub(crate) fn machine(group: GroupId) -> Arc<dyn StateMachine> {
     Arc::new(Next(node_local::raft_groups::machine(group)))
 }
 

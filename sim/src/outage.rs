@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// What fails, and how. Machines are counted from 0.
 #[derive(Clone, Debug)]
-pub enum Outage {
+pub(crate) enum Outage {
     Nodes(Vec<usize>, NodeFailure),
     Drives(Vec<DriveAddress>, DriveFailure),
     /// Two nodes that both reach all others.
@@ -33,7 +33,7 @@ pub enum Outage {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NodeFailure {
+pub(crate) enum NodeFailure {
     Stopped,
     Killed,
     KilledSilently,
@@ -48,7 +48,7 @@ pub enum NodeFailure {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DriveFailure {
+pub(crate) enum DriveFailure {
     Pulled,
     /// Syncs do not return, and soon nothing does.
     Hung,
@@ -56,7 +56,7 @@ pub enum DriveFailure {
 
 impl Outage {
     /// Any zone, rack, node, drive or link, whether the store survives its loss or not.
-    pub fn draw(cluster: &Cluster, domains: &FailureDomains, random: &mut ChaCha12Rng) -> Outage {
+    pub(crate) fn draw(cluster: &Cluster, domains: &FailureDomains, random: &mut ChaCha12Rng) -> Outage {
         let mut pair = cluster.members().sample(random, 2);
         pair.shuffle(random);
         let kind = domains.values().filter(|all| all.len() > 1).choose(random);
@@ -67,18 +67,18 @@ impl Outage {
         }
     }
 
-    pub fn of_nodes(nodes: Vec<usize>, random: &mut ChaCha12Rng) -> Outage {
+    pub(crate) fn of_nodes(nodes: Vec<usize>, random: &mut ChaCha12Rng) -> Outage {
         use NodeFailure::{Killed, KilledSilently, Partitioned, Paused, PortClosed, PowerCut, ReceiveNothing, SendNothing, Stopped};
         let all = [Stopped, Killed, KilledSilently, PowerCut, Paused, Partitioned, ReceiveNothing, SendNothing, PortClosed];
         Outage::Nodes(nodes, all[random.random_range(0..all.len())])
     }
 
-    pub fn of_drives(places: Vec<DriveAddress>, random: &mut ChaCha12Rng) -> Outage {
+    pub(crate) fn of_drives(places: Vec<DriveAddress>, random: &mut ChaCha12Rng) -> Outage {
         Outage::Drives(places, if random.random_ratio(1, 3) { DriveFailure::Hung } else { DriveFailure::Pulled })
     }
 
     /// Returns when all has failed. A node that is dead already stays so.
-    pub async fn begin(&self, cluster: &Cluster, random: &mut ChaCha12Rng) {
+    pub(crate) async fn begin(&self, cluster: &Cluster, random: &mut ChaCha12Rng) {
         tracing::info!(outage = ?self, "an outage begins");
         self.set_conditions(cluster, true);
         let Outage::Nodes(nodes, failure) = self else { return };
@@ -104,7 +104,7 @@ impl Outage {
     }
 
     /// Brings all back, and does not wait for it to serve.
-    pub fn end(&self, cluster: &Cluster) {
+    pub(crate) fn end(&self, cluster: &Cluster) {
         tracing::info!(outage = ?self, "an outage ends");
         self.set_conditions(cluster, false);
         match self {
@@ -117,7 +117,7 @@ impl Outage {
     }
 
     /// The gateways that a load balancer would take out of service.
-    pub fn gateways(&self) -> Vec<usize> {
+    pub(crate) fn gateways(&self) -> Vec<usize> {
         match self {
             Outage::Nodes(nodes, _) => nodes.clone(),
             Outage::Drives(..) => Vec::new(),
@@ -164,12 +164,12 @@ impl Outage {
 }
 
 /// The places of the formatted drives that are there.
-pub fn drives_in_use(cluster: &Cluster) -> Vec<DriveAddress> {
+pub(crate) fn drives_in_use(cluster: &Cluster) -> Vec<DriveAddress> {
     let of_node = |node: usize| (0..cluster.machines[node].drives().len()).map(move |drive| DriveAddress { node, drive });
     let is_in_use = |one: &SimDrive| one.gone().is_none() && matches!(drive::inspect(&one.inspect()), Ok(drive::Inspection::Formatted(_)));
     cluster.members().flat_map(of_node).filter(|place| is_in_use(drive_at(cluster, *place))).collect()
 }
 
-pub fn drive_at(cluster: &Cluster, place: DriveAddress) -> &SimDrive {
+pub(crate) fn drive_at(cluster: &Cluster, place: DriveAddress) -> &SimDrive {
     &cluster.machines[place.node].drives()[place.drive]
 }

@@ -15,7 +15,7 @@ const STEP_WAIT: Duration = Duration::from_secs(10);
 const DONE_WITHIN: Duration = Duration::from_mins(5);
 const KEY: &str = "UNUSED";
 
-pub async fn rank_buckets(cluster: Arc<Cluster>) -> Option<Violation> {
+pub(crate) async fn rank_buckets(cluster: Arc<Cluster>) -> Option<Violation> {
     let deadline = now() + DONE_WITHIN;
     loop {
         sleep(PAUSE).await;

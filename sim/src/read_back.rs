@@ -13,7 +13,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(180);
 
 /// Use its async methods on the clients' machine.
-pub struct ReadBack {
+pub(crate) struct ReadBack {
     work: Arc<Work>,
     recorder: Arc<Recorder>,
     /// A line for each listing, key, version and set of tags of the workloads.
@@ -24,7 +24,7 @@ pub struct ReadBack {
 
 impl ReadBack {
     /// `read` is the only result of [`Work::read_all`] so far, and `living` the judge's account from just before it.
-    pub fn new(
+    pub(crate) fn new(
         work: Arc<Work>,
         recorder: Arc<Recorder>,
         read: &BTreeMap<String, BucketContents>,
@@ -37,7 +37,7 @@ impl ReadBack {
     }
 
     /// Call it before the later fault. It reads only if a late write has changed the answers.
-    pub async fn renewed(mut self) -> ReadBack {
+    pub(crate) async fn renewed(mut self) -> ReadBack {
         if self.is_outdated {
             (self.lines, self.is_outdated) = (self.read_all().await, false);
         }
@@ -45,7 +45,7 @@ impl ReadBack {
     }
 
     /// Reads everything through the gateways that are not `avoided`. Fails with some of the differences.
-    pub async fn is_unchanged(&self, avoided: &BTreeSet<usize>) -> Result<(), String> {
+    pub(crate) async fn is_unchanged(&self, avoided: &BTreeSet<usize>) -> Result<(), String> {
         self.work.avoid_gateways(avoided.clone());
         let after = self.read_all().await;
         let changed = Vec::from_iter(self.lines.symmetric_difference(&after).take(4));

@@ -9,12 +9,12 @@ use runtime::rpc::Method;
 use std::sync::Arc;
 
 /// Asks a node for the highest level that it knows. A node that does not answer it holds the cluster's level where it is.
-pub const KNOWN_LEVEL: Method = Method(0x0304);
+pub(crate) const KNOWN_LEVEL: Method = Method(0x0304);
 
 type MachineOf = fn(GroupId) -> Arc<dyn StateMachine>;
 
 /// The machines of the release whose level is `level`, from 1 to 8.
-pub fn machines(level: u32) -> MachineOf {
+pub(crate) fn machines(level: u32) -> MachineOf {
     let all: [MachineOf; 8] =
         [machine::<1>, machine::<2>, machine::<3>, machine::<4>, machine::<5>, machine::<6>, machine::<7>, machine::<8>];
     all[level as usize - 1]

@@ -32,7 +32,7 @@ const HEALTH_MS: std::ops::Range<u64> = 100..900;
 const COUNTED: u32 = 3;
 
 /// Which node asks, and which it asks.
-pub struct StatusRoute<'a> {
+pub(crate) struct StatusRoute<'a> {
     pub cluster: &'a Arc<Cluster>,
     pub judge: &'a Arc<Judge>,
     /// From where.
@@ -41,7 +41,7 @@ pub struct StatusRoute<'a> {
 
 impl StatusRoute<'_> {
     /// Compare what is said now with what is so.
-    pub async fn in_the_calm(&self, random: &mut ChaCha12Rng) -> Vec<Violation> {
+    pub(crate) async fn in_the_calm(&self, random: &mut ChaCha12Rng) -> Vec<Violation> {
         let mut found = self.agrees("In the calm").await;
         let gateway = random.random_range(0..self.cluster.machines.len());
         let (client, watcher) = (self.cluster.client(gateway), self.cluster.watcher(gateway));
@@ -52,7 +52,7 @@ impl StatusRoute<'_> {
     }
 
     /// The same while a drive is away from a node that runs, or a whole node is, if nothing becomes unreadable then.
-    pub async fn without_a_drive(&self, random: &mut ChaCha12Rng) -> Vec<Violation> {
+    pub(crate) async fn without_a_drive(&self, random: &mut ChaCha12Rng) -> Vec<Violation> {
         let truth = self.judge.truth();
         if truth.spare < 1 {
             return Vec::new();
@@ -140,7 +140,7 @@ impl StatusRoute<'_> {
     }
 
     /// A gateway that reaches no other node says soon that it is not ready, and soon after it does that it is. That it lives it says all the time.
-    pub async fn cut_off(&self, random: &mut ChaCha12Rng) -> Vec<Violation> {
+    pub(crate) async fn cut_off(&self, random: &mut ChaCha12Rng) -> Vec<Violation> {
         let gateway = random.random_range(0..self.cluster.machines.len());
         let (mut others, own) = (self.cluster.machines.clone(), self.cluster.machines[gateway].clone());
         others.remove(gateway);

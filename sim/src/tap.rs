@@ -12,17 +12,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 static TAPS: Mutex<BTreeMap<GroupId, Option<MemoryRows>>> = Mutex::new(BTreeMap::new());
 
 /// The machine of a group as this release has it, with a tap.
-pub fn machine(group: GroupId) -> Arc<dyn StateMachine> {
+pub(crate) fn machine(group: GroupId) -> Arc<dyn StateMachine> {
     Arc::new(TappedMachine { group, machine: node_local::raft_groups::machine(group) })
 }
 
 /// Call it while no replica of `group` runs.
-pub fn open(group: GroupId) {
+pub(crate) fn open(group: GroupId) {
     taps().insert(group, None);
 }
 
 /// The rows before the first election or command since [`open`], if one was applied. That closes the tap.
-pub fn take(group: GroupId) -> Option<MemoryRows> {
+pub(crate) fn take(group: GroupId) -> Option<MemoryRows> {
     let mut taps = taps();
     taps.get(&group)?.as_ref()?;
     taps.remove(&group).flatten()

@@ -8,7 +8,7 @@ use node_operator::operator::{IssuedKeys, Operator};
 use runtime::time::Instant;
 
 /// Make the accounts and their first users, before any fault.
-pub async fn begin(operator: Operator, clients: &[Client], seed: u64, deadline: Instant) -> Result<Tenants, control::Error> {
+pub(crate) async fn begin(operator: Operator, clients: &[Client], seed: u64, deadline: Instant) -> Result<Tenants, control::Error> {
     operator.control().require_level_of(LEVEL_8, deadline).await?;
     let keys = |issued: IssuedKeys| Credentials::new(issued.identity.access_key, issued.secret_key);
     let mut tenants = Vec::new();

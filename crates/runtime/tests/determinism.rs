@@ -26,7 +26,7 @@ mod simulated {
     const APPEND: Method = Method(0x0101);
     const SYNCED: &[u8] = b"synced";
 
-    pub fn main() {
+    pub(crate) fn main() {
         side::pin_address_space();
         let arguments: Vec<String> = std::env::args().collect();
         if let Some(seed) = arguments.iter().position(|argument| argument == "--seed") {

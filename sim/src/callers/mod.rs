@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 
 /// The callers that a seed has drawn, at work.
 #[derive(Default)]
-pub struct Callers {
+pub(crate) struct Callers {
     /// When the cluster served again after the last fault.
     healed: Arc<OnceLock<Instant>>,
     proposing: Option<Task<Vec<Proposal>>>,
@@ -31,7 +31,7 @@ fn machine(name: &str, which: Outsider) -> Machine {
 
 impl Callers {
     /// Begin, just before the faults do.
-    pub fn start(cluster: &Arc<Cluster>, judge: &Arc<Judge>, plan: &Plan) -> Callers {
+    pub(crate) fn start(cluster: &Arc<Cluster>, judge: &Arc<Judge>, plan: &Plan) -> Callers {
         let stream = |name: &str| stream_for(plan.seed, name, 0, 0);
         let (mut callers, mut random) = (Callers::default(), stream("callers"));
         // Saved plans hold only the seed. Without this draw they would get other callers.
@@ -56,12 +56,12 @@ impl Callers {
     }
 
     /// The cluster serves again: finish what was begun.
-    pub fn healed(&self) {
+    pub(crate) fn healed(&self) {
         self.healed.get_or_init(time::now);
     }
 
     /// Wait until all have ended.
-    pub async fn end(&mut self) -> Vec<Violation> {
+    pub(crate) async fn end(&mut self) -> Vec<Violation> {
         if let Some(proposing) = self.proposing.take() {
             self.proposals = proposing.await;
         }
@@ -69,7 +69,7 @@ impl Callers {
     }
 
     /// The run is over, and no command is on its way any more.
-    pub fn judge(&self, judge: &Judge) -> Vec<Violation> {
+    pub(crate) fn judge(&self, judge: &Judge) -> Vec<Violation> {
         proposer::judge(&self.proposals, judge)
     }
 }

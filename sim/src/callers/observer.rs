@@ -40,7 +40,7 @@ enum Lookup {
 }
 
 /// Changes things from the machine that it runs on, and observes them from `own`, until the faults are `healed`.
-pub async fn work(
+pub(super) async fn work(
     cluster: Arc<Cluster>,
     judge: Arc<Judge>,
     own: Machine,

@@ -25,7 +25,7 @@ const LATE_MAX: Duration = Duration::from_millis(50);
 const OPENING: Duration = Duration::from_secs(1);
 
 /// One call, and what it returned.
-pub struct Proposal {
+pub(super) struct Proposal {
     name: ProposalName,
     /// Its writer had called it finished.
     is_finished: bool,
@@ -41,7 +41,7 @@ impl Proposal {
 }
 
 /// Runs on `own` until the faults are `healed`. A delivery takes up to `latency_us`.
-pub async fn work(
+pub(super) async fn work(
     cluster: Arc<Cluster>,
     own: Machine,
     latency_us: u64,
@@ -113,7 +113,7 @@ pub async fn work(
     proposals
 }
 
-pub fn judge(proposals: &[Proposal], judge: &Judge) -> Vec<Violation> {
+pub(super) fn judge(proposals: &[Proposal], judge: &Judge) -> Vec<Violation> {
     let Some(applied) = judge.applied_proposals() else { return Vec::new() };
     let mut calls: BTreeMap<ProposalName, Vec<&Proposal>> = BTreeMap::new();
     proposals.iter().for_each(|proposal| calls.entry(proposal.name).or_default().push(proposal));

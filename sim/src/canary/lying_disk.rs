@@ -6,7 +6,7 @@ use std::sync::Arc;
 use runtime::disk::{Disk, DiskFile, Entry, Lane, Open, Result, Space};
 
 /// Passes all other calls on to the disk inside.
-pub struct LyingDisk(pub Arc<dyn Disk>);
+pub(crate) struct LyingDisk(pub Arc<dyn Disk>);
 
 struct UnsyncedFile(Arc<dyn DiskFile>);
 

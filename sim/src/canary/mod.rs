@@ -2,5 +2,5 @@
 
 mod lying_disk;
 
-pub use lying_disk::LyingDisk;
-pub use sim_base::canary::Canary;
+pub(crate) use lying_disk::LyingDisk;
+pub(crate) use sim_base::canary::Canary;

@@ -21,7 +21,7 @@ use std::time::Duration;
 const KEPT: u32 = 2;
 const REQUEST: BackupRequest = BackupRequest { hold: Duration::from_hours(24), keep: Some(KEPT) };
 
-pub struct Backups {
+pub(super) struct Backups {
     cluster: Arc<Cluster>,
     judge: Arc<Judge>,
     shelf: Arc<Shelf>,
@@ -31,11 +31,11 @@ pub struct Backups {
 }
 
 impl Backups {
-    pub fn new(cluster: Arc<Cluster>, judge: Arc<Judge>, shelf: Arc<Shelf>, seed: u64) -> Backups {
+    pub(super) fn new(cluster: Arc<Cluster>, judge: Arc<Judge>, shelf: Arc<Shelf>, seed: u64) -> Backups {
         Backups { cluster, judge, shelf, random: stream_for(seed, "backups", 0, 0), taken: 0, found: Vec::new() }
     }
 
-    pub async fn work(mut self, every: Duration, until: Instant) -> Backups {
+    pub(super) async fn work(mut self, every: Duration, until: Instant) -> Backups {
         while now() + every < until {
             sleep(every).await;
             if let Err(why) = self.take().await {
@@ -46,7 +46,7 @@ impl Backups {
     }
 
     /// All faults are healed: a last backup must succeed, and then all are released.
-    pub async fn end(mut self) -> Findings {
+    pub(super) async fn end(mut self) -> Findings {
         let (deadline, under_faults) = (now() + WAIT, self.taken);
         let mut last = self.take().await;
         while last.is_err() && now() < deadline {

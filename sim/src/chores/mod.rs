@@ -7,7 +7,7 @@ mod replication;
 mod rivals;
 mod shelf;
 
-pub use shelf::{KeptBackup, Shelf};
+pub(crate) use shelf::{KeptBackup, Shelf};
 
 use crate::cluster::Outsider;
 use crate::companions::Stage;
@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Chores at work.
 #[derive(Default)]
-pub struct RunningChores {
+pub(crate) struct RunningChores {
     pub shelf: Arc<Shelf>,
     /// With the operator's machine.
     backups: Option<(Machine, Task<Backups>)>,
@@ -41,7 +41,13 @@ pub struct RunningChores {
 
 impl RunningChores {
     /// Call it before any fault. They go on for `lasts`. What the cluster refuses at first is a violation.
-    pub async fn begin(stage: Stage<'_>, chores: Chores, seed: u64, lasts: Duration, violations: &mut Vec<Violation>) -> RunningChores {
+    pub(crate) async fn begin(
+        stage: Stage<'_>,
+        chores: Chores,
+        seed: u64,
+        lasts: Duration,
+        violations: &mut Vec<Violation>,
+    ) -> RunningChores {
         let mut running = RunningChores::default();
         if let Some(objects) = chores.quota_objects {
             let beginning = QuotaClient::begin(
@@ -74,7 +80,7 @@ impl RunningChores {
     }
 
     /// All faults are healed: wait for each, and let it demand its last answers. No backup holds data afterwards.
-    pub async fn end(self, clients: &Machine) -> Findings {
+    pub(crate) async fn end(self, clients: &Machine) -> Findings {
         let mut all = Findings::default();
         let mut add = |findings: Findings| {
             // The next chore may wait for minutes.
@@ -99,7 +105,7 @@ impl RunningChores {
 }
 
 /// Repeats `attempt` until it succeeds, or fails with its last error after `deadline`.
-pub async fn repeated<T, E: Display, F: Future<Output = Result<T, E>>>(
+pub(crate) async fn repeated<T, E: Display, F: Future<Output = Result<T, E>>>(
     deadline: Instant,
     mut attempt: impl FnMut() -> F,
 ) -> Result<T, String> {

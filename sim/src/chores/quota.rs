@@ -42,7 +42,7 @@ enum WriteKind {
     Index,
 }
 
-pub struct QuotaClient {
+pub(super) struct QuotaClient {
     judge: Arc<Judge>,
     /// When the last listing began.
     listed: Instant,
@@ -58,7 +58,7 @@ pub struct QuotaClient {
 }
 
 impl QuotaClient {
-    pub async fn begin(
+    pub(super) async fn begin(
         cluster: Arc<Cluster>,
         judge: Arc<Judge>,
         mut clients: Vec<Client>,
@@ -96,7 +96,7 @@ impl QuotaClient {
         })
     }
 
-    pub async fn work(mut self, until: Instant) -> QuotaClient {
+    pub(super) async fn work(mut self, until: Instant) -> QuotaClient {
         while now() < until && self.found.is_empty() {
             sleep(PAUSE).await;
             let client = self.any();
@@ -110,7 +110,7 @@ impl QuotaClient {
     }
 
     /// All faults are healed: one gateway fills the bucket exactly, and then its allowance.
-    pub async fn end(mut self) -> Findings {
+    pub(super) async fn end(mut self) -> Findings {
         if self.found.is_empty() {
             self.list().await;
             self.make_room().await;

@@ -36,7 +36,7 @@ const SETTLED_AFTER: Duration = Duration::from_secs(15);
 /// Longer than a link's longest pause.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_mins(7);
 
-pub struct Replication {
+pub(super) struct Replication {
     source: Arc<Cluster>,
     peer: Arc<Cluster>,
     clients: Vec<Client>,
@@ -55,7 +55,7 @@ struct ServedVersion {
 
 impl Replication {
     /// Starts the peer, and sets the rule.
-    pub async fn begin(stage: Stage<'_>, seed: u64) -> Result<Replication, String> {
+    pub(super) async fn begin(stage: Stage<'_>, seed: u64) -> Result<Replication, String> {
         let peer = Arc::new(Cluster::start_at(Site::Peer, seed, &PEER, &Knobs { partitions: 1, ..Knobs::usual(&PEER) }));
         let office = Machine::start("peer-operator", Outsider::PeerOperator.address(), Vec::new(), std::future::pending::<()>);
         peer.machines.iter().chain([&office]).for_each(|machine| machine.set_id_scope(peer.bootstrap.map.cluster.0));
@@ -92,7 +92,7 @@ impl Replication {
         set(&self.clients[0], "replication", rule, deadline).await
     }
 
-    pub async fn work(mut self, until: Instant) -> Replication {
+    pub(super) async fn work(mut self, until: Instant) -> Replication {
         let mut random = stream_for(self.seed, "replicated writes", 0, 0);
         let writing = async {
             for number in (1..).take_while(|_| now() < until) {
@@ -111,7 +111,7 @@ impl Replication {
     }
 
     /// All faults are healed: the peer must catch up.
-    pub async fn end(self) -> Findings {
+    pub(super) async fn end(self) -> Findings {
         let mut findings = Findings::default();
         findings.violations.extend(self.compare().await.err());
         findings.tally.extend([("replicated writes".to_owned(), self.acknowledged.len())]);

@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_secs(8);
 const COMMAND_WAIT: Duration = Duration::from_secs(10);
 
 /// Races until `until`, or until an outcome is wrong.
-pub async fn work(cluster: Arc<Cluster>, until: Instant) -> Findings {
+pub(super) async fn work(cluster: Arc<Cluster>, until: Instant) -> Findings {
     let (mut findings, mut rounds) = (Findings::default(), 0);
     while now() + PAUSE < until && findings.violations.is_empty() {
         sleep(PAUSE).await;

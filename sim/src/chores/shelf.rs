@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard};
 
-pub struct Shelf {
+pub(crate) struct Shelf {
     pub medium: SimDrive,
     /// A backup is taken with the permit. A restore holds it, so that the kept backups stay as they are.
     pub turn: runtime::sync::Semaphore,
@@ -18,7 +18,7 @@ pub struct Shelf {
 
 /// A backup that was reported as taken, and whose hold stands.
 #[derive(Clone)]
-pub struct KeptBackup {
+pub(crate) struct KeptBackup {
     pub id: BackupId,
     /// When it was being taken.
     pub taken: Range<Instant>,
@@ -36,12 +36,12 @@ impl Default for Shelf {
 
 impl Shelf {
     /// The oldest first.
-    pub fn kept(&self) -> MutexGuard<'_, Vec<KeptBackup>> {
+    pub(crate) fn kept(&self) -> MutexGuard<'_, Vec<KeptBackup>> {
         self.kept.lock().expect("nothing panics under this lock")
     }
 
     /// Mounts the medium on the caller's machine.
-    pub fn store(&self) -> Store {
+    pub(crate) fn store(&self) -> Store {
         Store::folder(self.medium.mount())
     }
 }

@@ -42,13 +42,13 @@ pub(super) struct NodeFiles {
 }
 
 impl NodeFiles {
-    pub fn new(index: usize, node: Option<NodeId>, folders: usize, has_state: bool) -> NodeFiles {
+    pub(super) fn new(index: usize, node: Option<NodeId>, folders: usize, has_state: bool) -> NodeFiles {
         let state = has_state.then(|| SimDrive::new(&format!("node {} state", index + 1), DRIVE_BYTES));
         NodeFiles { node, folders, state, ..NodeFiles::default() }
     }
 
     /// Those of a cloned machine.
-    pub fn copy(&self, copy: impl Fn(&SimDrive) -> SimDrive) -> NodeFiles {
+    pub(super) fn copy(&self, copy: impl Fn(&SimDrive) -> SimDrive) -> NodeFiles {
         NodeFiles {
             node: self.node,
             folders: self.folders,

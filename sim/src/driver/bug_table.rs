@@ -18,7 +18,7 @@ const COST_PER_BUG_MAX: u64 = 200_000;
 
 /// How a run finds a bug.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Detection {
+pub(super) struct Detection {
     /// Of the run without bugs, in events.
     pub cost: u64,
     pub check: String,
@@ -27,13 +27,13 @@ pub struct Detection {
 }
 
 /// The `check` of each bug that names one.
-pub fn checks() -> Result<BTreeMap<String, String>, String> {
+pub(super) fn checks() -> Result<BTreeMap<String, String>, String> {
     let pair = |bug: &str| Some((value(bug, "name")?.to_owned(), value(bug, "check")?.to_owned()));
     Ok(files()?.iter().flat_map(|(_, text)| text.split(BUG_HEADER)).filter_map(pair).collect())
 }
 
 /// The recorded runs that find enough bugs for their cost. Fails if one is malformed.
-pub fn worthwhile_runs() -> Result<Vec<Source>, String> {
+pub(super) fn worthwhile_runs() -> Result<Vec<Source>, String> {
     let mut costs = BTreeMap::<String, Vec<u64>>::new();
     for bug in files()?.iter().flat_map(|(_, text)| text.split(BUG_HEADER)) {
         if let (Some(run), Some(Ok(cost))) = (value(bug, "found_by"), value(bug, "cost").map(str::parse::<u64>)) {
@@ -44,7 +44,7 @@ pub fn worthwhile_runs() -> Result<Vec<Source>, String> {
 }
 
 /// Records that `source` finds the bug `name`. Fails if a file cannot be read or written.
-pub fn record(name: &str, source: &Source, detection: &Detection) -> Result<(), String> {
+pub(super) fn record(name: &str, source: &Source, detection: &Detection) -> Result<(), String> {
     let edit = |bug: &str| if value(bug, "name") == Some(name) { with_run(bug, source, detection) } else { bug.to_owned() };
     for (path, text) in files()? {
         let edited: String = text.split_inclusive(BUG_HEADER).map(edit).collect();

@@ -19,7 +19,7 @@ const AFTER: usize = 5;
 
 /// One run in two processes, two plans (--plan twice), or two records.
 #[derive(Args)]
-pub struct Arguments {
+pub(super) struct Arguments {
     #[command(flatten)]
     which: RunSelector,
     /// An event file from `run --events FILE`; give this option twice
@@ -30,7 +30,7 @@ pub struct Arguments {
 }
 
 /// Compare; success if no event differs.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let (mut first, mut second) = match (&arguments.which.all()?[..], &arguments.events[..]) {
         ([source], []) => (Record::of_run(source, &Defects::default())?, Record::of_run(source, &arguments.defects)?),
         ([one, other], []) => (Record::of_run(one, &Defects::default())?, Record::of_run(other, &arguments.defects)?),

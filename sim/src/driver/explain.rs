@@ -19,7 +19,7 @@ use crate::subject::{self, Subject};
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("subject").required(true)))]
-pub struct Arguments {
+pub(super) struct Arguments {
     #[command(flatten)]
     which: RunSelector,
     /// A key, without its bucket: all its versions and their blobs
@@ -39,7 +39,7 @@ pub struct Arguments {
 }
 
 /// Success if there is a story, whatever the run found.
-pub fn run(arguments: Arguments) -> Result<ExitCode, String> {
+pub(super) fn run(arguments: Arguments) -> Result<ExitCode, String> {
     let plan = which::plan(&arguments.which.one()?)?;
     let subject = arguments
         .blob

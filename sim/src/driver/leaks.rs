@@ -5,7 +5,7 @@ use clap::ValueEnum;
 
 /// Where the nondeterminism comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Leak {
+pub(super) enum Leak {
     /// None: the control.
     None,
     /// The system's clock, read past the simulator.
@@ -17,7 +17,7 @@ pub enum Leak {
 }
 
 /// Let `leak` reach the event hash.
-pub fn spill(leak: Leak) {
+pub(super) fn spill(leak: Leak) {
     let bytes = match leak {
         Leak::None => Vec::new(),
         Leak::Clock => clock().to_le_bytes().to_vec(),

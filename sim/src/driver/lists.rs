@@ -7,12 +7,12 @@ use clap::Args;
 use crate::driver::{narrowed, reproduce, scenarios};
 
 #[derive(Args)]
-pub struct Filter {
+pub(super) struct Filter {
     /// Only the entries whose name, check or section contains this
     word: Option<String>,
 }
 
-pub fn scenarios() -> Result<ExitCode, String> {
+pub(super) fn scenarios() -> Result<ExitCode, String> {
     for name in scenarios::names()? {
         println!("{name:28} {}", scenarios::load(&name)?.claim);
     }
@@ -23,7 +23,7 @@ pub fn scenarios() -> Result<ExitCode, String> {
 }
 
 /// Prints the list `name`. Fails if the filter leaves nothing of it.
-pub fn print(name: &str, filter: &Filter) -> Result<ExitCode, String> {
+pub(super) fn print(name: &str, filter: &Filter) -> Result<ExitCode, String> {
     let word = filter.word.as_deref().unwrap_or_default();
     let mut text = render(&read(name)?, word);
     if text.is_empty() && name == "checks" {
@@ -38,7 +38,7 @@ pub fn print(name: &str, filter: &Filter) -> Result<ExitCode, String> {
 }
 
 /// The files that keep the promise of `check`, if the list of checks has it. Fails if that cannot be read.
-pub fn files_of(check: &str) -> Result<Option<String>, String> {
+pub(super) fn files_of(check: &str) -> Result<Option<String>, String> {
     Ok(last_cell(&read("checks")?, check))
 }
 

@@ -11,7 +11,7 @@ use crate::plan::Plan;
 const TRIES_MAX: usize = 10_000;
 
 /// A name, and what each of its runs has.
-pub struct NarrowedSwarm {
+pub(super) struct NarrowedSwarm {
     pub name: &'static str,
     /// Of [`swarm::FEATURES`].
     features: &'static [&'static str],
@@ -25,7 +25,7 @@ const SLOW: &str = "slow hardware";
 /// Such mixes are costly, so only a name that asks for them has them.
 const WIDE: &str = "wide nodes";
 
-pub const ALL: &[NarrowedSwarm] = &[
+pub(super) const ALL: &[NarrowedSwarm] = &[
     NarrowedSwarm { name: "crash-leaders", features: &[], faults: &[Fault::LeaderTransfer] },
     NarrowedSwarm { name: "edited-configurations", features: &[], faults: &[Fault::ConfigurationEdited] },
     NarrowedSwarm { name: "fence-then-power-loss", features: &[], faults: &[Fault::VolumeSealed, Fault::PowerCut] },
@@ -42,13 +42,13 @@ pub const ALL: &[NarrowedSwarm] = &[
     NarrowedSwarm { name: "workload-copy", features: &["copying"], faults: &[Fault::Kill] },
 ];
 
-pub fn find(name: &str) -> Option<&'static NarrowedSwarm> {
+pub(super) fn find(name: &str) -> Option<&'static NarrowedSwarm> {
     ALL.iter().find(|narrowed| narrowed.name == name)
 }
 
 impl NarrowedSwarm {
     /// The plan of the first fitting mix among those that `seed` draws. Fails if the swarm no longer draws such a mix.
-    pub fn draw(&self, seed: u64) -> Result<Plan, String> {
+    pub(super) fn draw(&self, seed: u64) -> Result<Plan, String> {
         let mut random = stream_for(seed, self.name, 0, 0);
         for _ in 0..TRIES_MAX {
             let text = swarm::scenario_splitting(self.features.contains(&SPLITS), random.random::<u32>().into());
@@ -71,7 +71,7 @@ impl NarrowedSwarm {
         Err(format!("`{}` is {}, but none of {TRIES_MAX} mixes fits", self.name, self.describe()))
     }
 
-    pub fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let names: Vec<&str> = self.features.iter().copied().chain(self.faults.iter().map(|fault| fault.name())).collect();
         format!("the swarm with {}", names.join(" and "))
     }

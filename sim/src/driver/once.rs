@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use runtime::side;
-pub use sim_base::driver::process::Options;
+pub(super) use sim_base::driver::process::Options;
 use sim_base::driver::process::{TIME_MAX, conclude, prepare};
 
 use crate::driver::outcome::Outcome;
@@ -17,7 +17,7 @@ use crate::run::{self, Report};
 use crate::timeline::Watch;
 
 /// Run `source` and print the outcome; success if nothing was found. An error means that a file or an option is wrong.
-pub fn run(source: Source, options: &Options) -> Result<ExitCode, String> {
+pub(super) fn run(source: Source, options: &Options) -> Result<ExitCode, String> {
     if matches!(source, Source::Drill { .. }) {
         return Err(drill::hand_over());
     }
@@ -30,7 +30,7 @@ pub fn run(source: Source, options: &Options) -> Result<ExitCode, String> {
 }
 
 /// Run `plan` without printing its outcome.
-pub fn run_plan(plan: Plan, options: &Options) -> Result<Report, String> {
+pub(super) fn run_plan(plan: Plan, options: &Options) -> Result<Report, String> {
     let scenario = plan.scenario().map_err(|error| error.to_string())?;
     if options.prints_text() {
         println!("scenario {} seed {}: {}", plan.scenario, plan.seed, scenario.claim);
@@ -55,7 +55,7 @@ pub fn run_plan(plan: Plan, options: &Options) -> Result<Report, String> {
 }
 
 /// The faults of a plan, one a line, and the phases that it skips.
-pub fn print_faults(plan: &Plan) {
+pub(super) fn print_faults(plan: &Plan) {
     for fault in &plan.faults {
         println!("  {fault}");
     }

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-pub use sim_base::driver::source::{Run, Source, drill_title, word};
+pub(super) use sim_base::driver::source::{Run, Source, drill_title, word};
 
 use crate::driver::outcome::Outcome;
 use crate::violation::Violation;
@@ -17,14 +17,14 @@ const ERRORS_KEPT: usize = 4000;
 /// The check that a run comes to its end.
 const ENDED: &str = "run-ends";
 /// It took more wall time than it was given, perhaps because others had the processors.
-pub const TOO_LONG: &str = "killed-for-time";
+pub(super) const TOO_LONG: &str = "killed-for-time";
 /// Its command line, or its scenario, is wrong.
 const NOT_RUN: &str = "not-run";
 /// What says nothing of the code that ran.
-pub const INCONCLUSIVE: [&str; 2] = [TOO_LONG, NOT_RUN];
+pub(super) const INCONCLUSIVE: [&str; 2] = [TOO_LONG, NOT_RUN];
 
 /// Decides what is run next, and learns how each run ended.
-pub trait Driver {
+pub(super) trait Driver {
     /// What it knows a run by.
     type Tag: Send + 'static;
 
@@ -47,7 +47,7 @@ pub trait Driver {
 }
 
 /// Let `driver` run what it wants, `jobs` at once, each for at most `limit` of wall time.
-pub fn drive<D: Driver>(driver: &mut D, jobs: usize, limit: Duration) {
+pub(super) fn drive<D: Driver>(driver: &mut D, jobs: usize, limit: Duration) {
     let (sender, receiver) = mpsc::sync_channel(jobs.max(1));
     let mut under_way = 0;
     loop {
@@ -73,22 +73,22 @@ pub fn drive<D: Driver>(driver: &mut D, jobs: usize, limit: Duration) {
 }
 
 /// Processors of this machine.
-pub fn jobs_here() -> usize {
+pub(super) fn jobs_here() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
 /// This very program again, also if another one was built in its place since, with its output to be read.
-pub fn start(arguments: &[String]) -> std::io::Result<Child> {
+pub(super) fn start(arguments: &[String]) -> std::io::Result<Child> {
     Command::new("/proc/self/exe").args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
 }
 
 /// Run `run` in a process of its own, to its end or for `limit`.
-pub fn run_one(run: &Run, limit: Duration) -> Outcome {
+pub(super) fn run_one(run: &Run, limit: Duration) -> Outcome {
     run_until(run, None, limit)
 }
 
 /// The same, but the first violation of `check` [ends it](crate::fail_fast).
-pub fn run_until(run: &Run, check: Option<&str>, limit: Duration) -> Outcome {
+pub(super) fn run_until(run: &Run, check: Option<&str>, limit: Duration) -> Outcome {
     let mut arguments = run.arguments();
     arguments.extend(check.map(|check| format!("--fail-fast={check}")));
     arguments.push("--json".to_owned());

@@ -12,7 +12,7 @@ const REDRAW_EVERY: Duration = Duration::from_millis(200);
 const LINE_EVERY: Duration = Duration::from_secs(15);
 
 /// Shows progress on stderr.
-pub struct Progress {
+pub(super) struct Progress {
     what: &'static str,
     terminal: bool,
     started: Instant,
@@ -20,17 +20,17 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn new(what: &'static str) -> Progress {
+    pub(super) fn new(what: &'static str) -> Progress {
         Progress { what, terminal: std::io::stderr().is_terminal(), started: Instant::now(), shown: None }
     }
 
     /// Since the beginning.
-    pub fn elapsed(&self) -> Duration {
+    pub(super) fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// `done` is the part from 0 to 1 that is done, `note` what else there is to say.
-    pub fn show(&mut self, done: f64, note: &str) {
+    pub(super) fn show(&mut self, done: f64, note: &str) {
         let pause = if self.terminal { REDRAW_EVERY } else { LINE_EVERY };
         let due = self.shown.map_or(self.terminal, |shown| shown.elapsed() >= pause) || (self.shown.is_none() && self.elapsed() >= pause);
         if !due {
@@ -47,7 +47,7 @@ impl Progress {
     }
 
     /// Take the bar away.
-    pub fn end(&self) {
+    pub(super) fn end(&self) {
         if self.terminal && self.shown.is_some() {
             eprint!("\r\x1b[K");
             let _ = std::io::stderr().flush();
@@ -55,7 +55,7 @@ impl Progress {
     }
 
     /// Print a line above the bar.
-    pub fn say(&mut self, line: &str) {
+    pub(super) fn say(&mut self, line: &str) {
         self.end();
         println!("{line}");
         let _ = std::io::stdout().flush();

@@ -14,7 +14,7 @@ use crate::driver::reproduce;
 use crate::driver::which::RunSelector;
 
 #[derive(Args)]
-pub struct Arguments {
+pub(super) struct Arguments {
     #[command(flatten)]
     which: RunSelector,
     /// Where the page goes; default: target/simulation/reports/SCENARIO-SEED.html
@@ -25,7 +25,7 @@ pub struct Arguments {
 }
 
 /// Run it in a process of its own, watched, and write the page. Success if there is a page, whatever the run found.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let source = arguments.which.one()?;
     let folder = reproduce::root().join("target/simulation/reports");
     std::fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;

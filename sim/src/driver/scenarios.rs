@@ -15,25 +15,25 @@ use crate::driver::reproduce;
 use crate::plan::Plan;
 
 /// Stands for every scenario that the simulator can run, but for those that are only run by name.
-pub const ALL: &str = "all";
+pub(super) const ALL: &str = "all";
 
 /// The scenarios' folder.
-pub fn folder() -> PathBuf {
+pub(super) fn folder() -> PathBuf {
     reproduce::root().join(folder::FOLDER)
 }
 
 /// Whether `name` is the path of a file, rather than the name of one in the scenarios' folder.
-pub fn is_path(name: &str) -> bool {
+pub(super) fn is_path(name: &str) -> bool {
     name.ends_with(".toml")
 }
 
 /// Whether the seed draws the scenario `name`, which then has no file.
-pub fn is_swarm(name: &str) -> bool {
+pub(super) fn is_swarm(name: &str) -> bool {
     name == swarm::NAME || narrowed::find(name).is_some()
 }
 
 /// The text of the scenario `name`.
-pub fn text(name: &str) -> Result<String, String> {
+pub(super) fn text(name: &str) -> Result<String, String> {
     if is_path(name) {
         return std::fs::read_to_string(name).map_err(|error| format!("{name}: {error}"));
     }
@@ -42,12 +42,12 @@ pub fn text(name: &str) -> Result<String, String> {
 }
 
 /// The scenario `name`.
-pub fn load(name: &str) -> Result<Scenario, String> {
+pub(super) fn load(name: &str) -> Result<Scenario, String> {
     Scenario::parse(name, &text(name)?).map_err(|error| error.to_string())
 }
 
 /// The plan that `seed` draws for the scenario `name`. For the swarm it draws the scenario too.
-pub fn draw(name: &str, seed: u64) -> Result<Plan, String> {
+pub(super) fn draw(name: &str, seed: u64) -> Result<Plan, String> {
     if let Some(narrowed) = narrowed::find(name) {
         return narrowed.draw(seed);
     }
@@ -58,12 +58,12 @@ pub fn draw(name: &str, seed: u64) -> Result<Plan, String> {
 }
 
 /// The names of all scenarios, in order.
-pub fn names() -> Result<Vec<String>, String> {
+pub(super) fn names() -> Result<Vec<String>, String> {
     Ok(folder::files(&folder())?.into_keys().collect())
 }
 
 /// The scenarios that `asked` names, each known and able to run here; `all` stands for every one that is.
-pub fn chosen(asked: &[String]) -> Result<Vec<String>, String> {
+pub(super) fn chosen(asked: &[String]) -> Result<Vec<String>, String> {
     if asked.iter().any(|name| name == ALL) {
         let mut chosen = Vec::new();
         for name in names()? {
@@ -83,7 +83,7 @@ pub fn chosen(asked: &[String]) -> Result<Vec<String>, String> {
 }
 
 /// Plans of past failures, in order, with their scenarios' names.
-pub fn past_failures() -> Result<Vec<(String, PathBuf)>, String> {
+pub(super) fn past_failures() -> Result<Vec<(String, PathBuf)>, String> {
     let folder = folder().join("regression");
     if !folder.exists() {
         return Ok(Vec::new());
@@ -98,7 +98,7 @@ pub fn past_failures() -> Result<Vec<(String, PathBuf)>, String> {
 }
 
 /// The seeds under which drills once failed. Fails at a line that is not `DRILL SEED`.
-pub fn past_drill_failures() -> Result<Vec<Source>, String> {
+pub(super) fn past_drill_failures() -> Result<Vec<Source>, String> {
     let path = folder().join("regression/drills.txt");
     let parse = |line: &str| {
         let (drill, seed) = line.split_once(' ')?;
@@ -108,17 +108,17 @@ pub fn past_drill_failures() -> Result<Vec<Source>, String> {
 }
 
 /// The scenarios of the quick suite. Fails if the simulator cannot run one of them.
-pub fn quick() -> Result<Vec<String>, String> {
+pub(super) fn quick() -> Result<Vec<String>, String> {
     listed("quick.txt")
 }
 
 /// The scenarios that the full suite runs besides those of `all`. Fails as [`quick`] does.
-pub fn large() -> Result<Vec<String>, String> {
+pub(super) fn large() -> Result<Vec<String>, String> {
     listed("large.txt")
 }
 
 /// The seeds of the swarm that both suites run. Fails if there are none, or at a line that is no number.
-pub fn swarm_seeds() -> Result<Vec<u64>, String> {
+pub(super) fn swarm_seeds() -> Result<Vec<u64>, String> {
     let path = folder().join("swarm.txt");
     let seeds = lines(&path)?;
     if seeds.is_empty() {
@@ -133,18 +133,18 @@ fn listed(file: &str) -> Result<Vec<String>, String> {
 }
 
 /// A run that must fail: `canary` in a short plan that passes without it.
-pub fn canary_run(canary: Canary) -> Run {
+pub(super) fn canary_run(canary: Canary) -> Run {
     Run { source: Source::Plan(folder().join("canary.json")), defects: Defects { bugs: Vec::new(), canary: Some(canary) } }
 }
 
 /// The lines of a list, without comments and blank lines.
-pub fn lines(path: &Path) -> Result<Vec<String>, String> {
+pub(super) fn lines(path: &Path) -> Result<Vec<String>, String> {
     let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
     Ok(text.lines().filter_map(|line| line.split('#').next()).map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect())
 }
 
 /// The sorted names of the files in `folder` that have this ending, without it.
-pub fn files(folder: &Path, ending: &str) -> Result<Vec<String>, String> {
+pub(super) fn files(folder: &Path, ending: &str) -> Result<Vec<String>, String> {
     let entries = std::fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let mut names: Vec<String> =
         entries.filter_map(|entry| Some(entry.ok()?.path().file_name()?.to_string_lossy().strip_suffix(ending)?.to_string())).collect();

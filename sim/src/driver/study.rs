@@ -20,7 +20,7 @@ const TIME_MAX: Duration = Duration::from_hours(24);
 
 /// The options of every study.
 #[derive(Args, Clone)]
-pub struct Study {
+pub(super) struct Study {
     /// Log of all nodes to stderr, as of `run`
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
@@ -31,12 +31,12 @@ pub struct Study {
 
 impl Study {
     /// The trial for which [`in_own_process`] has started this process, if it has.
-    pub fn trial<T: DeserializeOwned>(&self) -> Result<Option<T>, String> {
+    pub(super) fn trial<T: DeserializeOwned>(&self) -> Result<Option<T>, String> {
         self.trial.as_deref().map(serde_json::from_str).transpose().map_err(text)
     }
 
     /// Runs `trial` on the clients' machine of a new simulation, and prints its result. A panic in any node is an error.
-    pub fn simulate<R: Serialize + Send + 'static>(
+    pub(super) fn simulate<R: Serialize + Send + 'static>(
         &self,
         seed: u64,
         trial: impl Future<Output = Result<R, String>> + Send + 'static,
@@ -57,7 +57,7 @@ impl Study {
 }
 
 /// Repeats this command line for one trial, and returns its result.
-pub fn in_own_process<R: DeserializeOwned>(trial: &impl Serialize) -> Result<R, String> {
+pub(super) fn in_own_process<R: DeserializeOwned>(trial: &impl Serialize) -> Result<R, String> {
     let trial = serde_json::to_string(trial).map_err(text)?;
     let mut command = Command::new("/proc/self/exe");
     let output = command.args(std::env::args_os().skip(1)).args(["--trial", &trial]).stderr(Stdio::inherit()).output().map_err(text)?;
@@ -66,7 +66,7 @@ pub fn in_own_process<R: DeserializeOwned>(trial: &impl Serialize) -> Result<R, 
 }
 
 /// Starts a cluster, and waits until it has `buckets` and the highest level.
-pub async fn start_cluster(seed: u64, shape: &Shape, knobs: &Knobs, buckets: Vec<String>) -> Result<Arc<Cluster>, String> {
+pub(super) async fn start_cluster(seed: u64, shape: &Shape, knobs: &Knobs, buckets: Vec<String>) -> Result<Arc<Cluster>, String> {
     let (cluster, deadline) = (Cluster::start_at(Site::Run, seed, shape, knobs), time::now() + START_MAX);
     create_buckets(cluster.client(0), buckets, deadline).await?;
     cluster.operator().control().require_level_of(control::level::LEVEL, deadline).await.map_err(text)?;
@@ -74,6 +74,6 @@ pub async fn start_cluster(seed: u64, shape: &Shape, knobs: &Knobs, buckets: Vec
 }
 
 /// An error as the message with which a study ends.
-pub fn text(error: impl std::fmt::Display) -> String {
+pub(super) fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }

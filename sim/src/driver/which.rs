@@ -11,7 +11,7 @@ use crate::plan::Plan;
 
 /// A run, as the command line names it.
 #[derive(Args)]
-pub struct RunSelector {
+pub(super) struct RunSelector {
     /// A scenario, with --seed
     #[arg(group = "seeded")]
     scenario: Option<String>,
@@ -27,7 +27,7 @@ pub struct RunSelector {
 
 impl RunSelector {
     /// The one run that is named; it exists.
-    pub fn one(&self) -> Result<Source, String> {
+    pub(super) fn one(&self) -> Result<Source, String> {
         match &self.all()?[..] {
             [source] => Ok(source.clone()),
             _ => Err("name one run: SCENARIO --seed N, or --plan FILE".to_owned()),
@@ -35,7 +35,7 @@ impl RunSelector {
     }
 
     /// All that are named: none, one, or several plans. A scenario among them exists.
-    pub fn all(&self) -> Result<Vec<Source>, String> {
+    pub(super) fn all(&self) -> Result<Vec<Source>, String> {
         match (&self.scenario, self.drill, self.seed) {
             (Some(scenario), _, Some(seed)) => {
                 scenarios::draw(scenario, seed)?;
@@ -49,7 +49,7 @@ impl RunSelector {
 }
 
 /// The plan of a run. Fails for a drill, an unknown scenario and an unreadable file.
-pub fn plan(source: &Source) -> Result<Plan, String> {
+pub(super) fn plan(source: &Source) -> Result<Plan, String> {
     match source {
         Source::Seed { scenario, seed } => scenarios::draw(scenario, *seed),
         Source::Plan(path) => Plan::load(path).map_err(|error| format!("{}: {error}", path.display())),

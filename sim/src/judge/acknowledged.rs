@@ -42,7 +42,7 @@ fn promise(operation: &Operation) -> Option<Promise<'_>> {
 }
 
 /// Whether `operation` is an acknowledgement that promises something durable.
-pub fn is_promise(operation: &Operation) -> bool {
+pub(super) fn is_promise(operation: &Operation) -> bool {
     promise(operation).is_some()
 }
 
@@ -56,7 +56,7 @@ fn keeps(written: &ShadowWrite, promise: &Promise<'_>, revision: Option<u64>) ->
 }
 
 /// Something that is missing of what was acknowledged.
-pub struct MissingItem {
+pub(super) struct MissingItem {
     /// The drive that should hold it, where it is one drive.
     pub drive: Option<DriveId>,
     pub what: Violation,
@@ -72,13 +72,13 @@ impl MissingItem {
     }
 
     /// What `drive` should hold.
-    pub fn of(drive: DriveId, check: &str, text: String) -> MissingItem {
+    pub(super) fn of(drive: DriveId, check: &str, text: String) -> MissingItem {
         MissingItem { drive: Some(drive), what: Violation::new(check, text) }
     }
 }
 
 /// What is missing of what `operation` acknowledged.
-pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Slots, spoiled: &SpoiledShards) -> Vec<MissingItem> {
+pub(super) fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Slots, spoiled: &SpoiledShards) -> Vec<MissingItem> {
     let Some(promise) = promise(operation) else { return Vec::new() };
     let who = format!("I2: {} of {}/{} was acknowledged", name(&operation.action), operation.bucket, operation.key);
     let Some((group, written)) = logs.find(&operation.key, |written| keeps(written, &promise, operation.revision)) else {
@@ -110,7 +110,7 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
 }
 
 /// What is missing of the copies that versions have just got. A Rebind promises as much as a write.
-pub fn judge_copies(drives: &Drives, logs: &mut Logs, slots: &mut Slots, spoiled: &SpoiledShards) -> Vec<MissingItem> {
+pub(super) fn judge_copies(drives: &Drives, logs: &mut Logs, slots: &mut Slots, spoiled: &SpoiledShards) -> Vec<MissingItem> {
     let (copies, mut found) = (logs.take_rebound(), Vec::new());
     if copies.is_empty() {
         return found;
@@ -161,7 +161,7 @@ fn address(volume: &Volume, slot: usize) -> SlotAddress {
 }
 
 /// A shard that is durable, intact and the right one.
-pub fn shard(
+pub(super) fn shard(
     volume: &Volume,
     slot: usize,
     blob: &BlobRef,
@@ -245,7 +245,7 @@ fn counts<T: Ord>(domains: impl Iterator<Item = T>) -> impl Iterator<Item = usiz
 }
 
 /// What was asked, for people.
-pub fn name(action: &Action) -> &'static str {
+pub(super) fn name(action: &Action) -> &'static str {
     match action {
         Action::Put(_) | Action::PutIfAbsent(_) | Action::PutIfMatches { .. } => "a PUT",
         Action::Delete | Action::DeleteIfMatches(_) | Action::DeleteVersion(_) => "a DELETE",

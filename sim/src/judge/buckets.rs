@@ -12,7 +12,7 @@ use std::time::Duration;
 const WITHIN: Duration = Duration::from_secs(75);
 
 /// Waits until `unfinished` names none.
-pub async fn judge(unfinished: impl Fn() -> Vec<String>) -> Vec<Violation> {
+pub(super) async fn judge(unfinished: impl Fn() -> Vec<String>) -> Vec<Violation> {
     let deadline = time::now() + WITHIN;
     loop {
         let left = unfinished();
@@ -25,7 +25,7 @@ pub async fn judge(unfinished: impl Fn() -> Vec<String>) -> Vec<Violation> {
 }
 
 /// Partitions whose lifecycle differs from the root group's. No answer shows that, until objects expire by a rule that was removed.
-pub fn lifecycles_differ(logs: &Logs) -> Vec<Violation> {
+pub(super) fn lifecycles_differ(logs: &Logs) -> Vec<Violation> {
     // A recovered group may have lost the last setting.
     if !logs.sees_all() || !logs.founded_anew().is_empty() {
         return Vec::new();

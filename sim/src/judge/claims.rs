@@ -13,7 +13,7 @@ const REMEMBERED_NS: u64 = 120_000_000_000;
 
 /// A claim that some drives do not bear out.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BrokenClaim {
+pub(super) struct BrokenClaim {
     /// Drives that do not hold what they should.
     lacking: BTreeSet<DriveId>,
     /// So many may lack it.
@@ -23,14 +23,14 @@ pub struct BrokenClaim {
 
 impl BrokenClaim {
     /// The violation, unless what happened to the drives in `excused` explains it.
-    pub fn unless(self, excused: &BTreeSet<DriveId>) -> Option<Violation> {
+    pub(super) fn unless(self, excused: &BTreeSet<DriveId>) -> Option<Violation> {
         (self.lacking.difference(excused).count() > self.bearable).then_some(self.what)
     }
 }
 
 /// What was claimed so far.
 #[derive(Default)]
-pub struct Claims {
+pub(super) struct Claims {
     unkept: Vec<BrokenClaim>,
     /// Claims that were told already.
     told: BTreeSet<(&'static str, GroupId, u64)>,
@@ -44,7 +44,7 @@ pub struct Claims {
 
 impl Claims {
     /// Note what running replicas know to be committed at `now`, in nanoseconds.
-    pub fn note(&mut self, now: u64, status: &[ReplicaStatus]) {
+    pub(super) fn note(&mut self, now: u64, status: &[ReplicaStatus]) {
         for replica in status {
             let known = self.committed.entry(replica.group).or_default();
             if known.back().is_none_or(|(_, committed)| *committed < replica.committed) {
@@ -58,12 +58,12 @@ impl Claims {
     }
 
     /// `group` has lost its log, and will count its entries from an earlier one.
-    pub fn forget(&mut self, group: GroupId) {
+    pub(super) fn forget(&mut self, group: GroupId) {
         self.committed.remove(&group);
     }
 
     /// A query of `group` that came at `came` is answered from a state of `applied`.
-    pub fn answered(&mut self, group: GroupId, applied: u64, came: u64) -> Option<Violation> {
+    pub(super) fn answered(&mut self, group: GroupId, applied: u64, came: u64) -> Option<Violation> {
         let known = self.committed.get(&group)?;
         // Two events in the same instant have no known order.
         let committed = known.iter().rev().find(|(at, _)| *at < came).map(|(_, committed)| *committed)?;
@@ -75,7 +75,7 @@ impl Claims {
     }
 
     /// Compare what `status` says with what the drives hold durably in the same moment.
-    pub fn judge(&mut self, status: &[ReplicaStatus], logs: &Logs) {
+    pub(super) fn judge(&mut self, status: &[ReplicaStatus], logs: &Logs) {
         for replica in status.iter().filter(|replica| replica.trouble.is_none() && logs.shadows().contains_key(&replica.group)) {
             let found = persisted(replica, logs);
             let leads = replica.leader == Some(replica.replica) && !self.elected.contains(&(replica.group, replica.term));
@@ -96,7 +96,7 @@ impl Claims {
     }
 
     /// What is unkept, but for what happened to the drives in `excused`.
-    pub fn end(&mut self, excused: &BTreeSet<DriveId>) -> Vec<Violation> {
+    pub(super) fn end(&mut self, excused: &BTreeSet<DriveId>) -> Vec<Violation> {
         std::mem::take(&mut self.unkept).into_iter().filter_map(|unkept| unkept.unless(excused)).collect()
     }
 }

@@ -13,7 +13,7 @@ use protocol::{DriveId, Scheme, Volume};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of domain that consist of machines.
-pub const WIDEST_FIRST: [Domain; 3] = [Domain::Zone, Domain::Rack, Domain::Node];
+pub(super) const WIDEST_FIRST: [Domain; 3] = [Domain::Zone, Domain::Rack, Domain::Node];
 
 /// The zone, rack and machine of a drive, or the beginning of that as the name of a wider domain.
 type DomainPath<'a> = (&'a str, Option<&'a str>, Option<usize>);
@@ -37,18 +37,18 @@ impl Judge {
 }
 
 /// Whether two drives lie in the same domain of this `kind`.
-pub fn is_same_domain(one: &DriveLocation, other: &DriveLocation, kind: Domain) -> bool {
+pub(super) fn is_same_domain(one: &DriveLocation, other: &DriveLocation, kind: Domain) -> bool {
     domain(path(one), kind) == domain(path(other), kind)
 }
 
 /// The most of `members` that lie in one domain of this `kind`.
-pub fn most_in_one(members: impl Iterator<Item = DriveId>, drives: &Drives, kind: Domain) -> usize {
+pub(super) fn most_in_one(members: impl Iterator<Item = DriveId>, drives: &Drives, kind: Domain) -> usize {
     let paths = members.filter_map(|member| drives.get(member)).map(path);
     by_domain(paths, kind).iter().map(Vec::len).max().unwrap_or(0)
 }
 
 /// Whether an even spread of so many `seats` puts no more than `spare` into any domain of this `kind`.
-pub fn is_promised(seats: usize, spare: usize, drives: &Drives, kind: Domain) -> bool {
+pub(super) fn is_promised(seats: usize, spare: usize, drives: &Drives, kind: Domain) -> bool {
     // One more drive can make the fullest rack fuller, by giving its zone a larger share. So while drives come or go, the promise must
     // hold both with them and without.
     let usable: Vec<DomainPath> = drives.promising().filter(|(_, place)| !place.drive.has_failed()).map(|(_, place)| path(place)).collect();
@@ -57,12 +57,12 @@ pub fn is_promised(seats: usize, spare: usize, drives: &Drives, kind: Domain) ->
 }
 
 /// The widest kind of domain whose loss an even spread of `scheme` survives.
-pub fn promise(scheme: Scheme, drives: &Drives) -> Option<Domain> {
+pub(super) fn promise(scheme: Scheme, drives: &Drives) -> Option<Domain> {
     WIDEST_FIRST.into_iter().find(|kind| is_promised(scheme.total(), scheme.parity(), drives, *kind))
 }
 
 /// Says so if `volume` is not marked as at risk, and would be lost with a rack or node that its scheme and its class promise to survive.
-pub fn unmarked_risk_within_zones(volume: &Volume, drives: &Drives, root: &MemoryRows) -> Option<String> {
+pub(super) fn unmarked_risk_within_zones(volume: &Volume, drives: &Drives, root: &MemoryRows) -> Option<String> {
     if volume.at_risk {
         return None;
     }

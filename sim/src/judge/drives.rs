@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Where a drive stands.
 #[derive(Clone)]
-pub struct DriveLocation {
+pub(super) struct DriveLocation {
     pub drive: SimDrive,
     /// What would be left of it if power failed, at each look.
     durable: Arc<dyn Disk>,
@@ -58,11 +58,11 @@ impl DriveLocation {
 }
 
 /// All drives of a cluster.
-pub struct Drives(BTreeMap<DriveId, DriveLocation>, UnwalkedSchemes);
+pub(super) struct Drives(BTreeMap<DriveId, DriveLocation>, UnwalkedSchemes);
 
 impl Drives {
     /// The drives as the cluster was founded: position, not content.
-    pub fn of(cluster: &Cluster) -> Drives {
+    pub(super) fn of(cluster: &Cluster) -> Drives {
         let mut places = BTreeMap::new();
         for node in &cluster.bootstrap.map.nodes {
             let machine = cluster.machine_of(node.id).expect("each founder has a machine");
@@ -75,7 +75,7 @@ impl Drives {
 
     /// With the drives that took the place of lost ones, each behind the one that it replaces. `None` if all are known. The shards of a
     /// drive that was replaced are gone for good.
-    pub fn with(&self, new: &[(DriveId, DriveId)]) -> Option<Drives> {
+    pub(super) fn with(&self, new: &[(DriveId, DriveId)]) -> Option<Drives> {
         let mut places = self.0.clone();
         for (former, id) in new.iter().filter(|(_, id)| !self.0.contains_key(id)) {
             let Some(place) = places.get(former).cloned() else { continue };
@@ -86,7 +86,7 @@ impl Drives {
     }
 
     /// With the additions, removals and zones of `map`. An added drive is found by its label.
-    pub fn following(&self, map: &LiveMap, cluster: &Cluster) -> Drives {
+    pub(super) fn following(&self, map: &LiveMap, cluster: &Cluster) -> Drives {
         let (mut places, is_walked) = (self.0.clone(), map.head.walked >= map.head.reshaped);
         let has_moved = places.values().any(|place| map.nodes[&place.node].zone != place.zone);
         for row in map.drives.values() {
@@ -114,17 +114,17 @@ impl Drives {
     }
 
     /// The schemes under which the volumes on these drives may have got their marks.
-    pub fn unwalked_schemes(&self) -> &UnwalkedSchemes {
+    pub(super) fn unwalked_schemes(&self) -> &UnwalkedSchemes {
         &self.1
     }
 
     /// The drives over which a volume must be spread, unless it is marked as at risk.
-    pub fn promising(&self) -> impl Iterator<Item = (DriveId, &DriveLocation)> {
+    pub(super) fn promising(&self) -> impl Iterator<Item = (DriveId, &DriveLocation)> {
         self.iter().filter(|(_, place)| place.is_promising)
     }
 
     /// How many of `others` are in the zone, in the rack and on the machine of a drive.
-    pub fn neighbours(&self, id: DriveId, others: &[DriveId]) -> [usize; 3] {
+    pub(super) fn neighbours(&self, id: DriveId, others: &[DriveId]) -> [usize; 3] {
         let own = &self.0[&id];
         let near = others.iter().map(|other| &self.0[other]).filter(|other| other.zone == own.zone);
         [
@@ -135,41 +135,41 @@ impl Drives {
     }
 
     /// Whether one of `members` can move without making zones, racks or machines less even.
-    pub fn keeps_spread(&self, members: &[DriveId], from: DriveId, to: DriveId) -> bool {
+    pub(super) fn keeps_spread(&self, members: &[DriveId], from: DriveId, to: DriveId) -> bool {
         let others: Vec<DriveId> = members.iter().copied().filter(|member| *member != from).collect();
         !members.contains(&to) && self.neighbours(to, &others).into_iter().zip(self.neighbours(from, &others)).all(|(to, from)| to <= from)
     }
 
     /// What would be there if power failed now.
-    pub fn durable(&self, id: DriveId) -> Arc<dyn Disk> {
+    pub(super) fn durable(&self, id: DriveId) -> Arc<dyn Disk> {
         self.0[&id].durable.clone()
     }
 
     /// The same for a replaced drive, while an old copy of it stands in the place of its successor. Its replicas then run again.
-    pub fn returned(&self, id: DriveId) -> Option<Arc<dyn Disk>> {
+    pub(super) fn returned(&self, id: DriveId) -> Option<Arc<dyn Disk>> {
         self.0.get(&id)?.former_place.as_ref().filter(|place| holds(place, id)).map(SimDrive::durable)
     }
 
-    pub fn get(&self, id: DriveId) -> Option<&DriveLocation> {
+    pub(super) fn get(&self, id: DriveId) -> Option<&DriveLocation> {
         self.0.get(&id)
     }
 
     /// Whether the superblock in a drive's place names that drive.
-    pub fn is_in_place(&self, id: DriveId) -> bool {
+    pub(super) fn is_in_place(&self, id: DriveId) -> bool {
         self.0.get(&id).is_some_and(|place| holds(&place.drive, id))
     }
 
     /// All drives that ever stood in a place, the oldest first.
-    pub fn at(&self, address: DriveAddress) -> impl Iterator<Item = DriveId> {
+    pub(super) fn at(&self, address: DriveAddress) -> impl Iterator<Item = DriveId> {
         self.0.iter().filter(move |(_, place)| place.drive.label() == address.to_string()).map(|(id, _)| *id)
     }
 
-    pub fn label(&self, id: DriveId) -> String {
+    pub(super) fn label(&self, id: DriveId) -> String {
         self.0.get(&id).map_or_else(|| format!("drive {id}"), |place| place.drive.label().to_string())
     }
 
     /// All but those that were emptied and removed.
-    pub fn iter(&self) -> impl Iterator<Item = (DriveId, &DriveLocation)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (DriveId, &DriveLocation)> {
         self.0.iter().filter(|(_, place)| !place.is_removed).map(|(id, place)| (*id, place))
     }
 }
@@ -179,12 +179,12 @@ fn holds(place: &SimDrive, id: DriveId) -> bool {
 }
 
 /// What people call a drive that is known by its id alone: as its label has it, since ids tell where a drive stood at the founding.
-pub fn name(id: DriveId) -> String {
+pub(super) fn name(id: DriveId) -> String {
     format!("node {} drive {}", id.0 >> 16, (id.0 & 0xffff) + 1)
 }
 
 /// A slot that is being rebuilt comes to this drive: writers need what is left of it.
-pub fn filled_up(id: DriveId, drives: &Drives) -> Option<Violation> {
+pub(super) fn filled_up(id: DriveId, drives: &Drives) -> Option<Violation> {
     let space = drives.get(id)?.drive.inspect().space().ok()?;
     let text = || format!("a slot is rebuilt on {}, of which {} bytes of {} are free", drives.label(id), space.free, space.total);
     (space.free < space.total / 20).then(|| Violation::new("rebuilding-leaves-room", text()))
@@ -192,11 +192,11 @@ pub fn filled_up(id: DriveId, drives: &Drives) -> Option<Violation> {
 
 /// Places of slots that running nodes counted as damaged, the most of each drive.
 #[derive(Default)]
-pub struct CountedDamage(BTreeMap<DriveId, u64>);
+pub(super) struct CountedDamage(BTreeMap<DriveId, u64>);
 
 impl CountedDamage {
     /// Take in what they count now.
-    pub fn note(&mut self, cluster: &Cluster) {
+    pub(super) fn note(&mut self, cluster: &Cluster) {
         let nodes = (0..cluster.machines.len()).filter_map(|index| cluster.node(index));
         for status in nodes.flat_map(|node| node.storage().status()).filter(|status| status.damage > 0) {
             let most = self.0.entry(status.drive).or_default();
@@ -205,7 +205,7 @@ impl CountedDamage {
     }
 
     /// What was counted on drives that no fault has `touched`.
-    pub fn unexplained(&self, touched: &BTreeSet<DriveId>, drives: &Drives) -> Vec<Violation> {
+    pub(super) fn unexplained(&self, touched: &BTreeSet<DriveId>, drives: &Drives) -> Vec<Violation> {
         let text = |(drive, damage): (&DriveId, &u64)| {
             format!("{} counted {damage} places of its slots as damaged, which no fault explains", drives.label(*drive))
         };
@@ -216,7 +216,7 @@ impl CountedDamage {
 
 /// Why the shards and replicas of a drive are out of reach.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum OutageCause {
+pub(super) enum OutageCause {
     /// It is gone, has failed, or its node has closed it.
     Drive,
     /// Its machine does not run.
@@ -227,14 +227,14 @@ pub enum OutageCause {
 
 /// What faults did to the drives, as of one moment.
 #[derive(Default)]
-pub struct Harm {
+pub(super) struct Harm {
     out: BTreeMap<DriveId, OutageCause>,
     marks: BTreeMap<(DriveId, String), Vec<FaultMark>>,
 }
 
 impl Harm {
     /// Look at all drives now.
-    pub fn now(drives: &Drives, cluster: &Cluster) -> Harm {
+    pub(super) fn now(drives: &Drives, cluster: &Cluster) -> Harm {
         let dead: Vec<bool> = cluster.machines.iter().map(|machine| machine.is_dead()).collect();
         let living: BTreeSet<&str> =
             drives.iter().filter(|(_, place)| !dead[place.machine]).map(|(_, place)| place.zone.as_str()).collect();
@@ -265,23 +265,23 @@ impl Harm {
     }
 
     /// Why a drive is out of reach, if it is.
-    pub fn out(&self, id: DriveId) -> Option<OutageCause> {
+    pub(super) fn out(&self, id: DriveId) -> Option<OutageCause> {
         self.out.get(&id).copied()
     }
 
     /// What is wrong with these bytes as the drive shows them.
-    pub fn mark(&self, id: DriveId, file: &str, bytes: &Range<u64>) -> Option<&FaultMark> {
+    pub(super) fn mark(&self, id: DriveId, file: &str, bytes: &Range<u64>) -> Option<&FaultMark> {
         let marks = self.marks.get(&(id, file.to_string()))?;
         marks.iter().find(|mark| mark.bytes.start < bytes.end && bytes.start < mark.bytes.end)
     }
 
     /// Files with wrong bytes.
-    pub fn marked(&self) -> impl Iterator<Item = &(DriveId, String)> {
+    pub(super) fn marked(&self) -> impl Iterator<Item = &(DriveId, String)> {
         self.marks.keys()
     }
 
     /// Drives that are out of reach.
-    pub fn outs(&self) -> impl Iterator<Item = DriveId> {
+    pub(super) fn outs(&self) -> impl Iterator<Item = DriveId> {
         self.out.keys().copied()
     }
 }

@@ -13,7 +13,7 @@ use std::fmt;
 
 /// What stands in one partition, as far as lifecycles go.
 #[derive(Clone, Default)]
-pub struct Expiry {
+pub(super) struct Expiry {
     lifecycles: BTreeMap<BucketId, Lifecycle>,
     /// By key, the oldest first.
     versions: BTreeMap<(BucketId, String), Vec<TrackedVersion>>,
@@ -49,7 +49,7 @@ impl Object {
 impl Expiry {
     /// Take in a command that was applied, with its reply, when cluster time was no less than `known_ms`; says what it should not
     /// have removed.
-    pub fn judge(&mut self, command: &Command, reply: &[u8], known_ms: u64) -> Vec<Violation> {
+    pub(super) fn judge(&mut self, command: &Command, reply: &[u8], known_ms: u64) -> Vec<Violation> {
         match command {
             Command::Put { bucket, key, record, .. } => {
                 if let Some(AppliedWrite { revision, version, .. }) = accepted(reply) {
@@ -108,12 +108,12 @@ impl Expiry {
     }
 
     /// The rules that were last set for `bucket`.
-    pub fn rules(&self, bucket: BucketId) -> &[Rule] {
+    pub(super) fn rules(&self, bucket: BucketId) -> &[Rule] {
         self.lifecycles.get(&bucket).map_or(&[], |lifecycle| &lifecycle.rules)
     }
 
     /// Readings of cluster time since the last call.
-    pub fn take_readings(&mut self) -> Vec<u64> {
+    pub(super) fn take_readings(&mut self) -> Vec<u64> {
         std::mem::take(&mut self.readings)
     }
 

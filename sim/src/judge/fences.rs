@@ -14,7 +14,7 @@ use runtime::disk::{Disk, Open};
 use std::collections::BTreeSet;
 
 /// At the moment of the answer: the header of each slot that was fenced, as a loss of power would leave it, says so.
-pub fn judge_headers(sealed: &SealedVolume, drives: &Drives) -> Vec<MissingItem> {
+pub(super) fn judge_headers(sealed: &SealedVolume, drives: &Drives) -> Vec<MissingItem> {
     let (volume, mut found) = (&sealed.volume, Vec::new());
     for ((index, place), list) in (0..).zip(&volume.slots).zip(&sealed.lists) {
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(index) };
@@ -38,7 +38,7 @@ fn header(disk: &dyn Disk, at: SlotAddress, epoch: Epoch) -> Result<(), String> 
 
 /// What is wrong with `sealed`, the volumes that were sealed during the run. Lists of `touched` drives are left out:
 /// faults took something from them, which need not have been noticed when they were listed.
-pub fn judge(sealed: &[SealedVolume], ledger: &Ledger, touched: &BTreeSet<DriveId>) -> Vec<Violation> {
+pub(super) fn judge(sealed: &[SealedVolume], ledger: &Ledger, touched: &BTreeSet<DriveId>) -> Vec<Violation> {
     let mut found = Vec::new();
     for line in &ledger.0 {
         for (blob, written) in line.stripes.iter().map(|stripe| (stripe.blob, stripe.written)) {

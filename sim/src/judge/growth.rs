@@ -33,7 +33,7 @@ const KINDS: [(&str, u64); 7] = [
 
 /// What was counted so far.
 #[derive(Default)]
-pub struct Growth {
+pub(super) struct Growth {
     began: Option<Instant>,
     next: Option<Instant>,
     counts: Vec<[u64; KINDS.len()]>,
@@ -49,7 +49,7 @@ pub struct Growth {
 
 impl Growth {
     /// Look at what `scenario` promises, as often as it may be; what is wrong already.
-    pub fn watch(&mut self, scenario: &Scenario, cluster: &Cluster, drives: &Drives, logs: &Logs) -> Vec<Violation> {
+    pub(super) fn watch(&mut self, scenario: &Scenario, cluster: &Cluster, drives: &Drives, logs: &Logs) -> Vec<Violation> {
         if scenario.expect.nothing_grows {
             self.note_outage(cluster, logs);
             self.note(cluster, drives, logs, scenario.until());
@@ -88,7 +88,7 @@ impl Growth {
     }
 
     /// What there is more of in the last third than in the first.
-    pub fn judge(&self) -> Vec<Violation> {
+    pub(super) fn judge(&self) -> Vec<Violation> {
         let third = self.counts.len() / 3;
         if third < COUNTS_MIN {
             return Vec::new();

@@ -7,7 +7,7 @@ use metadata::{Range, blobs_of, keys};
 use protocol::{BlobId, wire};
 
 /// The blobs of such entries in the `rows` of a partition that owns `range`.
-pub fn left_to_the_audit(rows: &MemoryRows, range: &Range) -> Vec<BlobId> {
+pub(super) fn left_to_the_audit(rows: &MemoryRows, range: &Range) -> Vec<BlobId> {
     let (queue, mut entries) = (keys::family(keys::GARBAGE), Vec::new());
     rows.rows().scan(&queue.start, &queue.end, &mut |_, value| {
         // An entry with a key has a later format version.
@@ -18,7 +18,7 @@ pub fn left_to_the_audit(rows: &MemoryRows, range: &Range) -> Vec<BlobId> {
 }
 
 /// The blobs of any entry of the garbage queue in `rows`.
-pub fn blobs_in(rows: &MemoryRows, condemned: GarbageContent) -> Vec<BlobId> {
+pub(super) fn blobs_in(rows: &MemoryRows, condemned: GarbageContent) -> Vec<BlobId> {
     let (upload, numbers) = match condemned {
         GarbageContent::Blobs(own) => return own.iter().map(|blob| blob.blob).collect(),
         GarbageContent::Upload(upload) => (upload, None),

@@ -18,7 +18,7 @@ use std::fmt;
 
 /// How one shard stands.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ShardState {
+pub(super) enum ShardState {
     Intact,
     /// Written and synced, but the drive shows something else.
     Marked(Corruption),
@@ -43,7 +43,7 @@ impl fmt::Display for ShardState {
 
 /// One blob of a version.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Stripe {
+pub(super) struct Stripe {
     pub blob: BlobRef,
     /// Shards that are needed.
     pub need: usize,
@@ -54,7 +54,7 @@ pub struct Stripe {
 
 impl Stripe {
     /// Shards that may yet be lost; `None`: it is lost.
-    pub fn spare(&self) -> Option<usize> {
+    pub(super) fn spare(&self) -> Option<usize> {
         self.shards.iter().filter(|shard| **shard == ShardState::Intact).count().checked_sub(self.need)
     }
 }
@@ -70,7 +70,7 @@ impl fmt::Display for Stripe {
 
 /// A version that a key has.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Line {
+pub(super) struct Line {
     pub bucket: BucketId,
     pub key: String,
     pub version: Version,
@@ -83,7 +83,7 @@ pub struct Line {
 
 impl Line {
     /// Why it is lost, for people.
-    pub fn loss(&self) -> String {
+    pub(super) fn loss(&self) -> String {
         let mut reasons: Vec<String> = self.stripes.iter().filter(|stripe| stripe.spare().is_none()).map(Stripe::to_string).collect();
         if self.without_quorum {
             reasons.push("most replicas of its group are out of reach".to_owned());
@@ -92,23 +92,23 @@ impl Line {
     }
 
     /// A stripe of it has fewer shards than are needed, or its location is unknown.
-    pub fn is_lost(&self) -> bool {
+    pub(super) fn is_lost(&self) -> bool {
         self.without_quorum || self.stripes.iter().any(|stripe| stripe.spare().is_none())
     }
 
     /// Not lost, and one more loss may do it.
-    pub fn is_at_risk(&self) -> bool {
+    pub(super) fn is_at_risk(&self) -> bool {
         !self.is_lost() && self.stripes.iter().any(|stripe| stripe.spare() == Some(0))
     }
 }
 
 /// All versions that keys have.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Ledger(pub Vec<Line>);
+pub(super) struct Ledger(pub Vec<Line>);
 
 impl Ledger {
     /// Look at every shard of every version that a key has now.
-    pub fn take(drives: &Drives, harm: &Harm, logs: &Logs, slots: &mut Slots) -> Ledger {
+    pub(super) fn take(drives: &Drives, harm: &Harm, logs: &Logs, slots: &mut Slots) -> Ledger {
         let without_quorum = without_quorum(harm, logs);
         let mut lines = Vec::new();
         for (group, key, written, version) in logs.living() {
@@ -152,18 +152,18 @@ impl Ledger {
     }
 
     /// Versions of which a stripe has too few shards.
-    pub fn lost(&self) -> impl Iterator<Item = &Line> {
+    pub(super) fn lost(&self) -> impl Iterator<Item = &Line> {
         self.0.iter().filter(|line| line.is_lost())
     }
 
     /// Versions that are one loss away from it.
-    pub fn at_risk(&self) -> impl Iterator<Item = &Line> {
+    pub(super) fn at_risk(&self) -> impl Iterator<Item = &Line> {
         self.0.iter().filter(|line| line.is_at_risk())
     }
 }
 
 /// Groups of which fewer than a majority of the replicas can be reached.
-pub fn without_quorum(harm: &Harm, logs: &Logs) -> BTreeSet<GroupId> {
+pub(super) fn without_quorum(harm: &Harm, logs: &Logs) -> BTreeSet<GroupId> {
     let lacks = |group: &GroupId| {
         let voters: Vec<bool> = logs.voters(*group).map(|drive| harm.out(drive).is_none()).collect();
         voters.iter().filter(|reachable| **reachable).count() <= voters.len() / 2
@@ -172,7 +172,7 @@ pub fn without_quorum(harm: &Harm, logs: &Logs) -> BTreeSet<GroupId> {
 }
 
 /// Keys that were read although the ledger calls them lost: the ledger is wrong, or what was read is.
-pub fn readable_though_lost(lost: &BTreeSet<&str>, finals: &BTreeMap<String, FinalRead>) -> Vec<Violation> {
+pub(super) fn readable_though_lost(lost: &BTreeSet<&str>, finals: &BTreeMap<String, FinalRead>) -> Vec<Violation> {
     let read = |key: &&&str| finals.get(**key).is_some_and(|found| found.is_ok());
     lost.iter()
         .filter(read)

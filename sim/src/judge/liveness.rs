@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Whether every gateway whose machine runs serves before `deadline`. A node that is still starting may yet end for lack of drives.
-pub async fn judge(cluster: &Cluster, clients: &[Client], deadline: Instant) -> Vec<Violation> {
+pub(super) async fn judge(cluster: &Cluster, clients: &[Client], deadline: Instant) -> Vec<Violation> {
     let running = |index: &usize| !cluster.machines[*index].is_dead();
     let tries = (0..clients.len()).filter(running).map(|index| serves(cluster, index, clients[index].with_timeout(PATIENCE), deadline));
     let outcomes = futures::future::join_all(tries).await;

@@ -17,7 +17,7 @@ use runtime::disk::Disk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The logs of all drives, read as far as they go.
-pub struct Logs {
+pub(super) struct Logs {
     /// By group: its configurations, each with the index of the entry that made it; the founding one has 0.
     groups: BTreeMap<GroupId, Vec<(u64, Members)>>,
     /// Drives that have, or are about to have, a replica.
@@ -49,7 +49,7 @@ pub struct Logs {
 }
 
 impl Logs {
-    pub fn new(groups: Vec<GroupSpec>) -> Logs {
+    pub(super) fn new(groups: Vec<GroupSpec>) -> Logs {
         let shadows = groups.iter().map(|spec| (spec.group, ShadowReplica::new(spec.group, next::machine(spec.group)))).collect();
         let drives = groups.iter().flat_map(|spec| spec.voters.iter().map(|voter| voter.drive)).collect();
         Logs {
@@ -72,7 +72,7 @@ impl Logs {
 
     /// Take in what became durable since the last call, when cluster time was `known_ms`. `committed` is how far the nodes say that
     /// a group is.
-    pub fn advance(&mut self, drives: &Drives, committed: &BTreeMap<GroupId, u64>, known_ms: u64) -> Vec<Violation> {
+    pub(super) fn advance(&mut self, drives: &Drives, committed: &BTreeMap<GroupId, u64>, known_ms: u64) -> Vec<Violation> {
         let mut found = Vec::new();
         found.extend(self.homes_of_replicas.clone().into_iter().filter_map(|drive| self.advance_drive(drive, drives)));
         // Before a replica is made, the log of its group names its drive.
@@ -148,23 +148,23 @@ impl Logs {
     }
 
     /// An operator is about to recover a group from a replica on `disk`.
-    pub fn expect(&mut self, plan: &RecoveryDecision, disk: &dyn Disk) {
+    pub(super) fn expect(&mut self, plan: &RecoveryDecision, disk: &dyn Disk) {
         self.refoundings.expect(plan, disk);
     }
 
     /// A command may start `group` again on any of `drives`.
-    pub fn expect_restart(&mut self, group: GroupId, restart: Restart, drives: &Drives) {
+    pub(super) fn expect_restart(&mut self, group: GroupId, restart: Restart, drives: &Drives) {
         self.restarts.insert(group, restart);
         self.homes_of_replicas.extend(drives.iter().map(|(drive, _)| drive));
     }
 
     /// Call it before the first look, if groups may be restored.
-    pub fn keep_entries(&mut self) {
+    pub(super) fn keep_entries(&mut self) {
         self.shadows.values_mut().for_each(ShadowReplica::keep_entries);
     }
 
     /// Whether the root group has gone back to a backup since the last call.
-    pub fn take_root_restored(&mut self) -> bool {
+    pub(super) fn take_root_restored(&mut self) -> bool {
         std::mem::take(&mut self.is_root_restored)
     }
 
@@ -193,7 +193,7 @@ impl Logs {
     }
 
     /// Whether all replicas of a group were wiped, and the restored one has not shown its rows yet.
-    pub fn is_lost(&self, group: GroupId) -> bool {
+    pub(super) fn is_lost(&self, group: GroupId) -> bool {
         self.without_rows.contains(&group) || matches!(self.restarts.get(&group), Some(Restart::Restore { .. }))
     }
 
@@ -258,14 +258,14 @@ impl Logs {
     }
 
     /// Readings of cluster time that commands brought since the last call, each with its group.
-    pub fn take_readings(&mut self) -> Vec<(GroupId, u64)> {
+    pub(super) fn take_readings(&mut self) -> Vec<(GroupId, u64)> {
         let of = |shadow: &mut ShadowReplica| shadow.take_readings().into_iter().map(|now_ms| (shadow.group, now_ms)).collect::<Vec<_>>();
         self.shadows.values_mut().flat_map(of).collect()
     }
 
     /// Groups that cannot go on without the drives that are `away`, if each of them has in this moment a voter elsewhere that durably
     /// holds all that any of its replicas does: then nothing that was acknowledged is lost with them.
-    pub fn endangered(&self, away: &BTreeSet<DriveId>) -> Option<Vec<GroupId>> {
+    pub(super) fn endangered(&self, away: &BTreeSet<DriveId>) -> Option<Vec<GroupId>> {
         let stuck = |voters: &[ReplicaPlace]| {
             let left = voters.iter().filter(|voter| !away.contains(&voter.drive)).count();
             !voters.is_empty() && left <= voters.len() / 2
@@ -288,7 +288,7 @@ impl Logs {
 
     /// Whether the voters on `drives` could forget their logs now: a majority of each group holds their last entries without them.
     /// If `siblings_run`, one other voter of the same node is enough: it sets the floor of the first election.
-    pub fn may_forget(&self, drives: &BTreeSet<DriveId>, siblings_run: bool) -> bool {
+    pub(super) fn may_forget(&self, drives: &BTreeSet<DriveId>, siblings_run: bool) -> bool {
         self.groups().all(|group| {
             let (members, log) = (self.members(group), |voter: &ReplicaPlace| self.log(group, voter.replica, voter.drive));
             members.with_vote().filter(|voter| drives.contains(&voter.drive)).all(|struck| {
@@ -306,43 +306,43 @@ impl Logs {
     }
 
     /// Groups that were recovered.
-    pub fn founded_anew(&self) -> &BTreeMap<GroupId, RecoveredGroup> {
+    pub(super) fn founded_anew(&self) -> &BTreeMap<GroupId, RecoveredGroup> {
         self.refoundings.all()
     }
 
     /// Whether something can be said of all groups.
-    pub fn sees_all(&self) -> bool {
+    pub(super) fn sees_all(&self) -> bool {
         self.out_of_sight.is_empty()
     }
 
     /// The shadow of a group.
-    pub fn shadow(&self, group: GroupId) -> &ShadowReplica {
+    pub(super) fn shadow(&self, group: GroupId) -> &ShadowReplica {
         &self.shadows[&group]
     }
 
     /// The shadow of the root group.
-    pub fn root(&self) -> &ShadowReplica {
+    pub(super) fn root(&self) -> &ShadowReplica {
         self.shadow(ROOT)
     }
 
     /// The shadows of the partitions that own keys.
-    pub fn partitions(&self) -> impl Iterator<Item = &ShadowReplica> {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &ShadowReplica> {
         self.groups().filter(|group| *group != ROOT).map(|group| self.shadow(group))
     }
 
     /// All shadows, also of children that own no key.
-    pub fn shadows(&self) -> &BTreeMap<GroupId, ShadowReplica> {
+    pub(super) fn shadows(&self) -> &BTreeMap<GroupId, ShadowReplica> {
         &self.shadows
     }
 
     /// The partition of `lineage` that owns a key.
-    pub fn owner(&self, lineage: GroupId, bucket: BucketId, key: &str) -> Option<GroupId> {
+    pub(super) fn owner(&self, lineage: GroupId, bucket: BucketId, key: &str) -> Option<GroupId> {
         self.partitions().find(|shadow| shadow.lineage() == lineage && shadow.owns(bucket, key)).map(|shadow| shadow.group)
     }
 
     /// Whether the entry `index` of `term` is held durably by the replicas that can have committed it: a majority of the voters, in a
     /// joint configuration of both. How many of how many there are, for people.
-    pub fn holders(&self, group: GroupId, index: u64, term: u64) -> (bool, usize, usize) {
+    pub(super) fn holders(&self, group: GroupId, index: u64, term: u64) -> (bool, usize, usize) {
         if self.refoundings.of(group).is_some_and(|anew| index < anew.index) {
             // It was made durable in a state before it was decided to go on from that.
             return (true, 1, 1);
@@ -359,29 +359,29 @@ impl Logs {
     }
 
     /// The root group, and the partitions that own keys.
-    pub fn groups(&self) -> impl Iterator<Item = GroupId> {
+    pub(super) fn groups(&self) -> impl Iterator<Item = GroupId> {
         self.owners.iter().copied()
     }
 
     /// The same, each with its first voters.
-    pub fn first_voters(&self) -> Vec<GroupSpec> {
+    pub(super) fn first_voters(&self) -> Vec<GroupSpec> {
         self.groups().map(|group| GroupSpec { group, voters: self.groups[&group][0].1.voters.clone() }).collect()
     }
 
     /// The members of a group, as of what its shadow applied.
-    pub fn members(&self, group: GroupId) -> &Members {
+    pub(super) fn members(&self, group: GroupId) -> &Members {
         &self.groups[&group].last().expect("the founding one stays").1
     }
 
     /// Whether `replica` has never had a vote, and was added when its group already had its present command version.
-    pub fn is_learner_since_raise(&self, group: GroupId, replica: ReplicaId) -> bool {
+    pub(super) fn is_learner_since_raise(&self, group: GroupId, replica: ReplicaId) -> bool {
         let Some(configurations) = self.groups.get(&group) else { return false };
         let mut with_it = configurations.iter().map(|(_, members)| members).filter(|members| members.place(replica).is_some());
         with_it.all(|members| !members.has_vote(replica) && members.machine == self.members(group).machine)
     }
 
     /// The configurations of a group that were in force when `from` had been applied, or after it, up to `to`.
-    pub fn configurations(&self, group: GroupId, from: u64, to: u64) -> impl Iterator<Item = &Members> {
+    pub(super) fn configurations(&self, group: GroupId, from: u64, to: u64) -> impl Iterator<Item = &Members> {
         let all = &self.groups[&group];
         let first = all.iter().rposition(|(index, _)| *index <= from).unwrap_or(0);
         all[first..].iter().take_while(move |(index, _)| *index <= to).map(|(_, members)| members)
@@ -397,17 +397,17 @@ impl Logs {
     }
 
     /// What the log of `drive` holds of a replica.
-    pub fn log(&self, group: GroupId, replica: ReplicaId, drive: DriveId) -> Option<&ReplicaLog> {
+    pub(super) fn log(&self, group: GroupId, replica: ReplicaId, drive: DriveId) -> Option<&ReplicaLog> {
         self.views.get(&drive)?.replica(group, replica)
     }
 
     /// Drives on which the voters of a group live.
-    pub fn voters(&self, group: GroupId) -> impl Iterator<Item = DriveId> {
+    pub(super) fn voters(&self, group: GroupId) -> impl Iterator<Item = DriveId> {
         self.members(group).voters.iter().map(|voter| voter.drive)
     }
 
     /// The write of `key` that `is` picks, the newest first, with the group that applied it.
-    pub fn find(&self, key: &str, is: impl Fn(&ShadowWrite) -> bool) -> Option<(GroupId, &ShadowWrite)> {
+    pub(super) fn find(&self, key: &str, is: impl Fn(&ShadowWrite) -> bool) -> Option<(GroupId, &ShadowWrite)> {
         // A child may serve before its parent's log has shown that the handover is committed.
         let others = self.shadows.values().filter(|shadow| !self.owners.contains(&shadow.group) && !self.is_lost(shadow.group));
         let written = self.partitions().chain(others).find_map(|shadow| shadow.written(key).iter().rev().find(|written| is(written)))?;
@@ -415,22 +415,22 @@ impl Logs {
     }
 
     /// The copies that versions got since the last call.
-    pub fn take_rebound(&mut self) -> BTreeSet<BlobId> {
+    pub(super) fn take_rebound(&mut self) -> BTreeSet<BlobId> {
         self.shadows.values_mut().flat_map(ShadowReplica::take_rebound).collect()
     }
 
     /// The blobs of garbage without a key that splits have left to the audit.
-    pub fn left_to_the_audit(&self) -> BTreeSet<BlobId> {
+    pub(super) fn left_to_the_audit(&self) -> BTreeSet<BlobId> {
         self.shadows.values().flat_map(|shadow| shadow.left_to_the_audit.iter().copied()).collect()
     }
 
     /// Whether a record has named `blob`.
-    pub fn has_home(&self, blob: BlobId) -> bool {
+    pub(super) fn has_home(&self, blob: BlobId) -> bool {
         self.homes.contains_key(&blob)
     }
 
     /// Every key's version at present, with its owner.
-    pub fn living(&self) -> impl Iterator<Item = (GroupId, &str, &ShadowWrite, &Version)> {
+    pub(super) fn living(&self) -> impl Iterator<Item = (GroupId, &str, &ShadowWrite, &Version)> {
         self.partitions()
             .flat_map(|shadow| shadow.living().into_iter().map(|(key, written, version)| (shadow.group, key, written, version)))
     }

@@ -19,13 +19,13 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(2);
 
 /// Bucket and key of each object that the ledger calls lost.
-pub fn names(ledger: &Ledger, buckets: &[Bucket]) -> BTreeSet<String> {
+pub(super) fn names(ledger: &Ledger, buckets: &[Bucket]) -> BTreeSet<String> {
     let bucket = |id| buckets.iter().find(|bucket| bucket.id == id).map_or("?", |bucket| bucket.name.as_str());
     ledger.lost().map(|line| format!("{}/{}", bucket(line.bucket), line.key)).collect()
 }
 
 /// Wait until nodes name what is `lost`, and nothing else, until `deadline`.
-pub async fn judge(cluster: &Cluster, lost: impl Fn() -> BTreeSet<String>, deadline: Instant) -> Vec<Violation> {
+pub(super) async fn judge(cluster: &Cluster, lost: impl Fn() -> BTreeSet<String>, deadline: Instant) -> Vec<Violation> {
     loop {
         let (lost, told) = (lost(), told(cluster));
         if lost == told {
@@ -47,7 +47,7 @@ fn told(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 /// A node is about to tell that this blob cannot be read: whether enough of it is on drives all the same, be they away.
-pub fn readable(blob: BlobId, drives: &Drives, harm: &Harm, logs: &Logs, slots: &mut Slots) -> Option<Violation> {
+pub(super) fn readable(blob: BlobId, drives: &Drives, harm: &Harm, logs: &Logs, slots: &mut Slots) -> Option<Violation> {
     for (_, key, written, version) in logs.living() {
         let Some(named) = version.blobs.iter().find(|named| named.blob == blob) else { continue };
         let volume = inspect::volume(logs.root().rows(), named.volume)?;

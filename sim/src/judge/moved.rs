@@ -11,7 +11,7 @@ use protocol::layout::SlotAddress;
 use protocol::{BlobRef, Home, SlotIndex, VolumeId};
 
 /// What slot `slot` of a volume lacks, which has just come to be where it is, although enough other slots have it.
-pub fn lacking(volume: VolumeId, slot: usize, drives: &Drives, harm: &Harm, logs: &Logs, slots: &mut Slots) -> Option<Violation> {
+pub(super) fn lacking(volume: VolumeId, slot: usize, drives: &Drives, harm: &Harm, logs: &Logs, slots: &mut Slots) -> Option<Violation> {
     let volume = inspect::volume(logs.root().rows(), volume)?;
     let is_touched = |slot: usize| {
         let (drive, index) = (volume.slots[slot].drive, SlotIndex(u8::try_from(slot).expect("a volume has at most 32 slots")));

@@ -25,7 +25,7 @@ fn uses(logs: &Logs) -> BTreeMap<VolumeId, VolumeUse> {
 }
 
 /// The class whose blobs `volume` takes.
-pub fn class_of(root: &MemoryRows, volume: VolumeId) -> ClassName {
+pub(super) fn class_of(root: &MemoryRows, volume: VolumeId) -> ClassName {
     uses_in(root).remove(&volume).unwrap_or_default().class
 }
 
@@ -37,12 +37,12 @@ fn uses_in(root: &MemoryRows) -> BTreeMap<VolumeId, VolumeUse> {
 }
 
 /// Whether a volume is retired for being less safe than its class. `status` is then well only once the movers have reported it empty.
-pub fn has_weak_volumes(logs: &Logs) -> bool {
+pub(super) fn has_weak_volumes(logs: &Logs) -> bool {
     uses(logs).values().any(|used| used.retired == Some(Retirement::Weak))
 }
 
 /// The retired volumes that `status` leaves out of its margins: the empty ones, and the others once nothing is left to move.
-pub fn vacated(logs: &Logs) -> BTreeSet<VolumeId> {
+pub(super) fn vacated(logs: &Logs) -> BTreeSet<VolumeId> {
     let (uses, referenced) = (uses(logs), super::removals::referenced(logs));
     let is_done = pending(logs, 1).is_empty() && uses.iter().all(|(id, used)| used.urgency().is_none() || !referenced.contains(id));
     let is_left_out = |used: &VolumeUse| used.retired.is_some_and(|why| is_done || why == Retirement::Empty);

@@ -22,7 +22,7 @@ const SEAL: Duration = Duration::from_secs(5);
 const TOLD: usize = 5;
 
 /// A living shard of a blob that no record names.
-pub struct Orphan {
+pub(super) struct Orphan {
     blob: BlobId,
     volume: VolumeId,
     drive: String,
@@ -39,7 +39,7 @@ impl fmt::Display for Orphan {
 }
 
 /// All of them in the slots that their volumes have now: what a slot left behind elsewhere is no part of it.
-pub fn find(drives: &Drives, logs: &Logs) -> Vec<Orphan> {
+pub(super) fn find(drives: &Drives, logs: &Logs) -> Vec<Orphan> {
     let mut found = Vec::new();
     for (id, _) in drives.iter() {
         let disk = drives.durable(id);
@@ -61,7 +61,7 @@ fn is_named(logs: &Logs, blob: BlobId) -> bool {
 }
 
 /// What was deleted and lives all the same, now that no queue has it any more.
-pub fn risen(orphans: &[Orphan], logs: &Logs) -> Vec<Violation> {
+pub(super) fn risen(orphans: &[Orphan], logs: &Logs) -> Vec<Violation> {
     let audited = logs.left_to_the_audit();
     let risen = orphans.iter().filter(|orphan| orphan.was_named && !audited.contains(&orphan.blob)).take(TOLD);
     risen.map(|orphan| Violation::new("deleted-for-good", format!("{orphan}, and nothing will delete it"))).collect()
@@ -69,7 +69,7 @@ pub fn risen(orphans: &[Orphan], logs: &Logs) -> Vec<Violation> {
 
 /// Wait until `look` finds none: until `deadline`, or longer while orphans go. Volumes that still take blobs are sealed, because
 /// only then are they audited.
-pub async fn judge(
+pub(super) async fn judge(
     cluster: &Arc<Cluster>,
     open: impl Fn() -> Vec<VolumeId>,
     look: impl Fn() -> Vec<Orphan>,
@@ -93,7 +93,7 @@ pub async fn judge(
 }
 
 /// What fails is done again at the next look.
-pub async fn seal(cluster: &Arc<Cluster>, volume: VolumeId) {
+pub(super) async fn seal(cluster: &Arc<Cluster>, volume: VolumeId) {
     let running = cluster.machines.iter().enumerate().find_map(|(index, machine)| Some((machine, cluster.node(index)?)));
     if let Some((machine, node)) = running {
         let _ = machine.spawn(async move { node.seal_volume(volume, now() + SEAL).await.is_ok() }).await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 const FAILURES_MIN: usize = 3;
 
 /// Spans of each key in which nothing succeeded for longer than `most`.
-pub fn judge(history: &History, most: Duration) -> Vec<Violation> {
+pub(super) fn judge(history: &History, most: Duration) -> Vec<Violation> {
     let mut keys: BTreeMap<(&str, &str), Vec<&Operation>> = BTreeMap::new();
     for operation in history.operations.iter().filter(|operation| !operation.key.is_empty() && operation.ended_us.is_some()) {
         keys.entry((&operation.bucket, &operation.key)).or_default().push(operation);

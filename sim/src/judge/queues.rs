@@ -25,7 +25,7 @@ const INTERVAL_LOOK: Duration = Duration::from_secs(30);
 const LEAVE_GARBAGE: [Fault; 5] = [Fault::OldDriveCopy, Fault::LostWrite, Fault::MisdirectedWrite, Fault::BitRot, Fault::SectorError];
 
 /// Whether the queues must be empty at the end of a run of `plan`: the scenario says so, or every slot comes back.
-pub fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {
+pub(super) fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {
     scenario.expect.queues_empty || (loses_no_tombstones(plan) && redundancy::expected(scenario, plan).is_some())
 }
 
@@ -41,7 +41,7 @@ async fn fetch_delay(judge: &Judge, machine: &Machine, plan: &Plan) -> Duration 
 }
 
 /// Whether all that is deleted in a run of `plan` can be collected, and stays deleted.
-pub fn loses_no_tombstones(plan: &Plan) -> bool {
+pub(super) fn loses_no_tombstones(plan: &Plan) -> bool {
     plan.faults.iter().all(|planned| !planned.beyond && !LEAVE_GARBAGE.contains(&planned.fault))
 }
 
@@ -62,7 +62,7 @@ fn entries(logs: &Logs) -> usize {
 ///
 /// A partition's new leader does not know how long the garbage has waited, and begins that wait anew. The balance of leaders can cause
 /// that minutes after the last fault, so the check then waits once more. Leaders that keep changing get no third chance.
-pub async fn judge_after_delay(judge: &Judge, machine: &Machine, plan: &Plan, within: Duration) -> Vec<Violation> {
+pub(super) async fn judge_after_delay(judge: &Judge, machine: &Machine, plan: &Plan, within: Duration) -> Vec<Violation> {
     let terms = partition_terms(judge);
     let found = judge_after_one_delay(judge, machine, plan, within).await;
     if found.is_empty() || partition_terms(judge) == terms { found } else { judge_after_one_delay(judge, machine, plan, within).await }
@@ -107,7 +107,7 @@ async fn judge_after_one_delay(judge: &Judge, machine: &Machine, plan: &Plan, wi
 }
 
 /// Wait until the queues of all partitions are empty: until `deadline`, or longer while they shrink. Asks as an operator on `machine`.
-pub async fn judge(judge: &Judge, machine: &Machine, deadline: Instant) -> Vec<Violation> {
+pub(super) async fn judge(judge: &Judge, machine: &Machine, deadline: Instant) -> Vec<Violation> {
     crate::armed::note("space-returns");
     let partitions = judge.partitions();
     let mut deadline = ProgressDeadline::new(deadline);

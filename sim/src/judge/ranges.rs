@@ -10,13 +10,13 @@ use protocol::{GroupId, wire};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Row `B` of a partition.
-pub fn state_in(rows: &MemoryRows) -> SplitState {
+pub(super) fn state_in(rows: &MemoryRows) -> SplitState {
     let key = [keys::RANGE];
     rows.rows().get(&key).map(|value| decode(&key, &value).expect("rows in memory decode")).unwrap_or_default()
 }
 
 /// `command` for a shadow in `state`, if it names the hash of a freeze. A replica's hash covers its sessions too, so a shadow has another.
-pub fn with_own_hash(command: &[u8], state: &SplitState) -> Option<Vec<u8>> {
+pub(super) fn with_own_hash(command: &[u8], state: &SplitState) -> Option<Vec<u8>> {
     let (SplitPhase::Frozen { copy, .. } | SplitPhase::Inactive { copy, .. }) = &state.phase else { return None };
     let (_, mut command) = commands::decode(command)?;
     let Command::Split(SplitCommand::HandOver { hash, .. } | SplitCommand::Activate { hash }) = &mut command else { return None };
@@ -25,13 +25,13 @@ pub fn with_own_hash(command: &[u8], state: &SplitState) -> Option<Vec<u8>> {
 }
 
 /// A partition in `state` did not refuse `command`, which is no step of a split.
-pub fn served_out_of_turn(command: &Command, state: &SplitState) -> Option<Violation> {
+pub(super) fn served_out_of_turn(command: &Command, state: &SplitState) -> Option<Violation> {
     let text = || format!("I14: {:.200} was served in {state:?}", format!("{command:?}"));
     (state.phase != SplitPhase::Serving || state.awaits_range).then(|| Violation::new("only-the-owner-serves", text()))
 }
 
 /// The founding groups, and the partitions that they lead to as their next ones. `all` says of each group whether it is a founding one.
-pub fn owners<'a>(all: impl Iterator<Item = (GroupId, bool, &'a SplitState)>) -> BTreeSet<GroupId> {
+pub(super) fn owners<'a>(all: impl Iterator<Item = (GroupId, bool, &'a SplitState)>) -> BTreeSet<GroupId> {
     let all: BTreeMap<GroupId, (bool, &SplitState)> = all.map(|(group, is_founding, state)| (group, (is_founding, state))).collect();
     let mut owners = BTreeSet::new();
     for (founding, _) in all.iter().filter(|(_, (is_founding, _))| *is_founding) {
@@ -44,7 +44,7 @@ pub fn owners<'a>(all: impl Iterator<Item = (GroupId, bool, &'a SplitState)>) ->
 }
 
 /// Two of `all` that answer for the same key. Each comes with its lineage.
-pub fn overlap(all: &[(GroupId, GroupId, &SplitState)]) -> Option<Violation> {
+pub(super) fn overlap(all: &[(GroupId, GroupId, &SplitState)]) -> Option<Violation> {
     let serving = || all.iter().filter(|(.., state)| !state.awaits_range && !matches!(state.phase, SplitPhase::Inactive { .. }));
     serving().find_map(|(one, lineage, state)| {
         let mut others = serving().filter(|(other, of, _)| other > one && of == lineage);

@@ -26,7 +26,7 @@ const REFUSED: [Fault; 2] = [Fault::DrivesSwapped, Fault::DriveMountedTwice];
 
 /// The time in which all must be whole after the last fault of `plan`, without an operator. `None` if its faults or settings need
 /// one: only the [ending](super::ending) of an attended run judges those.
-pub fn expected(scenario: &Scenario, plan: &Plan) -> Option<Duration> {
+pub(super) fn expected(scenario: &Scenario, plan: &Plan) -> Option<Duration> {
     match scenario.expect.redundancy {
         Redundancy::Within(time) => return Some(time),
         Redundancy::NotJudged => return None,
@@ -42,14 +42,14 @@ pub fn expected(scenario: &Scenario, plan: &Plan) -> Option<Duration> {
 }
 
 /// Whether each group must come to have all its voters again, although the drives of `unfit` take none.
-pub fn has_room_for_voters(scenario: &Scenario, unfit: &BTreeSet<DriveId>) -> bool {
+pub(super) fn has_room_for_voters(scenario: &Scenario, unfit: &BTreeSet<DriveId>) -> bool {
     let drives = scenario.roster.last_drives;
     let is_judged = scenario.expect.redundancy != Redundancy::NotJudged && !scenario.beyond_budget();
     is_judged && drives.saturating_sub(unfit.len()) >= budget::voters(drives)
 }
 
 /// Wait until what `ledger` shows is whole, until `deadline`. Each shard that returns is progress.
-pub async fn judge(ledger: impl Fn() -> Ledger, mut deadline: ProgressDeadline) -> Vec<Violation> {
+pub(super) async fn judge(ledger: impl Fn() -> Ledger, mut deadline: ProgressDeadline) -> Vec<Violation> {
     crate::armed::note("redundancy-returns");
     loop {
         let (lacking, shards) = {
@@ -69,7 +69,7 @@ pub async fn judge(ledger: impl Fn() -> Ledger, mut deadline: ProgressDeadline) 
 }
 
 /// What is missing of the first version that is not whole.
-pub fn first_lack(ledger: &Ledger) -> Option<String> {
+pub(super) fn first_lack(ledger: &Ledger) -> Option<String> {
     ledger.0.iter().find_map(lack)
 }
 

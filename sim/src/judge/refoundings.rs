@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// How a group begins again from one replica.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Restart {
+pub(super) enum Restart {
     Recovery,
     Failover,
     /// From a backup that has the entries of `source` up to `backed_up`. The source is the group or its ancestor.
@@ -23,7 +23,7 @@ pub enum Restart {
 
 /// A refounding that an operator is about to make.
 #[derive(Clone)]
-pub struct PlannedRecovery {
+pub(super) struct PlannedRecovery {
     pub restart: Restart,
     /// The replica that is gone on from.
     pub from: ReplicaPlace,
@@ -45,7 +45,7 @@ impl PlannedRecovery {
     }
 
     /// The replica on `drive` that a failover or restore has put in the place of the members `before`, if any.
-    pub fn find(restart: Restart, before: &Members, drive: DriveId, view: &LogView, disk: &dyn Disk) -> Option<PlannedRecovery> {
+    pub(super) fn find(restart: Restart, before: &Members, drive: DriveId, view: &LogView, disk: &dyn Disk) -> Option<PlannedRecovery> {
         let mut logs = view.replicas().iter().filter(|((group, _), _)| *group == before.group).rev();
         let (&(group, replica), log) = logs.next().filter(|((_, replica), log)| *replica > before.last && log.start > 0)?;
         let members = read_checkpoint(disk, drive, group, replica).ok()??.members;
@@ -70,7 +70,7 @@ impl PlannedRecovery {
 
 /// A group that was recovered.
 #[derive(Clone)]
-pub struct RecoveredGroup {
+pub(super) struct RecoveredGroup {
     /// The replica with which it was: those with lower ids are of before.
     pub first: ReplicaId,
     pub index: u64,
@@ -80,27 +80,27 @@ pub struct RecoveredGroup {
 
 /// What operators plan, and what came of it.
 #[derive(Default)]
-pub struct Refoundings {
+pub(super) struct Refoundings {
     planned: BTreeMap<GroupId, PlannedRecovery>,
     anew: BTreeMap<GroupId, RecoveredGroup>,
 }
 
 impl Refoundings {
     /// An operator begins; the survivor's drive holds `disk`. What was planned before and not decided by now never will be.
-    pub fn expect(&mut self, plan: &RecoveryDecision, disk: &dyn Disk) {
+    pub(super) fn expect(&mut self, plan: &RecoveryDecision, disk: &dyn Disk) {
         self.planned.remove(&plan.group);
         self.planned.extend(PlannedRecovery::new(plan, disk).map(|planned| (plan.group, planned)));
     }
 
     /// What was decided since the last call, by what the drives' logs hold.
-    pub fn decided(&mut self, views: &BTreeMap<DriveId, LogView>) -> Vec<PlannedRecovery> {
+    pub(super) fn decided(&mut self, views: &BTreeMap<DriveId, LogView>) -> Vec<PlannedRecovery> {
         let is_decided =
             |_: &GroupId, planned: &mut PlannedRecovery| views.get(&planned.from.drive).is_some_and(|view| planned.is_decided(view));
         self.planned.extract_if(.., is_decided).map(|(_, planned)| planned).collect()
     }
 
     /// `planned` was decided; `before` belonged to the group until then.
-    pub fn done(&mut self, planned: &PlannedRecovery, before: &Members) {
+    pub(super) fn done(&mut self, planned: &PlannedRecovery, before: &Members) {
         let (group, first, index) = (planned.members.group, planned.members.last, planned.index);
         let mut former: Vec<ReplicaPlace> = before.with_vote().filter(|place| place.replica != planned.from.replica).copied().collect();
         // Those of a restore are lost, and a failover removes them.
@@ -110,12 +110,12 @@ impl Refoundings {
     }
 
     /// How a group was recovered the last time, if it was.
-    pub fn of(&self, group: GroupId) -> Option<&RecoveredGroup> {
+    pub(super) fn of(&self, group: GroupId) -> Option<&RecoveredGroup> {
         self.anew.get(&group)
     }
 
     /// All groups that were recovered.
-    pub fn all(&self) -> &BTreeMap<GroupId, RecoveredGroup> {
+    pub(super) fn all(&self) -> &BTreeMap<GroupId, RecoveredGroup> {
         &self.anew
     }
 }

@@ -23,7 +23,7 @@ const MAY_BE: [&str; 8] = [
 
 /// All such answers of a history. Each of the ascending times `failed_reads_us` excuses one later read: EIO in more shards than there is
 /// parity looks like their loss.
-pub fn judge(history: &History, failed_reads_us: &[u64]) -> Vec<Violation> {
+pub(super) fn judge(history: &History, failed_reads_us: &[u64]) -> Vec<Violation> {
     let (mut found, mut excuses) = (Vec::new(), failed_reads_us.iter().peekable());
     for operation in &history.operations {
         let (Outcome::Unknown(reason) | Outcome::NotDone(reason)) = &operation.outcome else { continue };

@@ -12,13 +12,13 @@ use protocol::{Body, VolumeId};
 use std::collections::BTreeSet;
 
 /// The volumes that the root group has removed, rather than never known.
-pub fn removed(root: &MemoryRows) -> BTreeSet<VolumeId> {
+pub(super) fn removed(root: &MemoryRows) -> BTreeSet<VolumeId> {
     let Ok(Reply::RemovedVolumes(ranges)) = ask(root, &Query::RemovedVolumes { after: VolumeId(0) }) else { return BTreeSet::new() };
     ranges.into_iter().flat_map(|(first, last)| first.0..=last.0).map(VolumeId).collect()
 }
 
 /// The volumes in which a version or an unfinished upload has a blob.
-pub fn referenced(logs: &Logs) -> BTreeSet<VolumeId> {
+pub(super) fn referenced(logs: &Logs) -> BTreeSet<VolumeId> {
     let mut found: BTreeSet<VolumeId> = logs.living().flat_map(|(.., version)| &version.blobs).map(|blob| blob.volume).collect();
     for shadow in logs.partitions() {
         let uploads = scan::<UploadRow>(shadow.rows(), keys::family(keys::UPLOADS));
@@ -36,7 +36,7 @@ pub fn referenced(logs: &Logs) -> BTreeSet<VolumeId> {
 }
 
 /// Judges the removals that are not in `seen`, and adds them to it.
-pub fn judge(logs: &Logs, seen: &mut BTreeSet<VolumeId>) -> Vec<Violation> {
+pub(super) fn judge(logs: &Logs, seen: &mut BTreeSet<VolumeId>) -> Vec<Violation> {
     let mut new = removed(logs.root().rows());
     new.retain(|volume| seen.insert(*volume));
     if new.is_empty() {

@@ -36,7 +36,7 @@ impl Judge {
 }
 
 /// Where the replication rows of one partition disagree.
-pub fn differences(rows: &MemoryRows) -> Vec<String> {
+pub(super) fn differences(rows: &MemoryRows) -> Vec<String> {
     let mut found = Vec::new();
     for (row, _, links) in scan::<Vec<Link>>(rows, keys::family(keys::LINKS)) {
         let bucket = keys::bucket_in(&row).expect("a row of links names its bucket");

@@ -10,7 +10,7 @@ const ENVELOPE: u8 = 3;
 
 /// The reply of a partition with this `ownership`, without its envelope. `None`: its range or phase refused the command.
 /// Fails if the envelope is unknown, or names another ownership.
-pub fn opened<'a>(reply: &'a [u8], ownership: &Ownership) -> Result<Option<&'a [u8]>, String> {
+pub(super) fn opened<'a>(reply: &'a [u8], ownership: &Ownership) -> Result<Option<&'a [u8]>, String> {
     match reply {
         [ENVELOPE, 0, 0, content @ ..] => Ok(Some(content)),
         [ENVELOPE, 0, 1, rest @ ..] if let Some(content) = rest.strip_prefix(&wire::encode(ownership)[1..]) => Ok(Some(content)),
@@ -22,6 +22,6 @@ pub fn opened<'a>(reply: &'a [u8], ownership: &Ownership) -> Result<Option<&'a [
 }
 
 /// What a partition answered to a command that it accepted. The reply is [`opened`].
-pub fn accepted<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
+pub(super) fn accepted<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
     wire::decode::<Reply<T>>(reply).ok()?.result.ok()
 }

@@ -18,14 +18,14 @@ pub const PROPOSER: u64 = 1 << 60;
 pub type ProposalName = (u64, u64);
 
 #[derive(Default)]
-pub struct RootLog {
+pub(super) struct RootLog {
     pub model: RootModel,
     proposals: BTreeMap<ProposalName, Vec<Bytes>>,
 }
 
 impl RootLog {
     /// `command` was applied, gave `reply`, and left `rows`.
-    pub fn judge(&mut self, session: Option<Session>, command: &[u8], reply: &[u8], rows: &mut MemoryRows) -> Option<Violation> {
+    pub(super) fn judge(&mut self, session: Option<Session>, command: &[u8], reply: &[u8], rows: &mut MemoryRows) -> Option<Violation> {
         let name = match (session, wire::decode(command)) {
             (Some(session), _) if session.writer >= PROPOSER => Some((session.writer, session.counter)),
             (None, Ok(Command::FinishCreateBucket { attempt, .. })) => Some((0, attempt)),

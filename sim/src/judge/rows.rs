@@ -19,7 +19,7 @@ const TOLD: usize = 5;
 const VOLUMES_MAX: usize = 1000;
 
 /// What does not agree in the rows of any partition.
-pub fn judge(logs: &Logs) -> Vec<Violation> {
+pub(super) fn judge(logs: &Logs) -> Vec<Violation> {
     let of_group = |shadow: &ShadowReplica| -> Vec<Violation> {
         let found = partition(shadow.rows());
         found.into_iter().take(TOLD).map(|what| violation(format!("in the rows of partition {}, {what}", shadow.group))).collect()
@@ -32,7 +32,7 @@ fn violation(text: String) -> Violation {
 }
 
 /// What of the root group's index of unsealed volumes, and of its counts, is not as the volumes are.
-pub fn judge_volumes(root: &MemoryRows) -> Option<Violation> {
+pub(super) fn judge_volumes(root: &MemoryRows) -> Option<Violation> {
     let all = inspect::volumes(root);
     if all.len() >= VOLUMES_MAX {
         return None;

@@ -19,7 +19,7 @@ const KEYED_FROM: u32 = 6;
 
 /// What was accepted so far in one partition.
 #[derive(Clone, Default)]
-pub struct Rules {
+pub(super) struct Rules {
     buckets: BTreeMap<BucketId, BucketState>,
     /// By writer, the counter up to which nothing new may be named.
     settled: BTreeMap<WriterId, u64>,
@@ -143,7 +143,7 @@ impl fmt::Display for State {
 }
 
 /// Bucket and key of the row that `rebind` changes.
-pub fn owner_of(rebind: &metadata::Rebind) -> Option<(BucketId, String)> {
+pub(super) fn owner_of(rebind: &metadata::Rebind) -> Option<(BucketId, String)> {
     Some((metadata::keys::bucket_in(&rebind.at.row)?, metadata::keys::split(&rebind.at.row)?.0))
 }
 
@@ -154,7 +154,7 @@ fn named(told: Option<VersionId>) -> String {
 
 impl Rules {
     /// Take in a command that was applied, with the replica in its terms and its reply; says what it should not have done.
-    pub fn judge(&mut self, command: &Command, replica: Option<RankedId>, reply: &[u8]) -> Vec<Violation> {
+    pub(super) fn judge(&mut self, command: &Command, replica: Option<RankedId>, reply: &[u8]) -> Vec<Violation> {
         let (mut found, author) = (Vec::new(), replica.map_or(Author::Client, Author::Replication));
         let mut fence = |text: String| found.push(Violation::new("bucket-fence", format!("I11: {text}")));
         self.buckets.values_mut().for_each(|standing| standing.is_keyed = self.command_version >= KEYED_FROM);
@@ -285,7 +285,7 @@ impl Rules {
     }
 
     /// A restore has given the buckets in `amended` the settings that the root group has.
-    pub fn follow_settings(&mut self, amended: &MemoryRows) {
+    pub(super) fn follow_settings(&mut self, amended: &MemoryRows) {
         for (key, _, row) in scan::<BucketRow>(amended, metadata::keys::family(metadata::keys::BUCKETS)) {
             let Some(id) = metadata::keys::bucket_in(&key) else { continue };
             let state = match row.state {
@@ -300,12 +300,12 @@ impl Rules {
     }
 
     /// Blobs that were named since the last call.
-    pub fn take_named(&mut self) -> Vec<(BlobId, Home)> {
+    pub(super) fn take_named(&mut self) -> Vec<(BlobId, Home)> {
         std::mem::take(&mut self.named)
     }
 
     /// The version ids that were given since the last call and must be unique in their bucket, with their keys.
-    pub fn take_given(&mut self) -> Vec<((BucketId, RankedId), String)> {
+    pub(super) fn take_given(&mut self) -> Vec<((BucketId, RankedId), String)> {
         let of_bucket = |standing: &mut BucketState| {
             let bucket = standing.id;
             std::mem::take(&mut standing.given).into_iter().map(move |(id, key)| ((bucket, id), key))

@@ -37,7 +37,7 @@ const VALUE: &str = "value";
 
 /// A write of a key that was applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ShadowWrite {
+pub(super) struct ShadowWrite {
     pub bucket: BucketId,
     /// The partition that applied it. A child may own the key by now.
     pub group: GroupId,
@@ -55,7 +55,7 @@ pub struct ShadowWrite {
 
 /// A version of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Version {
+pub(super) struct Version {
     pub etag: String,
     /// What the client called it, if it is a workload's.
     pub value: Option<String>,
@@ -71,7 +71,7 @@ pub struct AcceptedCommand {
 }
 
 /// What the simulator knows of one group.
-pub struct ShadowReplica {
+pub(super) struct ShadowReplica {
     pub group: GroupId,
     /// The partitions that it descends from, the founding one first.
     pub ancestors: Vec<GroupId>,
@@ -123,7 +123,7 @@ struct Writer {
 
 impl ShadowReplica {
     /// Of a group that applied nothing yet.
-    pub fn new(group: GroupId, machine: Arc<dyn StateMachine>) -> ShadowReplica {
+    pub(super) fn new(group: GroupId, machine: Arc<dyn StateMachine>) -> ShadowReplica {
         ShadowReplica {
             group,
             ancestors: Vec::new(),
@@ -151,93 +151,93 @@ impl ShadowReplica {
     }
 
     /// The shadows of the children that it was frozen for since the last call, with their first voters.
-    pub fn take_born(&mut self) -> Vec<(GroupSpec, ShadowReplica)> {
+    pub(super) fn take_born(&mut self) -> Vec<(GroupSpec, ShadowReplica)> {
         std::mem::take(&mut self.born)
     }
 
     /// The founding partition that it is, or descends from.
-    pub fn lineage(&self) -> GroupId {
+    pub(super) fn lineage(&self) -> GroupId {
         self.ancestors.first().copied().unwrap_or(self.group)
     }
 
     /// Its range and phase.
-    pub fn split(&self) -> &SplitState {
+    pub(super) fn split(&self) -> &SplitState {
         &self.split
     }
 
     /// Whether the key lies in its range.
-    pub fn owns(&self, bucket: BucketId, key: &str) -> bool {
+    pub(super) fn owns(&self, bucket: BucketId, key: &str) -> bool {
         self.split.ownership.range.contains(bucket, key)
     }
 
     /// The version at which it applies commands.
-    pub fn command_version(&mut self) -> u32 {
+    pub(super) fn command_version(&mut self) -> u32 {
         self.rows.rows_mut().version()
     }
 
     /// Rules that commands broke since the last call.
-    pub fn take_broken(&mut self) -> Vec<Violation> {
+    pub(super) fn take_broken(&mut self) -> Vec<Violation> {
         std::mem::take(&mut self.broken)
     }
 
     /// Blobs that were named since the last call, and by which homes.
-    pub fn take_named(&mut self) -> Vec<(BlobId, Home)> {
+    pub(super) fn take_named(&mut self) -> Vec<(BlobId, Home)> {
         self.rules.take_named()
     }
 
     /// See [`Rules::take_given`].
-    pub fn take_given(&mut self) -> Vec<((BucketId, RankedId), String)> {
+    pub(super) fn take_given(&mut self) -> Vec<((BucketId, RankedId), String)> {
         self.rules.take_given()
     }
 
     /// The copies that versions got since the last call.
-    pub fn take_rebound(&mut self) -> BTreeSet<BlobId> {
+    pub(super) fn take_rebound(&mut self) -> BTreeSet<BlobId> {
         std::mem::take(&mut self.rebound)
     }
 
     /// The lifecycle rules that this partition obeys for `bucket`.
-    pub fn lifecycle_rules(&self, bucket: BucketId) -> &[Rule] {
+    pub(super) fn lifecycle_rules(&self, bucket: BucketId) -> &[Rule] {
         self.expiry.rules(bucket)
     }
 
     /// Readings of cluster time that commands brought since the last call.
-    pub fn take_readings(&mut self) -> Vec<u64> {
+    pub(super) fn take_readings(&mut self) -> Vec<u64> {
         self.expiry.take_readings()
     }
 
     /// The last entry that was applied.
-    pub fn applied(&self) -> u64 {
+    pub(super) fn applied(&self) -> u64 {
         self.applied
     }
 
     /// The rows as of then.
-    pub fn rows(&self) -> &MemoryRows {
+    pub(super) fn rows(&self) -> &MemoryRows {
         &self.rows
     }
 
     /// Commands that were applied lately, the oldest first.
-    pub fn accepted(&self) -> impl Iterator<Item = &AcceptedCommand> {
+    pub(super) fn accepted(&self) -> impl Iterator<Item = &AcceptedCommand> {
         self.accepted.iter()
     }
 
     /// Writes of `key` in whatever bucket, in their order.
-    pub fn written(&self, key: &str) -> &[ShadowWrite] {
+    pub(super) fn written(&self, key: &str) -> &[ShadowWrite] {
         self.written.get(key).map_or(&[], Vec::as_slice)
     }
 
     /// All writes, with their keys.
-    pub fn writes(&self) -> impl Iterator<Item = (&str, &ShadowWrite)> {
+    pub(super) fn writes(&self) -> impl Iterator<Item = (&str, &ShadowWrite)> {
         self.written.iter().flat_map(|(key, writes)| writes.iter().map(move |write| (key.as_str(), write)))
     }
 
     /// The key that has this home, if it was ever written.
-    pub fn key_of(&self, home: Home) -> Option<&str> {
+    pub(super) fn key_of(&self, home: Home) -> Option<&str> {
         let is = |key: &str, written: &[ShadowWrite]| written.iter().any(|one| Home::of(one.bucket, key) == home);
         self.written.iter().find(|(key, written)| is(key, written)).map(|(key, _)| key.as_str())
     }
 
     /// The versions that its own keys have at present, also those that are not current.
-    pub fn living(&self) -> Vec<(&str, &ShadowWrite, &Version)> {
+    pub(super) fn living(&self) -> Vec<(&str, &ShadowWrite, &Version)> {
         let rows = self.rows.rows();
         let mut living = Vec::new();
         for (key, written) in &self.written {
@@ -249,7 +249,7 @@ impl ShadowReplica {
     }
 
     /// Apply the next committed entry, which was made when cluster time was `known_ms` or later.
-    pub fn apply(&mut self, index: u64, entry: &LoggedEntry, known_ms: u64) {
+    pub(super) fn apply(&mut self, index: u64, entry: &LoggedEntry, known_ms: u64) {
         assert_eq!(index, self.applied + 1, "entries are applied one after another");
         self.applied = index;
         if let Some(entries) = &mut self.entries {
@@ -290,7 +290,7 @@ impl ShadowReplica {
     }
 
     /// The group was recovered with all that was applied by now, as of the entry `index`.
-    pub fn refounded(&mut self, index: u64, recovery_number: u64) {
+    pub(super) fn refounded(&mut self, index: u64, recovery_number: u64) {
         self.machine.after_recovery(&mut self.rows.rows_mut());
         self.machine.note_recovery(&mut self.rows.rows_mut(), recovery_number);
         if self.group != protocol::ROOT && self.command_version() >= RANGES_FROM {
@@ -304,7 +304,7 @@ impl ShadowReplica {
 
     /// The group went on from one of its two voters, as of the entry `index`, with these `members`. If it `changed_sides`, it went on
     /// from the other drive earlier in the same pause of writes.
-    pub fn failed_over(&mut self, index: u64, members: &Members, changed_sides: bool) {
+    pub(super) fn failed_over(&mut self, index: u64, members: &Members, changed_sides: bool) {
         self.rows.set_version(members.machine);
         if self.group != protocol::ROOT {
             metadata::staging::restart_revisions(&mut self.rows.rows_mut(), members.recovery_number()).expect("rows in memory decode");
@@ -317,13 +317,13 @@ impl ShadowReplica {
     }
 
     /// Call it before the first entry, if the group may be restored.
-    pub fn keep_entries(&mut self) {
+    pub(super) fn keep_entries(&mut self) {
         self.entries = Some(Vec::new());
     }
 
     /// The group begins again at the entry `index`, from a backup of the entry `backed_up` of `source`, which is itself or an ancestor.
     /// Returns all blobs that it had named. It applies nothing before [`ShadowReplica::restored`].
-    pub fn go_back(&mut self, source: GroupId, backed_up: u64, index: u64) -> Vec<BlobId> {
+    pub(super) fn go_back(&mut self, source: GroupId, backed_up: u64, index: u64) -> Vec<BlobId> {
         let (entries, mut named) = (self.entries.take().expect("a run has one restore"), Vec::new());
         if self.group == protocol::ROOT {
             self.root_log.model.restored();
@@ -356,7 +356,7 @@ impl ShadowReplica {
     }
 
     /// The restored group began with `rows`, at this command version. A partition must have exactly the objects and uploads of the backup.
-    pub fn restored(&mut self, rows: MemoryRows, version: u32) {
+    pub(super) fn restored(&mut self, rows: MemoryRows, version: u32) {
         let all = |rows: &MemoryRows, family: u8| {
             let (range, mut all) = (keys::family(family), BTreeSet::new());
             rows.rows().scan(&range.start, &range.end, &mut |key, value| all.insert((key.to_vec(), value.to_vec())));

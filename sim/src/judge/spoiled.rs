@@ -12,11 +12,11 @@ use runtime::side::FaultMark;
 use std::collections::BTreeSet;
 
 #[derive(Default)]
-pub struct SpoiledShards(BTreeSet<(DriveId, SlotAddress, BlobId)>);
+pub(super) struct SpoiledShards(BTreeSet<(DriveId, SlotAddress, BlobId)>);
 
 impl SpoiledShards {
     /// Remember the shards that are intact on the `durable` view of a drive, and in which one of its `marks` lies.
-    pub fn note(&mut self, drive: DriveId, durable: &dyn Disk, marks: &[FaultMark]) {
+    pub(super) fn note(&mut self, drive: DriveId, durable: &dyn Disk, marks: &[FaultMark]) {
         for name in marks.iter().map(|mark| mark.file.as_str()).filter(|name| name.ends_with(".slot")).collect::<BTreeSet<_>>() {
             let Ok(file) = durable.open(name, Open::Existing) else { continue };
             let Ok(Ok(slot)) = SlotView::open(&*file) else { continue };
@@ -30,7 +30,7 @@ impl SpoiledShards {
         }
     }
 
-    pub fn contains(&self, drive: DriveId, at: SlotAddress, blob: BlobId) -> bool {
+    pub(super) fn contains(&self, drive: DriveId, at: SlotAddress, blob: BlobId) -> bool {
         self.0.contains(&(drive, at, blob))
     }
 }

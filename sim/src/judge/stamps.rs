@@ -12,7 +12,7 @@ use protocol::{BucketId, Revision};
 const AHEAD_MS_MAX: u64 = 15 * 60 * 1000;
 
 /// `command` was just applied to `rows`, with `reply`.
-pub fn judge(command: &Command, reply: &[u8], rows: &MemoryRows) -> Vec<Violation> {
+pub(super) fn judge(command: &Command, reply: &[u8], rows: &MemoryRows) -> Vec<Violation> {
     let made = || accepted::<AppliedWrite>(reply).into_iter();
     match command {
         Command::Put { bucket, key, record, .. } => {

@@ -16,7 +16,7 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(2);
 
 /// Wait until `found` finds none, until `deadline`.
-pub async fn judge(found: impl Fn() -> Vec<String>, deadline: Instant) -> Vec<Violation> {
+pub(super) async fn judge(found: impl Fn() -> Vec<String>, deadline: Instant) -> Vec<Violation> {
     loop {
         let left = found();
         if left.is_empty() {
@@ -30,13 +30,13 @@ pub async fn judge(found: impl Fn() -> Vec<String>, deadline: Instant) -> Vec<Vi
 }
 
 /// Slots that lie where their volumes do not have them, or whose volumes were removed.
-pub fn find(drives: &Drives, harm: &Harm, logs: &Logs) -> Vec<String> {
+pub(super) fn find(drives: &Drives, harm: &Harm, logs: &Logs) -> Vec<String> {
     find_except(drives, harm, logs, |_, _| false)
 }
 
 /// As [`find`], without the slots that must stay for now. A slot of a volume at risk may move back. And a removal makes its drive refuse
 /// new slots of all older volumes, so it waits for those that are being built and have no file there yet.
-pub fn find_removable(drives: &Drives, harm: &Harm, logs: &Logs) -> Vec<String> {
+pub(super) fn find_removable(drives: &Drives, harm: &Harm, logs: &Logs) -> Vec<String> {
     let volumes = inspect::volumes(logs.root().rows());
     let lacks_file = |volume: &Volume, drive: DriveId| {
         let files = slots::files(drives.durable(drive).as_ref()).unwrap_or_default();
@@ -69,7 +69,7 @@ fn find_except(drives: &Drives, harm: &Harm, logs: &Logs, may_stay: impl Fn(Driv
 
 /// A stray slot of `volume` is about to be removed: what is not whole without it in this moment.
 /// `stray` is its index and drive, if the faults may have lost blobs.
-pub fn needed(
+pub(super) fn needed(
     volume: VolumeId,
     stray: Option<(usize, DriveId)>,
     drives: &Drives,

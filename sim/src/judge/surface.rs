@@ -36,7 +36,7 @@ impl VisitedBlobs {
 
 /// Verify every slot file of every drive as it was written. What a drive shows instead is not looked at here; files that a
 /// fault ever struck are left out, as the node may have mended, cut or sealed them after what it was shown.
-pub fn judge(drives: &Drives, struck: &BTreeSet<(DriveId, String)>) -> Vec<Violation> {
+pub(super) fn judge(drives: &Drives, struck: &BTreeSet<(DriveId, String)>) -> Vec<Violation> {
     let say = |text: String| Violation::new("slot-sound", text);
     let mut found = Vec::new();
     let mut met = VisitedBlobs::default();

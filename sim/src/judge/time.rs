@@ -13,20 +13,20 @@ use protocol::{GroupId, NodeId, ROOT};
 use std::time::Duration;
 
 /// In which simulated time cluster time must have come as far as the clocks were, when all is well.
-pub const GOES_ON_WITHIN: Duration = Duration::from_secs(60);
+pub(super) const GOES_ON_WITHIN: Duration = Duration::from_secs(60);
 
 /// In which simulated time the last mark by clocks that were set since is made.
-pub const LAST_MARK_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const LAST_MARK_WITHIN: Duration = Duration::from_secs(30);
 
 /// For so long it is watched whether it stands: a few marks.
-pub const STANDS_FOR: Duration = Duration::from_secs(35);
+pub(super) const STANDS_FOR: Duration = Duration::from_secs(35);
 
 /// How far readings may be from what the clocks show, in milliseconds: they are of a moment ago.
 const READING_MS: u64 = 20_000;
 
 /// Cluster time as it was seen so far.
 #[derive(Default)]
-pub struct ClusterTime {
+pub(super) struct ClusterTime {
     seen_ms: u64,
     /// The most that any clock has shown since wrong first clocks were corrected.
     fastest_ms: Option<u64>,
@@ -36,7 +36,7 @@ pub struct ClusterTime {
 
 impl ClusterTime {
     /// It is `now_ms` by the root group's log; most clocks of voters never showed more than `most_ms`.
-    pub fn judge(&mut self, now_ms: u64, most_ms: impl FnOnce() -> u64) -> Option<Violation> {
+    pub(super) fn judge(&mut self, now_ms: u64, most_ms: impl FnOnce() -> u64) -> Option<Violation> {
         let may_go_back = self.is_of_first_clocks();
         let before = std::mem::replace(&mut self.seen_ms, now_ms);
         self.reached_ms = self.reached_ms.max(now_ms.min(self.bound_ms()));
@@ -53,12 +53,12 @@ impl ClusterTime {
         })
     }
 
-    pub fn forget_first_clocks(&mut self) {
+    pub(super) fn forget_first_clocks(&mut self) {
         (self.fastest_ms, self.reached_ms) = (Some(0), 0);
     }
 
     /// Looks at the clocks. Returns a time before which nothing was made that is seen from now on.
-    pub fn follow_clocks(&mut self, cluster: &Cluster) -> u64 {
+    pub(super) fn follow_clocks(&mut self, cluster: &Cluster) -> u64 {
         if let Some(fastest_ms) = &mut self.fastest_ms {
             *fastest_ms =
                 cluster.machines.iter().map(|machine| machine.wall_ms().0).fold(runtime::time::wall_ms().max(*fastest_ms), u64::max);
@@ -71,22 +71,22 @@ impl ClusterTime {
     }
 
     /// Nothing may end by a later time, whatever the first clocks showed.
-    pub fn bound_ms(&self) -> u64 {
+    pub(super) fn bound_ms(&self) -> u64 {
         self.fastest_ms.unwrap_or(u64::MAX)
     }
 
     /// The latest time by which a lock may have ended.
-    pub fn reached_ms(&self) -> u64 {
+    pub(super) fn reached_ms(&self) -> u64 {
         self.reached_ms
     }
 
-    pub fn seen_ms(&self) -> u64 {
+    pub(super) fn seen_ms(&self) -> u64 {
         self.seen_ms
     }
 }
 
 /// What expires is judged by readings of cluster time, which is never later than what most root voters' clocks ever showed, `most`.
-pub fn judge_readings(readings: &[(GroupId, u64)], most: u64) -> Vec<Violation> {
+pub(super) fn judge_readings(readings: &[(GroupId, u64)], most: u64) -> Vec<Violation> {
     let text = |(group, now_ms): &(GroupId, u64)| {
         format!("group {group} was told that cluster time is {now_ms} ms, and most root voters' clocks never showed more than {most} ms")
     };
@@ -94,7 +94,7 @@ pub fn judge_readings(readings: &[(GroupId, u64)], most: u64) -> Vec<Violation> 
 }
 
 /// Whether a fault makes clocks wrong.
-pub fn is_of_clocks(fault: Fault) -> bool {
+pub(super) fn is_of_clocks(fault: Fault) -> bool {
     matches!(fault, Fault::ClockSkew | Fault::ClockDrift | Fault::ClockJump | Fault::ClockFreeze)
 }
 
@@ -108,12 +108,12 @@ fn clocks<'a>(cluster: &'a Cluster, root: &'a Members) -> impl Iterator<Item = (
 }
 
 /// What most clocks of the root voters show now, as `root` has them.
-pub fn most_show(cluster: &Cluster, root: &Members) -> u64 {
+pub(super) fn most_show(cluster: &Cluster, root: &Members) -> u64 {
     middle(clocks(cluster, root).map(|(shows, _)| shows).collect())
 }
 
 /// Whether most clocks of the root voters agree at present; `None` where that depends on how old their readings are.
-pub fn most_agree(cluster: &Cluster, root: &Members) -> Option<bool> {
+pub(super) fn most_agree(cluster: &Cluster, root: &Members) -> Option<bool> {
     agree(clocks(cluster, root).map(|(shows, _)| shows).collect())
 }
 
@@ -127,7 +127,7 @@ fn agree(mut shown: Vec<u64>) -> Option<bool> {
 }
 
 /// What most clocks of the root voters never showed more than, as any configuration of the root group so far has them.
-pub fn most_showed(cluster: &Cluster, logs: &Logs) -> u64 {
+pub(super) fn most_showed(cluster: &Cluster, logs: &Logs) -> u64 {
     let latest = |root| middle(clocks(cluster, root).map(|(_, latest)| latest).collect());
     logs.configurations(ROOT, 0, u64::MAX).map(latest).max().expect("the founding one stays")
 }

@@ -13,19 +13,19 @@ const LOOK: Duration = Duration::from_secs(2);
 
 /// What could not be read at the last look, since when, and whether that was told.
 #[derive(Default)]
-pub struct Unreadable {
+pub(super) struct Unreadable {
     looked: Option<Instant>,
     since: BTreeMap<(BucketId, String, String), (Instant, bool)>,
 }
 
 impl Unreadable {
     /// Whether it is time for another look.
-    pub fn is_due(&self) -> bool {
+    pub(super) fn is_due(&self) -> bool {
         self.looked.is_none_or(|looked| now().saturating_duration_since(looked) >= LOOK)
     }
 
     /// Take in how all versions stand now. Those that lack shards for longer than `most` are told once.
-    pub fn judge(&mut self, ledger: &Ledger, most: Duration) -> Vec<Violation> {
+    pub(super) fn judge(&mut self, ledger: &Ledger, most: Duration) -> Vec<Violation> {
         self.looked = Some(now());
         let short = ledger.0.iter().filter(|line| line.stripes.iter().any(|stripe| stripe.spare().is_none()));
         let mut since = BTreeMap::new();

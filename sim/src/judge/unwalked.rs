@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 /// The schemes that STANDARD has had since the root leader last walked the volumes. A volume may have been marked under any of them.
 #[derive(Clone, Default)]
-pub struct UnwalkedSchemes(BTreeSet<Scheme>);
+pub(super) struct UnwalkedSchemes(BTreeSet<Scheme>);
 
 impl UnwalkedSchemes {
     /// With the class of `head`, in a cluster that was founded with the scheme `founding`.
-    pub fn following(&self, head: &MapHead, founding: Scheme) -> UnwalkedSchemes {
+    pub(super) fn following(&self, head: &MapHead, founding: Scheme) -> UnwalkedSchemes {
         let mut schemes = BTreeSet::new();
         if head.walked < head.reshaped {
             schemes.extend(self.0.iter().copied().chain((head.walked == 0).then_some(founding)));
@@ -20,13 +20,13 @@ impl UnwalkedSchemes {
     }
 
     /// Whether all of them survive the loss of one of so many `domains`.
-    pub fn survive(&self, domains: usize) -> bool {
+    pub(super) fn survive(&self, domains: usize) -> bool {
         self.0.iter().all(|scheme| survives(*scheme, domains))
     }
 }
 
 /// Whether an even spread of `scheme` survives the loss of one of so many `domains`.
-pub fn survives(scheme: Scheme, domains: usize) -> bool {
+pub(super) fn survives(scheme: Scheme, domains: usize) -> bool {
     scheme.total().div_ceil(domains) <= scheme.parity()
 }
 

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Where the counts of a partition differ from a scan.
-pub fn differences(rows: &MemoryRows) -> Vec<String> {
+pub(super) fn differences(rows: &MemoryRows) -> Vec<String> {
     let mut found = Vec::new();
     let mut upload_sums: BTreeMap<Vec<u8>, u64> =
         scan(rows, keys::family(keys::UPLOAD_BYTES)).map(|(key, _, bytes)| (key, bytes)).collect();
@@ -94,7 +94,7 @@ fn weight_differences(rows: &MemoryRows) -> Vec<String> {
 }
 
 /// The rows in `range` that decode, with their keys.
-pub fn scan<T: DeserializeOwned>(rows: &MemoryRows, range: Range<Vec<u8>>) -> impl Iterator<Item = (Vec<u8>, Extra, T)> {
+pub(super) fn scan<T: DeserializeOwned>(rows: &MemoryRows, range: Range<Vec<u8>>) -> impl Iterator<Item = (Vec<u8>, Extra, T)> {
     let mut all = Vec::new();
     rows.rows().scan(&range.start, &range.end, &mut |key, value| {
         all.extend(decode_with(key, value).ok().map(|(extra, row)| (key.to_vec(), extra, row)));

@@ -24,7 +24,7 @@ const ABANDONED_NS: u64 = 59_000_000_000;
 
 /// The volumes that were looked at.
 #[derive(Default)]
-pub struct Volumes {
+pub(super) struct Volumes {
     /// Under which epoch each was open.
     judged: BTreeMap<VolumeId, Epoch>,
     /// Where their slots were under the newest epoch that was seen.
@@ -45,7 +45,7 @@ pub struct Volumes {
 
 impl Volumes {
     /// What is missing of the volumes that were opened since the last call, and what must not be anywhere.
-    pub fn judge(&mut self, logs: &Logs, drives: &Drives) -> (Vec<MissingItem>, Vec<Violation>) {
+    pub(super) fn judge(&mut self, logs: &Logs, drives: &Drives) -> (Vec<MissingItem>, Vec<Violation>) {
         if logs.root().applied() == self.applied {
             return Default::default();
         }
@@ -77,7 +77,7 @@ impl Volumes {
     }
 
     /// A node wants a slot of volume `id` vacuumed, which needs a seal.
-    pub fn note_waste(&mut self, id: VolumeId, root: &MemoryRows) {
+    pub(super) fn note_waste(&mut self, id: VolumeId, root: &MemoryRows) {
         if inspect::volume(root, id).is_some_and(|volume| volume.epoch == Epoch(1)) {
             self.vacuumed.insert(id);
         }
@@ -85,14 +85,14 @@ impl Volumes {
 
     /// Volumes that were sealed at some time, except for a vacuum or as abandoned. Each seal raises the epoch, and only
     /// sealed volumes are removed.
-    pub fn sealed(&self, root: &MemoryRows) -> Vec<Violation> {
+    pub(super) fn sealed(&self, root: &MemoryRows) -> Vec<Violation> {
         let sealed = inspect::volumes(root).into_iter().filter(|volume| volume.epoch > Epoch(1)).map(|volume| volume.id);
         let needless = sealed.chain(removals::removed(root)).filter(|id| !self.vacuumed.contains(id) && !self.abandoned.contains(id));
         needless.map(|id| Violation::new("sealed-for-nothing", format!("volume {id} was sealed"))).collect()
     }
 
     /// Slots that came to other drives since the last call.
-    pub fn take_arrived(&mut self) -> Vec<(VolumeId, usize)> {
+    pub(super) fn take_arrived(&mut self) -> Vec<(VolumeId, usize)> {
         std::mem::take(&mut self.arrived)
     }
 
@@ -121,7 +121,7 @@ impl Volumes {
 }
 
 /// Drives with more than `most` slots: a drive takes only so many in its life, and each volume that was made in vain used up one on all its drives.
-pub fn too_many(drives: &Drives, most: usize) -> Vec<Violation> {
+pub(super) fn too_many(drives: &Drives, most: usize) -> Vec<Violation> {
     let is_slot = |file: &Entry| address_of(&file.name).is_some();
     let slots = |drive| drives.durable(drive).list("slots").map_or(0, |files| files.iter().filter(|file| is_slot(file)).count());
     let counted = drives.iter().map(|(drive, _)| (drive, slots(drive))).filter(|(_, slots)| *slots > most);
@@ -129,7 +129,7 @@ pub fn too_many(drives: &Drives, most: usize) -> Vec<Violation> {
 }
 
 /// The epochs of all slots whose files are whole, as a loss of power would leave them.
-pub fn epochs(drives: &Drives) -> Vec<(DriveId, SlotAddress, Epoch)> {
+pub(super) fn epochs(drives: &Drives) -> Vec<(DriveId, SlotAddress, Epoch)> {
     let mut found = Vec::new();
     for (drive, _) in drives.iter() {
         let disk = drives.durable(drive);
@@ -142,7 +142,7 @@ pub fn epochs(drives: &Drives) -> Vec<(DriveId, SlotAddress, Epoch)> {
 }
 
 /// Slots that are at a later epoch than their volumes have come to since.
-pub fn ahead(epochs: &[(DriveId, SlotAddress, Epoch)], root: &MemoryRows, drives: &Drives) -> Vec<Violation> {
+pub(super) fn ahead(epochs: &[(DriveId, SlotAddress, Epoch)], root: &MemoryRows, drives: &Drives) -> Vec<Violation> {
     let mut found = Vec::new();
     for (drive, at, epoch) in epochs {
         if let Some(volume) = inspect::volume(root, at.volume).filter(|volume| volume.epoch < *epoch) {

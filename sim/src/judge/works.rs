@@ -7,14 +7,14 @@ use node_server::inspect;
 use protocol::{VolumeId, wire};
 
 /// A work that a command of the root group must leave alone.
-pub struct StandingWork {
+pub(super) struct StandingWork {
     volume: VolumeId,
     attempt: u64,
 }
 
 impl StandingWork {
     /// The work in `root` that `command` meets without being about it. Call this before the command is applied.
-    pub fn met_by(command: &[u8], root: &MemoryRows) -> Option<StandingWork> {
+    pub(super) fn met_by(command: &[u8], root: &MemoryRows) -> Option<StandingWork> {
         let (volume, own) = match wire::decode(command).ok()? {
             Command::BeginWork { volume, .. } => (volume, None),
             Command::FinishWork { volume, attempt } | Command::AbandonWork { volume, attempt, .. } => (volume, Some(attempt)),
@@ -24,7 +24,7 @@ impl StandingWork {
     }
 
     /// Call this after the command was applied.
-    pub fn judge(self, root: &MemoryRows) -> Option<Violation> {
+    pub(super) fn judge(self, root: &MemoryRows) -> Option<Violation> {
         let text = || format!("work {} on volume {} was ended by a command about another work", self.attempt, self.volume);
         (inspect::work_attempt(root, self.volume) != Some(self.attempt)).then(|| Violation::new("one-work-at-a-time", text()))
     }

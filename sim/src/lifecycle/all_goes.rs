@@ -19,7 +19,7 @@ const RULES: &str = "<LifecycleConfiguration><Rule><ID>all</ID><Status>Enabled</
 const KEYS: u64 = 5;
 
 /// Make the buckets, with their rules, until `deadline`.
-pub async fn begin(clients: &[Client], deadline: Instant) -> Result<(), Error> {
+pub(super) async fn begin(clients: &[Client], deadline: Instant) -> Result<(), Error> {
     for (number, bucket) in BUCKETS.into_iter().enumerate() {
         insist(clients, &Request::bucket("PUT", bucket), deadline).await?;
         if number == 1 {
@@ -31,7 +31,7 @@ pub async fn begin(clients: &[Client], deadline: Instant) -> Result<(), Error> {
 }
 
 /// Write, delete, begin uploads and set the rules until `until`. What fails is no loss.
-pub async fn work(clients: &[Client], until: Instant) {
+pub(super) async fn work(clients: &[Client], until: Instant) {
     for step in 0_u64.. {
         if time::now() >= until {
             return;
@@ -50,7 +50,7 @@ pub async fn work(clients: &[Client], until: Instant) {
 }
 
 /// All of it goes by itself, if no client writes any more.
-pub async fn ends(clients: &[Client], day: Duration) -> Option<Violation> {
+pub(super) async fn ends(clients: &[Client], day: Duration) -> Option<Violation> {
     let listings = BUCKETS.map(|bucket| ["versions", "uploads"].map(|kind| (bucket, Request::bucket("GET", bucket).query(kind, ""))));
     become_empty(clients, listings.as_flattened(), day).await
 }

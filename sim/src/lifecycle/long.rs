@@ -24,12 +24,12 @@ const DELETED_AT_ONCE: usize = 400;
 const KEYS: u64 = 8;
 
 /// Whether there is such a bucket where its keys are spread over so many partitions.
-pub fn is_made(partitions: usize) -> bool {
+pub(super) fn is_made(partitions: usize) -> bool {
     partitions <= PARTITIONS_MAX
 }
 
 /// Make the bucket, until `deadline`.
-pub async fn begin(clients: &[Client], partitions: usize, deadline: Instant) -> Result<(), Error> {
+pub(super) async fn begin(clients: &[Client], partitions: usize, deadline: Instant) -> Result<(), Error> {
     insist(clients, &Request::bucket("PUT", BUCKET), deadline).await?;
     insist(clients, &versioning(BUCKET, "Enabled"), deadline).await?;
     insist(clients, &Request::bucket("PUT", BUCKET).query("lifecycle", "").source(RULES.to_string()), deadline).await?;
@@ -45,7 +45,7 @@ pub async fn begin(clients: &[Client], partitions: usize, deadline: Instant) -> 
 }
 
 /// Write what expires, until `until`. What fails is no loss.
-pub async fn work(clients: &[Client], until: Instant) {
+pub(super) async fn work(clients: &[Client], until: Instant) {
     for step in 0_u64.. {
         if time::now() >= until {
             return;
@@ -57,6 +57,6 @@ pub async fn work(clients: &[Client], until: Instant) {
 }
 
 /// All that expires goes, if no client writes any more.
-pub async fn ends(clients: &[Client], day: Duration) -> Option<Violation> {
+pub(super) async fn ends(clients: &[Client], day: Duration) -> Option<Violation> {
     become_empty(clients, &[(BUCKET, Request::bucket("GET", BUCKET).query("versions", "").query("prefix", EXPIRING))], day).await
 }

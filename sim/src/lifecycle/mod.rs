@@ -24,7 +24,7 @@ const EMPTY_WITHIN_DAYS: u32 = 8;
 
 /// The buckets of one run, and what was done in them.
 #[derive(Clone)]
-pub struct Lifecycles {
+pub(crate) struct Lifecycles {
     day: Duration,
     /// Metadata partitions.
     partitions: usize,
@@ -33,12 +33,12 @@ pub struct Lifecycles {
 
 impl Lifecycles {
     /// As `seed` draws them, with days of this length.
-    pub fn draw(seed: u64, day: Duration, partitions: u16) -> Lifecycles {
+    pub(crate) fn draw(seed: u64, day: Duration, partitions: u16) -> Lifecycles {
         Lifecycles { day, partitions: usize::from(partitions), ruled: RuledBuckets::draw(seed) }
     }
 
     /// Make the buckets, with their rules, until `deadline`.
-    pub async fn begin(&self, clients: &[Client], deadline: Instant) -> Result<(), Error> {
+    pub(crate) async fn begin(&self, clients: &[Client], deadline: Instant) -> Result<(), Error> {
         all_goes::begin(clients, deadline).await?;
         if long::is_made(self.partitions) {
             long::begin(clients, self.partitions, deadline).await?;
@@ -47,7 +47,7 @@ impl Lifecycles {
     }
 
     /// Write, delete and begin uploads until `until`. What fails is no loss.
-    pub async fn work(&mut self, clients: &[Client], until: Instant) {
+    pub(crate) async fn work(&mut self, clients: &[Client], until: Instant) {
         let long = async {
             if long::is_made(self.partitions) {
                 long::work(clients, until).await;
@@ -57,12 +57,12 @@ impl Lifecycles {
     }
 
     /// Drops what is known from requests that a metadata restore may have undone.
-    pub fn forget(&mut self, judge: &Judge) {
+    pub(crate) fn forget(&mut self, judge: &Judge) {
         self.ruled.forget(judge);
     }
 
     /// No client writes any more: what goes by itself, and what stays.
-    pub async fn end(&mut self, clients: &[Client]) -> Vec<Violation> {
+    pub(crate) async fn end(&mut self, clients: &[Client]) -> Vec<Violation> {
         let (day, is_made) = (self.day, long::is_made(self.partitions));
         let long = async { if is_made { long::ends(clients, day).await } else { None } };
         let (all_goes, long, ruled) = futures::future::join3(all_goes::ends(clients, day), long, self.ruled.end(clients, day)).await;
@@ -70,7 +70,7 @@ impl Lifecycles {
     }
 
     /// How much of it could be judged.
-    pub fn tally(&self) -> [(String, usize); 2] {
+    pub(crate) fn tally(&self) -> [(String, usize); 2] {
         self.ruled.tally()
     }
 }

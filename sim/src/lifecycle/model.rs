@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What rules ask of an object.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Object {
+pub(super) struct Object {
     pub bytes: u64,
     /// Sorted.
     pub tags: Vec<(String, String)>,
@@ -17,7 +17,7 @@ pub struct Object {
 
 /// A version of a key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Version {
+pub(super) struct Version {
     /// The number of its write. `None`: a delete marker.
     pub object: Option<u64>,
     /// The null version of its key.
@@ -25,11 +25,11 @@ pub struct Version {
 }
 
 /// The versions of a key, the oldest first.
-pub type VersionStack = Vec<Version>;
+pub(super) type VersionStack = Vec<Version>;
 
 /// A key, and how it may stand by now.
 #[derive(Clone, Debug)]
-pub struct Key {
+pub(super) struct Key {
     name: String,
     objects: BTreeMap<u64, Object>,
     ways: BTreeSet<VersionStack>,
@@ -37,21 +37,21 @@ pub struct Key {
 
 impl Key {
     /// One that was never written.
-    pub fn new(name: &str) -> Key {
+    pub(super) fn new(name: &str) -> Key {
         Key { name: name.to_owned(), objects: BTreeMap::new(), ways: BTreeSet::from([VersionStack::new()]) }
     }
 
-    pub fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         &self.name
     }
 
     /// What was written under this number, with the tags that it has now.
-    pub fn object(&self, number: u64) -> Option<&Object> {
+    pub(super) fn object(&self, number: u64) -> Option<&Object> {
         self.objects.get(&number)
     }
 
     /// Some time goes by under `rules`.
-    pub fn pass(&mut self, rules: &[Rule], versioning: Versioning) {
+    pub(super) fn pass(&mut self, rules: &[Rule], versioning: Versioning) {
         let mut new: Vec<VersionStack> = self.ways.iter().cloned().collect();
         while let Some(standing) = new.pop() {
             for next in self.next(&standing, rules, versioning) {
@@ -63,19 +63,19 @@ impl Key {
     }
 
     /// An object was written.
-    pub fn put(&mut self, versioning: Versioning, number: u64, object: Object) {
+    pub(super) fn put(&mut self, versioning: Versioning, number: u64, object: Object) {
         self.objects.insert(number, object);
         let version = Version { object: Some(number), null: versioning != Versioning::Enabled };
         self.change(|standing| Some(with(standing, version)));
     }
 
     /// The key was deleted.
-    pub fn delete(&mut self, versioning: Versioning) {
+    pub(super) fn delete(&mut self, versioning: Versioning) {
         self.change(|standing| Some(deleted(standing, versioning)));
     }
 
     /// The current object was given these tags; `found`: there was one.
-    pub fn tag(&mut self, tags: Vec<(String, String)>, found: bool) {
+    pub(super) fn tag(&mut self, tags: Vec<(String, String)>, found: bool) {
         let current = |standing: &VersionStack| standing.last().and_then(|version| version.object);
         // Under nothing but markers there is the last one written, in every way in which there is an object at all.
         let number = self.ways.iter().filter_map(current).max();
@@ -86,7 +86,7 @@ impl Key {
     }
 
     /// All ways in which it may stand, and of these the ones in which `rules` leave it for good.
-    pub fn ends(&self, rules: &[Rule], versioning: Versioning) -> (&BTreeSet<VersionStack>, BTreeSet<VersionStack>) {
+    pub(super) fn ends(&self, rules: &[Rule], versioning: Versioning) -> (&BTreeSet<VersionStack>, BTreeSet<VersionStack>) {
         let is_end = |standing: &&VersionStack| self.next(standing, rules, versioning).is_empty();
         (&self.ways, self.ways.iter().filter(is_end).cloned().collect())
     }
@@ -127,7 +127,7 @@ impl Key {
 }
 
 /// Whether an upload of `key` is given up soon.
-pub fn aborts(rules: &[Rule], key: &str) -> bool {
+pub(super) fn aborts(rules: &[Rule], key: &str) -> bool {
     rules.iter().any(|rule| rule.enabled && has_prefix(&rule.filter, key) && rule.abort_days.is_some_and(is_soon))
 }
 

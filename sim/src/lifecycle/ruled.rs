@@ -77,7 +77,7 @@ struct Upload {
 
 /// The buckets, and what is done in them.
 #[derive(Clone)]
-pub struct RuledBuckets {
+pub(super) struct RuledBuckets {
     steps: Vec<Step>,
     /// Those that were taken, and when.
     taken: Vec<(Range<Instant>, Step)>,
@@ -90,7 +90,7 @@ pub struct RuledBuckets {
 type ListedVersions = BTreeMap<String, Vec<(Version, String)>>;
 
 impl RuledBuckets {
-    pub fn draw(seed: u64) -> RuledBuckets {
+    pub(super) fn draw(seed: u64) -> RuledBuckets {
         let stream = |purpose| stream_for(seed, purpose, 0, 0);
         let (mut of_rules, mut of_steps) = (stream("lifecycle rules"), stream("lifecycle steps"));
         let keys = || FOLDERS.iter().flat_map(|folder| (0..KEYS_IN_FOLDER).map(move |number| format!("{folder}{number}")));
@@ -122,7 +122,7 @@ impl RuledBuckets {
     }
 
     /// Make the buckets, with their rules.
-    pub async fn begin(&self, clients: &[Client], deadline: Instant) -> Result<(), Error> {
+    pub(super) async fn begin(&self, clients: &[Client], deadline: Instant) -> Result<(), Error> {
         for bucket in &self.buckets {
             insist(clients, &Request::bucket("PUT", bucket.name), deadline).await?;
             if bucket.versioning == Versioning::Enabled {
@@ -134,7 +134,7 @@ impl RuledBuckets {
     }
 
     /// All steps, one after another, spread until `until`.
-    pub async fn work(&mut self, clients: &[Client], until: Instant) {
+    pub(super) async fn work(&mut self, clients: &[Client], until: Instant) {
         let steps = std::mem::take(&mut self.steps);
         let pause = until.saturating_duration_since(time::now()) / u32::try_from(steps.len()).expect("they are few");
         let clients: Vec<Client> = clients.iter().map(|client| client.with_timeout(PATIENCE)).collect();
@@ -168,7 +168,7 @@ impl RuledBuckets {
     }
 
     /// The steps that a metadata restore may have undone count as of unknown outcome.
-    pub fn forget(&mut self, judge: &Judge) {
+    pub(super) fn forget(&mut self, judge: &Judge) {
         for (when, step) in self.taken.iter().filter(|(when, _)| judge.is_setting_undone(when)) {
             match step {
                 Step::Key(..) | Step::Upload(..) if !judge.is_undone(when) => {}
@@ -220,7 +220,7 @@ impl RuledBuckets {
     }
 
     /// No client writes any more: what is wrong with what goes and what stays.
-    pub async fn end(&mut self, clients: &[Client], day: Duration) -> Vec<Violation> {
+    pub(super) async fn end(&mut self, clients: &[Client], day: Duration) -> Vec<Violation> {
         for bucket in &mut self.buckets {
             bucket.pass();
         }
@@ -313,7 +313,7 @@ impl RuledBuckets {
     }
 
     /// Keys that could be judged, and those that could not.
-    pub fn tally(&self) -> [(String, usize); 2] {
+    pub(super) fn tally(&self) -> [(String, usize); 2] {
         let judged = self.buckets.iter().map(|bucket| bucket.keys.len()).sum();
         let all = self.buckets.len() * FOLDERS.len() * KEYS_IN_FOLDER;
         [("keys under rules".to_owned(), judged), ("keys under rules of unknown outcome".to_owned(), all - judged)]

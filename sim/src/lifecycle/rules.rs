@@ -8,30 +8,30 @@ use rand_chacha::ChaCha12Rng;
 use std::fmt::Write;
 
 /// Folders of keys, some within others.
-pub const FOLDERS: [&str; 4] = ["logs/", "logs/old/", "photos/", "tmp/"];
+pub(super) const FOLDERS: [&str; 4] = ["logs/", "logs/old/", "photos/", "tmp/"];
 /// Tags that objects have, and that rules ask for.
-pub const TAGS: [(&str, &str); 3] = [("class", "scratch"), ("class", "report"), ("owner", "anna")];
+pub(super) const TAGS: [(&str, &str); 3] = [("class", "scratch"), ("class", "report"), ("owner", "anna")];
 /// Sizes lie on both sides of these, and at them.
-pub const SIZES: [u64; 2] = [1_000, 9_000];
+pub(super) const SIZES: [u64; 2] = [1_000, 9_000];
 /// Rules of more days than this dooms nothing within a run.
-pub const DAYS_SOON_MAX: u32 = 2;
+pub(super) const DAYS_SOON_MAX: u32 = 2;
 const DAYS_NEVER: u32 = 3650;
 /// A date that is over, and one that does not come within a run: milliseconds since 1970, and as documents have them.
 const DATES: [(u64, &str); 2] = [(946_684_800_000, "2000-01-01T00:00:00Z"), (4_102_444_800_000, "2100-01-01T00:00:00Z")];
 const RULES: std::ops::RangeInclusive<usize> = 2..=6;
 
 /// Whether a rule that counts so many days dooms anything within a run.
-pub fn is_soon(days: u32) -> bool {
+pub(super) fn is_soon(days: u32) -> bool {
     days <= DAYS_SOON_MAX
 }
 
 /// Whether a date is over.
-pub fn is_over(date_ms: u64) -> bool {
+pub(super) fn is_over(date_ms: u64) -> bool {
     date_ms <= DATES[0].0
 }
 
 /// Some rules that S3 takes.
-pub fn draw(random: &mut ChaCha12Rng) -> Vec<Rule> {
+pub(super) fn draw(random: &mut ChaCha12Rng) -> Vec<Rule> {
     (0..random.random_range(RULES)).map(|number| rule(number, random)).collect()
 }
 
@@ -81,7 +81,7 @@ fn days(random: &mut ChaCha12Rng) -> u32 {
 }
 
 /// The document that sets `rules`.
-pub fn document(rules: &[Rule]) -> String {
+pub(super) fn document(rules: &[Rule]) -> String {
     format!("<LifecycleConfiguration>{}</LifecycleConfiguration>", rules.iter().map(element).collect::<String>())
 }
 

@@ -10,12 +10,12 @@ use runtime::side::{ReachedWaypoint, SimDrive};
 use std::collections::BTreeSet;
 
 /// Folders of a drive.
-pub const SHARDS: &str = "slots";
-pub const LOGS: &str = "raft";
+pub(super) const SHARDS: &str = "slots";
+pub(super) const LOGS: &str = "raft";
 
 /// What is struck.
 #[derive(Clone, Default, Debug)]
-pub struct FaultTarget {
+pub(super) struct FaultTarget {
     pub nodes: Vec<usize>,
     /// Nodes in an arrangement.
     pub groups: Vec<Vec<usize>>,

@@ -41,7 +41,7 @@ pub(super) struct Caretaker {
 
 impl Caretaker {
     /// First lets so many drives die in turn. In half of the runs it mends nothing else while faults strike.
-    pub fn start(world: Arc<World>, plan: &Plan, deaths: u8) -> Caretaker {
+    pub(super) fn start(world: Arc<World>, plan: &Plan, deaths: u8) -> Caretaker {
         let (are_faults_over, mut random) = (Arc::new(AtomicBool::new(false)), stream_for(plan.seed, "caretaker", 0, 0));
         let (is_over, needs_no_help) = (are_faults_over.clone(), world.judge.expects_mending(plan) && !restarts_groups(plan));
         let working = task::spawn(async move {
@@ -74,7 +74,7 @@ impl Caretaker {
     }
 
     /// All faults are healed, and all changes made. Returns when no drive is dead.
-    pub async fn finish(self) {
+    pub(super) async fn finish(self) {
         self.are_faults_over.store(true, Ordering::Relaxed);
         self.working.await;
     }

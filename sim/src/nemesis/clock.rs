@@ -11,7 +11,7 @@ use runtime::side::{Clock, DRIFT_PPM_MAX};
 const OFF_MAX_MS: i64 = 13 * 60 * 1000;
 
 /// Strike and heal; false: the fault is none of clocks.
-pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) -> bool {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) -> bool {
     let (world, number) = (blow.world, blow.planned.number);
     let wrong: fn(i64, i32) -> Clock = match blow.planned.fault {
         Fault::ClockDrift => |_, drift_ppm| Clock { drift_ppm, ..Clock::default() },

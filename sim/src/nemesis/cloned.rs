@@ -15,7 +15,7 @@ const LOOK: Duration = Duration::from_millis(250);
 const LOOKS_TO_RESTART: u32 = 8;
 
 /// Strike and heal.
-pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     blow.let_go();
     let off_for = |random: &mut ChaCha12Rng| random.random_bool(0.5).then(|| blow.planned.lasts().mul_f64(random.random_range(0.3..0.9)));
     let copies: Vec<_> = blow.struck.nodes.iter().map(|node| run_copy(blow, *node, off_for(random))).collect();

@@ -14,7 +14,7 @@ pub(super) struct CommitTimes<T>(pub Vec<(T, Entries)>);
 impl<T: Copy + Ord> CommitTimes<T> {
     /// A copy with the entries up to `applied` has all that was committed before this span, and nothing from after it. `None` if it lacks
     /// something from before the first moment.
-    pub fn span_of(&self, applied: &Entries) -> Option<Range<T>> {
+    pub(super) fn span_of(&self, applied: &Entries) -> Option<Range<T>> {
         let is_within = |less: &Entries, more: &Entries| less.iter().all(|(group, index)| more.get(group) >= Some(index));
         let (start, _) = self.0.iter().take_while(|(_, committed)| is_within(committed, applied)).last()?;
         let (end, _) = self.0.iter().find(|(_, committed)| is_within(applied, committed)).or(self.0.last())?;

@@ -79,7 +79,7 @@ pub(super) enum Call {
 }
 
 impl Impairments {
-    pub fn strike(&mut self, planned: &PlannedFault, target: &FaultTarget) {
+    pub(super) fn strike(&mut self, planned: &PlannedFault, target: &FaultTarget) {
         let drives = target.drives.iter().map(|place| Part::Drive(*place));
         let parts = match planned.fault {
             Fault::ClockSkew | Fault::ClockDrift | Fault::ClockJump | Fault::ClockFreeze | Fault::LeaderTransfer => Vec::new(),
@@ -99,7 +99,7 @@ impl Impairments {
         self.struck.insert(planned.number, parts);
     }
 
-    pub fn heal(&mut self, number: u64) {
+    pub(super) fn heal(&mut self, number: u64) {
         self.last.extend(self.struck.remove(&number).into_iter().flatten().map(|part| (part, now())));
     }
 
@@ -109,12 +109,12 @@ impl Impairments {
     }
 
     /// The node was down until now.
-    pub fn note_node(&mut self, node: usize) {
+    pub(super) fn note_node(&mut self, node: usize) {
         self.last.insert(Part::Node(node), now());
     }
 
     /// The store is full until `number` is healed.
-    pub fn fill(&mut self, number: u64) {
+    pub(super) fn fill(&mut self, number: u64) {
         self.struck.insert(number, vec![Part::Writes]);
     }
 }

@@ -32,13 +32,13 @@ const FURTHER_MARKS: std::ops::Range<usize> = 4..32;
 const DRAWS_MAX: usize = 20;
 
 /// Take the copies that an old-drive fault will bring back.
-pub fn copies(world: &World, planned: &PlannedFault, random: &mut ChaCha12Rng) -> Vec<(DriveAddress, SimDrive)> {
+pub(super) fn copies(world: &World, planned: &PlannedFault, random: &mut ChaCha12Rng) -> Vec<(DriveAddress, SimDrive)> {
     let Some(struck) = world.resolve(planned, None, None, &mut random.clone()) else { return Vec::new() };
     struck.drives.iter().map(|place| (*place, world.drive(*place).copy("an old copy"))).collect()
 }
 
 /// Strike and heal.
-pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDrive)>, random: &mut ChaCha12Rng) {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDrive)>, random: &mut ChaCha12Rng) {
     let (world, places) = (blow.world, &blow.struck.drives);
     if blow.planned.fault == Fault::DriveGone && places.iter().any(|place| world.is_yet_to_add(*place)) {
         blow.let_go();

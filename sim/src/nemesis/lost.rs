@@ -11,7 +11,7 @@ const ATTEMPT: Duration = Duration::from_secs(8);
 const ATTEMPTS: usize = 8;
 
 /// Strike: there is nothing to heal, a lost drive stays lost.
-pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     blow.let_go();
     for place in &blow.struck.drives {

@@ -14,7 +14,7 @@ use runtime::time;
 use std::time::Duration;
 
 /// Strike and heal.
-pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     let struck: Vec<End> =
         if blow.struck.clients { vec![End::Clients] } else { blow.struck.nodes.iter().map(|node| End::Node(*node)).collect() };

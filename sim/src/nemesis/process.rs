@@ -28,7 +28,7 @@ enum Death<'a> {
 }
 
 /// Strike and heal; false: the fault is none of processes.
-pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) -> bool {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) -> bool {
     let (world, nodes) = (blow.world, &blow.struck.nodes);
     match blow.planned.fault {
         Fault::Kill => nodes.iter().for_each(|node| world.take_down(*node, Death::Kill)),

@@ -44,7 +44,7 @@ const TOLD_MAX: Duration = Duration::from_secs(180);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Strike, recover, and heal.
-pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let (world, lost) = (blow.world, &blow.struck.nodes);
     blow.let_go();
     let is_outage = |fault: &Fault| cost(*fault) == Cost::Outage && *fault != Fault::GroupsRecovered;

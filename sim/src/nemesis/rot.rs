@@ -22,12 +22,12 @@ const SECTOR_BYTES: u64 = 512;
 const DOWN: Duration = Duration::from_millis(500);
 
 /// Whether `fault` is one of this family.
-pub fn strikes(fault: Fault) -> bool {
+pub(super) fn strikes(fault: Fault) -> bool {
     matches!(fault, Fault::LogRot | Fault::LastBatchRot | Fault::LogRuined | Fault::StateRot)
 }
 
 /// Strike and heal.
-pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     if blow.planned.fault == Fault::StateRot {
         // Pages that a process has in memory rot unseen: every other time it is gone, and its next life reads them.

@@ -10,7 +10,7 @@ use std::time::Duration;
 const SEAL_MAX: Duration = Duration::from_secs(5);
 
 /// Strike: there is nothing to heal, the volume stays sealed.
-pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     let share: f64 = random.random();
     let running: Vec<usize> = (0..world.cluster.machines.len()).filter(|node| world.cluster.node(*node).is_some()).collect();

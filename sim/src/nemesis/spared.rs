@@ -9,7 +9,7 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_millis(200);
 
 /// These can cost a replica what it has stored, or run a copy of it.
-pub const HARMS_A_REPLICA: &[Fault] = &[
+pub(super) const HARMS_A_REPLICA: &[Fault] = &[
     Fault::DriveGone,
     Fault::SyncError,
     Fault::SectorError,
@@ -35,13 +35,13 @@ pub(super) struct SparedFaults<'a> {
 
 impl<'a> SparedFaults<'a> {
     /// From now on.
-    pub fn from(world: &'a World, faults: &[Fault]) -> SparedFaults<'a> {
+    pub(super) fn from(world: &'a World, faults: &[Fault]) -> SparedFaults<'a> {
         faults.iter().for_each(|fault| *world.standing().spared.entry(*fault).or_default() += 1);
         SparedFaults { world, faults: faults.to_vec() }
     }
 
     /// The same, and returns when those that have struck already are healed.
-    pub async fn once_healed(world: &'a World, faults: &[Fault]) -> SparedFaults<'a> {
+    pub(super) async fn once_healed(world: &'a World, faults: &[Fault]) -> SparedFaults<'a> {
         let spared = SparedFaults::from(world, faults);
         let is_striking = || world.standing().striking.values().any(|fault| faults.contains(fault));
         while is_striking() {

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 /// Ends of links: a node, or the machine of the clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum End {
+pub(super) enum End {
     Node(usize),
     Clients,
 }
 
 /// A machine's process.
 #[derive(Clone, Default)]
-pub struct Process {
+pub(super) struct Process {
     /// Faults that keep it down.
     pub down: u32,
     /// Faults that keep its present life paused.
@@ -28,7 +28,7 @@ pub struct Process {
 
 /// A drive's conditions, each with the faults that hold it.
 #[derive(Clone, Default)]
-pub struct Conditions {
+pub(super) struct Conditions {
     pub full: BTreeMap<u64, u64>,
     /// What the files may take in all.
     pub hidden_quotas: BTreeMap<u64, u64>,
@@ -42,7 +42,7 @@ pub struct Conditions {
 }
 
 /// What all faults hold together.
-pub struct ActiveFaults {
+pub(super) struct ActiveFaults {
     pub processes: Vec<Process>,
     /// By node: what each fault adds to its clock; the plan's own knob has the number `u64::MAX`.
     pub clocks: Vec<BTreeMap<u64, Clock>>,
@@ -65,7 +65,7 @@ pub struct ActiveFaults {
 
 impl ActiveFaults {
     /// At the start of a plan only its knobs hold.
-    pub fn new(plan: &Plan) -> ActiveFaults {
+    pub(super) fn new(plan: &Plan) -> ActiveFaults {
         let nodes = plan.shape.nodes();
         let knob = |node: usize| {
             let knob = plan.knobs.clocks[node];

@@ -25,7 +25,7 @@ const KEYS_MAX: usize = 100;
 const DUPLICATES: usize = 4;
 
 /// Strike: there is nothing to heal. The task at a waypoint goes on when all is answered.
-pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     let share: f64 = random.random();
     let running: Vec<usize> = (0..world.cluster.machines.len()).filter(|node| world.cluster.node(*node).is_some()).collect();

@@ -43,7 +43,7 @@ const QUESTIONS: u32 = 12;
 type Tried = Result<Option<&'static str>, String>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Claim {
+pub(crate) enum Claim {
     /// `backup copy` has succeeded, so nothing needs the metadata replicas.
     CopyIsCurrent,
     /// `status` or `ok-to-stop` allows the loss of some hardware.
@@ -51,7 +51,7 @@ pub enum Claim {
 }
 
 /// Use it on the clients' machine.
-pub struct Trial {
+pub(crate) struct Trial {
     cluster: Arc<Cluster>,
     errors: Arc<ErrorWatch>,
     domains: FailureDomains,
@@ -66,12 +66,12 @@ pub struct Trial {
 }
 
 impl Trial {
-    pub fn new(cluster: Arc<Cluster>, judge: &Judge, content: Content, random: ChaCha12Rng) -> Trial {
+    pub(crate) fn new(cluster: Arc<Cluster>, judge: &Judge, content: Content, random: ChaCha12Rng) -> Trial {
         let (errors, domains) = (judge.errors().clone(), judge.failure_domains());
         Trial { cluster, errors, domains, content, random, outages: Vec::new(), acknowledged: Vec::new(), story: Vec::new() }
     }
 
-    pub async fn run(mut self, claim: Claim, read_back: ReadBack) -> Tried {
+    pub(crate) async fn run(mut self, claim: Claim, read_back: ReadBack) -> Tried {
         let tried = self.try_out(claim, &read_back).await;
         tried.map_err(|why| format!("{why}. Before that, with machines counted from 0: {}", self.story.join("; ")))
     }

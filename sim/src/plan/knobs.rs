@@ -21,7 +21,7 @@ use std::time::Duration;
 pub const DRIVE_BYTES: u64 = 64 << 30;
 
 /// Limits whose small values change what clients see. Only drills shrink them.
-pub const DRILL_LIMITS: [&str; 14] = [
+pub(super) const DRILL_LIMITS: [&str; 14] = [
     "completed-results",
     "event-retry-pause",
     "listing-time",

@@ -25,7 +25,7 @@ const NEED_PEERS: [Fault; 3] = [Fault::LastBatchRot, Fault::GroupsRecovered, Fau
 
 /// What happens at the waypoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Blow {
+pub(crate) enum Blow {
     PowerCut,
     /// Power fails during one of the node's next operations on a drive.
     TornWrite,
@@ -35,10 +35,10 @@ pub enum Blow {
     Blackout,
 }
 
-pub const BLOWS: [Blow; 4] = [Blow::PowerCut, Blow::TornWrite, Blow::Delay, Blow::Blackout];
+pub(crate) const BLOWS: [Blow; 4] = [Blow::PowerCut, Blow::TornWrite, Blow::Delay, Blow::Blackout];
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Branch {
+pub(crate) struct Branch {
     pub waypoint: String,
     pub passage: Passage,
     pub blow: Blow,
@@ -46,12 +46,12 @@ pub struct Branch {
 
 impl Branch {
     /// One for each blow.
-    pub fn all_at(waypoint: &str, passage: Passage) -> [Branch; BLOWS.len()] {
+    pub(crate) fn all_at(waypoint: &str, passage: Passage) -> [Branch; BLOWS.len()] {
         BLOWS.map(|blow| Branch { waypoint: waypoint.to_owned(), passage, blow })
     }
 
     /// Its plan. `trunk` must have no second strike.
-    pub fn plan(&self, mut trunk: Plan) -> Plan {
+    pub(crate) fn plan(&self, mut trunk: Plan) -> Plan {
         let Passage { nth, by_us } = self.passage;
         let mut random = stream_for(trunk.seed, &self.waypoint, nth, self.blow as u64);
         let needs_peers = trunk.faults.iter().any(|planned| NEED_PEERS.contains(&planned.fault));
@@ -81,6 +81,6 @@ impl Branch {
 }
 
 /// If `plan` is that of a branch: the time from which no fault strikes and no step of a client begins.
-pub fn early_end(plan: &Plan) -> Option<Duration> {
+pub(crate) fn early_end(plan: &Plan) -> Option<Duration> {
     plan.faults.iter().find(|planned| planned.number == SECOND_STRIKE).map(PlannedFault::until)
 }

@@ -3,5 +3,5 @@
 
 mod branch;
 
-pub use branch::{BLOWS, Branch, early_end};
-pub use sim_base::passages::{self, SECOND_STRIKE};
+pub(crate) use branch::{BLOWS, Branch, early_end};
+pub(crate) use sim_base::passages::{self, SECOND_STRIKE};

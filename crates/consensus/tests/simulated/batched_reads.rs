@@ -26,7 +26,7 @@ fn take(count: &Count) -> [u64; 2] {
     [count[0].swap(0, Ordering::Relaxed), count[1].swap(0, Ordering::Relaxed)]
 }
 
-pub fn main() {
+pub(crate) fn main() {
     side::pin_address_space();
     side::listen(Box::new(|kind, numbers| {
         let count = match kind {

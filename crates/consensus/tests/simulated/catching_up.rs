@@ -37,7 +37,7 @@ fn settings() -> Settings {
     }
 }
 
-pub fn main() {
+pub(crate) fn main() {
     let Some(seed) = Arguments::of_this_process().number("--seed") else {
         for seed in 1..=4 {
             let told = in_a_process(&["--seed", &seed.to_string()]).unwrap_or_else(|told| panic!("seed {seed}: {told}"));

@@ -26,7 +26,7 @@ const NUMBERS: u64 = 10;
 /// Each cut is tried with so many choices of the writes that survive.
 const DRAWS: u64 = 3;
 
-pub fn main() {
+pub(crate) fn main() {
     let arguments = Arguments::of_this_process();
     side::plant(arguments.value("--plant"));
     let draws = arguments.number("--draw").map_or(0..DRAWS, |draw| draw..draw + 1);

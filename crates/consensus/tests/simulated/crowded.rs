@@ -31,7 +31,7 @@ const BYTES: usize = 8 << 20;
 /// Beyond it: tails, what is kept beside snapshots, the minimum of each group, and what waits for the drive's task.
 const BOUND: usize = BYTES / 2 * 3 + GROUPS as usize * (64 << 10) + (4 << 20);
 
-pub fn main() {
+pub(crate) fn main() {
     if let Some(bytes) = Arguments::of_this_process().number("--bytes") {
         let most = side::run(side::Settings::new(1), move || scenario(bytes as usize));
         let probe = |name: &str| side::probes().into_iter().find(|(probe, _)| *probe == name).map_or(0, |(_, count)| count);

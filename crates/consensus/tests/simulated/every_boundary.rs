@@ -38,7 +38,7 @@ const KILLS: [(&str, u64); 5] = [
 /// Operations of its next life behind which the power is cut.
 const NEXT_LIFE: u64 = 60;
 
-pub fn main() {
+pub(crate) fn main() {
     let arguments = Arguments::of_this_process();
     side::plant(arguments.value("--plant"));
     let draw = arguments.number("--draw").unwrap_or(0);

@@ -24,7 +24,7 @@ const VOTERS: u64 = 5;
 const GROUPS: u64 = 2;
 const CLIENTS: u64 = 3;
 
-pub fn main() {
+pub(crate) fn main() {
     let arguments = Arguments::of_this_process();
     let planted = arguments.value("--plant");
     if let Some(seed) = arguments.number("--seed") {

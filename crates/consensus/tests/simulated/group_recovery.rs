@@ -51,7 +51,7 @@ fn decision(node: u64) -> RecoveryDecision {
     RecoveryDecision { group: GROUP, from: place(node), whole_to: COMMANDS, newest, term: 3, at_s: AT_S * node, random: random(node) }
 }
 
-pub fn main() {
+pub(crate) fn main() {
     let arguments = Arguments::of_this_process();
     let strike = |boundary| strike(boundary, arguments.number("--draw").unwrap_or(0));
     if let Some(boundary) = arguments.number("--at") {

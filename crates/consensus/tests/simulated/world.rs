@@ -7,26 +7,26 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 /// What a simulation was called with: names that begin with `--`, each with its value behind it.
-pub struct Arguments(Vec<String>);
+pub(crate) struct Arguments(Vec<String>);
 
 impl Arguments {
     /// Those of this process, whose addresses are made the same in each run.
-    pub fn of_this_process() -> Arguments {
+    pub(crate) fn of_this_process() -> Arguments {
         runtime::side::pin_address_space();
         Arguments(std::env::args().collect())
     }
 
-    pub fn value(&self, name: &str) -> Option<String> {
+    pub(crate) fn value(&self, name: &str) -> Option<String> {
         self.0.iter().position(|argument| argument == name).map(|at| self.0[at + 1].clone())
     }
 
-    pub fn number(&self, name: &str) -> Option<u64> {
+    pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.value(name).map(|value| value.parse().expect("a number"))
     }
 }
 
 /// Run the present scenario in a new process. Returns its standard output, or its standard error if it fails.
-pub fn in_a_process(arguments: &[&str]) -> Result<String, String> {
+pub(crate) fn in_a_process(arguments: &[&str]) -> Result<String, String> {
     let program = std::env::current_exe().expect("this program");
     let scenario = std::env::args().nth(1).expect("a scenario is started by its name");
     let output = std::process::Command::new(program).arg(scenario).args(arguments).output().expect("a process");
@@ -34,23 +34,23 @@ pub fn in_a_process(arguments: &[&str]) -> Result<String, String> {
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-pub fn address(node: u64) -> SocketAddr {
+pub(crate) fn address(node: u64) -> SocketAddr {
     SocketAddr::new(IpAddr::from([10, 0, 0, node as u8]), 7000)
 }
 
 /// Of `node`, which knows `machines` of them, clients included.
-pub fn rpc(node: u64, machines: u64) -> Rpc {
+pub(crate) fn rpc(node: u64, machines: u64) -> Rpc {
     let peers: BTreeMap<_, _> = (1..=machines).map(|node| (NodeId(node), address(node))).collect();
     let secret = Secret(b"secret".as_slice().into());
     Rpc::new(runtime::rpc::Settings { node: NodeId(node), cluster: ClusterId(5), secret, listen: address(node), peers })
 }
 
 /// The replica of this number, on the drive and the node of this number.
-pub fn place(number: u64) -> ReplicaPlace {
+pub(crate) fn place(number: u64) -> ReplicaPlace {
     ReplicaPlace { replica: ReplicaId(number), node: NodeId(number), drive: DriveId(number) }
 }
 
 /// Groups from 1 on, each with the first `voters` nodes.
-pub fn groups(groups: u64, voters: u64) -> Vec<GroupSpec> {
+pub(crate) fn groups(groups: u64, voters: u64) -> Vec<GroupSpec> {
     (1..=groups).map(|group| GroupSpec { group: GroupId(group), voters: (1..=voters).map(place).collect() }).collect()
 }

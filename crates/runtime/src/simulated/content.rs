@@ -119,12 +119,12 @@ fn each_page(range: Range<u64>, mut act: impl FnMut(u64, Range<usize>, Range<usi
 }
 
 impl Content {
-    pub fn length(&self, view: View) -> u64 {
+    pub(super) fn length(&self, view: View) -> u64 {
         if view == View::Durable { self.durable_length } else { self.length }
     }
 
     /// Fill `target` from `offset`.
-    pub fn read(&self, offset: u64, target: &mut [u8], view: View) -> Result<(), Fault> {
+    pub(super) fn read(&self, offset: u64, target: &mut [u8], view: View) -> Result<(), Fault> {
         let end = offset.checked_add(target.len() as u64).filter(|end| *end <= self.length(view));
         let range = offset..end.ok_or(Fault::Io { offset, reason: "read past the end" })?;
         if view == View::Shown
@@ -158,12 +158,12 @@ impl Content {
     }
 
     /// The pages of the range that are not allocated yet, in order.
-    pub fn unpaid(&self, range: Range<u64>) -> impl Iterator<Item = u64> {
+    pub(super) fn unpaid(&self, range: Range<u64>) -> impl Iterator<Item = u64> {
         let pages = range.start / PAGE_BYTES..range.end.div_ceil(PAGE_BYTES);
         pages.filter(|page| !self.pages.contains_key(page) && !self.is_reserved(*page))
     }
 
-    pub fn write(&mut self, offset: u64, bytes: &[u8]) {
+    pub(super) fn write(&mut self, offset: u64, bytes: &[u8]) {
         let end = offset + bytes.len() as u64;
         self.change(offset..end, |page, within, part| page.get_or_insert_default().write(within, &bytes[part]));
         self.grow(end);
@@ -171,7 +171,7 @@ impl Content {
     }
 
     /// A write that is reported as done and never reaches the medium: the old bytes are shown as before.
-    pub fn lose_write(&mut self, offset: u64, bytes: &[u8]) {
+    pub(super) fn lose_write(&mut self, offset: u64, bytes: &[u8]) {
         let old = self.shown_sectors(&(offset..offset + bytes.len() as u64));
         self.write(offset, bytes);
         for (sector, bytes) in old {
@@ -180,7 +180,7 @@ impl Content {
     }
 
     /// Bytes that belong elsewhere land here.
-    pub fn overlay(&mut self, offset: u64, bytes: &[u8], wrong: Corruption) {
+    pub(super) fn overlay(&mut self, offset: u64, bytes: &[u8], wrong: Corruption) {
         let end = offset + bytes.len() as u64;
         for (sector, mut shown) in self.shown_sectors(&(offset..end)) {
             let start = sector * SECTOR_BYTES;
@@ -191,7 +191,7 @@ impl Content {
     }
 
     /// Flip a bit of each byte of the range.
-    pub fn rot(&mut self, range: Range<u64>, random: &mut ChaCha12Rng) {
+    pub(super) fn rot(&mut self, range: Range<u64>, random: &mut ChaCha12Rng) {
         let range = range.start..range.end.min(self.length);
         for (sector, mut shown) in self.shown_sectors(&range) {
             let start = sector * SECTOR_BYTES;
@@ -203,7 +203,7 @@ impl Content {
     }
 
     /// Make the sectors of the range unreadable.
-    pub fn damage(&mut self, range: Range<u64>) {
+    pub(super) fn damage(&mut self, range: Range<u64>) {
         self.unreadable.extend(sectors(&(range.start..range.end.min(self.length))));
     }
 
@@ -253,7 +253,7 @@ impl Content {
         }
     }
 
-    pub fn set_length(&mut self, length: u64) {
+    pub(super) fn set_length(&mut self, length: u64) {
         if length < self.length {
             let end = self.length.next_multiple_of(PAGE_BYTES);
             self.clear(length..end);
@@ -278,7 +278,7 @@ impl Content {
     }
 
     /// Zero the range; whole pages of it are given back.
-    pub fn punch(&mut self, offset: u64, bytes: u64) {
+    pub(super) fn punch(&mut self, offset: u64, bytes: u64) {
         let end = offset.saturating_add(bytes).min(self.length.next_multiple_of(PAGE_BYTES));
         if offset < end {
             self.clear(offset..end);
@@ -287,7 +287,7 @@ impl Content {
     }
 
     /// Allocate the first `bytes` bytes, and extend the file if it is shorter.
-    pub fn allocate(&mut self, bytes: u64) {
+    pub(super) fn allocate(&mut self, bytes: u64) {
         let pages = bytes.div_ceil(PAGE_BYTES);
         let end = self.reserved.iter().filter(|(start, _)| **start <= pages).map(|(_, end)| *end).fold(pages, u64::max);
         self.reserved.retain(|start, _| *start > pages);
@@ -298,7 +298,7 @@ impl Content {
     }
 
     /// Pages that the file takes of the drive.
-    pub fn blocks(&self) -> u64 {
+    pub(super) fn blocks(&self) -> u64 {
         if self.reserved.is_empty() {
             return self.pages.len() as u64;
         }
@@ -307,12 +307,12 @@ impl Content {
     }
 
     /// The pages that were written, each with whether it is known to hold only zeros.
-    pub fn written_pages(&self) -> impl Iterator<Item = (u64, bool)> {
+    pub(super) fn written_pages(&self) -> impl Iterator<Item = (u64, bool)> {
         self.pages.iter().map(|(number, page)| (*number, page.is(&Page::default())))
     }
 
     /// The pages that were allocated, whether they were written since or not.
-    pub fn reserved_pages(&self) -> impl Iterator<Item = u64> {
+    pub(super) fn reserved_pages(&self) -> impl Iterator<Item = u64> {
         self.reserved.iter().flat_map(|(start, end)| *start..*end)
     }
 
@@ -383,7 +383,7 @@ impl Content {
     }
 
     /// Ranges of bytes that are shown wrongly or not at all.
-    pub fn wrongs(&self) -> Vec<(Range<u64>, Corruption)> {
+    pub(super) fn wrongs(&self) -> Vec<(Range<u64>, Corruption)> {
         let mut found: Vec<(Range<u64>, Corruption)> = Vec::new();
         let mut add = |range: Range<u64>, wrong| match found.last_mut() {
             Some((last, kind)) if last.end == range.start && *kind == wrong => last.end = range.end,

@@ -487,12 +487,12 @@ impl SimDrive {
 }
 
 impl State {
-    pub fn is_live(&self, mount: u64) -> bool {
+    pub(super) fn is_live(&self, mount: u64) -> bool {
         self.live.contains_key(&mount)
     }
 
     /// Queue an operation; returns when the drive will have served it. `None` outside of a simulation, where time stands.
-    pub fn charge(&mut self, kind: Kind, name: &str, bytes: u64) -> Option<Instant> {
+    pub(super) fn charge(&mut self, kind: Kind, name: &str, bytes: u64) -> Option<Instant> {
         self.operations += 1;
         self.syncs += u64::from(kind == Kind::Sync);
         let now = super::clock::true_now()?;
@@ -513,7 +513,7 @@ impl State {
     }
 
     /// Queue `work` for the head of a hard disk; returns when it ends. `None` if there is none.
-    pub fn charge_head(&mut self, work: impl FnOnce(&mut HardDisk) -> Duration) -> Option<Instant> {
+    pub(super) fn charge_head(&mut self, work: impl FnOnce(&mut HardDisk) -> Duration) -> Option<Instant> {
         let (disk, now) = (self.hard_disk.as_mut()?, super::clock::true_now()?);
         let work = work(disk) * self.slow.div_ceil(HEAD_SLOW_DIVISOR);
         (!work.is_zero()).then(|| disk.queue(now, work))
@@ -528,7 +528,7 @@ impl State {
     }
 
     /// What decides about the unsynced rest, if power is lost at this operation.
-    pub fn loses_power_now(&mut self) -> Option<ChaCha12Rng> {
+    pub(super) fn loses_power_now(&mut self) -> Option<ChaCha12Rng> {
         match &mut self.cut_after {
             Some((left, _)) if *left > 0 => {
                 *left -= 1;

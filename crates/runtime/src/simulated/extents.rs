@@ -42,32 +42,32 @@ struct Block {
 }
 
 impl Extents {
-    pub fn new(kind: CopyOnWrite) -> Extents {
+    pub(super) fn new(kind: CopyOnWrite) -> Extents {
         Extents { kind, blocks: BTreeMap::new(), unsynced: BTreeSet::new(), superseded: 0, newly_pinned: 0, precedes_snapshot: false }
     }
 
     /// The blocks that the file takes of the drive.
-    pub fn taken(&self) -> u64 {
+    pub(super) fn taken(&self) -> u64 {
         self.blocks.len() as u64 + self.superseded
     }
 
     /// The blocks that the file says it takes.
-    pub fn reported(&self) -> u64 {
+    pub(super) fn reported(&self) -> u64 {
         let late = if self.kind == CopyOnWrite::Zfs { self.unsynced.len() } else { 0 };
         (self.blocks.len() - late) as u64
     }
 
     /// What the file system tells of snapshots. ZFS tells only whether one is newer than the file.
-    pub fn is_pinned(&self) -> bool {
+    pub(super) fn is_pinned(&self) -> bool {
         self.precedes_snapshot && (self.kind == CopyOnWrite::Zfs || self.blocks.values().any(|block| block.is_in_snapshot))
     }
 
-    pub fn has_unsynced_blocks(&self) -> bool {
+    pub(super) fn has_unsynced_blocks(&self) -> bool {
         !self.unsynced.is_empty()
     }
 
     /// Whether writing `bytes` into `page` takes a free block.
-    pub fn needs_block(&self, page: u64, bytes: &[u8]) -> bool {
+    pub(super) fn needs_block(&self, page: u64, bytes: &[u8]) -> bool {
         let is_reusable = |block: &Block| !block.is_in_snapshot && (!block.is_written || self.unsynced.contains(&page));
         !self.stays_hole(page, bytes) && !self.blocks.get(&page).is_some_and(is_reusable)
     }
@@ -77,7 +77,7 @@ impl Extents {
     }
 
     /// Count a write of `bytes` into `page`.
-    pub fn write(&mut self, page: u64, bytes: &[u8]) {
+    pub(super) fn write(&mut self, page: u64, bytes: &[u8]) {
         if self.stays_hole(page, bytes) {
             return;
         }
@@ -90,13 +90,13 @@ impl Extents {
     }
 
     /// What was written is durable or lost now, so one of the two blocks of each page is free.
-    pub fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         self.unsynced.clear();
         self.superseded = 0;
     }
 
     /// Refer to the blocks that `content` needs, after it was changed by anything but a write.
-    pub fn follow(&mut self, content: &Content) {
+    pub(super) fn follow(&mut self, content: &Content) {
         let mut old = std::mem::take(&mut self.blocks);
         let is_compressed = self.kind == CopyOnWrite::Zfs;
         let allocated = content.reserved_pages().filter(|_| !is_compressed).map(|page| (page, false));
@@ -109,13 +109,13 @@ impl Extents {
     }
 
     /// A snapshot was taken, or all were removed.
-    pub fn set_in_snapshot(&mut self, is_in_snapshot: bool) {
+    pub(super) fn set_in_snapshot(&mut self, is_in_snapshot: bool) {
         self.precedes_snapshot = is_in_snapshot;
         self.blocks.values_mut().for_each(|block| block.is_in_snapshot = is_in_snapshot);
     }
 
     /// The blocks that only snapshots have come to hold since the last call.
-    pub fn take_pinned(&mut self) -> u64 {
+    pub(super) fn take_pinned(&mut self) -> u64 {
         std::mem::take(&mut self.newly_pinned)
     }
 }

@@ -67,14 +67,14 @@ pub(super) struct HabitState {
 }
 
 impl HabitState {
-    pub fn new(habits: Habits, mut random: ChaCha12Rng) -> HabitState {
+    pub(super) fn new(habits: Habits, mut random: ChaCha12Rng) -> HabitState {
         let pace = PACES[random.random_range(0..PACES.len())];
         let calm = until_stall(habits.stall_every, &mut random);
         HabitState { habits, random, pace, calm, slow_until: None, write_back_at: None }
     }
 
     /// The latency of an operation that normally takes `usual`.
-    pub fn time_of(&mut self, kind: Kind, usual: Duration, now: Instant) -> Duration {
+    pub(super) fn time_of(&mut self, kind: Kind, usual: Duration, now: Instant) -> Duration {
         if self.habits.stall_every == 0 {
             return usual;
         }
@@ -102,7 +102,7 @@ impl HabitState {
     }
 
     /// Whether the system writes back now. It is asked at each operation and before a loss of power.
-    pub fn writes_back(&mut self, now: Instant) -> Option<&mut ChaCha12Rng> {
+    pub(super) fn writes_back(&mut self, now: Instant) -> Option<&mut ChaCha12Rng> {
         if self.habits.write_back == WriteBack::Never || self.write_back_at.is_some_and(|at| now < at) {
             return None;
         }
@@ -112,7 +112,7 @@ impl HabitState {
     }
 
     /// Whether the system takes up at once what was written now.
-    pub fn writes_at_once(&mut self) -> Option<&mut ChaCha12Rng> {
+    pub(super) fn writes_at_once(&mut self) -> Option<&mut ChaCha12Rng> {
         let at_once = self.habits.write_back == WriteBack::AtOnceInPart && self.random.random_ratio(1, AT_ONCE_EVERY);
         at_once.then_some(&mut self.random)
     }

@@ -40,7 +40,7 @@ pub(super) struct HardDisk {
 }
 
 impl HardDisk {
-    pub fn new(cache_bytes: u64) -> HardDisk {
+    pub(super) fn new(cache_bytes: u64) -> HardDisk {
         let cache_pages = usize::try_from(cache_bytes / PAGE_BYTES).expect("64 bits");
         HardDisk {
             cache_pages,
@@ -54,23 +54,23 @@ impl HardDisk {
     }
 
     /// Empties the cache and the queue.
-    pub fn reboot(&mut self) {
+    pub(super) fn reboot(&mut self) {
         *self = HardDisk::new(self.cache_pages as u64 * PAGE_BYTES);
     }
 
     /// Queues `work` for the head; returns when it ends.
-    pub fn queue(&mut self, now: Instant, work: Duration) -> Instant {
+    pub(super) fn queue(&mut self, now: Instant, work: Duration) -> Instant {
         self.work += work;
         *self.free_at.insert(self.free_at.map_or(now, |at| at.max(now)) + work)
     }
 
     /// The work that the head has done by `now`.
-    pub fn busy_time(&self, now: Instant) -> Duration {
+    pub(super) fn busy_time(&self, now: Instant) -> Duration {
         self.work.saturating_sub(self.free_at.unwrap_or(now).saturating_duration_since(now))
     }
 
     /// The head's work for a read: zero if all of it is cached.
-    pub fn read(&mut self, file: u64, bytes: Range<u64>) -> Duration {
+    pub(super) fn read(&mut self, file: u64, bytes: Range<u64>) -> Duration {
         let (mut wanted, mut work) = (pages(bytes), Duration::ZERO);
         if let Some(first) = wanted.clone().find(|page| !self.holds((file, *page))) {
             if first >= 2 && self.holds((file, first - 1)) && self.holds((file, first - 2)) {
@@ -86,7 +86,7 @@ impl HardDisk {
     }
 
     /// The head's work for a write: zero, unless too many pages are dirty.
-    pub fn write(&mut self, file: u64, bytes: Range<u64>) -> Duration {
+    pub(super) fn write(&mut self, file: u64, bytes: Range<u64>) -> Duration {
         self.dirty.extend(pages(bytes).map(|page| (file, page)));
         let mut work = Duration::ZERO;
         while self.dirty.len() > self.cache_pages
@@ -98,12 +98,12 @@ impl HardDisk {
     }
 
     /// The pages that a sync of `file` has to look at.
-    pub fn dirty_span(&self, file: u64) -> Range<u64> {
+    pub(super) fn dirty_span(&self, file: u64) -> Range<u64> {
         0..self.dirty.range((file, 0)..(file + 1, 0)).next_back().map_or(0, |(_, page)| page + 1)
     }
 
     /// One turn of a sync: writes dirty pages from the start of `span`, which shrinks. Zero if it had none.
-    pub fn write_back(&mut self, file: u64, span: &mut Range<u64>) -> Duration {
+    pub(super) fn write_back(&mut self, file: u64, span: &mut Range<u64>) -> Duration {
         let mut work = Duration::ZERO;
         while work < TURN
             && let Some(page) = self.dirty.range((file, span.start)..(file, span.end)).next().copied()
@@ -120,13 +120,13 @@ impl HardDisk {
     }
 
     /// The head's work for the sync of a folder: one write to the journal.
-    pub fn write_journal(&mut self) -> Duration {
+    pub(super) fn write_journal(&mut self) -> Duration {
         self.head = (0, 0);
         RUN_SEEK
     }
 
     /// Drops the clean pages of a range.
-    pub fn forget(&mut self, file: u64, bytes: Range<u64>) {
+    pub(super) fn forget(&mut self, file: u64, bytes: Range<u64>) {
         let Range { start, end } = pages(bytes);
         for generation in [&mut self.recent, &mut self.older] {
             while let Some(page) = generation.range((file, start)..(file, end)).next().copied() {

@@ -42,7 +42,7 @@ pub(super) struct Job(
 );
 
 impl Job {
-    pub fn new(work: Box<dyn FnOnce() + Send>) -> Job {
+    pub(super) fn new(work: Box<dyn FnOnce() + Send>) -> Job {
         let stack = STACKS.with_borrow_mut(Vec::pop);
         let stack = stack.unwrap_or_else(|| DefaultStack::new(STACK_BYTES).expect("the system gives address space"));
         UNFINISHED.set(UNFINISHED.get() + 1);
@@ -60,7 +60,7 @@ impl Job {
 
     /// Let it run until it waits for something, which is returned, or ends. Not called again after its end. A panic of the job
     /// goes on in the caller.
-    pub fn go_on(&mut self) -> Option<Wait> {
+    pub(super) fn go_on(&mut self) -> Option<Wait> {
         // A job may itself start one.
         let outer = RUNNING.get();
         let _restore = RestoreGuard(outer);

@@ -148,12 +148,12 @@ impl Page {
         Page(Some(page))
     }
 
-    pub fn bytes(&self) -> Cow<'_, [u8; SIZE]> {
+    pub(super) fn bytes(&self) -> Cow<'_, [u8; SIZE]> {
         self.0.as_ref().map_or(Cow::Borrowed(&ZEROS), |content| content.bytes())
     }
 
     /// Overwrite `within` with `bytes`, which are as long.
-    pub fn write(&mut self, within: Range<usize>, bytes: &[u8]) {
+    pub(super) fn write(&mut self, within: Range<usize>, bytes: &[u8]) {
         if let Ok(whole) = bytes.try_into() {
             *self = Page::of(whole);
         } else if self.bytes()[within.clone()] != *bytes {
@@ -169,13 +169,13 @@ impl Page {
     }
 
     /// Zero `within`.
-    pub fn clear(&mut self, within: Range<usize>) {
+    pub(super) fn clear(&mut self, within: Range<usize>) {
         let length = within.len();
         self.write(within, &ZEROS[..length]);
     }
 
     /// It will hardly be written to again: hold it in less, if it is small when packed.
-    pub fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         if let Some(content) = &self.0
             && let Content::Plain(bytes) = &**content
             && let Some(packed) = pack(bytes)
@@ -185,7 +185,7 @@ impl Page {
     }
 
     /// Whether nothing was written to it since the other was cloned from it, as far as that is cheap to know.
-    pub fn is(&self, other: &Page) -> bool {
+    pub(super) fn is(&self, other: &Page) -> bool {
         match (&self.0, &other.0) {
             (None, None) => true,
             (Some(one), Some(other)) => Arc::ptr_eq(one, other),

@@ -12,15 +12,15 @@ pub(crate) struct PeerTls {
 }
 
 impl PeerTls {
-    pub fn new(seeds: &[[u8; 32]]) -> PeerTls {
+    pub(crate) fn new(seeds: &[[u8; 32]]) -> PeerTls {
         PeerTls { public_keys: seeds.iter().map(|seed| Sha256::digest(seed).to_vec()).collect() }
     }
 
-    pub fn public_key(&self) -> Vec<u8> {
+    pub(crate) fn public_key(&self) -> Vec<u8> {
         self.public_keys[0].clone()
     }
 
-    pub async fn accept_anonymous(&self, mut stream: impl Duplex + 'static) -> io::Result<Box<dyn Duplex>> {
+    pub(crate) async fn accept_anonymous(&self, mut stream: impl Duplex + 'static) -> io::Result<Box<dyn Duplex>> {
         let mut wanted = vec![0; 32];
         stream.read_exact(&mut wanted).await?;
         if !self.public_keys.contains(&wanted) {
@@ -29,12 +29,12 @@ impl PeerTls {
         Ok(Box::new(stream))
     }
 
-    pub async fn connect(&self, mut stream: impl Duplex + 'static, _index: usize) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
+    pub(crate) async fn connect(&self, mut stream: impl Duplex + 'static, _index: usize) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
         stream.write_all(&[FIRST_BYTE]).await?;
         Ok((Box::new(stream), [0; 32]))
     }
 
-    pub async fn accept(&self, stream: impl Duplex + 'static) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
+    pub(crate) async fn accept(&self, stream: impl Duplex + 'static) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
         Ok((Box::new(stream), [0; 32]))
     }
 }

@@ -98,7 +98,7 @@ pub(super) fn is_within(name: &str, folder: &str) -> bool {
 }
 
 impl Platter {
-    pub fn new(capacity: u64) -> Platter {
+    pub(super) fn new(capacity: u64) -> Platter {
         Platter {
             files: BTreeMap::new(),
             last_file: 0,
@@ -118,7 +118,7 @@ impl Platter {
         }
     }
 
-    pub fn open(&mut self, name: &str, how: Open, mount: u64) -> Result<u64, Fault> {
+    pub(super) fn open(&mut self, name: &str, how: Open, mount: u64) -> Result<u64, Fault> {
         if !self.folders.contains(folder_of(name)) || self.folders.contains(name) {
             return Err(Fault::NotFound);
         }
@@ -139,7 +139,7 @@ impl Platter {
         Ok(file)
     }
 
-    pub fn close(&mut self, file: u64, mount: u64) {
+    pub(super) fn close(&mut self, file: u64, mount: u64) {
         let handles = &mut self.file(file).handles;
         let open = handles.get_mut(&mount).expect("closed as often as opened");
         *open -= 1;
@@ -150,14 +150,14 @@ impl Platter {
     }
 
     /// What a mount had open is closed: its process is no more.
-    pub fn close_all(&mut self, mount: u64) {
+    pub(super) fn close_all(&mut self, mount: u64) {
         self.last_inherited = self.last_change;
         let opened: Vec<u64> = self.files.iter_mut().filter_map(|(number, file)| file.handles.remove(&mount).map(|_| *number)).collect();
         self.forget_if_lost(opened);
     }
 
     /// Close all handles, because other processes use the drive from now on.
-    pub fn close_everything(&mut self) {
+    pub(super) fn close_everything(&mut self) {
         let files: Vec<u64> = self.files.keys().copied().collect();
         for file in self.files.values_mut() {
             file.handles.clear();
@@ -165,19 +165,19 @@ impl Platter {
         self.forget_if_lost(files);
     }
 
-    pub fn list(&self, folder: &str, view: View) -> Vec<Entry> {
+    pub(super) fn list(&self, folder: &str, view: View) -> Vec<Entry> {
         let files = self.names_of(view).iter().filter(|(name, _)| folder_of(name) == folder);
         let entry = |name: &str, file| Entry { name: name.to_string(), bytes: self.length(file, view) };
         files.map(|(name, file)| entry(&name[name.rfind('/').map_or(0, |at| at + 1)..], *file)).collect()
     }
 
     /// All names and lengths, of all folders.
-    pub fn entries(&self) -> Vec<Entry> {
+    pub(super) fn entries(&self) -> Vec<Entry> {
         self.names.iter().map(|(name, file)| Entry { name: name.clone(), bytes: self.length(*file, View::Truth) }).collect()
     }
 
     /// The files with a name or bytes that are not durable.
-    pub fn unsynced(&self) -> Vec<String> {
+    pub(super) fn unsynced(&self) -> Vec<String> {
         let is_durable = |name: &String, file: &u64| self.durable_names.get(name) == Some(file) && !self.files[file].is_dirty();
         self.names.iter().filter(|(name, file)| !is_durable(name, file)).map(|(name, _)| name.clone()).collect()
     }
@@ -187,11 +187,11 @@ impl Platter {
     }
 
     /// The file that `name` shows.
-    pub fn find(&self, name: &str, view: View) -> Result<u64, Fault> {
+    pub(super) fn find(&self, name: &str, view: View) -> Result<u64, Fault> {
         self.names_of(view).get(name).copied().ok_or(Fault::NotFound)
     }
 
-    pub fn create_folder(&mut self, folder: &str) -> Result<(), Fault> {
+    pub(super) fn create_folder(&mut self, folder: &str) -> Result<(), Fault> {
         if !self.folders.contains(folder_of(folder)) {
             return Err(Fault::NotFound);
         }
@@ -202,7 +202,7 @@ impl Platter {
         Ok(())
     }
 
-    pub fn rename(&mut self, from: &str, to: &str) -> Result<(), Fault> {
+    pub(super) fn rename(&mut self, from: &str, to: &str) -> Result<(), Fault> {
         if !self.folders.contains(folder_of(to)) {
             return Err(Fault::NotFound);
         }
@@ -215,7 +215,7 @@ impl Platter {
         Ok(())
     }
 
-    pub fn remove(&mut self, name: &str) -> Result<(), Fault> {
+    pub(super) fn remove(&mut self, name: &str) -> Result<(), Fault> {
         let file = self.names.remove(name).ok_or(Fault::NotFound)?;
         for change in self.changes.iter().filter(|change| change.number <= self.last_inherited && change.folder == folder_of(name)) {
             if let ChangeKind::Rename { to, .. } = &change.what {
@@ -232,11 +232,11 @@ impl Platter {
     }
 
     /// Begin a sync of a folder: returns the last change that it covers.
-    pub fn begin_sync_dir(&self, folder: &str) -> Result<u64, Fault> {
+    pub(super) fn begin_sync_dir(&self, folder: &str) -> Result<u64, Fault> {
         if self.folders.contains(folder) { Ok(self.last_change) } else { Err(Fault::NotFound) }
     }
 
-    pub fn end_sync_dir(&mut self, folder: &str, last: u64) {
+    pub(super) fn end_sync_dir(&mut self, folder: &str, last: u64) {
         self.make_durable_if(|change| change.folder == folder && change.number <= last);
     }
 
@@ -284,26 +284,33 @@ impl Platter {
         self.forget_if_lost(touched);
     }
 
-    pub fn length(&self, file: u64, view: View) -> u64 {
+    pub(super) fn length(&self, file: u64, view: View) -> u64 {
         self.files[&file].content.length(view)
     }
 
-    pub fn read(&self, file: u64, offset: u64, target: &mut [u8], view: View) -> Result<(), Fault> {
+    pub(super) fn read(&self, file: u64, offset: u64, target: &mut [u8], view: View) -> Result<(), Fault> {
         self.files[&file].content.read(offset, target, view)
     }
 
     /// Write `bytes`, or, if space runs out on the way, as many of them as there is room for.
-    pub fn write(&mut self, file: u64, offset: u64, bytes: &[u8]) -> Result<(), Fault> {
+    pub(super) fn write(&mut self, file: u64, offset: u64, bytes: &[u8]) -> Result<(), Fault> {
         self.write_as(file, offset, bytes, Content::write)
     }
 
     /// A write that is reported as done and never reaches the medium.
-    pub fn lose_write(&mut self, file: u64, offset: u64, bytes: &[u8]) -> Result<(), Fault> {
+    pub(super) fn lose_write(&mut self, file: u64, offset: u64, bytes: &[u8]) -> Result<(), Fault> {
         self.write_as(file, offset, bytes, Content::lose_write)
     }
 
     /// A write that is reported as done and lands elsewhere in `folder`, if there is a place for it.
-    pub fn misdirect_write(&mut self, file: u64, offset: u64, bytes: &[u8], folder: &str, random: &mut ChaCha12Rng) -> Result<(), Fault> {
+    pub(super) fn misdirect_write(
+        &mut self,
+        file: u64,
+        offset: u64,
+        bytes: &[u8],
+        folder: &str,
+        random: &mut ChaCha12Rng,
+    ) -> Result<(), Fault> {
         let place = self.other_place(file, offset, bytes.len() as u64, folder, random);
         self.lose_write(file, offset, bytes)?;
         if let Some((victim, at)) = place {
@@ -313,7 +320,7 @@ impl Platter {
     }
 
     /// A place of `bytes` bytes, in sectors, in a file of `folder`, that is not the one given.
-    pub fn other_place(&self, file: u64, offset: u64, bytes: u64, folder: &str, random: &mut ChaCha12Rng) -> Option<(u64, u64)> {
+    pub(super) fn other_place(&self, file: u64, offset: u64, bytes: u64, folder: &str, random: &mut ChaCha12Rng) -> Option<(u64, u64)> {
         let fits = |number: &u64| self.length(*number, View::Truth) >= bytes;
         let files: Vec<u64> =
             self.names.iter().filter(|(name, file)| is_within(name, folder) && fits(file)).map(|(_, file)| *file).collect();
@@ -332,21 +339,21 @@ impl Platter {
         None
     }
 
-    pub fn set_length(&mut self, file: u64, length: u64) {
+    pub(super) fn set_length(&mut self, file: u64, length: u64) {
         self.recount(file, |content| content.set_length(length));
     }
 
     /// Zero the range; whole pages of it are given back.
-    pub fn punch(&mut self, file: u64, offset: u64, bytes: u64) {
+    pub(super) fn punch(&mut self, file: u64, offset: u64, bytes: u64) {
         self.recount(file, |content| content.punch(offset, bytes));
     }
 
     /// Returns what the sync covers, and the writes so far.
-    pub fn begin_sync(&mut self, file: u64) -> (PendingSync, u64) {
+    pub(super) fn begin_sync(&mut self, file: u64) -> (PendingSync, u64) {
         (self.file(file).content.begin_sync(), self.file(file).writes)
     }
 
-    pub fn end_sync(&mut self, file: u64, (syncing, writes): (PendingSync, u64)) -> Result<(), Fault> {
+    pub(super) fn end_sync(&mut self, file: u64, (syncing, writes): (PendingSync, u64)) -> Result<(), Fault> {
         // The file may have lost its name and its handles while the sync was under way.
         if !self.files.contains_key(&file) {
             return Ok(());
@@ -358,7 +365,7 @@ impl Platter {
     }
 
     /// A sync that failed: the file holds from now on what of it reached the drive.
-    pub fn fail_sync(&mut self, file: u64, random: &mut ChaCha12Rng) {
+    pub(super) fn fail_sync(&mut self, file: u64, random: &mut ChaCha12Rng) {
         if self.files.contains_key(&file) {
             self.recount(file, |content| content.cut(Cut::draw(random), random));
             self.free_superseded(file);
@@ -366,7 +373,7 @@ impl Platter {
     }
 
     /// The system writes some of what was not synced by itself, in any order: see [`Content::write_back`].
-    pub fn write_back(&mut self, random: &mut ChaCha12Rng) {
+    pub(super) fn write_back(&mut self, random: &mut ChaCha12Rng) {
         self.files.values_mut().filter(|file| !file.content.is_synced()).for_each(|file| file.content.write_back(random));
         // File systems log changes of folders one after another.
         if random.random() {
@@ -375,12 +382,12 @@ impl Platter {
     }
 
     /// As [`Platter::write_back`], of one file.
-    pub fn write_back_file(&mut self, file: u64, random: &mut ChaCha12Rng) {
+    pub(super) fn write_back_file(&mut self, file: u64, random: &mut ChaCha12Rng) {
         self.file(file).content.write_back(random);
     }
 
     /// Power is lost: of what was not synced there is now what `cut` says, or each file's own draw.
-    pub fn cut_power(&mut self, cut: Option<Cut>, random: &mut ChaCha12Rng) {
+    pub(super) fn cut_power(&mut self, cut: Option<Cut>, random: &mut ChaCha12Rng) {
         let files: Vec<u64> = self.files.keys().copied().collect();
         for file in &files {
             let cut = cut.unwrap_or_else(|| Cut::draw(random));
@@ -399,20 +406,20 @@ impl Platter {
     }
 
     /// Flip a bit in each of `bytes` bytes as they are shown.
-    pub fn rot(&mut self, name: &str, offset: u64, bytes: u64, random: &mut ChaCha12Rng) -> Result<(), Fault> {
+    pub(super) fn rot(&mut self, name: &str, offset: u64, bytes: u64, random: &mut ChaCha12Rng) -> Result<(), Fault> {
         let file = self.find(name, View::Truth)?;
         self.file(file).content.rot(offset..offset.saturating_add(bytes), random);
         Ok(())
     }
 
     /// Make the sectors of the range unreadable.
-    pub fn damage(&mut self, name: &str, offset: u64, bytes: u64) -> Result<(), Fault> {
+    pub(super) fn damage(&mut self, name: &str, offset: u64, bytes: u64) -> Result<(), Fault> {
         let file = self.find(name, View::Truth)?;
         self.file(file).content.damage(offset..offset.saturating_add(bytes));
         Ok(())
     }
 
-    pub fn fault_marks(&self) -> Vec<FaultMark> {
+    pub(super) fn fault_marks(&self) -> Vec<FaultMark> {
         let mut marks = Vec::new();
         for (name, file) in &self.names {
             let wrongs = self.files[file].content.wrongs().into_iter();

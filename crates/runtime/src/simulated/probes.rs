@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, OnceLock};
 
 /// Receives the reports of `probe::tell`: kind and numbers.
-pub type Listener = Box<dyn Fn(&'static str, &[u64]) + Send + Sync>;
+pub(super) type Listener = Box<dyn Fn(&'static str, &[u64]) + Send + Sync>;
 
 static PLANTED: OnceLock<BTreeSet<String>> = OnceLock::new();
 /// Places of planted bugs that code came to, whether they are switched on or not.

@@ -17,7 +17,7 @@ pub(crate) struct Certificate {
 }
 
 impl Certificate {
-    pub fn parse(chain: &str, key: &str) -> io::Result<Certificate> {
+    pub(crate) fn parse(chain: &str, key: &str) -> io::Result<Certificate> {
         let words: Vec<&str> = chain.split(' ').collect();
         match (&words[..], words.get(1).and_then(|word| word.parse().ok()), words.get(2).and_then(|word| word.parse().ok())) {
             ([number, _, _, names @ ..], Some(from), Some(to)) if *number == key => {
@@ -27,15 +27,15 @@ impl Certificate {
         }
     }
 
-    pub fn valid_ms(&self) -> Range<u64> {
+    pub(crate) fn valid_ms(&self) -> Range<u64> {
         self.valid_ms.clone()
     }
 
-    pub fn covers(&self, name: &str) -> bool {
+    pub(crate) fn covers(&self, name: &str) -> bool {
         self.names.iter().any(|covered| covered == name)
     }
 
-    pub async fn accept(&self, mut stream: Box<dyn Duplex>) -> io::Result<(Box<dyn Duplex>, &'static str)> {
+    pub(crate) async fn accept(&self, mut stream: Box<dyn Duplex>) -> io::Result<(Box<dyn Duplex>, &'static str)> {
         let mut hello = [0; HELLO.len()];
         stream.read_exact(&mut hello).await?;
         if hello != HELLO {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-pub const CLAIMS: &[Claim] = &[
+pub(crate) const CLAIMS: &[Claim] = &[
     ("calls-that-are-given-up-do-not-hide-a-cut-peer", || Box::pin(given_up_calls_do_not_hide(cut))),
     ("calls-that-are-given-up-do-not-hide-a-hanging-peer", || Box::pin(given_up_calls_do_not_hide(|nodes| nodes.two.pause()))),
     ("one-call-that-is-given-up-is-enough-to-notice-silence", || Box::pin(one_given_up_call_is_enough())),
@@ -40,7 +40,7 @@ struct Nodes {
     _server: (Rpc, Task<()>),
 }
 
-pub fn settings(number: u8) -> Settings {
+pub(crate) fn settings(number: u8) -> Settings {
     let (node, cluster) = (NodeId(u64::from(number)), ClusterId(77));
     let secret = Secret(b"secret".as_slice().into());
     Settings { node, cluster, secret, listen: address(number), peers: BTreeMap::from([(NodeId(2), address(2))]) }

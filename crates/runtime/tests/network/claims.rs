@@ -8,7 +8,7 @@ use runtime::time::{now, sleep, timeout};
 use std::io::ErrorKind;
 use std::time::Duration;
 
-pub const CLAIMS: &[Claim] = &[
+pub(crate) const CLAIMS: &[Claim] = &[
     ("who-does-not-read-stops-who-writes", || Box::pin(who_does_not_read_stops_who_writes())),
     ("half-closed-connections-still-answer", || Box::pin(half_closed_connections_still_answer())),
     ("unread-bytes-at-close-reset-the-peer", || Box::pin(unread_bytes_at_close_reset_the_peer())),

@@ -8,7 +8,7 @@ use runtime::time::sleep;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-pub const CLAIMS: &[Claim] = &[
+pub(crate) const CLAIMS: &[Claim] = &[
     ("a-killed-process-says-goodbye-after-its-last-byte", || Box::pin(a_killed_process_says_goodbye())),
     ("a-killed-process-with-unread-bytes-resets", || Box::pin(a_killed_process_with_unread_bytes_resets())),
     ("a-killed-process-refuses-and-frees-its-ports", || Box::pin(a_killed_process_refuses())),

@@ -15,7 +15,7 @@ use runtime::time::{now, sleep};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const CLAIMS: &[Claim] = &[
+pub(crate) const CLAIMS: &[Claim] = &[
     ("large-frames-on-a-slow-link-are-no-stall", || Box::pin(a_slow_link_is_no_stall())),
     ("a-peer-without-room-is-no-stall", || Box::pin(a_full_peer_is_no_stall())),
     ("a-paused-caller-finds-no-stall", || Box::pin(a_paused_caller_blames_nobody())),

@@ -30,17 +30,17 @@ mod simulated {
     use std::pin::Pin;
     use std::time::Duration;
 
-    pub type Claim = (&'static str, fn() -> Pin<Box<dyn Future<Output = ()>>>);
+    pub(crate) type Claim = (&'static str, fn() -> Pin<Box<dyn Future<Output = ()>>>);
 
     /// Bytes that may be under way or unread.
-    pub const WINDOW: usize = 256 << 10;
+    pub(crate) const WINDOW: usize = 256 << 10;
 
     /// These two print when bytes of one connection arrived; another connection must not make a difference.
-    pub const BESIDE_SILENCE: &str = "arrivals-beside-silence";
-    pub const BESIDE_NOISE: &str = "arrivals-beside-noise";
-    pub const ARRIVALS: &str = "arrivals: ";
+    pub(crate) const BESIDE_SILENCE: &str = "arrivals-beside-silence";
+    pub(crate) const BESIDE_NOISE: &str = "arrivals-beside-noise";
+    pub(crate) const ARRIVALS: &str = "arrivals: ";
 
-    pub fn main() {
+    pub(crate) fn main() {
         side::pin_address_space();
         let arguments: Vec<String> = std::env::args().collect();
         let claims = || super::claims::CLAIMS.iter().chain(super::faults::CLAIMS).chain(super::calls::CLAIMS).chain(super::flow::CLAIMS);
@@ -81,24 +81,24 @@ mod simulated {
     }
 
     /// A machine that does nothing by itself.
-    pub fn machine(number: u8) -> Machine {
+    pub(crate) fn machine(number: u8) -> Machine {
         Machine::start(&format!("machine {number}"), IpAddr::from([10, 0, 0, number]), vec![], std::future::pending::<()>)
     }
 
-    pub fn address(number: u8) -> SocketAddr {
+    pub(crate) fn address(number: u8) -> SocketAddr {
         SocketAddr::new(IpAddr::from([10, 0, 0, number]), 7000)
     }
 
-    pub async fn listen(machine: &Machine, number: u8) -> TcpListener {
+    pub(crate) async fn listen(machine: &Machine, number: u8) -> TcpListener {
         machine.spawn(async move { TcpListener::bind(address(number)).await.unwrap() }).await
     }
 
-    pub async fn connect(machine: &Machine, number: u8) -> std::io::Result<TcpStream> {
+    pub(crate) async fn connect(machine: &Machine, number: u8) -> std::io::Result<TcpStream> {
         machine.spawn(async move { TcpStream::connect(address(number)).await }).await
     }
 
     /// A connection from machine 1 to machine 2, and what listens there.
-    pub struct Pair {
+    pub(crate) struct Pair {
         pub one: Machine,
         pub two: Machine,
         pub listener: TcpListener,
@@ -106,7 +106,7 @@ mod simulated {
         pub accepted: TcpStream,
     }
 
-    pub async fn pair() -> Pair {
+    pub(crate) async fn pair() -> Pair {
         let (one, two) = (machine(1), machine(2));
         let listener = listen(&two, 2).await;
         let dialled = connect(&one, 2).await.unwrap();
@@ -114,29 +114,29 @@ mod simulated {
         Pair { one, two, listener, dialled, accepted }
     }
 
-    pub fn ms(ms: u64) -> Duration {
+    pub(crate) fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
     }
 
     /// Whether `future` is not ready within `wait`.
-    pub async fn hangs<F: Future>(wait: Duration, future: F) -> bool {
+    pub(crate) async fn hangs<F: Future>(wait: Duration, future: F) -> bool {
         timeout(wait, future).await.is_err()
     }
 
-    pub async fn read(stream: &mut TcpStream, bytes: usize) -> Vec<u8> {
+    pub(crate) async fn read(stream: &mut TcpStream, bytes: usize) -> Vec<u8> {
         let mut read = vec![0; bytes];
         timeout(Duration::from_secs(30), stream.read_exact(&mut read)).await.expect("in time").expect("all of them");
         read
     }
 
     /// What `read` says next: bytes, 0 at the end, or why not.
-    pub async fn read_some(stream: &mut TcpStream) -> Result<usize, std::io::ErrorKind> {
+    pub(crate) async fn read_some(stream: &mut TcpStream) -> Result<usize, std::io::ErrorKind> {
         let mut bytes = [0; 1000];
         stream.read(&mut bytes).await.map_err(|error| error.kind())
     }
 
     /// Write until it takes more than a second; how much went.
-    pub async fn fill(stream: &mut TcpStream) -> usize {
+    pub(crate) async fn fill(stream: &mut TcpStream) -> usize {
         let mut written = 0;
         while let Ok(more) = timeout(Duration::from_secs(1), stream.write(&[1; 1000])).await {
             written += more.expect("taken");
@@ -145,14 +145,14 @@ mod simulated {
     }
 
     /// Time that `future` takes.
-    pub async fn time<T>(future: impl Future<Output = T>) -> (Duration, T) {
+    pub(crate) async fn time<T>(future: impl Future<Output = T>) -> (Duration, T) {
         let begun = now();
         let output = future.await;
         (begun.elapsed(), output)
     }
 
     /// Long enough for everything under way to arrive on a calm network.
-    pub async fn settle() {
+    pub(crate) async fn settle() {
         sleep(ms(20)).await;
     }
 }

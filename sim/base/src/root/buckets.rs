@@ -35,7 +35,7 @@ pub struct BucketRow {
 }
 
 /// The bucket that `command` is about.
-pub fn name_in(command: &Command) -> Option<String> {
+pub(super) fn name_in(command: &Command) -> Option<String> {
     match command {
         Command::BeginCreateBucket { name, .. }
         | Command::BeginBucket { name, .. }

@@ -21,18 +21,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const LABEL: &str = "the drive on the bench";
-pub const DRIVE_BYTES: u64 = 64 << 30;
-pub const EPOCH: Epoch = Epoch(2);
-pub const BLOCK: usize = 64 << 10;
+pub(super) const LABEL: &str = "the drive on the bench";
+pub(super) const DRIVE_BYTES: u64 = 64 << 30;
+pub(super) const EPOCH: Epoch = Epoch(2);
+pub(super) const BLOCK: usize = 64 << 10;
 /// Where the two copies of a slot's header lie, and its first record.
-pub const HEADERS: [u64; 2] = [0, 4096];
-pub const RECORDS: u64 = 8192;
+pub(super) const HEADERS: [u64; 2] = [0, 4096];
+pub(super) const RECORDS: u64 = 8192;
 const SCHEMES: [Scheme; 3] = [Scheme::ReedSolomon { k: 4, m: 2 }, Scheme::ReedSolomon { k: 1, m: 31 }, Scheme::Replicas { n: 2 }];
 /// A pass over a few slots ends in this time.
 const PASS: Duration = Duration::from_millis(200);
 
-pub struct Bench {
+pub(super) struct Bench {
     /// What is being tried, for people.
     pub trial: String,
     pub random: ChaCha12Rng,
@@ -46,43 +46,43 @@ pub struct Bench {
     blobs: u64,
 }
 
-pub fn address(volume: u64) -> SlotAddress {
+pub(super) fn address(volume: u64) -> SlotAddress {
     SlotAddress { volume: VolumeId(volume), ..AT }
 }
 
-pub fn is<T>(what: &str, outcome: Result<T, Refusal>, expected: &str) -> Verdict {
+pub(super) fn is<T>(what: &str, outcome: Result<T, Refusal>, expected: &str) -> Verdict {
     same(what, kind(&outcome).as_str(), expected)
 }
 
 /// Lets the drive write indexes and reclaim space.
-pub async fn pass(drive: &Arc<Drive>) {
+pub(super) async fn pass(drive: &Arc<Drive>) {
     let _ = timeout(PASS, drive.clone().keep_indexes()).await;
 }
 
 /// The turn of a filling that waits for nothing.
-pub fn unpaced() -> Ready<((), usize)> {
+pub(super) fn unpaced() -> Ready<((), usize)> {
     ready(((), STEP_BYTES_MAX))
 }
 
-pub async fn fill(drive: &Arc<Drive>, at: SlotAddress, epoch: Epoch, scheme: Scheme, shards: Shards) -> Result<(), Refusal> {
+pub(super) async fn fill(drive: &Arc<Drive>, at: SlotAddress, epoch: Epoch, scheme: Scheme, shards: Shards) -> Result<(), Refusal> {
     let mut filling = drive.begin_filling(at, epoch, scheme).await?;
     filling.add(shards).await?;
     filling.finish(BTreeSet::new(), unpaced).await
 }
 
-pub fn shards_of(model: &ShardModel) -> Shards {
+pub(super) fn shards_of(model: &ShardModel) -> Shards {
     model.living.iter().map(|(blob, (header, bytes))| (*blob, header.clone(), bytes.clone())).collect()
 }
 
 /// One of a few nodes that share the drill's machine.
-pub fn rpc(node: u16) -> Rpc {
+pub(super) fn rpc(node: u16) -> Rpc {
     let socket = |node| SocketAddr::new(Outsider::DriveDrill.address(), 7000 + node);
     let peers = (1..=3).map(|node| (NodeId(u64::from(node)), socket(node))).collect();
     played_rpc(NodeId(u64::from(node)), ClusterId(5), socket(node), peers)
 }
 
 impl Bench {
-    pub fn new(mut random: ChaCha12Rng) -> Bench {
+    pub(super) fn new(mut random: ChaCha12Rng) -> Bench {
         let mut noise = vec![0u8; 4 * BLOCK];
         random.fill(&mut noise[..]);
         noise.iter_mut().for_each(|byte| *byte = (*byte).max(1));
@@ -90,22 +90,22 @@ impl Bench {
         Bench { trial: String::new(), random, platter, tricks, scheme: SCHEMES[0], model, noise: noise.into(), blobs: 0 }
     }
 
-    pub fn one_in(&mut self, cases: u32) -> bool {
+    pub(super) fn one_in(&mut self, cases: u32) -> bool {
         self.random.random_ratio(1, cases)
     }
 
-    pub fn any<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub(super) fn any<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.random.random_range(0..choices.len())]
     }
 
     /// Begins a trial on an empty drive.
-    pub fn clear(&mut self, trial: &str, drive_bytes: u64) {
+    pub(super) fn clear(&mut self, trial: &str, drive_bytes: u64) {
         (self.trial, self.platter, self.scheme) = (trial.to_owned(), SimDrive::new(LABEL, drive_bytes), self.any(&SCHEMES));
         self.tricks.take_steps();
     }
 
     /// Begins a trial on a drive with one empty slot.
-    pub async fn begin(&mut self, trial: &str) -> Result<(Arc<Drive>, Arc<Slot>), String> {
+    pub(super) async fn begin(&mut self, trial: &str) -> Result<(Arc<Drive>, Arc<Slot>), String> {
         self.clear(trial, DRIVE_BYTES);
         let drive = done("a start", self.open().await)?;
         let slot = self.create(&drive, AT).await?;
@@ -113,43 +113,43 @@ impl Bench {
     }
 
     /// The drive as a new process has it. The former one is dead.
-    pub fn mount(&self) -> Arc<dyn Disk> {
+    pub(super) fn mount(&self) -> Arc<dyn Disk> {
         let disk = self.platter.mount();
         // As `drive::mount` does.
         disk.sync_dir("").expect("the drive is there");
         self.tricks.over(disk)
     }
 
-    pub async fn open(&self) -> Result<Arc<Drive>, Refusal> {
+    pub(super) async fn open(&self) -> Result<Arc<Drive>, Refusal> {
         let disk = self.mount();
         let opened = disk::run(&disk.clone(), move || Drive::open(disk)).await;
         opened.map(Arc::new).map_err(|error| Refusal::NotReady { detail: error.to_string() })
     }
 
-    pub async fn restart(&self) -> Result<(Arc<Drive>, Arc<Slot>), String> {
+    pub(super) async fn restart(&self) -> Result<(Arc<Drive>, Arc<Slot>), String> {
         let drive = done("a start", self.open().await)?;
         let slot = done("the recovery", drive.recovered_slot(AT).await)?;
         Ok((drive, slot))
     }
 
     /// All that is not synced is lost.
-    pub fn lose_power(&mut self) {
+    pub(super) fn lose_power(&mut self) {
         self.platter.cut_power_as(Some(Cut::DropAll), &mut self.random);
     }
 
-    pub async fn create(&mut self, drive: &Arc<Drive>, at: SlotAddress) -> Result<Arc<Slot>, String> {
+    pub(super) async fn create(&mut self, drive: &Arc<Drive>, at: SlotAddress) -> Result<Arc<Slot>, String> {
         done("a creation", drive.create_slot(at, EPOCH, self.scheme).await)?;
         self.model = ShardModel::default();
         self.model.epoch = EPOCH.0;
         done("a new slot", drive.slot(at))
     }
 
-    pub fn blob(&mut self) -> BlobId {
+    pub(super) fn blob(&mut self) -> BlobId {
         self.blobs += 1;
         BlobId { writer: WriterId(self.random.random_range(1..=3)), counter: self.blobs }
     }
 
-    pub fn shard(&mut self, len: usize) -> (BlobId, ShardHeader, Bytes) {
+    pub(super) fn shard(&mut self, len: usize) -> (BlobId, ShardHeader, Bytes) {
         let from = self.random.random_range(0..BLOCK);
         let bytes = if len <= 3 * BLOCK {
             self.noise.slice(from..from + len)
@@ -163,20 +163,20 @@ impl Bench {
         (self.blob(), ShardHeader { home, scheme: self.scheme, blob_bytes, blob_checksum: self.random.random(), shard_checksums }, bytes)
     }
 
-    pub fn append(&mut self, len: usize) -> Operation {
+    pub(super) fn append(&mut self, len: usize) -> Operation {
         let (blob, header, bytes) = self.shard(len);
         Operation::Append { blob, epoch: Epoch(self.model.epoch), header, bytes }
     }
 
     /// Sends the writes at once. They must end as the model says.
-    pub async fn write(&mut self, slot: &Arc<Slot>, operations: Vec<Operation>) -> Verdict {
+    pub(super) async fn write(&mut self, slot: &Arc<Slot>, operations: Vec<Operation>) -> Verdict {
         let expected: Vec<String> = operations.iter().map(|operation| self.model.take(operation)).collect();
         let outcomes = join_all(operations.into_iter().map(|operation| send(slot, operation))).await;
         same("the outcomes of writes", outcomes.iter().map(kind).collect(), expected)
     }
 
     /// Appends shards of these lengths at once.
-    pub async fn put(&mut self, slot: &Arc<Slot>, lens: &[usize]) -> Result<Vec<BlobId>, String> {
+    pub(super) async fn put(&mut self, slot: &Arc<Slot>, lens: &[usize]) -> Result<Vec<BlobId>, String> {
         let (shards, epoch): (Shards, _) = (lens.iter().map(|len| self.shard(*len)).collect(), Epoch(self.model.epoch));
         let blobs = shards.iter().map(|(blob, ..)| *blob).collect();
         self.write(slot, shards.into_iter().map(|(blob, header, bytes)| Operation::Append { blob, epoch, header, bytes }).collect())
@@ -184,35 +184,35 @@ impl Bench {
         Ok(blobs)
     }
 
-    pub async fn bury(&mut self, slot: &Arc<Slot>, blobs: &[BlobId]) -> Verdict {
+    pub(super) async fn bury(&mut self, slot: &Arc<Slot>, blobs: &[BlobId]) -> Verdict {
         self.write(slot, vec![Operation::Bury { blobs: blobs.to_vec() }]).await
     }
 
-    pub async fn fence(&mut self, slot: &Arc<Slot>) -> Verdict {
+    pub(super) async fn fence(&mut self, slot: &Arc<Slot>) -> Verdict {
         self.write(slot, vec![Operation::Fence { epoch: Epoch(self.model.epoch + 1) }]).await
     }
 
-    pub async fn reopen(&mut self, slot: &Arc<Slot>) -> Verdict {
+    pub(super) async fn reopen(&mut self, slot: &Arc<Slot>) -> Verdict {
         self.write(slot, vec![Operation::Reopen { epoch: Epoch(self.model.epoch + 1) }]).await
     }
 
     /// Fences the slot, and lets a pass go over it.
-    pub async fn tidy(&mut self, drive: &Arc<Drive>, slot: &Arc<Slot>) -> Verdict {
+    pub(super) async fn tidy(&mut self, drive: &Arc<Drive>, slot: &Arc<Slot>) -> Verdict {
         self.fence(slot).await?;
         pass(drive).await;
         Ok(())
     }
 
-    pub async fn compare(&mut self, slot: &Slot) -> Verdict {
+    pub(super) async fn compare(&mut self, slot: &Slot) -> Verdict {
         self.model.compare(slot, 16, &mut self.random).await
     }
 
-    pub fn has(&self, name: &str) -> bool {
+    pub(super) fn has(&self, name: &str) -> bool {
         self.platter.inspect().open(name, Open::Existing).is_ok()
     }
 
     /// What was written to a file, without faults. Empty if there is none.
-    pub fn content(&self, name: &str) -> Vec<u8> {
+    pub(super) fn content(&self, name: &str) -> Vec<u8> {
         let read = self.platter.inspect().open(name, Open::Existing).and_then(|file| file.read_new(0, file.len()? as usize));
         match read {
             Err(disk::Error::NotFound { .. }) => Vec::new(),
@@ -221,22 +221,22 @@ impl Bench {
     }
 
     /// Changes or creates a file durably, beside the product.
-    pub fn edit(&self, name: &str, edit: impl FnOnce(&dyn DiskFile) -> disk::Result<()>) {
+    pub(super) fn edit(&self, name: &str, edit: impl FnOnce(&dyn DiskFile) -> disk::Result<()>) {
         let disk = self.platter.mount_again();
         let file = disk.open(name, Open::OrNew).expect("its folder is there");
         edit(&*file).and_then(|()| file.sync()).and_then(|()| disk.sync_dir("slots")).expect("the drive has no fault");
     }
 
-    pub fn replace(&self, name: &str, content: &[u8]) {
+    pub(super) fn replace(&self, name: &str, content: &[u8]) {
         self.edit(name, |file| file.set_len(0).and_then(|()| file.write_at(0, content)));
     }
 
-    pub fn remove(&self, name: &str) -> Verdict {
+    pub(super) fn remove(&self, name: &str) -> Verdict {
         let disk = self.platter.mount_again();
         done("the removal of a file", disk.remove(name).and_then(|()| disk.sync_dir("slots")))
     }
 
-    pub fn rot(&mut self, name: &str, offset: u64) -> Verdict {
+    pub(super) fn rot(&mut self, name: &str, offset: u64) -> Verdict {
         self.platter.rot(name, offset, 1, &mut self.random).map_err(|error| error.to_string())
     }
 }

@@ -19,7 +19,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 static FILES_LEFT: AtomicU64 = AtomicU64::new(0);
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     batches(bench).await?;
     reads(bench).await?;
     unsynced_fill(bench).await?;
@@ -44,7 +44,7 @@ async fn batches(bench: &mut Bench) -> Verdict {
 }
 
 /// The pieces of a fill share a sync. It precedes all that calls them durable, and their reading back.
-pub async fn unsynced_fill(bench: &mut Bench) -> Verdict {
+pub(super) async fn unsynced_fill(bench: &mut Bench) -> Verdict {
     let (drive, _) = bench.begin("a fill that syncs seldom").await?;
     let scheme = bench.scheme;
     let resume = || drive.resume_filling(address(8), EPOCH, scheme, || async {});

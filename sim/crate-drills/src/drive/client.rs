@@ -18,12 +18,12 @@ use storage::{Client, Error, Page, Refusal};
 
 const PLACE: SlotPlace = SlotPlace { node: NodeId(3), drive: DriveId(1) };
 
-pub fn soon() -> Instant {
+pub(super) fn soon() -> Instant {
     now() + Duration::from_secs(3)
 }
 
 /// `expected` is "done", or the name of an error.
-pub fn answers<T>(what: &str, outcome: Result<T, Error>, expected: &str) -> Verdict {
+pub(super) fn answers<T>(what: &str, outcome: Result<T, Error>, expected: &str) -> Verdict {
     let error = outcome.err();
     let name = match error {
         None => "done",
@@ -46,7 +46,7 @@ fn reply(message: impl Serialize, body: &[u8]) -> Reply {
     Reply { meta: wire::encode(&Ok::<_, Error>(message)).into(), body: vec![Bytes::copy_from_slice(body)] }
 }
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     bench.clear("a server that answers wrongly", 0);
     let (server, replies) = (rpc(3), Arc::new(Mutex::new(VecDeque::<Reply>::new())));
     let next = replies.clone();

@@ -41,7 +41,7 @@ struct Case {
     after: SlotState,
 }
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     for trick in [Trick::Fails, Trick::FindsNoSpace, Trick::Dies].repeat(3) {
         let procedure = bench.any(&[Create, Append, Fence, Reopen, Bury, Pass, Start, Read, Refill, Replace, Remove]);
         let case = prepare(bench, procedure).await?;

@@ -38,7 +38,7 @@ const SCHEMES: [Scheme; 2] = [Scheme::ReedSolomon { k: 2, m: 1 }, Scheme::Replic
 /// Above the volumes of all drawn slots.
 const LATER: u64 = 100;
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     bench.clear("slots in every state", DRIVE_BYTES);
     let (states, usage, roomy) = prepare(bench).await?;
     let with = |wanted: &[State]| -> Vec<SlotAddress> { states.keys().copied().filter(|at| wanted.contains(&states[at])).collect() };

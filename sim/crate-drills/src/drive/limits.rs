@@ -17,7 +17,7 @@ const MIB: u64 = 1 << 20;
 const MARGIN: u64 = 48 << 10;
 const MOMENT: Duration = Duration::from_millis(50);
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     space(bench).await?;
     requests(bench).await?;
     queue(bench).await?;
@@ -71,7 +71,7 @@ async fn space(bench: &mut Bench) -> Verdict {
 }
 
 /// A drive that is full for large objects takes small shards, and slots for them.
-pub async fn small_objects(bench: &mut Bench) -> Verdict {
+pub(super) async fn small_objects(bench: &mut Bench) -> Verdict {
     let (total, reserve, room) = (64_000 * MIB, 256 * MIB, 64 * MIB);
     bench.clear("small objects on a full drive", total);
     bench.scheme = Scheme::ReedSolomon { k: 8, m: 2 };

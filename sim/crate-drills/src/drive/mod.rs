@@ -21,9 +21,9 @@ mod pace;
 mod recovery;
 mod scrub;
 mod server;
-pub mod shards;
-pub mod slot;
-pub mod superblock;
+pub(crate) mod shards;
+pub(crate) mod slot;
+pub(crate) mod superblock;
 mod tricks;
 mod upkeep;
 
@@ -33,7 +33,7 @@ use bench::Bench;
 use rand_chacha::ChaCha12Rng;
 use sim_base::outsider::Outsider;
 
-pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
     on_own_machine("drive-drill", Outsider::DriveDrill, async move {
         let mut bench = Bench::new(random);
         trials(&mut bench).await.map_err(|text| format!("{}: {text}", bench.trial))

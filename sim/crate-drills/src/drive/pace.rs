@@ -41,7 +41,7 @@ async fn shared_turns() -> Verdict {
     same("the pieces that begin", turns.iter().map(Result::is_ok).collect(), vec![true, true, false, true])
 }
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     shared_turns().await?;
     let usual = Case {
         name: "harmless work",

@@ -44,7 +44,7 @@ enum IndexMishap {
 
 const NEVER_READY: &str = "the slot is not ready after four tries";
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     for _ in 0..6 {
         last_batch(bench).await?;
     }

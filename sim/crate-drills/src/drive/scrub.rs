@@ -34,7 +34,7 @@ enum ScrubTrial {
 
 use ScrubTrial::{DriveAddedAgain, FailedStep, Restart, TwoRounds};
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     let trial = bench.any(&[TwoRounds, Restart, DriveAddedAgain, FailedStep]);
     bench.clear(&format!("a scrub, {trial:?}"), DRIVE_BYTES);
     let drive = done("a start", bench.open().await)?;
@@ -108,7 +108,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
 }
 
 /// A node runs for seconds at a time, with rounds of 14 days. Each start must read another piece, and an overdue round all the rest.
-pub async fn short_runs(bench: &mut Bench) -> Verdict {
+pub(super) async fn short_runs(bench: &mut Bench) -> Verdict {
     const DAY: Duration = Duration::from_hours(24);
     let (_, slot) = bench.begin("a scrub on a machine that is mostly off").await?;
     bench.put(&slot, &[512; SHARDS]).await?;

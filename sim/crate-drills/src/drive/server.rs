@@ -38,7 +38,7 @@ fn shard(blob: BlobId) -> ShardAddress {
     ShardAddress { at: AT, blob }
 }
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     let (_, slot) = bench.begin("a server").await?;
     let blobs = bench.put(&slot, &[2 * BLOCK + 5, 700, 700, 700, 700, 700, 700, 700, 700]).await?;
     let broken = SimDrive::new("a broken drive", DRIVE_BYTES);

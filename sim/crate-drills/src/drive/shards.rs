@@ -13,10 +13,10 @@ use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub const AT: SlotAddress = SlotAddress { volume: VolumeId(7), generation: Generation(0), slot: SlotIndex(1) };
-pub const SCHEME: Scheme = Scheme::ReedSolomon { k: 2, m: 1 };
+pub(crate) const AT: SlotAddress = SlotAddress { volume: VolumeId(7), generation: Generation(0), slot: SlotIndex(1) };
+pub(crate) const SCHEME: Scheme = Scheme::ReedSolomon { k: 2, m: 1 };
 /// No slot has heard of it.
-pub const UNKNOWN: BlobId = BlobId { writer: WriterId(2), counter: 0 };
+pub(crate) const UNKNOWN: BlobId = BlobId { writer: WriterId(2), counter: 0 };
 /// Sizes of shards: around a sector and a hole, and around a block.
 const SMALL: [usize; 8] = [1, 300, 512, 3000, 4096, 5000, 9000, 13_000];
 const LARGE: [usize; 3] = [SHARD_BLOCK_BYTES, SHARD_BLOCK_BYTES + 700, 2 * SHARD_BLOCK_BYTES + 1];
@@ -24,7 +24,7 @@ const LARGE: [usize; 3] = [SHARD_BLOCK_BYTES, SHARD_BLOCK_BYTES + 700, 2 * SHARD
 const LARGE_MAX: usize = 4;
 
 #[derive(Clone, Default)]
-pub struct ShardModel {
+pub(crate) struct ShardModel {
     pub living: BTreeMap<BlobId, (ShardHeader, Bytes)>,
     pub dead: BTreeSet<BlobId>,
     pub epoch: u64,
@@ -35,7 +35,7 @@ pub struct ShardModel {
 }
 
 /// A refusal without its text.
-pub fn kind<T>(outcome: &Result<T, Refusal>) -> String {
+pub(crate) fn kind<T>(outcome: &Result<T, Refusal>) -> String {
     match outcome {
         Ok(_) => "done".to_owned(),
         Err(Refusal::Invalid { .. }) => "invalid".to_owned(),
@@ -50,11 +50,11 @@ pub fn kind<T>(outcome: &Result<T, Refusal>) -> String {
     }
 }
 
-pub fn blocks(shard: &[u8]) -> u32 {
+pub(crate) fn blocks(shard: &[u8]) -> u32 {
     u32::try_from(shard.len().div_ceil(SHARD_BLOCK_BYTES)).expect("a few blocks")
 }
 
-pub async fn send(slot: &Arc<Slot>, operation: Operation) -> WriteResult {
+pub(crate) async fn send(slot: &Arc<Slot>, operation: Operation) -> WriteResult {
     match operation {
         Operation::Append { blob, epoch, header, bytes } => slot.append(blob, epoch, header, bytes).await,
         Operation::Fence { epoch } => slot.fence(epoch).await,
@@ -83,18 +83,18 @@ impl ShardModel {
     }
 
     /// The append of a new shard under the slot's epoch.
-    pub fn append(&mut self, random: &mut ChaCha12Rng) -> Operation {
+    pub(crate) fn append(&mut self, random: &mut ChaCha12Rng) -> Operation {
         let (header, bytes) = self.shard(random);
         Operation::Append { blob: any_blob(random), epoch: Epoch(self.epoch), header, bytes }
     }
 
     /// The deletion of up to `most` living shards.
-    pub fn bury(&self, most: usize, random: &mut ChaCha12Rng) -> Operation {
+    pub(crate) fn bury(&self, most: usize, random: &mut ChaCha12Rng) -> Operation {
         Operation::Bury { blobs: self.living.keys().copied().sample(random, most) }
     }
 
     /// Some write. `last` is the shard before it, which may still wait for the same sync.
-    pub fn draw(&mut self, last: Option<&Operation>, random: &mut ChaCha12Rng) -> Operation {
+    pub(crate) fn draw(&mut self, last: Option<&Operation>, random: &mut ChaCha12Rng) -> Operation {
         let (near, epoch) = (Epoch(self.epoch - 1 + random.random_range(0..3)), Epoch(self.epoch));
         if self.sealed && random.random_bool(0.4) {
             return Operation::Reopen { epoch: Epoch(self.epoch + 1) };
@@ -124,7 +124,7 @@ impl ShardModel {
     }
 
     /// Follow a write, and return the [`kind`] of its outcome.
-    pub fn take(&mut self, operation: &Operation) -> String {
+    pub(crate) fn take(&mut self, operation: &Operation) -> String {
         let stale = format!("stale at {}", self.epoch);
         match operation {
             Operation::Append { blob, epoch, header, bytes } => {
@@ -152,7 +152,7 @@ impl ShardModel {
     }
 
     /// Ask an undamaged slot in every way, and read some of its shards.
-    pub async fn compare(&self, slot: &Slot, reads: usize, random: &mut ChaCha12Rng) -> Verdict {
+    pub(crate) async fn compare(&self, slot: &Slot, reads: usize, random: &mut ChaCha12Rng) -> Verdict {
         same("epoch and fence", slot.fence_state(), (Epoch(self.epoch), self.sealed))?;
         let bytes = self.living.values().map(|(_, bytes)| bytes.len() as u64).sum();
         same("shards and their bytes", slot.usage(), (self.living.len() as u64, bytes))?;

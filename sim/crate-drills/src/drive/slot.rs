@@ -46,7 +46,7 @@ struct SlotDrill {
     story: Vec<&'static str>,
 }
 
-pub async fn run(random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(random: ChaCha12Rng) -> Verdict {
     let platter = SimDrive::new("the spare drive", 64 << 30);
     let machine = Machine::start("drill", Outsider::Drill.address(), vec![platter.clone()], std::future::pending::<()>);
     let mut model = ShardModel::default();

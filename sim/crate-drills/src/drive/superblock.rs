@@ -24,7 +24,7 @@ const MOUNTS: usize = 12;
 /// [`drive::format`] or [`drive::mount`].
 type Step = fn(&Arc<dyn Disk>, ClusterId, DriveId) -> Result<Identity, drive::Error>;
 
-pub async fn run(mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(mut random: ChaCha12Rng) -> Verdict {
     let foreign = SimDrive::new("a folder with other files", 1 << 30);
     create(&foreign, FOREIGN[random.random_range(0..FOREIGN.len())]).await?;
     is_refused(&foreign, drive::format, CLUSTER, DRIVE).await?;
@@ -96,7 +96,7 @@ async fn is_left_to_a_newer_build(platter: &SimDrive, name: &'static str) -> Ver
 }
 
 /// Gives the header in the sector at `offset` another format version, under a right checksum.
-pub fn raise_version(file: &dyn DiskFile, offset: u64, version: u32) -> disk::Result<()> {
+pub(crate) fn raise_version(file: &dyn DiskFile, offset: u64, version: u32) -> disk::Result<()> {
     let mut sector = [0; 512];
     file.read_at(offset, &mut sector)?;
     sector[8..12].copy_from_slice(&version.to_le_bytes());

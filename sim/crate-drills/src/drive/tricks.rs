@@ -7,10 +7,10 @@ use runtime::time::{Instant, now};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-pub use runtime::disk::intercept::CallKind as StepKind;
+pub(super) use runtime::disk::intercept::CallKind as StepKind;
 
 #[derive(Clone, Debug)]
-pub struct Step {
+pub(super) struct Step {
     pub kind: StepKind,
     /// Of an open file, the name that it was opened by.
     pub name: String,
@@ -19,13 +19,13 @@ pub struct Step {
 }
 
 impl Step {
-    pub fn is_on_slot_file(&self, kind: StepKind) -> bool {
+    pub(super) fn is_on_slot_file(&self, kind: StepKind) -> bool {
         self.kind == kind && self.name.contains(".slot") && !self.name.contains(".index")
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Trick {
+pub(super) enum Trick {
     /// With EIO. A failed sync closes the drive, as a real one does.
     Fails,
     /// A write gets half way.
@@ -36,7 +36,7 @@ pub enum Trick {
     Waits,
 }
 
-pub struct Tricks {
+pub(super) struct Tricks {
     state: Mutex<State>,
     /// A step waits for a sync of this drive, which is stuck.
     gate: SimDrive,
@@ -57,25 +57,25 @@ struct Plan {
 }
 
 /// All steps that a plan picks.
-pub const ALL: Range<usize> = 0..usize::MAX;
+pub(super) const ALL: Range<usize> = 0..usize::MAX;
 
 impl Tricks {
-    pub fn new() -> Arc<Tricks> {
+    pub(super) fn new() -> Arc<Tricks> {
         Arc::new(Tricks { state: Mutex::default(), gate: SimDrive::new("a gate", 0) })
     }
 
-    pub fn over(self: &Arc<Tricks>, disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
+    pub(super) fn over(self: &Arc<Tricks>, disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
         intercept::wrap(disk, self.clone())
     }
 
     /// Of the coming steps that `picks` accepts, those with the numbers `which` meet the trick.
-    pub fn plan(&self, trick: Trick, which: Range<usize>, picks: fn(&Step) -> bool) {
+    pub(super) fn plan(&self, trick: Trick, which: Range<usize>, picks: fn(&Step) -> bool) {
         self.gate.set_stuck(true);
         self.state().plan = Some(Plan { trick, picks, which, seen: 0 });
     }
 
     /// Ends the plan, and returns the last step that it struck.
-    pub fn end(&self) -> Option<Step> {
+    pub(super) fn end(&self) -> Option<Step> {
         self.gate.set_stuck(false);
         let mut state = self.state();
         state.plan = None;
@@ -83,7 +83,7 @@ impl Tricks {
     }
 
     /// The steps since the last call.
-    pub fn take_steps(&self) -> Vec<Step> {
+    pub(super) fn take_steps(&self) -> Vec<Step> {
         std::mem::take(&mut self.state().steps)
     }
 

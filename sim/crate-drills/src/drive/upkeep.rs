@@ -27,7 +27,7 @@ enum Question {
     Scrub,
 }
 
-pub async fn run(bench: &mut Bench) -> Verdict {
+pub(super) async fn run(bench: &mut Bench) -> Verdict {
     due_indexes(bench).await?;
     single_shard(bench).await?;
     runs(bench).await?;

@@ -20,7 +20,7 @@ const BUCKET: BucketId = BucketId(1);
 const EVENTS_MAX: usize = 5;
 const RESULTS_KEPT: u128 = 3;
 
-pub fn run(random: &mut ChaCha12Rng) -> Verdict {
+pub(crate) fn run(random: &mut ChaCha12Rng) -> Verdict {
     side::shrink_limits(["queued-events", "completed-results", "event-page"].map(str::to_owned).into());
     bounds(&mut opened(Share { index: 0, of: 1 })?)?;
     shares(random)?;

@@ -1,5 +1,5 @@
 //! The drills of `crates/metadata`.
 
-pub mod limits;
+pub(crate) mod limits;
 mod partition;
-pub mod rows;
+pub(crate) mod rows;

@@ -13,7 +13,7 @@ const MAPS: usize = 4;
 const VOLUMES: u64 = 6;
 const DOMAINS: [Domain; 4] = [Domain::Drive, Domain::Node, Domain::Rack, Domain::Zone];
 
-pub fn run(random: &mut ChaCha12Rng) -> Verdict {
+pub(crate) fn run(random: &mut ChaCha12Rng) -> Verdict {
     for _ in 0..MAPS {
         let shape = [4, 2, 2, 3].map(|most: u16| random.random_range(1..=most));
         let mut map = spread::map(shape[0].into(), shape[1].into(), shape[2].into(), shape[3]);

@@ -20,7 +20,7 @@ const CLASSES: [Scheme; 5] = [
 ];
 
 /// Zones that are alike, each of `racks` racks with `nodes` nodes.
-pub fn map(zones: u64, racks: u64, nodes: u64, drives: u16) -> ClusterMap {
+pub(crate) fn map(zones: u64, racks: u64, nodes: u64, drives: u16) -> ClusterMap {
     let node = |index: u64| {
         let (id, rack) = (NodeId(index + 1), index / nodes);
         let drive = |ordinal| {
@@ -33,7 +33,7 @@ pub fn map(zones: u64, racks: u64, nodes: u64, drives: u16) -> ClusterMap {
     ClusterMap { cluster: ClusterId(1), version: 1, nodes: (0..zones * racks * nodes).map(node).collect() }
 }
 
-pub fn run(random: &mut ChaCha12Rng) -> Verdict {
+pub(crate) fn run(random: &mut ChaCha12Rng) -> Verdict {
     for _ in 0..MAPS {
         let map = map(random.random_range(1..=4), random.random_range(1..=2), random.random_range(1..=2), random.random_range(1..=3));
         let allocator = Allocator::new(&map);

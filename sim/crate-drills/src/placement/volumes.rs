@@ -30,7 +30,7 @@ struct VolumeModel {
     attempt: u64,
 }
 
-pub fn run(random: &mut ChaCha12Rng) -> Verdict {
+pub(crate) fn run(random: &mut ChaCha12Rng) -> Verdict {
     let map = spread::map(3, 1, 2, 2);
     let places = map.nodes.iter().flat_map(|node| node.drives.iter().map(|drive| SlotPlace { node: node.id, drive: drive.id })).collect();
     let (mut model, mut rows) = (VolumeModel { places, ..VolumeModel::default() }, MemoryRows::default());

@@ -34,31 +34,31 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use storage::Server;
 
-pub const NODE: NodeId = NodeId(1);
+pub(super) const NODE: NodeId = NodeId(1);
 /// Slot i of the layout begins on drive i + 1. Of all drives, only `HOME` is the keeper's.
-pub const SPARE: DriveId = DriveId(7);
-pub const HOME: DriveId = DriveId(8);
-pub const DRIVES: u64 = 8;
-pub const DRIVE_BYTES: u64 = 64 << 30;
-pub const PARTITIONS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
+pub(super) const SPARE: DriveId = DriveId(7);
+pub(super) const HOME: DriveId = DriveId(8);
+pub(super) const DRIVES: u64 = 8;
+pub(super) const DRIVE_BYTES: u64 = 64 << 30;
+pub(super) const PARTITIONS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
 /// Of the volume. Its slots are still open under the one before.
-pub const EPOCH: Epoch = Epoch(3);
+pub(super) const EPOCH: Epoch = Epoch(3);
 /// The age of the oldest read at the keeper's node.
-pub const READING_MS: u64 = 4_321;
+pub(super) const READING_MS: u64 = 4_321;
 /// Longer than any case, in seconds.
-pub const NEVER: u64 = 10_000;
+pub(super) const NEVER: u64 = 10_000;
 const LOOK: Duration = Duration::from_millis(250);
 
 /// A file of the volume: its drive, and the index of its slot.
-pub type File = (DriveId, SlotIndex);
+pub(super) type File = (DriveId, SlotIndex);
 
 #[derive(Clone)]
-pub struct EncodedBlob {
+pub(super) struct EncodedBlob {
     pub header: ShardHeader,
     pub shards: Vec<Bytes>,
 }
 
-pub struct Bench {
+pub(super) struct Bench {
     pub random: ChaCha12Rng,
     /// What was drawn, for people.
     pub story: Vec<String>,
@@ -84,11 +84,11 @@ pub struct Bench {
     servers: [Arc<Server>; 2],
 }
 
-pub fn secs(seconds: u64) -> Duration {
+pub(super) fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-pub fn place(drive: DriveId) -> SlotPlace {
+pub(super) fn place(drive: DriveId) -> SlotPlace {
     SlotPlace { node: NODE, drive }
 }
 
@@ -98,7 +98,7 @@ fn rpc(node: NodeId, address: IpAddr) -> Rpc {
 }
 
 impl Bench {
-    pub async fn start(scheme: Scheme, address: IpAddr, platters: Vec<SimDrive>, mut random: ChaCha12Rng) -> Bench {
+    pub(super) async fn start(scheme: Scheme, address: IpAddr, platters: Vec<SimDrive>, mut random: ChaCha12Rng) -> Bench {
         let (script, rpc, ends) = (Script::default(), rpc(NODE, address), [rpc(NODE, address), rpc(NODE, address)]);
         let servers = [Server::open(&ends[0], Vec::new()).await.0, Server::open(&ends[1], Vec::new()).await.0].map(Arc::new);
         let shared = script.clone();
@@ -165,50 +165,50 @@ impl Bench {
         }
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.script.state()
     }
 
-    pub fn pick<T: Copy + Debug>(&mut self, among: &[T]) -> T {
+    pub(super) fn pick<T: Copy + Debug>(&mut self, among: &[T]) -> T {
         let picked = *among.choose(&mut self.random).expect("there are some");
         self.story.push(format!("{picked:?}"));
         picked
     }
 
     /// True in one case of `one_in`.
-    pub fn maybe(&mut self, what: &str, one_in: u32) -> bool {
+    pub(super) fn maybe(&mut self, what: &str, one_in: u32) -> bool {
         let is_so = self.random.random_ratio(1, one_in);
         self.story.extend(is_so.then(|| what.to_owned()));
         is_so
     }
 
-    pub fn some_partition(&mut self) -> GroupId {
+    pub(super) fn some_partition(&mut self) -> GroupId {
         *PARTITIONS.choose(&mut self.random).expect("there are some")
     }
 
-    pub fn platter(&self, drive: DriveId) -> &SimDrive {
+    pub(super) fn platter(&self, drive: DriveId) -> &SimDrive {
         &self.platters[drive.0 as usize - 1]
     }
 
-    pub fn address(&self, slot: SlotIndex) -> SlotAddress {
+    pub(super) fn address(&self, slot: SlotIndex) -> SlotAddress {
         SlotAddress { volume: self.volume, generation: Generation(0), slot }
     }
 
     /// The file of the case's slot in the present layout.
-    pub fn own(&self) -> File {
+    pub(super) fn own(&self) -> File {
         (self.state().volumes[&self.volume].slots[usize::from(self.slot.0)].drive, self.slot)
     }
 
-    pub fn layout(&self) -> Vec<File> {
+    pub(super) fn layout(&self) -> Vec<File> {
         self.others.iter().copied().chain([self.own()]).collect()
     }
 
-    pub fn change_volume(&self, change: impl FnOnce(&mut Volume)) {
+    pub(super) fn change_volume(&self, change: impl FnOnce(&mut Volume)) {
         change(self.state().volumes.get_mut(&self.volume).expect("it is known"));
     }
 
     /// From now on the case is about a new volume with the same layout, and no files yet. Its id is so much higher.
-    pub fn next_volume(&mut self, step: u64) -> VolumeId {
+    pub(super) fn next_volume(&mut self, step: u64) -> VolumeId {
         let volume = Volume { id: VolumeId(self.volume.0 + step), ..self.state().volumes[&self.volume].clone() };
         self.volume = volume.id;
         self.state().volumes.insert(volume.id, volume);
@@ -216,32 +216,32 @@ impl Bench {
     }
 
     /// That of the keeper's node.
-    pub fn pace(&self) -> Arc<storage::Pace> {
+    pub(super) fn pace(&self) -> Arc<storage::Pace> {
         self.servers[0].pace().clone()
     }
 
     /// Keeps fills off `HOME` for up to 5 s.
-    pub async fn take_turn(&self) -> storage::DriveTurn {
+    pub(super) async fn take_turn(&self) -> storage::DriveTurn {
         self.servers[0].fill_turn(HOME).await.0
     }
 
-    pub fn place_slot(&self, drive: DriveId) {
+    pub(super) fn place_slot(&self, drive: DriveId) {
         self.change_volume(|volume| volume.slots[usize::from(self.slot.0)] = place(drive));
     }
 
     /// The slot was moved, as by a finished work.
-    pub fn move_slot(&self, drive: DriveId) {
+    pub(super) fn move_slot(&self, drive: DriveId) {
         self.place_slot(drive);
         self.change_volume(|volume| volume.epoch.0 += 1);
     }
 
-    pub fn begin_work(&self, to: DriveId) {
+    pub(super) fn begin_work(&self, to: DriveId) {
         let plan = Plan::Move { slot: self.slot, to: place(to), at_risk: false };
         self.state().works.push(Work { volume: self.volume, epoch: EPOCH, attempt: 100 + self.volume.0, plan });
     }
 
     /// The drive gives no answer, in one of the ways in which that happens.
-    pub fn silence(&mut self, drive: DriveId) {
+    pub(super) fn silence(&mut self, drive: DriveId) {
         use storage::Error::{Busy, Drive, NotReady, Unknown, Unreachable};
         let detail = String::new;
         let ways = [
@@ -255,18 +255,18 @@ impl Bench {
         self.state().failing.insert(drive, way);
     }
 
-    pub fn hide_file(&self, drive: DriveId) {
+    pub(super) fn hide_file(&self, drive: DriveId) {
         self.state().failing.insert(drive, storage::Error::NotFound);
     }
 
     /// Calls of this kind fail. If they go to partitions, only those to a drawn one do.
-    pub fn refuse(&mut self, call: Call) {
+    pub(super) fn refuse(&mut self, call: Call) {
         let to = matches!(call, Call::Named | Call::Settle | Call::Collect).then(|| self.some_partition().0);
         self.state().refused.insert((call, to));
     }
 
     /// All slots and groups answer again, and the volume has no work.
-    pub fn lift_obstacles(&self) {
+    pub(super) fn lift_obstacles(&self) {
         let mut state = self.state();
         state.failing.clear();
         state.damaged.clear();
@@ -277,20 +277,20 @@ impl Bench {
     }
 
     /// The node learns that a partition went through a group recovery.
-    pub fn recover_partition(&mut self) {
+    pub(super) fn recover_partition(&mut self) {
         let partition = self.some_partition();
         self.recover(partition);
     }
 
     /// The same for a given partition. [`Bench::lift_obstacles`] confirms it.
-    pub fn recover(&self, partition: protocol::GroupId) {
+    pub(super) fn recover(&self, partition: protocol::GroupId) {
         self.state().confirmed.numbers.clear();
         let known = self.groups.known(partition).expect("it was founded");
         self.groups.learn(partition, &Members { version: VERSIONS_PER_RECOVERY, ..known });
     }
 
     /// A second node that serves the same drives.
-    pub async fn start_neighbour(&mut self) -> NodeId {
+    pub(super) async fn start_neighbour(&mut self) -> NodeId {
         let neighbour = rpc(NodeId(2), self.rpc.listens_at().ip());
         neighbour.register(storage::messages::SERVICE, self.slots.clone());
         self.tasks.push(neighbour.listen().await.expect("the machine is its own"));
@@ -299,7 +299,7 @@ impl Bench {
     }
 
     /// Mounts the drive when it is first needed.
-    pub async fn drive(&self, id: DriveId) -> Arc<drive::Drive> {
+    pub(super) async fn drive(&self, id: DriveId) -> Arc<drive::Drive> {
         let server = &self.servers[usize::from(id != HOME)];
         loop {
             if let Some((_, drive)) = server.open_drives().into_iter().find(|(open, _)| *open == id) {
@@ -310,7 +310,7 @@ impl Bench {
     }
 
     /// Creates the file when it is first needed.
-    pub async fn file_at(&self, drive: DriveId, at: SlotAddress) -> Arc<Slot> {
+    pub(super) async fn file_at(&self, drive: DriveId, at: SlotAddress) -> Arc<Slot> {
         let drive = self.drive(drive).await;
         if drive.slot(at).is_err() {
             drive.create_slot(at, Epoch(EPOCH.0 - 1), self.scheme).await.expect("its drive is sound");
@@ -318,29 +318,29 @@ impl Bench {
         drive.slot(at).expect("it was created")
     }
 
-    pub async fn file(&self, (drive, slot): File) -> Arc<Slot> {
+    pub(super) async fn file(&self, (drive, slot): File) -> Arc<Slot> {
         self.file_at(drive, self.address(slot)).await
     }
 
     /// Starts the keeper. Both times are in seconds.
-    pub async fn keep(&mut self, round: u64, strays_stay: u64) {
+    pub(super) async fn keep(&mut self, round: u64, strays_stay: u64) {
         self.drive(HOME).await;
         self.tasks.push(self.keeper.run(ComparisonSchedule { round: secs(round), strays_stay: secs(strays_stay) }));
     }
 
     /// Holds all calls of this kind from now on, and returns when one has come.
-    pub async fn hold(&self, call: Call) -> Verdict {
+    pub(super) async fn hold(&self, call: Call) -> Verdict {
         self.state().held = Some(call);
         let before = self.state().count(call);
         self.within(60, &format!("a call of {call:?} comes"), |bench| bench.state().count(call) > before).await
     }
 
-    pub fn release(&self) {
+    pub(super) fn release(&self) {
         self.state().held = None;
     }
 
     /// Demands that `what` comes true within so many seconds.
-    pub async fn within(&self, seconds: u64, what: &str, holds: impl Fn(&Bench) -> bool) -> Verdict {
+    pub(super) async fn within(&self, seconds: u64, what: &str, holds: impl Fn(&Bench) -> bool) -> Verdict {
         let deadline = now() + secs(seconds);
         while !holds(self) {
             demand(now() < deadline, || format!("{seconds} s pass before {what}"))?;
@@ -350,7 +350,7 @@ impl Bench {
     }
 
     /// Demands that `what` stays true for so many seconds.
-    pub async fn throughout(&self, seconds: u64, what: &str, holds: impl Fn(&Bench) -> bool) -> Verdict {
+    pub(super) async fn throughout(&self, seconds: u64, what: &str, holds: impl Fn(&Bench) -> bool) -> Verdict {
         let end = now() + secs(seconds);
         while now() < end {
             demand(holds(self), || format!("it is not true for {seconds} s that {what}"))?;
@@ -360,11 +360,11 @@ impl Bench {
     }
 
     /// Demands that the keeper has asked for work. If it has not, it is no merit that it did nothing wrong.
-    pub fn has_reported(&self) -> Verdict {
+    pub(super) fn has_reported(&self) -> Verdict {
         demand(self.state().report.is_some(), || "the node has never reported".to_owned())
     }
 
-    pub fn no_wrong_call(&self) -> Verdict {
+    pub(super) fn no_wrong_call(&self) -> Verdict {
         self.state().wrong.first().cloned().map_or(Ok(()), Err)
     }
 }

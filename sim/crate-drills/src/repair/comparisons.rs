@@ -30,7 +30,7 @@ impl Bench {
     }
 
     /// A blob is missing if k others have it, it is referenced, and it is neither present nor deleted here.
-    pub async fn compares_each_round(&mut self) -> Verdict {
+    pub(super) async fn compares_each_round(&mut self) -> Verdict {
         self.place_slot(HOME);
         self.stock().await;
         let (others, own) = (self.others.clone(), self.file(self.own()).await);
@@ -67,7 +67,7 @@ impl Bench {
     }
 
     /// A read that misses a shard, and a scrub, each find the gap long before the next round.
-    pub async fn compares_when_asked(&mut self) -> Verdict {
+    pub(super) async fn compares_when_asked(&mut self) -> Verdict {
         self.place_slot(HOME);
         self.stock().await;
         self.keep(NEVER, NEVER).await;
@@ -94,7 +94,7 @@ impl Bench {
     }
 
     /// A comparison without all answers is retried, and the pause doubles: from 0.25 s to 10 s until one has sufficed, then from 10 s.
-    pub async fn compares_again(&mut self) -> Verdict {
+    pub(super) async fn compares_again(&mut self) -> Verdict {
         #[derive(Clone, Copy, Debug)]
         enum Silence {
             AllSlots,
@@ -124,7 +124,7 @@ impl Bench {
     }
 
     /// A slot without its file is damaged if the layout places it here, unless it was never created.
-    pub async fn misses_a_file(&mut self) -> Verdict {
+    pub(super) async fn misses_a_file(&mut self) -> Verdict {
         #[derive(Clone, Copy, PartialEq, Debug)]
         enum Absence {
             Plain,
@@ -177,7 +177,7 @@ impl Bench {
     }
 
     /// A volume that is Building at a later epoch is being reopened. It holds blobs, so the first pass of a drive must miss its file.
-    pub async fn misses_a_file_while_reopening(&mut self) -> Verdict {
+    pub(super) async fn misses_a_file_while_reopening(&mut self) -> Verdict {
         let others = self.others.clone();
         self.stock_with(1, &others).await;
         self.place_slot(HOME);

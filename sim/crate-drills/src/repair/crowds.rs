@@ -10,7 +10,7 @@ use runtime::time::sleep;
 use std::collections::BTreeSet;
 
 impl Bench {
-    pub async fn meets_a_crowd(&mut self) -> Verdict {
+    pub(super) async fn meets_a_crowd(&mut self) -> Verdict {
         match self.pick(&["works", "works", "unreadable blobs", "damaged slots", "last copies", "garbage", "garbage", "orphans"]) {
             "works" => self.fills_several_slots().await,
             "unreadable blobs" => self.meets_many_unreadable_blobs().await,

@@ -23,7 +23,7 @@ const SOON: u64 = 12;
 
 /// What the remains wait for, once they are found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Hurdle {
+pub(super) enum Hurdle {
     /// Only condition 4 is open. It is met in one of three ways.
     FullDrive,
     Confirmation,
@@ -41,7 +41,7 @@ type Node = watch::Sender<Option<RollCall>>;
 
 impl Bench {
     /// Remains in a sealed and an open volume stay until `hurdle` is taken. The running uploads beside them stay throughout.
-    pub async fn deletes_cut_uploads(&mut self, hurdle: Hurdle) -> Verdict {
+    pub(super) async fn deletes_cut_uploads(&mut self, hurdle: Hurdle) -> Verdict {
         self.control.learn_level(feature::DOUBTS);
         self.state().directory = Some(Default::default());
         let layout = self.layout();

@@ -34,7 +34,7 @@ impl Bench {
     }
 
     /// Queues an entry of one or two steps, with blobs in these volumes. They may be deleted `from` then on.
-    pub fn queue(&mut self, partition: GroupId, volumes: &[VolumeId], from: Option<Instant>) {
+    pub(super) fn queue(&mut self, partition: GroupId, volumes: &[VolumeId], from: Option<Instant>) {
         let steps = self.random.random_range(1..=2);
         self.queue_steps(steps, partition, volumes, from);
     }
@@ -51,7 +51,7 @@ impl Bench {
         }
     }
 
-    pub fn collector(&self) -> Collector {
+    pub(super) fn collector(&self) -> Collector {
         Collector {
             control: self.control.clone(),
             storage: self.storage.clone(),
@@ -62,7 +62,7 @@ impl Bench {
     }
 
     /// Starts the auditor. Both times are in seconds.
-    pub fn audit(&mut self, round: u64, after: u64) {
+    pub(super) fn audit(&mut self, round: u64, after: u64) {
         let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
         let (partitions, round, after) = (PARTITIONS.into(), secs(round), secs(after));
         self.tasks.push(Auditor { node: NODE, control, storage, walks, partitions, round, after }.run(Default::default()));
@@ -70,7 +70,7 @@ impl Bench {
 
     /// Entries that must stay hold up no others, even if they fill all pages of a round. Their volume is tried again after 5 s, and the
     /// pause doubles until a try succeeds.
-    pub async fn collects_a_long_queue(&mut self) -> Verdict {
+    pub(super) async fn collects_a_long_queue(&mut self) -> Verdict {
         self.stock_with(0, &self.layout()).await;
         let (troubled, calm, silent, partition) = (self.volume, self.add_volume(VolumeState::Open).await, self.own().0, PARTITIONS[0]);
         let is_long = runtime::shrinkable("garbage-page", false, true) && self.maybe("beyond a round", 2);
@@ -97,7 +97,7 @@ impl Bench {
     }
 
     /// Candidates are bounded over all volumes, and wait for longer than a round. The log tells the count and size of what is deleted.
-    pub async fn audits_many_orphans(&mut self) -> Verdict {
+    pub(super) async fn audits_many_orphans(&mut self) -> Verdict {
         // No other case has these volumes, so the log tells them apart.
         let (former, step, each) =
             (self.volume, self.random.random_range(1 << 20..1 << 40), runtime::shrinkable("audit-candidates", 9, 60));
@@ -131,7 +131,7 @@ impl Bench {
     }
 
     /// Entries wait for the grace period and the oldest read. Those of a volume in trouble stay, and hold up no others.
-    pub async fn collects(&mut self) -> Verdict {
+    pub(super) async fn collects(&mut self) -> Verdict {
         #[derive(Clone, Copy, PartialEq, Debug)]
         enum Trouble {
             None,
@@ -200,7 +200,7 @@ impl Bench {
     }
 
     /// Orphans of sealed volumes are deleted by one node, after the delay and the floors, and only while everything answers.
-    pub async fn audits(&mut self) -> Verdict {
+    pub(super) async fn audits(&mut self) -> Verdict {
         #[derive(Clone, Copy, PartialEq, Debug)]
         enum Trouble {
             None,

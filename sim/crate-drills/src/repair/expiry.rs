@@ -44,7 +44,7 @@ impl ClusterTime {
 
 impl Bench {
     /// After each answer the walker rests four times as long as the answer took.
-    pub async fn walks_with_rests(&mut self) -> Verdict {
+    pub(super) async fn walks_with_rests(&mut self) -> Verdict {
         self.state().time_ms = START_MS;
         self.state().lifecycles.insert((PARTITIONS[0], BucketId(1)), Lifecycle { due: [0].into(), ..Lifecycle::default() });
         self.tasks
@@ -60,7 +60,7 @@ impl Bench {
     }
 
     /// No mark makes a row older than it is. All due rows of the led partitions go, whatever befalls the buckets and partitions before.
-    pub async fn expires(&mut self) -> Verdict {
+    pub(super) async fn expires(&mut self) -> Verdict {
         use ClusterTime::*;
         let time = self.pick(&[Runs, Runs, Runs, IsUnknown, Stands, AdvancesOnce, CatchesUp, CatchesUpInFits]);
         let [first, second, foreign] = PARTITIONS;

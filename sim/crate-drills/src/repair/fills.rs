@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// How a fill must end.
 #[derive(Clone, Copy)]
-pub enum Ending<'a> {
+pub(super) enum Ending<'a> {
     /// With all blobs but these, which are no loss.
     Filled(&'a [BlobId]),
     /// Without this referenced blob, so that the node looks for its object.
@@ -26,7 +26,7 @@ pub enum Ending<'a> {
 
 /// The state of a garbage queue while a slot moves back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Queue {
+pub(super) enum Queue {
     Readable,
     EmptiedMeanwhile,
     Unreadable,
@@ -37,13 +37,13 @@ pub enum Queue {
 use Ending::{Abandoned, Filled, FilledInDoubt, FilledWithLoss};
 
 impl Bench {
-    pub async fn fill(&mut self) {
+    pub(super) async fn fill(&mut self) {
         self.begin_work(HOME);
         self.keep(NEVER, NEVER).await;
     }
 
     /// Waits for the report. No unfinished file may stay.
-    pub async fn outcome(&self) -> Result<Result<(), FillFailure>, String> {
+    pub(super) async fn outcome(&self) -> Result<Result<(), FillFailure>, String> {
         self.within(60, "the fill ends", |bench| bench.state().outcome.is_some()).await?;
         self.leaves_no_unfinished_file().await?;
         Ok(self.state().outcome.clone().expect("it has come"))
@@ -55,7 +55,7 @@ impl Bench {
         self.within(45, "the unfinished file is removed", is_tidy).await
     }
 
-    pub async fn ends(&self, ending: Ending<'_>) -> Verdict {
+    pub(super) async fn ends(&self, ending: Ending<'_>) -> Verdict {
         let without = match (self.outcome().await?, &ending) {
             (Err(failure), Abandoned) => {
                 return demand(!failure.target && failure.seen <= EPOCH && !failure.why.is_empty(), || format!("it reports {failure:?}"));
@@ -84,7 +84,7 @@ impl Bench {
     }
 
     /// The second of two fills prefers the drives that the first does not read.
-    pub async fn spreads_its_reads(&mut self) -> Verdict {
+    pub(super) async fn spreads_its_reads(&mut self) -> Verdict {
         for _ in 0..2 {
             self.next_volume(1);
             self.stock_with(1, &self.layout()).await;
@@ -101,7 +101,7 @@ impl Bench {
     }
 
     /// The slot's drive is silent. Returns it.
-    pub fn lose_own(&mut self, is_declared_lost: bool) -> DriveId {
+    pub(super) fn lose_own(&mut self, is_declared_lost: bool) -> DriveId {
         let (drive, _) = self.own();
         self.silence(drive);
         self.state().lost.extend(is_declared_lost.then_some(drive));
@@ -109,7 +109,7 @@ impl Bench {
     }
 
     /// Creates the file of this other slot on the spare drive, and reports it as holding last copies.
-    pub async fn report_stray(&self, other: usize) -> File {
+    pub(super) async fn report_stray(&self, other: usize) -> File {
         let stray = (SPARE, self.others[other].1);
         self.file(stray).await;
         self.state().copies.push((stray.1, place(SPARE)));
@@ -117,7 +117,7 @@ impl Bench {
     }
 
     /// Any k good sources are enough. A blob that waits for its commit is rebuilt, and broken writes and deleted blobs are not.
-    pub async fn fills_despite_troubles(&mut self) -> Verdict {
+    pub(super) async fn fills_despite_troubles(&mut self) -> Verdict {
         #[derive(Clone, Copy, Debug)]
         enum Trouble {
             None,
@@ -173,7 +173,7 @@ impl Bench {
     }
 
     /// At least k slots must answer. A missing file is an answer, and a stray slot beside its slot is no second one.
-    pub async fn needs_k_answers(&mut self) -> Verdict {
+    pub(super) async fn needs_k_answers(&mut self) -> Verdict {
         let layout = self.layout();
         self.stock_with(0, &layout).await;
         if self.maybe("never built", 6) {
@@ -195,7 +195,7 @@ impl Bench {
 
     /// It takes one intact list of the layout to its end, or more than there is parity. Last copies need neither, once the silent drives
     /// are gone. Nor does a slot whose drive was declared lost, with all other silent ones.
-    pub async fn needs_complete_lists(&mut self) -> Verdict {
+    pub(super) async fn needs_complete_lists(&mut self) -> Verdict {
         let (layout, has_old_file) = (self.layout(), self.maybe("an old file on the target", 2));
         let files: Vec<File> = layout.iter().copied().chain(has_old_file.then_some((HOME, self.slot))).collect();
         self.stock_with(8, &files).await;
@@ -226,7 +226,7 @@ impl Bench {
     }
 
     /// Stray slots supply what the layout lacks, but bring no deleted blob back.
-    pub async fn reads_stray_slots(&mut self) -> Verdict {
+    pub(super) async fn reads_stray_slots(&mut self) -> Verdict {
         let (k, layout) = (self.k, self.layout());
         if self.maybe("only stray slots answer", 3) {
             let mut strays = Vec::new();
@@ -255,7 +255,7 @@ impl Bench {
     }
 
     /// The target's old file has a blob that the layout has deleted, and whose entry has not left the queue yet.
-    pub async fn moves_back_to_garbage(&mut self, queue: Queue) -> Verdict {
+    pub(super) async fn moves_back_to_garbage(&mut self, queue: Queue) -> Verdict {
         let (old, partition) = ((HOME, self.slot), self.some_partition());
         self.stock().await;
         self.store(&[old]).await;
@@ -286,7 +286,7 @@ impl Bench {
     }
 
     /// The slot was never created: its drive has the file of a forgotten volume with the same id.
-    pub async fn leaves_a_file_of_another_scheme(&mut self) -> Verdict {
+    pub(super) async fn leaves_a_file_of_another_scheme(&mut self) -> Verdict {
         self.stock_with(0, &self.others.clone()).await;
         let (present, n) = ((self.scheme, self.k, self.m), self.scheme.total());
         (self.scheme, self.k, self.m) = (protocol::Scheme::Replicas { n: n as u8 }, 1, n - 1);
@@ -297,7 +297,7 @@ impl Bench {
     }
 
     /// What cannot be done now is retried without a new start, and work that is over ends.
-    pub async fn is_delayed(&mut self) -> Verdict {
+    pub(super) async fn is_delayed(&mut self) -> Verdict {
         #[derive(Clone, Copy, Debug)]
         enum Delay {
             /// Five retries come 3 s apart.
@@ -359,7 +359,7 @@ impl Bench {
     }
 
     /// A target that refuses, fails or would keep less than 5% free is named as the cause.
-    pub async fn blames_its_target(&mut self) -> Verdict {
+    pub(super) async fn blames_its_target(&mut self) -> Verdict {
         #[derive(Clone, Copy, PartialEq, Debug)]
         enum Target {
             RefusesAtOnce,
@@ -403,7 +403,7 @@ impl Bench {
     }
 
     /// The write and the verification each wait for a turn of the target. Nothing waits for one of its node.
-    pub async fn fills_in_turns(&mut self) -> Verdict {
+    pub(super) async fn fills_in_turns(&mut self) -> Verdict {
         self.stock_with(0, &self.layout()).await;
         self.put_sized(100, &self.others.clone()).await;
         self.fill().await;
@@ -426,7 +426,7 @@ impl Bench {
     }
 
     /// From level 10 on, a source gets one call for many shards. Only what that does not bring intact is read alone.
-    pub async fn fills_in_batches(&mut self) -> Verdict {
+    pub(super) async fn fills_in_batches(&mut self) -> Verdict {
         let layout = self.layout();
         for _ in 0..5 {
             self.put_sized(100, &layout).await;
@@ -452,7 +452,7 @@ impl Bench {
     }
 
     /// Sealing raises the epoch once, and needs k fences.
-    pub async fn seals(&mut self) -> Verdict {
+    pub(super) async fn seals(&mut self) -> Verdict {
         let layout = self.layout();
         self.stock_with(2, &layout).await;
         let (was_open, fenced) = (self.maybe("open", 2), self.pick(&[self.k - 1, self.k, layout.len()]));

@@ -17,7 +17,7 @@ impl Bench {
     }
 
     /// The table for a referenced blob with too few shards.
-    pub async fn meets_a_gap(&mut self) -> Verdict {
+    pub(super) async fn meets_a_gap(&mut self) -> Verdict {
         let is_in_place = self.maybe("in place", 6);
         if is_in_place {
             self.place_slot(HOME);
@@ -63,7 +63,7 @@ impl Bench {
 
     /// Lost blobs hold up no repair in place, even more of them than a slot keeps suspects. Their remains stay, and bring no further
     /// rebuild until they can be repaired.
-    pub async fn mends_beside_lost_blobs(&mut self) -> Verdict {
+    pub(super) async fn mends_beside_lost_blobs(&mut self) -> Verdict {
         self.place_slot(HOME);
         let (layout, own, count) = (self.layout(), self.own(), self.pick(&[1, 20]));
         let (former, name, mut blobs) = (self.file(own).await, drive::file_name(self.address(self.slot)), Vec::new());
@@ -99,7 +99,7 @@ impl Bench {
     }
 
     /// No list shows a blob whose header is rotten wherever it lies, be it lost or left by a broken write. It holds up no repair in place.
-    pub async fn mends_beside_an_unlisted_blob(&mut self, is_lost: bool) -> Verdict {
+    pub(super) async fn mends_beside_an_unlisted_blob(&mut self, is_lost: bool) -> Verdict {
         self.place_slot(HOME);
         let (layout, own) = (self.layout(), self.own());
         let (former, mended) = (self.file(own).await, self.put_sized(512, &layout).await);
@@ -120,7 +120,7 @@ impl Bench {
     }
 
     /// A slot leaves a drive that answers without a lost blob, unless its file has remains of it.
-    pub async fn moves_without_a_lost_blob(&mut self) -> Verdict {
+    pub(super) async fn moves_without_a_lost_blob(&mut self) -> Verdict {
         self.stock_with(2, &self.layout()).await;
         let (has_remains, own, others) = (self.maybe("remains", 2), self.own(), self.others.clone());
         let gap = if has_remains { self.store_gap().await } else { self.store(&others[..self.k - 1]).await };
@@ -131,7 +131,7 @@ impl Bench {
 
     /// A slot moves back for its last copies while its drive answers. A gap alone does not hold it up. Deleted blobs leave such gaps,
     /// because stray slots get no tombstones.
-    pub async fn moves_past_a_gap(&mut self) -> Verdict {
+    pub(super) async fn moves_past_a_gap(&mut self) -> Verdict {
         #[derive(Clone, Copy, PartialEq, Debug)]
         enum Obstacle {
             None,
@@ -168,7 +168,7 @@ impl Bench {
     }
 
     /// No blob is given up because a question about it got no answer, or because a shard does not match its writer's checksum.
-    pub async fn doubts_a_gap(&mut self) -> Verdict {
+    pub(super) async fn doubts_a_gap(&mut self) -> Verdict {
         #[derive(Clone, Copy, Debug)]
         enum Doubt {
             Refused(Call),
@@ -205,7 +205,7 @@ impl Bench {
 
     /// A listed blob counts as deleted if it has gone from all slots that listed it, or from more than there is parity, and their files
     /// are still there.
-    pub async fn meets_a_deletion(&mut self) -> Verdict {
+    pub(super) async fn meets_a_deletion(&mut self) -> Verdict {
         let (k, m, others) = (self.k, self.m, self.others.clone());
         let (listed, gone) = self.pick(&[(k + m - 1, m), (k + m - 1, m + 1), (k + m - 1, k + m - 1), (1, 1), (k, k), (k, 1)]);
         self.stock_with(2, &self.layout()).await;
@@ -225,7 +225,7 @@ impl Bench {
     }
 
     /// If rot leaves fewer than k whole shards, k blocks in each stripe are enough.
-    pub async fn goes_stripe_by_stripe(&mut self) -> Verdict {
+    pub(super) async fn goes_stripe_by_stripe(&mut self) -> Verdict {
         let is_in_place = self.maybe("in place", 3);
         if is_in_place {
             self.place_slot(HOME);

@@ -28,11 +28,11 @@ const LAST_COPIES: u8 = 9;
 /// How `PartitionQuery::HasSkipped` begins.
 const HAS_SKIPPED: [u8; 2] = [4, 6];
 
-pub const BUCKETS: u64 = 5;
+pub(super) const BUCKETS: u64 = 5;
 /// Buckets are listed in pages of so many.
 const BUCKET_PAGE: usize = 2;
 /// The rows of a bucket with a lifecycle: in all, for one look ahead, and for one step.
-pub const ROWS: u8 = 24;
+pub(super) const ROWS: u8 = 24;
 const LOOK_ROWS: u8 = 8;
 const STEP_ROWS: u8 = 4;
 
@@ -56,12 +56,12 @@ enum LeaderRequest {
     LastCopiesOf(VolumeId),
 }
 
-pub fn bucket_name(id: BucketId) -> String {
+pub(super) fn bucket_name(id: BucketId) -> String {
     format!("name-{}", id.0)
 }
 
 /// The leader gives out only work that fills a slot on `home`.
-pub async fn serve_leader(script: &Script, home: DriveId, request: Request) -> Reply {
+pub(super) async fn serve_leader(script: &Script, home: DriveId, request: Request) -> Reply {
     fn told(reply: impl Serialize) -> Vec<u8> {
         wire::encode(&Ok::<_, ()>(reply))
     }
@@ -119,7 +119,7 @@ fn end_work(state: &mut State, volume: VolumeId, attempt: u64, outcome: Result<(
 }
 
 /// Commands and queries of all groups.
-pub async fn serve_group(script: &Script, request: Request) -> Reply {
+pub(super) async fn serve_group(script: &Script, request: Request) -> Reply {
     if script.state().are_groups_silent {
         return std::future::pending().await;
     }

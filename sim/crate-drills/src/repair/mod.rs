@@ -186,7 +186,7 @@ const LAST: [Case; 8] = [
     Case::AbsentFileOfAReopenedVolume,
 ];
 
-pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("repair-drill", Outsider::RepairDrill, async move {
         let mut numbers = 1..=u8::MAX;
         let mut start = |case| start(case, numbers.next().expect("there are fewer cases"), ChaCha12Rng::from_seed(random.random()));

@@ -57,7 +57,7 @@ impl Bench {
     }
 
     /// After a fill without `blob`, the node finds its object, although it leads no partition and the first try may fail.
-    pub async fn seeks_the_loss(&mut self, blob: BlobId, lost: Option<DriveId>) -> Verdict {
+    pub(super) async fn seeks_the_loss(&mut self, blob: BlobId, lost: Option<DriveId>) -> Verdict {
         let record = self.state().records.iter().find(|(_, record)| record.blobs[0].blob == blob).map(|(key, _)| key.clone());
         let record = record.expect("it is referenced");
         self.prove(8, &[]);
@@ -71,7 +71,7 @@ impl Bench {
     }
 
     /// Count, names and drives are right in each round. Slots that lack a readable blob count as damaged, and no others.
-    pub async fn reports_losses(&mut self) -> Verdict {
+    pub(super) async fn reports_losses(&mut self) -> Verdict {
         let (k, layout, led) = (self.k, self.layout(), &PARTITIONS[..2]);
         self.stock().await;
         let lost_drive = self.maybe("a drive is declared lost", 2).then(|| self.own().0);
@@ -126,7 +126,7 @@ impl Bench {
     }
 
     /// Nothing is reported without the whole proof. What was in doubt is checked again after an eighth of a round.
-    pub async fn doubts_a_loss(&mut self) -> Verdict {
+    pub(super) async fn doubts_a_loss(&mut self) -> Verdict {
         #[derive(Clone, Copy, Debug)]
         enum Doubt {
             SilentSlot,
@@ -183,7 +183,7 @@ impl Bench {
     }
 
     /// The shards are whole, but of another blob that got the same id. They are read because their slots count as damaged.
-    pub async fn reports_a_reused_id(&mut self) -> Verdict {
+    pub(super) async fn reports_a_reused_id(&mut self) -> Verdict {
         let layout = self.layout();
         let blob = self.put(&layout).await;
         let record = self.reference(blob);
@@ -194,7 +194,7 @@ impl Bench {
     }
 
     /// Damaged slots are counted block by block. A lost object stays lost until its shards were read.
-    pub async fn counts_blocks(&mut self) -> Verdict {
+    pub(super) async fn counts_blocks(&mut self) -> Verdict {
         let (layout, shard_bytes) = (self.layout(), self.pick(&[700, SHARD_BLOCK_BYTES + 700]));
         let blob = self.put_sized(shard_bytes, &layout).await;
         let record = self.reference(blob);

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 impl Bench {
     /// A fill keeps an unreferenced blob that only a stray slot has.
-    pub async fn keeps_what_a_recovery_forgot(&mut self) -> Verdict {
+    pub(super) async fn keeps_what_a_recovery_forgot(&mut self) -> Verdict {
         self.stock_with(2, &self.layout()).await;
         self.put(&[(HOME, self.slot)]).await;
         self.recover_partition();
@@ -20,7 +20,7 @@ impl Bench {
     }
 
     /// An object with tombstones is named, unless it is lost. A silent drive adds none.
-    pub async fn names_what_lacks_shards(&mut self) -> Verdict {
+    pub(super) async fn names_what_lacks_shards(&mut self) -> Verdict {
         let layout = self.layout();
         self.stock_with(60, &layout).await;
         let (short, lost) = (self.store(&layout).await, self.store(&layout).await);
@@ -36,7 +36,7 @@ impl Bench {
         same("the blobs of the named objects, and the silent drives", (named, silent), (vec![short], BTreeSet::from([away])))
     }
 
-    pub async fn expires_once_confirmed(&mut self) -> Verdict {
+    pub(super) async fn expires_once_confirmed(&mut self) -> Verdict {
         let of = (PARTITIONS[0], BucketId(1));
         self.state().time_ms = 1;
         self.state().lifecycles.insert(of, Lifecycle { due: [0].into(), ..Lifecycle::default() });
@@ -48,7 +48,7 @@ impl Bench {
         self.within(60, "the row expires", |bench| bench.state().lifecycles[&of].due.is_empty()).await
     }
 
-    pub async fn audits_in_bulk_once_confirmed(&mut self) -> Verdict {
+    pub(super) async fn audits_in_bulk_once_confirmed(&mut self) -> Verdict {
         let (layout, mut orphans) = (self.layout(), Vec::new());
         self.stock_with(1, &layout).await;
         for key_hash in 0..120 {

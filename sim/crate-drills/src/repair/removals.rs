@@ -14,7 +14,7 @@ impl Bench {
     }
 
     /// Each obstacle alone keeps the volume.
-    pub async fn removes_a_volume(&mut self) -> Verdict {
+    pub(super) async fn removes_a_volume(&mut self) -> Verdict {
         let (layout, stray) = (self.layout(), (HOME, self.slot));
         // The commit of this blob may still come, so its volume stays to the end.
         let (late, slot) = (self.put(&layout).await, self.file(layout[0]).await);

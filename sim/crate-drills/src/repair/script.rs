@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The kinds of calls that a case can count, refuse or hold.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Call {
+pub(super) enum Call {
     // To a slot.
     Fence,
     LaterPage,
@@ -51,7 +51,7 @@ pub enum Call {
 
 /// The rows of a bucket with a lifecycle are numbers.
 #[derive(Default)]
-pub struct Lifecycle {
+pub(super) struct Lifecycle {
     pub cursor: Cursor,
     pub due: BTreeSet<u8>,
     pub is_closed: bool,
@@ -59,14 +59,14 @@ pub struct Lifecycle {
 
 /// What a node reports when it asks for work.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WorksRequest {
+pub(super) struct WorksRequest {
     pub node: NodeId,
     pub damaged: Vec<(DriveId, VolumeId, SlotIndex)>,
     pub reading_ms: u64,
 }
 
 #[derive(Default)]
-pub struct State {
+pub(super) struct State {
     // The root group and its leader.
     pub volumes: BTreeMap<VolumeId, Volume>,
     pub works: Vec<Work>,
@@ -130,15 +130,15 @@ pub struct State {
 
 /// Shared by a case and the services.
 #[derive(Clone, Default)]
-pub struct Script(Arc<Mutex<State>>);
+pub(super) struct Script(Arc<Mutex<State>>);
 
 impl Script {
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().expect("nothing panics under this lock")
     }
 
     /// Counts a call to the drive or group `to`, and waits while its kind is held. False if it is to fail.
-    pub async fn admits(&self, call: Call, to: u64) -> bool {
+    pub(super) async fn admits(&self, call: Call, to: u64) -> bool {
         *self.state().calls.entry((call, to)).or_default() += 1;
         while self.state().held == Some(call) {
             sleep(Duration::from_millis(20)).await;
@@ -149,20 +149,20 @@ impl Script {
 }
 
 impl State {
-    pub fn count(&self, call: Call) -> usize {
+    pub(super) fn count(&self, call: Call) -> usize {
         self.calls.range((call, 0)..=(call, u64::MAX)).map(|(_, count)| count).sum()
     }
 
-    pub fn count_at(&self, call: Call, to: u64) -> usize {
+    pub(super) fn count_at(&self, call: Call, to: u64) -> usize {
         self.calls.get(&(call, to)).copied().unwrap_or(0)
     }
 
-    pub fn work_on(&self, volume: VolumeId) -> Option<Work> {
+    pub(super) fn work_on(&self, volume: VolumeId) -> Option<Work> {
         self.works.iter().copied().find(|work| work.volume == volume)
     }
 
     /// Whether all slots of the volume's present layout have a tombstone for `blob`.
-    pub fn is_buried(&self, volume: VolumeId, blob: BlobId) -> bool {
+    pub(super) fn is_buried(&self, volume: VolumeId, blob: BlobId) -> bool {
         self.volumes[&volume].slots.iter().all(|place| self.tombstones.contains(&(place.drive, volume, blob)))
     }
 }

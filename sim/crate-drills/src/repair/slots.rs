@@ -11,7 +11,7 @@ use storage::messages::{self, Delete, Fence, HeaderQuery, PresenceQuery, Read, S
 use storage::{Digest, Error, Page, PresenceReply};
 
 /// `server` gives the end behind which a drive is served.
-pub async fn serve(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request) -> Reply {
+pub(super) async fn serve(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request) -> Reply {
     let served = pass(script, server, request).await;
     served.unwrap_or_else(|error| Reply { meta: wire::encode(&Err::<(), _>(error)).into(), body: Vec::new() })
 }

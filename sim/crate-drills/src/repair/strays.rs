@@ -39,13 +39,13 @@ enum Obstacle {
 }
 
 impl Bench {
-    pub fn has_stray(&self) -> bool {
+    pub(super) fn has_stray(&self) -> bool {
         let name = drive::file_name(self.address(self.slot));
         self.platter(HOME).files().iter().any(|file| file.name == name)
     }
 
     /// It stays for its time, and then for as long as one of the conditions for its removal fails.
-    pub async fn removes_a_stray(&mut self) -> Verdict {
+    pub(super) async fn removes_a_stray(&mut self) -> Verdict {
         use Obstacle::*;
         let of_slots = [None, NeverBuilt, MovesLater, SilentSlot, DamagedSlot, AbsentFile, SlotLacksBlob, LayoutLacksBlob];
         let of_groups =
@@ -151,7 +151,7 @@ impl Bench {
     }
 
     /// It is reported exactly while it has a shard that the layout lacks, of a referenced blob with fewer than k shards there.
-    pub async fn reports_last_copies(&mut self) -> Verdict {
+    pub(super) async fn reports_last_copies(&mut self) -> Verdict {
         #[derive(Clone, Copy, PartialEq, Debug)]
         enum Shortage {
             SilentSlots,

@@ -12,7 +12,7 @@ use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cause {
+pub(super) enum Cause {
     PartitionWentBack,
     RootWentBack,
     MissingShards,
@@ -27,7 +27,7 @@ const TURN: u64 = 65;
 
 impl Bench {
     /// Garbage, an orphan, a due row, an empty volume and the file of a removed one stay while `cause` stands, and then go.
-    pub async fn deletes_only_with_trust(&mut self, cause: Cause) -> Verdict {
+    pub(super) async fn deletes_only_with_trust(&mut self, cause: Cause) -> Verdict {
         let partition = PARTITIONS[0];
         let deferral = (cause == Cause::OwnDeferral).then(|| self.control.defer_deletions());
         match cause {
@@ -78,7 +78,7 @@ impl Bench {
     }
 
     /// A drive that cannot be compared defers deletions, also after the deferral of the start has ended.
-    pub async fn defers_until_compared(&mut self) -> Verdict {
+    pub(super) async fn defers_until_compared(&mut self) -> Verdict {
         self.state().are_groups_silent = true;
         self.control.learn_level(control::feature::SHORT_ROWS);
         self.keep(NEVER, NEVER).await;
@@ -88,7 +88,7 @@ impl Bench {
     }
 
     /// A partition goes back, and an election takes it past the revision that it has shown.
-    pub async fn sees_through_a_jump(&self) -> Verdict {
+    pub(super) async fn sees_through_a_jump(&self) -> Verdict {
         for revision in [1 << 40, 1 << 41] {
             self.state().revision = revision;
             done("a query", metadata::Partitions::new(&self.walks, &[PARTITIONS[0]].into()).references(&[], secs(5)).await)?;
@@ -96,7 +96,7 @@ impl Bench {
         same("whether the partition has gone back", self.walks.has_gone_back(&PARTITIONS), true)
     }
 
-    pub fn store_row<R: Row>(&self, row: &R) {
+    pub(super) fn store_row<R: Row>(&self, row: &R) {
         let value = wire::decode(&wire::encode(&wire::encode(row))).expect("an encoded row is a list of bytes");
         self.state().directory = Some([(format!("{}/last", R::TABLE), StoredRow { revision: 1, value })].into());
     }

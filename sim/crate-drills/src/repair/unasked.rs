@@ -7,7 +7,7 @@ use crate::{Verdict, same};
 
 /// What a rebuild needs of the last source, and what that does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LastSource {
+pub(super) enum LastSource {
     Needless,
     Needed,
     /// It has given its catalog, and then fails.
@@ -16,7 +16,7 @@ pub enum LastSource {
 
 impl Bench {
     /// The last source is asked only if the others do not suffice. No blob is given up before it has answered.
-    pub async fn leaves_out_a_source(&mut self, last_source: LastSource) -> Verdict {
+    pub(super) async fn leaves_out_a_source(&mut self, last_source: LastSource) -> Verdict {
         let layout = self.layout();
         self.stock_with(3, &layout).await;
         let blob = self.store(&layout).await;

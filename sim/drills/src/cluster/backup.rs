@@ -46,7 +46,7 @@ struct BackupTrial {
     versions: BTreeMap<(String, String), Option<Content>>,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("backup-drill", Outsider::StoreDrill, async move {
         let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: 3, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
         let knobs = Knobs {
@@ -204,14 +204,14 @@ impl BackupTrial {
 }
 
 /// Gives both confirmations of a restore.
-pub async fn confirm(operator: &Operator) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+pub(crate) async fn confirm(operator: &Operator) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     operator.control().confirm_permissions(soon()).await?;
     let review = operator.inventory(soon()).await?.review_losses().await?;
     Ok(operator.confirm_losses(&review, soon()).await?)
 }
 
 /// Removes the files of the replicas of one group, or all of `raft/`, while the nodes are down.
-pub async fn wipe(machines: &[Machine], lost: Option<GroupId>) -> Verdict {
+pub(crate) async fn wipe(machines: &[Machine], lost: Option<GroupId>) -> Verdict {
     machines.iter().for_each(Machine::kill);
     sleep(Duration::from_secs(1)).await;
     for drive in machines.iter().flat_map(Machine::drives) {
@@ -231,7 +231,7 @@ pub async fn wipe(machines: &[Machine], lost: Option<GroupId>) -> Verdict {
 }
 
 /// Repeats a command until it succeeds, as an operator does while nodes start. Its patience begins anew after transient faults.
-pub async fn repeated<T, E: Display, F: Future<Output = Result<T, E>>>(what: &str, command: impl Fn() -> F) -> Result<T, String> {
+pub(crate) async fn repeated<T, E: Display, F: Future<Output = Result<T, E>>>(what: &str, command: impl Fn() -> F) -> Result<T, String> {
     let mut deadline = soon();
     loop {
         let watch = FaultWatch::begin();
@@ -244,6 +244,6 @@ pub async fn repeated<T, E: Display, F: Future<Output = Result<T, E>>>(what: &st
     }
 }
 
-pub fn soon() -> Instant {
+pub(crate) fn soon() -> Instant {
     now() + PATIENCE
 }

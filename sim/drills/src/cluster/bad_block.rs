@@ -76,7 +76,7 @@ struct BlockTrial {
     keys: BTreeSet<String>,
 }
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     on_own_machine("bad-block-drill", Outsider::StoreDrill, async move {
         let case = CASES[seed as usize % CASES.len()];
         let shape = Shape { zones: 1, nodes_per_zone: 1, drives_per_node: 1, scheme: Scheme::Replicas { n: 1 } };

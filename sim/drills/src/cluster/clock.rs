@@ -43,7 +43,7 @@ struct Trial {
     promises: Vec<(Request, time::Instant)>,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let (case, zones) = (CASES[random.random_range(0..CASES.len())], if random.random() { 3u8 } else { 1 });
     let shape = Shape { zones: zones.into(), nodes_per_zone: 1, drives_per_node: 1, scheme: Scheme::Replicas { n: zones } };
     let knobs = Knobs { partitions: 2, day_ms: Some(SHORT_DAY_MS), ..Knobs::usual(&shape) };

@@ -9,7 +9,7 @@
 //!   ends a shortage. The status then warns, also after a restart.
 //! - A copy that is ahead of the store is reported, and stays with its shards until a restore or a confirmation.
 
-pub mod newer;
+pub(crate) mod newer;
 mod rollback;
 
 use super::backup::{repeated, soon, wipe};
@@ -55,7 +55,7 @@ struct CopyTrial {
     objects: BTreeMap<String, Content>,
 }
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     on_own_machine("copy-drill", Outsider::StoreDrill, async move {
         let ((zones, drives_per_node, scheme, next), turn) = (STORES[seed as usize % STORES.len()], seed / STORES.len() as u64);
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme };

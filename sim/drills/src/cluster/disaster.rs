@@ -83,7 +83,7 @@ struct Disaster {
     second: Option<(usize, DriveFate)>,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("disaster-drill", Outsider::StoreDrill, async move {
         let (zones, drives_per_node, scheme) = SHAPES[(seed % SHAPES.len() as u64) as usize];
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme: scheme.parse().expect("the table has schemes") };

@@ -57,7 +57,7 @@ struct Kept {
     shards: BTreeMap<BlobId, usize>,
 }
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: 3, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
     let knobs = Knobs {
         partitions: 2,
@@ -203,7 +203,7 @@ impl Store {
     }
 
     /// Only sealed volumes are audited.
-    pub async fn seal_all(&self) -> Verdict {
+    pub(crate) async fn seal_all(&self) -> Verdict {
         until(|| Ok(self.cluster.node(0).is_none().then(|| "a node does not start".to_owned()))).await?;
         let volumes: BTreeSet<VolumeId> = self.shards().iter().map(|shard| shard.volume).collect();
         let node = self.cluster.node(0).expect("it runs");

@@ -24,7 +24,7 @@ const OBJECT_BYTES: [u64; 3] = [40_000, 40_000, 100];
 /// After so long, no gateway suspects a node that has returned, and none uses a stand-in.
 const FORGOTTEN: Duration = Duration::from_secs(45);
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let (drives_per_node, scheme) =
         if random.random() { (2, Scheme::ReedSolomon { k: DATA, m: PARITY }) } else { (1, "replicas(3)".parse().expect("it is a scheme")) };
     let shape = Shape { zones: NODES, nodes_per_zone: 1, drives_per_node, scheme };

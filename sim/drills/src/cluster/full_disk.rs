@@ -40,7 +40,7 @@ struct FullDiskTrial {
     objects: BTreeMap<String, Content>,
 }
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     let (zones, drives_per_node, scheme) = STORES[seed as usize % STORES.len()];
     let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme };
     // Stand-ins with full parity stay for the rebuild delay of a zone, which this makes two minutes.

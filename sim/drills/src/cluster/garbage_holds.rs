@@ -45,7 +45,7 @@ enum Case {
 
 const CASES: [Case; 5] = [Case::LongRead, Case::ShortRuns, Case::OneNodeRunsOn, Case::LongReadAndSplit, Case::ShortRunsOfOneNode];
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     on_own_machine("garbage-holds-drill", Outsider::StoreDrill, async move {
         let case = CASES[seed as usize % CASES.len()];
         let shape = match case {

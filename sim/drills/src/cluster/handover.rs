@@ -12,7 +12,7 @@ use sim::timeline::Watch;
 /// The parent's leader, one of its followers, and all machines at once: a target, and how many nodes further the victim is.
 const VICTIMS: [(&str, usize); HANDOVER_VICTIMS as usize] = [("the node there", 0), ("the node there", 1), ("all nodes", 0)];
 
-pub async fn run(seed: u64) -> Vec<Violation> {
+pub(crate) async fn run(seed: u64) -> Vec<Violation> {
     let (operation, (target, nodes_further)) = (seed / HANDOVER_VICTIMS % HANDOVER_OPERATIONS, VICTIMS[(seed % HANDOVER_VICTIMS) as usize]);
     let mut plan = Plan::draw("handover", &scenario(target), seed).expect("the drill writes a sound scenario");
     // Under the same knobs, a handover has about the same operations in every seed.

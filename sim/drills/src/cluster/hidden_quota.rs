@@ -31,7 +31,7 @@ struct QuotaTrial {
     objects: BTreeMap<String, Content>,
 }
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     // A shrunk slot is smaller than a large object's shard.
     shrink_limits(BTreeSet::new());
     let (drives_per_node, scheme) = [(1, Scheme::Replicas { n: 1 }), (3, Scheme::ReedSolomon { k: 2, m: 1 })][seed as usize % 2];

@@ -29,7 +29,7 @@ const SLOW_SUM: Duration = Duration::from_secs(3);
 /// Longer than the pause after a move.
 const SPREAD_WITHIN: Duration = Duration::from_secs(240);
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     let scheme = Scheme::ReedSolomon { k: DATA, m: PARITY };
     let shape = Shape { zones: 3, nodes_per_zone: NODES / 3, drives_per_node: 2, scheme };
     let knobs = Knobs { partitions: 1, ..Knobs::usual(&shape) };

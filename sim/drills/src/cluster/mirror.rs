@@ -10,7 +10,7 @@ mod automatic;
 mod going_back;
 mod rising;
 mod shared_disk;
-pub mod two_sites;
+pub(crate) mod two_sites;
 
 use super::{BUCKET, PATIENCE, Store, answered, on_own_machine, until};
 use crate::{Verdict, demand, done, same};
@@ -71,7 +71,7 @@ struct MirrorTrial<'a> {
 }
 
 /// With `is_automatic`, the node [fails over by itself](automatic).
-pub async fn run(is_automatic: bool, seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(is_automatic: bool, seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("mirror-drill", Outsider::StoreDrill, async move {
         let shape = Shape { zones: 1, nodes_per_zone: 1, drives_per_node: 2, scheme: Scheme::Replicas { n: 2 } };
         let drawn = Knobs::draw_all(seed, &shape);

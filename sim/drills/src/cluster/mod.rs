@@ -1,36 +1,36 @@
 //! The drills of a whole cluster, and [`Store`]: the small cluster that a drill founds for itself.
 
-pub mod backup;
-pub mod bad_block;
-pub mod clock;
-pub mod copy;
-pub mod costs;
-pub mod disaster;
-pub mod flaky;
-pub mod frozen;
-pub mod full_disk;
-pub mod garbage_holds;
-pub mod handover;
-pub mod hidden_quota;
+pub(crate) mod backup;
+pub(crate) mod bad_block;
+pub(crate) mod clock;
+pub(crate) mod copy;
+pub(crate) mod costs;
+pub(crate) mod disaster;
+pub(crate) mod flaky;
+pub(crate) mod frozen;
+pub(crate) mod full_disk;
+pub(crate) mod garbage_holds;
+pub(crate) mod handover;
+pub(crate) mod hidden_quota;
 mod hung_drive;
-pub mod load;
-pub mod mirror;
-pub mod moves;
-pub mod no_space;
-pub mod pinned;
-pub mod rise;
-pub mod rollback;
-pub mod shapes;
+pub(crate) mod load;
+pub(crate) mod mirror;
+pub(crate) mod moves;
+pub(crate) mod no_space;
+pub(crate) mod pinned;
+pub(crate) mod rise;
+pub(crate) mod rollback;
+pub(crate) mod shapes;
 mod shards;
-pub mod small_life;
-pub mod snapshots;
-pub mod steps;
-pub mod store;
-pub mod tables;
-pub mod transit;
-pub mod unwritable;
+pub(crate) mod small_life;
+pub(crate) mod snapshots;
+pub(crate) mod steps;
+pub(crate) mod store;
+pub(crate) mod tables;
+pub(crate) mod transit;
+pub(crate) mod unwritable;
 
-pub use crate_drills::on_own_machine;
+pub(crate) use crate_drills::on_own_machine;
 
 use super::{Verdict, demand};
 use jepsen_like::deadline::ProgressDeadline;
@@ -45,41 +45,45 @@ use sim::nemesis::transient::{FaultWatch, TransientFaults};
 use std::fmt::{Debug, Display};
 use std::time::Duration;
 
-pub const BUCKET: &str = "drill";
-pub const DATA: u8 = 4;
-pub const PARITY: u8 = 2;
+pub(crate) const BUCKET: &str = "drill";
+pub(crate) const DATA: u8 = 4;
+pub(crate) const PARITY: u8 = 2;
 /// The longest wait for what must happen by itself.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-pub struct Store {
+pub(crate) struct Store {
     pub cluster: Cluster,
     pub random: ChaCha12Rng,
 }
 
 impl Store {
     /// Kills all nodes, and names the trial in its verdict.
-    pub fn end(&self, trial: impl Debug, verdict: Verdict) -> Verdict {
+    pub(crate) fn end(&self, trial: impl Debug, verdict: Verdict) -> Verdict {
         self.cluster.machines.iter().for_each(Machine::kill);
         verdict.map_err(|text| format!("{trial:?}: {text}"))
     }
 
-    pub fn scheme(&self) -> Scheme {
+    pub(crate) fn scheme(&self) -> Scheme {
         self.cluster.bootstrap.scheme
     }
 
     /// The transient faults that the seed has drawn, for one command or one disaster.
-    pub fn faults(&self) -> TransientFaults {
+    pub(crate) fn faults(&self) -> TransientFaults {
         TransientFaults::drawn(&self.cluster)
     }
 
     /// Runs an operator's command under [`Store::faults`]. It may fail only while they last, so a failure that is returned is its own.
-    pub async fn command<T, E, F: Future<Output = Result<T, E>>>(&self, run: impl Fn() -> F) -> Result<T, E> {
+    pub(crate) async fn command<T, E, F: Future<Output = Result<T, E>>>(&self, run: impl Fn() -> F) -> Result<T, E> {
         self.faults().command(run).await
     }
 
     /// The same for a command that is [repeated](backup::repeated) until it succeeds, such as one for nodes that are still starting.
-    pub async fn insist<T, E: Display, F: Future<Output = Result<T, E>>>(&self, what: &str, run: impl Fn() -> F) -> Result<T, String> {
+    pub(crate) async fn insist<T, E: Display, F: Future<Output = Result<T, E>>>(
+        &self,
+        what: &str,
+        run: impl Fn() -> F,
+    ) -> Result<T, String> {
         let faults = self.faults();
         backup::repeated(what, || faults.command(&run)).await
     }
@@ -90,7 +94,7 @@ impl Store {
     }
 
     /// Stores an object of `bytes` drawn bytes.
-    pub async fn put(&mut self, key: &str, bytes: usize) -> Result<Content, String> {
+    pub(crate) async fn put(&mut self, key: &str, bytes: usize) -> Result<Content, String> {
         let (client, content) = (self.client(), Content::repeating(self.random.random(), bytes as u64));
         served(key, || client.put(BUCKET, key, content)).await.map(|_| content)
     }
@@ -103,7 +107,7 @@ impl Store {
     }
 
     /// Waits until the groups run the newest commands, which accounts, logs and encryption need.
-    pub async fn await_level(&self) -> Verdict {
+    pub(crate) async fn await_level(&self) -> Verdict {
         self.cluster
             .operator()
             .control()
@@ -130,12 +134,12 @@ async fn answered<T, F: Future<Output = Result<T, Error>>>(request: impl Fn() ->
 }
 
 /// [`answered`], and with success.
-pub async fn served<T, F: Future<Output = Result<T, Error>>>(what: &str, request: impl Fn() -> F) -> Result<T, String> {
+pub(crate) async fn served<T, F: Future<Output = Result<T, Error>>>(what: &str, request: impl Fn() -> F) -> Result<T, String> {
     answered(request).await.map_err(|error| format!("{what} is not served: {error}"))
 }
 
 /// Waits until `lacks` names nothing.
-pub async fn until(lacks: impl Fn() -> Result<Option<String>, String>) -> Verdict {
+pub(crate) async fn until(lacks: impl Fn() -> Result<Option<String>, String>) -> Verdict {
     until_within(PATIENCE, lacks).await
 }
 
@@ -150,7 +154,7 @@ async fn until_within(limit: Duration, lacks: impl Fn() -> Result<Option<String>
 }
 
 /// Waits for space, repair or a drain, until `left` lists no more work. It waits beyond [`PATIENCE`] while that list shrinks.
-pub async fn until_done(left: impl Fn() -> Result<Vec<String>, String>) -> Verdict {
+pub(crate) async fn until_done(left: impl Fn() -> Result<Vec<String>, String>) -> Verdict {
     let mut deadline = ProgressDeadline::new(time::now() + PATIENCE);
     loop {
         let left = left()?;

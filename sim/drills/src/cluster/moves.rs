@@ -69,7 +69,7 @@ struct Moves {
     story: Vec<String>,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let scheme = *SCHEMES.choose(&mut random).expect("there are some");
     let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: DRIVES_PER_NODE, scheme };
     let knobs = Knobs {

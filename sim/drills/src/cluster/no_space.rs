@@ -51,7 +51,7 @@ struct SpaceTrial {
     objects: BTreeMap<String, Content>,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     use Trial::*;
     let trial = [FailedSyncs, Quota, Neighbour, PinnedReserve, FailedSyncs, Rollback][(seed % 6) as usize];
     // Only a group's only replica has no other that would correct it.

@@ -22,7 +22,7 @@ const OBJECT_BYTES: usize = 20_000;
 /// Longer than it takes to collect garbage, and then to vacuum a slot.
 const SETTLING: Duration = Duration::from_secs(90);
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     on_own_machine("pinned-drill", Outsider::StoreDrill, async move {
         let kind = if seed % 2 == 1 { CopyOnWrite::Btrfs } else { CopyOnWrite::Zfs };
         let shape = Shape { zones: 1, nodes_per_zone: 1, drives_per_node: 1, scheme: Scheme::Replicas { n: 1 } };

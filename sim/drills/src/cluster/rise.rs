@@ -89,7 +89,7 @@ struct RiseTrial {
     objects: BTreeMap<String, Option<Content>>,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("rise-drill", Outsider::StoreDrill, async move {
         let (trial, levels, layouts) = TRIALS[seed as usize % TRIALS.len()];
         let old_level = levels[seed as usize / TRIALS.len() % levels.len()];

@@ -19,8 +19,8 @@ mod founding;
 mod guards;
 mod image;
 mod ledger;
-pub mod second_upgrade;
-pub mod slot_ages;
+pub(crate) mod second_upgrade;
+pub(crate) mod slot_ages;
 
 use super::disaster::operator::SimMachine;
 use super::{Store, on_own_machine};
@@ -90,7 +90,7 @@ struct RollbackTrial<'a> {
     only_observer: Option<SimDrive>,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("rollback-drill", Outsider::StoreDrill, async move {
         let case = Case::draw(seed, &mut random);
         tracing::info!(?case, "the trial begins");

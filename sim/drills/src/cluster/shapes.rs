@@ -22,7 +22,7 @@ const SHAPES: [(usize, usize, &[&str]); 10] = [
     (3, 3, &["rs(4,2)", "rs(6,3)"]),
 ];
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
     let (machines, drives, schemes) = *SHAPES.choose(&mut random).expect("there are some");
     let scheme = *schemes.choose(&mut random).expect("there are some");
     let changes =

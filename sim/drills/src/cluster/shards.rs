@@ -15,11 +15,11 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Each shard has two blocks.
-pub const BLOB_BYTES: usize = 2 * DATA as usize * SHARD_BLOCK_BYTES;
+pub(super) const BLOB_BYTES: usize = 2 * DATA as usize * SHARD_BLOCK_BYTES;
 
 /// A shard as it lies on a drive.
 #[derive(Clone)]
-pub struct Shard {
+pub(crate) struct Shard {
     pub drive: SimDrive,
     pub file: String,
     pub volume: VolumeId,
@@ -31,7 +31,7 @@ pub struct Shard {
 }
 
 impl Shard {
-    pub fn is_intact(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         !self
             .drive
             .fault_marks()
@@ -41,7 +41,7 @@ impl Shard {
 }
 
 /// An object, and its blobs in their order.
-pub struct Stored {
+pub(crate) struct Stored {
     pub key: String,
     pub content: Content,
     pub blobs: Vec<BlobId>,
@@ -49,7 +49,7 @@ pub struct Stored {
 
 impl Store {
     /// Stores an object of so many blobs.
-    pub async fn store(&mut self, key: &str, count: usize) -> Result<Stored, String> {
+    pub(crate) async fn store(&mut self, key: &str, count: usize) -> Result<Stored, String> {
         let before = self.blobs();
         let content = self.put(key, count * BLOB_BYTES).await?;
         let blobs = self.blobs_since(&before);
@@ -58,19 +58,19 @@ impl Store {
     }
 
     /// The blobs that have a living shard.
-    pub fn blobs(&self) -> BTreeSet<BlobId> {
+    pub(crate) fn blobs(&self) -> BTreeSet<BlobId> {
         self.shards().iter().map(|shard| shard.blob).collect()
     }
 
     /// The whole blobs that are not among those from `before`. An attempt that met a full slot leaves one with too few shards.
-    pub fn blobs_since(&self, before: &BTreeSet<BlobId>) -> Vec<BlobId> {
+    pub(crate) fn blobs_since(&self, before: &BTreeSet<BlobId>) -> Vec<BlobId> {
         let shards = self.shards();
         let new: BTreeSet<BlobId> = shards.iter().map(|shard| shard.blob).filter(|blob| !before.contains(blob)).collect();
         new.into_iter().filter(|blob| intact_slots(&shards, *blob) == self.scheme().total()).collect()
     }
 
     /// Spoils one drawn shard of `blob` for each of `blocks`, in that block.
-    pub fn spoil(&mut self, blob: BlobId, blocks: &[u64]) {
+    pub(crate) fn spoil(&mut self, blob: BlobId, blocks: &[u64]) {
         let mut shards: Vec<Shard> = self.shards().into_iter().filter(|shard| shard.blob == blob).collect();
         shards.shuffle(&mut self.random);
         for (shard, block) in shards.iter().zip(blocks) {
@@ -85,19 +85,19 @@ impl Store {
     }
 
     /// Flips a bit in a drawn shard of `blob`, however short that is.
-    pub fn rot(&mut self, blob: BlobId) {
+    pub(crate) fn rot(&mut self, blob: BlobId) {
         if let Some(shard) = self.shards().into_iter().filter(|shard| shard.blob == blob).choose(&mut self.random) {
             let offset = self.random.random_range(shard.bytes);
             shard.drive.rot(&shard.file, offset, 1, &mut self.random).expect("the file was just read");
         }
     }
 
-    pub async fn await_whole(&self, objects: &[&Stored]) -> Verdict {
+    pub(crate) async fn await_whole(&self, objects: &[&Stored]) -> Verdict {
         self.await_rebuilt(&objects.iter().flat_map(|object| object.blobs.iter().copied()).collect()).await
     }
 
     /// Waits until each of `blobs` has all its shards intact.
-    pub async fn await_rebuilt(&self, blobs: &BTreeSet<BlobId>) -> Verdict {
+    pub(crate) async fn await_rebuilt(&self, blobs: &BTreeSet<BlobId>) -> Verdict {
         until_done(|| {
             let shards = self.shards();
             let short = blobs.iter().filter(|blob| intact_slots(&shards, **blob) < self.scheme().total());
@@ -106,18 +106,18 @@ impl Store {
         .await
     }
 
-    pub async fn await_gone(&self, object: &Stored) -> Verdict {
+    pub(crate) async fn await_gone(&self, object: &Stored) -> Verdict {
         let left = || self.shards().into_iter().filter(|shard| object.blobs.contains(&shard.blob));
         until_done(|| Ok(left().map(|shard| format!("{} still has a shard of {}", shard.drive.label(), object.key)).collect())).await
     }
 
     /// The blobs of which `drive` has shards.
-    pub fn blobs_on(&self, drive: &SimDrive) -> BTreeSet<BlobId> {
+    pub(crate) fn blobs_on(&self, drive: &SimDrive) -> BTreeSet<BlobId> {
         self.shards().iter().filter(|shard| shard.drive.label() == drive.label()).map(|shard| shard.blob).collect()
     }
 
     /// The living shards on all drives that work.
-    pub fn shards(&self) -> Vec<Shard> {
+    pub(crate) fn shards(&self) -> Vec<Shard> {
         let mut shards = Vec::new();
         for drive in self.cluster.machines.iter().flat_map(Machine::drives).filter(|drive| !drive.has_failed()) {
             let disk = drive.inspect();
@@ -143,6 +143,6 @@ impl Store {
 }
 
 /// How many of its slots have an intact shard of `blob`.
-pub fn intact_slots(shards: &[Shard], blob: BlobId) -> usize {
+pub(super) fn intact_slots(shards: &[Shard], blob: BlobId) -> usize {
     shards.iter().filter(|shard| shard.blob == blob && shard.is_intact()).map(|shard| shard.slot).collect::<BTreeSet<_>>().len()
 }

@@ -91,7 +91,7 @@ struct LifeTrial {
     was_full: bool,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
     let life = stories::of_seed(seed).unwrap_or_else(|| drawn::life(&mut random));
     let shape = Shape { zones: 1, nodes_per_zone: 1, drives_per_node: life.drives, scheme: life.scheme() };
     let consensus = consensus::Settings::default();

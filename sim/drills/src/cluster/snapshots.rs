@@ -19,7 +19,7 @@ use std::time::Duration;
 /// Long enough for an audit to find an orphan, and to delete it.
 const AUDITS: Duration = Duration::from_secs(45);
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("snapshots-drill", Outsider::StoreDrill, async move {
         let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: random.random_range(1..=2), scheme: Scheme::Replicas { n: 3 } };
         let absence = Duration::from_secs(if shape.drives_per_node > 1 && random.random() { 150 } else { 0 });

@@ -36,7 +36,7 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 const AFTER_THE_CUT: &str = "After all power was lost";
 
 #[derive(Clone, Copy)]
-pub enum Tables {
+pub(crate) enum Tables {
     /// Those of [`jepsen_like::calm`].
     S3,
     /// [`rights::TABLES`].
@@ -50,7 +50,7 @@ struct Bench {
     random: ChaCha12Rng,
 }
 
-pub async fn run(tables: Tables, seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
+pub(crate) async fn run(tables: Tables, seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
     let scenario = [SCENARIO, if matches!(tables, Tables::Rights) { OLDER_RELEASE } else { "" }].concat();
     let mut plan = Plan::draw("tables", &scenario, seed).expect("the scenario is sound");
     plan.knobs.day_ms = random.random_ratio(1, 8).then_some(SHORT_DAY_MS);

@@ -56,7 +56,7 @@ struct TransitTrial {
     objects: BTreeMap<String, Content>,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("transit-drill", Outsider::StoreDrill, async move {
         let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: 2, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
         let knobs = Knobs {

@@ -46,7 +46,7 @@ enum Trial {
     HalfBuiltVolume,
 }
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     let trial = [Trial::OneDrive, Trial::MostDrives, Trial::EmptiedVolume, Trial::Overload, Trial::UnopenableSlots][(seed % 5) as usize];
     let trial = if seed.is_multiple_of(10) { Trial::HalfBuiltVolume } else { trial };
     // With one parity shard, two drives make a volume unreadable and leave the metadata its majority.

@@ -1,5 +1,5 @@
 //! The drill of `crates/consensus` that also judges the node's survey of damaged logs. The other one is in `crate-drills`.
 
-pub mod host;
+pub(crate) mod host;
 
 use crate_drills::consensus::watch;

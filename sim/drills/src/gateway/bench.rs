@@ -25,12 +25,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// A call that is held for so many milliseconds outlasts its request.
-pub const FOR_EVER: u64 = 600_000;
-pub const ACCESS_KEY: &str = "DRILLED";
-pub const SECRET_KEY: &str = "drilled-secret";
+pub(super) const FOR_EVER: u64 = 600_000;
+pub(super) const ACCESS_KEY: &str = "DRILLED";
+pub(super) const SECRET_KEY: &str = "drilled-secret";
 const REGION: &str = "us-east-1";
 
-pub struct Bench {
+pub(super) struct Bench {
     pub bucket: String,
     pub random: ChaCha12Rng,
     pub settings: Settings,
@@ -46,7 +46,7 @@ pub struct Bench {
 
 /// A whole reply.
 #[derive(Default)]
-pub struct Answer {
+pub(super) struct Answer {
     /// The status and any error code, such as `404 NoSuchKey`, or why there is no reply.
     pub outcome: String,
     pub body: Bytes,
@@ -55,18 +55,18 @@ pub struct Answer {
 }
 
 /// Of the drill's servers and gateways, in the form of the simulator's stand-in. It has the words that mark PEM.
-pub fn certificate() -> String {
+pub(super) fn certificate() -> String {
     format!("7 0 {} {} -----BEGIN CERTIFICATE-----", u64::MAX, Outsider::GatewayDrill.address())
 }
 
 /// The usual ones, for the machine with this number.
-pub fn settings(number: u8) -> Settings {
+pub(super) fn settings(number: u8) -> Settings {
     let listen = SocketAddr::from(([10, 16, 0, number + 1], 9000));
     Settings { domains: vec![DOMAIN.to_owned()], ..Settings::new(listen, REGION, ACCESS_KEY, SECRET_KEY) }
 }
 
 /// Clients of all services, as a new writer.
-pub async fn connect((rpc, groups): (Rpc, consensus::Client), secret_keys: SecretKeys) -> Result<gateway::Cluster, String> {
+pub(super) async fn connect((rpc, groups): (Rpc, consensus::Client), secret_keys: SecretKeys) -> Result<gateway::Cluster, String> {
     let control = control::Client::new(rpc.clone(), groups.clone());
     let writer = control.open_writer(soon()).await.map_err(text)?;
     let partitions = control.founding(soon()).await.map_err(text)?.partitions;
@@ -75,7 +75,7 @@ pub async fn connect((rpc, groups): (Rpc, consensus::Client), secret_keys: Secre
 }
 
 impl Bench {
-    pub async fn start(cluster: &Cluster, bucket: String, settings: Settings, random: ChaCha12Rng) -> Result<Bench, String> {
+    pub(super) async fn start(cluster: &Cluster, bucket: String, settings: Settings, random: ChaCha12Rng) -> Result<Bench, String> {
         let (node, operator, name) = (cluster.client(0), cluster.operator(), format!("gateway-drill-{bucket}"));
         served("a bucket", || node.create_bucket(&bucket)).await?;
         let drives = [0, 1].map(|number| SimDrive::new(&format!("{name}-{number}"), 64 << 30)).to_vec();
@@ -94,52 +94,52 @@ impl Bench {
     }
 
     /// A client of this gateway, with connections of its own.
-    pub fn client(&self) -> Client {
+    pub(super) fn client(&self) -> Client {
         Client::new(self.settings.listen, Credentials::new(ACCESS_KEY, SECRET_KEY), &self.settings.region)
     }
 
     /// The same for a gateway that serves TLS.
-    pub fn secure_client(&self) -> Client {
+    pub(super) fn secure_client(&self) -> Client {
         self.client().with_tls(Outsider::GatewayDrill.address().to_string(), certificate())
     }
 
-    pub fn object(&self, method: &str, key: &str) -> Request {
+    pub(super) fn object(&self, method: &str, key: &str) -> Request {
         Request::object(method, &self.bucket, key)
     }
 
     /// A PUT of [`content`].
-    pub fn put(&self, key: &str, bytes: usize) -> Request {
+    pub(super) fn put(&self, key: &str, bytes: usize) -> Request {
         self.object("PUT", key).source(content(bytes)).payload(Payload::Unsigned)
     }
 
-    pub fn copy(&self, source: &str, key: &str) -> Request {
+    pub(super) fn copy(&self, source: &str, key: &str) -> Request {
         self.object("PUT", key).header("x-amz-copy-source", format!("{}/{source}", self.bucket))
     }
 
-    pub async fn ask(&self, request: Request) -> Answer {
+    pub(super) async fn ask(&self, request: Request) -> Answer {
         ask(self.client(), request).await
     }
 
-    pub async fn expect(&self, request: Request, outcome: &str) -> Result<Answer, String> {
+    pub(super) async fn expect(&self, request: Request, outcome: &str) -> Result<Answer, String> {
         let what = format!("{} {} {:?}", request.method, request.path, request.query);
         self.ask(request).await.is(&what, outcome)
     }
 
     /// Demands success from the node's own gateway, which no trial disturbs.
-    pub async fn elsewhere(&self, request: Request) -> Result<Answer, String> {
+    pub(super) async fn elsewhere(&self, request: Request) -> Result<Answer, String> {
         let what = format!("{} {} at the node", request.method, request.path);
         let answer = ask(self.node.clone(), request).await;
         demand(answer.outcome.starts_with("20"), || format!("{what}: {}", answer.outcome)).map(|()| answer)
     }
 
     /// Demands that `key` reads back as [`Bench::put`] wrote it.
-    pub async fn holds(&self, key: &str, bytes: usize) -> Verdict {
+    pub(super) async fn holds(&self, key: &str, bytes: usize) -> Verdict {
         let answer = self.expect(self.object("GET", key), "200").await?;
         demand(answer.body == content(bytes).bytes(), || format!("{key} has wrong bytes"))
     }
 
     /// The current version of `key`, as its partition has it.
-    pub async fn record(&self, key: &str) -> Result<(Record, Extra), String> {
+    pub(super) async fn record(&self, key: &str) -> Result<(Record, Extra), String> {
         let (clients, name, key) = (self.clients.clone(), self.bucket.clone(), key.to_owned());
         let reading = self.machine.spawn(async move {
             let bucket = clients.control.bucket(&name, soon()).await.map_err(text)?;
@@ -152,7 +152,7 @@ impl Bench {
     }
 
     /// Holds the gateway's requests of `method` until `ms` from now, if their numbers, from 0, are `among` these.
-    pub fn hold(&self, method: Method, among: Range<usize>, ms: u64) -> Interception {
+    pub(super) fn hold(&self, method: Method, among: Range<usize>, ms: u64) -> Interception {
         let (until, mut numbers) = (time::now() + Duration::from_millis(ms), 0..);
         side::intercept(&self.machine, move |called, leg| {
             match (called, leg) == (method, Leg::Request) && numbers.next().is_some_and(|number| among.contains(&number)) {
@@ -163,7 +163,7 @@ impl Bench {
     }
 
     /// Loses one leg of the gateway's calls of `method`, except of the first `spared`.
-    pub fn lose(&self, method: Method, leg: Leg, spared: usize) -> Interception {
+    pub(super) fn lose(&self, method: Method, leg: Leg, spared: usize) -> Interception {
         let mut numbers = 0..;
         side::intercept(&self.machine, move |called, at| {
             if (called, at) == (method, leg) && numbers.next() >= Some(spared) { Fate::Lost } else { Fate::Passes }
@@ -171,7 +171,7 @@ impl Bench {
     }
 
     /// Counts the gateway's requests of `method`.
-    pub fn count(&self, method: Method) -> (Arc<AtomicUsize>, Interception) {
+    pub(super) fn count(&self, method: Method) -> (Arc<AtomicUsize>, Interception) {
         let count = Arc::new(AtomicUsize::new(0));
         let counted = count.clone();
         let counting = side::intercept(&self.machine, move |called, leg| {
@@ -182,14 +182,14 @@ impl Bench {
     }
 
     /// The value of one of the gateway's metrics, with its labels.
-    pub fn figure(&self, name: &str) -> usize {
+    pub(super) fn figure(&self, name: &str) -> usize {
         let (mut registry, mut page) = (Registry::default(), String::new());
         self.gateway.figures().register(&mut registry);
         prometheus_client::encoding::text::encode(&mut page, &registry).expect("a string takes any text");
         figure(&page, name)
     }
 
-    pub fn held_bytes(&self) -> usize {
+    pub(super) fn held_bytes(&self) -> usize {
         self.gateway.memory().held_bytes()
     }
 }
@@ -202,31 +202,31 @@ impl Drop for Bench {
 
 impl Answer {
     /// Empty if it is missing.
-    pub fn header(&self, name: &str) -> &str {
+    pub(super) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
 
-    pub fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    pub fn xml(&self) -> Element {
+    pub(super) fn xml(&self) -> Element {
         Element::parse(&self.body).unwrap_or_default()
     }
 
-    pub fn is(self, what: &str, outcome: &str) -> Result<Answer, String> {
+    pub(super) fn is(self, what: &str, outcome: &str) -> Result<Answer, String> {
         same(what, self.outcome.as_str(), outcome).map_err(|text| format!("{text} {}", self.xml().text_of("Message"))).map(|()| self)
     }
 
     /// As [`Answer::is`], and it took so many milliseconds.
-    pub fn came_within(self, what: &str, outcome: &str, ms: Range<u64>) -> Result<Answer, String> {
+    pub(super) fn came_within(self, what: &str, outcome: &str, ms: Range<u64>) -> Result<Answer, String> {
         let answer = self.is(what, outcome)?;
         within(what, answer.took, ms).map(|()| answer)
     }
 }
 
 /// One try.
-pub async fn ask(client: Client, request: Request) -> Answer {
+pub(super) async fn ask(client: Client, request: Request) -> Answer {
     let begun = time::now();
     let read = async {
         let reply = client.send(&request).await?;
@@ -238,35 +238,35 @@ pub async fn ask(client: Client, request: Request) -> Answer {
 }
 
 /// See [`Answer::outcome`].
-pub fn outcome(status: &str, body: &[u8]) -> String {
+pub(super) fn outcome(status: &str, body: &[u8]) -> String {
     let document = String::from_utf8_lossy(if status < "400" { &[] } else { body });
     let code = document.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
     code.map_or(status.to_owned(), |(code, _)| format!("{status} {code}"))
 }
 
 /// The value of a metric on a page of them; 0 if it is missing.
-pub fn figure(page: &str, name: &str) -> usize {
+pub(super) fn figure(page: &str, name: &str) -> usize {
     page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).unwrap_or(0)
 }
 
 /// Objects of different lengths have different bytes.
-pub fn content(bytes: usize) -> Content {
+pub(super) fn content(bytes: usize) -> Content {
     Content::repeating(bytes as u64, bytes as u64)
 }
 
-pub fn within(what: &str, took: Duration, ms: Range<u64>) -> Verdict {
+pub(super) fn within(what: &str, took: Duration, ms: Range<u64>) -> Verdict {
     demand(ms.contains(&(took.as_millis() as u64)), || format!("{what} took {took:?}, and {ms:?} ms are right"))
 }
 
-pub async fn pause(ms: u64) {
+pub(super) async fn pause(ms: u64) {
     time::sleep(Duration::from_millis(ms)).await;
 }
 
 /// The deadline of a call that must succeed.
-pub fn soon() -> Instant {
+pub(super) fn soon() -> Instant {
     time::now() + PATIENCE
 }
 
-pub fn text(error: impl ToString) -> String {
+pub(super) fn text(error: impl ToString) -> String {
     error.to_string()
 }

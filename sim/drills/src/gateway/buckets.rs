@@ -55,7 +55,7 @@ const STAGES: [ChangeStage; 11] = [
 ];
 
 /// A change is left alone for 30 s. Then a creation is taken back, as is a deletion that has removed nothing. All others are finished.
-pub async fn changes_end(bench: Bench, store: &Store) -> Verdict {
+pub(super) async fn changes_end(bench: Bench, store: &Store) -> Verdict {
     let dead = connect(store.cluster.root_clients()(), bench.operator.secret_keys().clone()).await?;
     let begun = time::now();
     for stage in STAGES {
@@ -92,7 +92,7 @@ pub async fn changes_end(bench: Bench, store: &Store) -> Verdict {
 }
 
 /// At most 256 changes are under way, also if their clients have hung up. Each that ends makes room.
-pub async fn changes_crowd(bench: Bench) -> Verdict {
+pub(super) async fn changes_crowd(bench: Bench) -> Verdict {
     let change = || Request::bucket("PUT", &bench.bucket).query("versioning", "").source(SUSPEND).timeout(Duration::from_secs(1));
     let _slow = bench.hold(COMMAND, 0..usize::MAX, 9_000);
     // All at once would overflow the queue of connections that wait to be accepted.

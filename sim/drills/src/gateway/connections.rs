@@ -19,7 +19,7 @@ const TIMED_OUT: &str = "400 RequestTimeout";
 const BODIES: [(usize, u64, usize, &str); 6] =
     [(1, 40, 1, TIMED_OUT), (100, 4, 10, TIMED_OUT), (1023, 20, 3, TIMED_OUT), (1024, 28, 2, "200"), (300, 7, 8, "200"), (1, 9, 3, "200")];
 
-pub async fn stall(bench: Bench) -> Verdict {
+pub(super) async fn stall(bench: Bench) -> Verdict {
     let bench = &bench;
     bench.expect(bench.put("small", 10), "200").await?;
     bench.expect(bench.put("large", LARGE_BYTES), "200").await?;

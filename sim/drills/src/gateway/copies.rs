@@ -14,7 +14,7 @@ use runtime::time::{self, Instant};
 use std::time::Duration;
 use storage::messages::{APPEND, READ};
 
-pub const BLOB_BYTES: usize = 20_000;
+pub(super) const BLOB_BYTES: usize = 20_000;
 /// More blobs than a copy can read while reads are slow.
 const BYTES: usize = 17 * BLOB_BYTES;
 const SLOW_MS: u64 = 70_000;
@@ -36,7 +36,7 @@ struct TimedAnswer {
     root: Element,
 }
 
-pub async fn outlast_timeouts(mut bench: Bench) -> Verdict {
+pub(super) async fn outlast_timeouts(mut bench: Bench) -> Verdict {
     for key in ["source", "replaced"] {
         bench.expect(bench.put(key, BYTES), "200").await?;
     }

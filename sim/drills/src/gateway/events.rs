@@ -15,7 +15,7 @@ use serde_json::Value;
 /// Events that a queue holds under the small limit `queued-events`.
 const QUEUED: usize = 5;
 
-pub async fn targets_refuse(mut bench: Bench, store: &Store) -> Verdict {
+pub(super) async fn targets_refuse(mut bench: Bench, store: &Store) -> Verdict {
     let server = Server::start().await?;
     server.set("/steady", &[200], 0, "");
     server.set("/shaky", &[500], 0, "");

@@ -22,7 +22,7 @@ const READY: &str = "/health/ready";
 const STALE: u64 = 1_100;
 
 /// Every request, byte and connection is counted once.
-pub async fn requests(mut bench: Bench) -> Verdict {
+pub(super) async fn requests(mut bench: Bench) -> Verdict {
     bench.elsewhere(bench.put("key", 20_000)).await?;
     let told = Arc::new(Mutex::new(Vec::new()));
     let telling = told.clone();
@@ -65,7 +65,7 @@ pub async fn requests(mut bench: Bench) -> Verdict {
 }
 
 /// Only exact health checks are answered as such. They cost one round of queries a second, and need the root group and one partition.
-pub async fn health(bench: Bench) -> Verdict {
+pub(super) async fn health(bench: Bench) -> Verdict {
     let check = |method, path| Request::new(method, path).auth(Auth::Anonymous);
     bench.elsewhere(Request::bucket("PUT", "health")).await?;
     bench.elsewhere(Request::new("PUT", LIVE).source("an object")).await?;
@@ -111,7 +111,7 @@ pub async fn health(bench: Bench) -> Verdict {
 }
 
 /// Of several failures at once, the first is logged at once, and the others are counted in one line 10 s later.
-pub async fn failures(mut bench: Bench) -> Verdict {
+pub(super) async fn failures(mut bench: Bench) -> Verdict {
     let client = bench.secure_client();
     let (count, kind) = (bench.random.random_range(2..9), bench.random.random_range(0..4));
     let _lost = bench.lose(QUERY, Leg::Request, if kind == 3 { 0 } else { usize::MAX });

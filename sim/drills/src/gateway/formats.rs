@@ -16,12 +16,12 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use sha2::Sha256;
 
 /// More than two chunks.
-pub const INLINE_BYTES: usize = 140_000;
+pub(super) const INLINE_BYTES: usize = 140_000;
 const METHOD: &str = "x-amz-server-side-encryption";
 const CUSTOMER_KEY: [u8; 32] = [b'k'; 32];
 const CUSTOMER_MD5: &str = "mT2HRsMGJ5IX5C+0rreZ8Q==";
 
-pub async fn are_kept(mut bench: Bench) -> Verdict {
+pub(super) async fn are_kept(mut bench: Bench) -> Verdict {
     let bytes = *[1, 65_520, 65_521, 131_041].choose(&mut bench.random).expect("there are some");
     objects(&bench, bytes).await?;
     session(&bench).await?;
@@ -92,11 +92,11 @@ fn former_parts() -> Verdict {
     Ok(())
 }
 
-pub fn mac(key: &[u8], message: &[u8]) -> Vec<u8> {
+pub(super) fn mac(key: &[u8], message: &[u8]) -> Vec<u8> {
     Hmac::<Sha256>::new_from_slice(key).expect("any key will do").chain_update(message).finalize().into_bytes().to_vec()
 }
 
-pub fn base32(bytes: &[u8]) -> String {
+pub(super) fn base32(bytes: &[u8]) -> String {
     let bits: Vec<u8> = bytes.iter().flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1)).collect();
     let numbers = bits.chunks(5).map(|bits| bits.iter().fold(0, |number, bit| 2 * number + bit));
     numbers.map(|number| char::from(if number < 26 { b'A' + number } else { b'2' + number - 26 })).collect()

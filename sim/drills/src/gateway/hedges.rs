@@ -17,7 +17,7 @@ use std::time::Duration;
 use storage::messages::{APPEND, CREATE_SLOT, READ, REOPEN};
 
 /// Failed and slow drives are avoided for 10 s, if there are others. A failed slot gets its volume sealed, and a slow one never does.
-pub async fn slots_are_blamed(mut bench: Bench, store: &Store) -> Verdict {
+pub(super) async fn slots_are_blamed(mut bench: Bench, store: &Store) -> Verdict {
     use storage::Error::*;
     let clients = connect(store.cluster.root_clients()(), bench.operator.secret_keys().clone()).await?;
     let suspects = Arc::<Suspects>::default();
@@ -98,7 +98,7 @@ async fn failed_drives_are_passed_over(bench: &Bench, store: &Store) -> Verdict 
 }
 
 /// A write passes over a lagging slot, but waits for one that is not much slower than the others. A busy one gets its shard again.
-pub async fn writes_leave_laggards(bench: Bench, store: &Store) -> Verdict {
+pub(super) async fn writes_leave_laggards(bench: Bench, store: &Store) -> Verdict {
     let put = async || bench.ask(bench.put("key", 9_000)).await;
     put().await.is("the first write", "200")?;
     for (is_busy, due_ms, due_appends) in [(false, 1_900..2_900, 6), (true, 250..1_500, 12)] {

@@ -46,11 +46,11 @@ const FORWARDED: [(&[&str], &str); 7] = [
 ];
 
 /// The drill's machine, and a network of further proxies that only headers name.
-pub fn proxies() -> Vec<Network> {
+pub(super) fn proxies() -> Vec<Network> {
     [&Outsider::GatewayDrill.address().to_string(), "10.16.200.0/24"].map(|text| Network::parse(text).expect("it is a network")).to_vec()
 }
 
-pub async fn lines(bench: Bench) -> Verdict {
+pub(super) async fn lines(bench: Bench) -> Verdict {
     bench.elsewhere(bench.put("key", 100)).await?;
     let _spooling = begin(&bench).await?;
     let (get, peer) = (|| bench.object("GET", "key"), Outsider::GatewayDrill.address().to_string());
@@ -102,7 +102,7 @@ pub async fn lines(bench: Bench) -> Verdict {
 }
 
 /// Exactly the lines before a harmed frame are stored. Lines without room or without a target are dropped, and all is counted.
-pub async fn spools(mut bench: Bench) -> Verdict {
+pub(super) async fn spools(mut bench: Bench) -> Verdict {
     let spooling = begin(&bench).await?;
     // Each day has a file of its own, and the three batches must share one.
     let until_midnight = DAY_MS - runtime::time::wall_ms() % DAY_MS;
@@ -161,7 +161,7 @@ pub async fn spools(mut bench: Bench) -> Verdict {
 }
 
 /// At most 16 MiB of lines wait in memory for a spool that does not run.
-pub async fn flood(bench: Bench) -> Verdict {
+pub(super) async fn flood(bench: Bench) -> Verdict {
     log_to(&bench, &target(&bench)).await?;
     // Each key is too long to be deleted, and gets a line of a little over 4,096 bytes.
     let document =
@@ -176,7 +176,7 @@ pub async fn flood(bench: Bench) -> Verdict {
 }
 
 /// New lines are dropped and counted once the spool has its most files or bytes, and not before. Each line here fills a small file.
-pub async fn spool_fills(mut bench: Bench) -> Verdict {
+pub(super) async fn spool_fills(mut bench: Bench) -> Verdict {
     log_to(&bench, &target(&bench)).await?;
     let (bytes_max, files_max) = (bench.random.random_range(1..50_000), bench.random.random_range(1..6));
     let disks: Vec<_> = bench.machine.drives().iter().map(SimDrive::mount).collect();
@@ -195,7 +195,7 @@ pub async fn spool_fills(mut bench: Bench) -> Verdict {
 }
 
 /// Lines become one object after five minutes.
-pub async fn file_ages(bench: &Bench) -> Verdict {
+pub(super) async fn file_ages(bench: &Bench) -> Verdict {
     let _spooling = begin(bench).await?;
     let id = visit(bench, 1).await?.concat();
     for (ms, is_stored) in [(295_000, false), (10_000, true)] {

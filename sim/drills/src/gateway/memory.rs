@@ -15,13 +15,13 @@ use std::time::Duration;
 use storage::messages::{APPEND, READ};
 
 /// Limits of memory and blobs under which one download stands in the way of the next, and three do.
-pub const DOWNLOAD_LIMITS: [(usize, usize); 2] = [(4 << 20, 700 << 10), (16 << 20, 1_800 << 10)];
+pub(super) const DOWNLOAD_LIMITS: [(usize, usize); 2] = [(4 << 20, 700 << 10), (16 << 20, 1_800 << 10)];
 /// What a download may hold beside a blob: 1 MiB for partial stripes, and two large chunks in its connection.
 const DOWNLOAD_EXTRA_BYTES: usize = 2 << 20;
 const SLOW_DOWN: &str = "503 SlowDown";
 
 /// Three uploads crawl and hold all memory. They may, until another one waits. Then only the slowest is ended.
-pub async fn uploads_crawl(mut bench: Bench) -> Verdict {
+pub(super) async fn uploads_crawl(mut bench: Bench) -> Verdict {
     let (bytes, mut steps) = (bench.settings.blob_bytes, [200, 1_000, 2_500]);
     steps.shuffle(&mut bench.random);
     let mut uploads = Vec::new();
@@ -56,7 +56,7 @@ async fn crawl(uploads: &mut [(usize, Wire)], steps: usize) {
 }
 
 /// The time in which a blob waits for its slots does not count against the client's pace. There is room for one blob.
-pub async fn gateway_delays(bench: Bench) -> Verdict {
+pub(super) async fn gateway_delays(bench: Bench) -> Verdict {
     let bytes = bench.settings.blob_bytes;
     bench.expect(bench.put("first", bytes), "200").await?;
     let _slow = bench.hold(APPEND, 0..usize::MAX, 3_000);
@@ -73,7 +73,7 @@ pub async fn gateway_delays(bench: Bench) -> Verdict {
 }
 
 /// A steady upload holds the room for one blob. It ends that blob early for others, and goes on.
-pub async fn blobs_end_early(mut bench: Bench) -> Verdict {
+pub(super) async fn blobs_end_early(mut bench: Bench) -> Verdict {
     let (bytes, step) = (bench.random.random_range(900_000..1_000_000), bench.random.random_range(5_000..9_000));
     let mut steady = bench.put("steady", bytes).tamper(Tamper { pace: Some((step, Duration::from_millis(50))), ..Tamper::default() });
     if bench.random.random() {
@@ -92,7 +92,7 @@ pub async fn blobs_end_early(mut bench: Bench) -> Verdict {
 }
 
 /// An upload gets the memory of a whole blob only once its beginning has come, and that of a quarter under pressure.
-pub async fn uploads_begin(mut bench: Bench) -> Verdict {
+pub(super) async fn uploads_begin(mut bench: Bench) -> Verdict {
     let (count, bytes) = (bench.random.random_range(3..12), bench.settings.blob_bytes);
     let mut stalled = Vec::new();
     for _ in 0..count {
@@ -129,7 +129,7 @@ async fn stall(bench: &Bench, bytes: usize) -> Result<Wire, String> {
 }
 
 /// Reads and copies take at most half. While blobs wait for silent slots, further ones are turned away, and small requests pass.
-pub async fn runs_out(bench: Bench) -> Verdict {
+pub(super) async fn runs_out(bench: Bench) -> Verdict {
     let (bytes, most) = (bench.settings.blob_bytes, bench.settings.bytes_max);
     bench.expect(bench.put("large", bytes + 1_000), "200").await?;
     bench.expect(bench.put("small", 20_000), "200").await?;
@@ -164,7 +164,7 @@ pub async fn runs_out(bench: Bench) -> Verdict {
 }
 
 /// Downloads stand still, and another one waits. They drop what they have not sent. That is enough, so they later go on.
-pub async fn downloads_give_back(bench: Bench) -> Verdict {
+pub(super) async fn downloads_give_back(bench: Bench) -> Verdict {
     let bytes = bench.settings.blob_bytes;
     bench.expect(bench.put("key", bytes), "200").await?;
     let (mut stalled, begun) = (Vec::new(), time::now());
@@ -187,7 +187,7 @@ pub async fn downloads_give_back(bench: Bench) -> Verdict {
 }
 
 /// However much memory is free, an upload to slow slots holds four blobs, and a download that stands still no more.
-pub async fn transfers_look_ahead(bench: Bench) -> Verdict {
+pub(super) async fn transfers_look_ahead(bench: Bench) -> Verdict {
     let blob = bench.settings.blob_bytes;
     let slow = bench.hold(APPEND, 0..usize::MAX, 1_400);
     let looking = async {

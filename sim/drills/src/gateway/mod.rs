@@ -140,7 +140,7 @@ const ALONE: [(Trial, u32); 11] = [
     (RangesAreRead, 8),
 ];
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let mut draw = |all: &[(Trial, u32)]| -> Vec<(Trial, ChaCha12Rng)> {
         let drawn: Vec<Trial> = all.iter().filter(|(_, one_in)| random.random_ratio(1, *one_in)).map(|(trial, _)| *trial).collect();
         drawn.into_iter().map(|trial| (trial, ChaCha12Rng::from_seed(random.random()))).collect()

@@ -20,18 +20,18 @@ const UNREACHED: &str = "400 IDPCommunicationError";
 const INVALID: &str = "400 InvalidIdentityToken";
 
 /// The key `rsa` or `curve`.
-pub fn key(id: &str) -> Value {
+pub(super) fn key(id: &str) -> Value {
     let all: Value = serde_json::from_str(KEYS).expect("it is JSON");
     all["keys"].as_array().into_iter().flatten().find(|key| key["kid"] == id).expect("it is in the file").clone()
 }
 
-pub fn provider(id: &str, source: Option<KeySource>) -> Provider {
+pub(super) fn provider(id: &str, source: Option<KeySource>) -> Provider {
     let keys = KeySet::parse(set_of(id).as_bytes()).expect("the key is valid");
     Provider { issuer: ISSUER.to_owned(), audiences: vec!["store".to_owned()], keys, source, mark: SessionMark::default() }
 }
 
 /// A gateway fetches the keys when none verifies a token, at most once in 10 s. A fetch that fails or is overtaken changes nothing.
-pub async fn on_demand(mut bench: Bench) -> Verdict {
+pub(super) async fn on_demand(mut bench: Bench) -> Verdict {
     let server = Server::start().await?;
     let (source, curve) = (source(&server), set_of("curve"));
     let padded = |bytes: usize| format!("{curve}{}", " ".repeat(bytes - curve.len()));
@@ -70,7 +70,7 @@ pub async fn on_demand(mut bench: Bench) -> Verdict {
 }
 
 /// The root group's leader fetches the keys every ten minutes, so that a withdrawn one goes.
-pub async fn regularly(bench: &Bench) -> Verdict {
+pub(super) async fn regularly(bench: &Bench) -> Verdict {
     let (server, account) = (Server::start().await?, bench.operator.control().create_account("regular", None, soon()).await.map_err(text)?);
     server.set(PATH, &[200], 0, &set_of("curve"));
     put(bench, account.id, provider("rsa", Some(source(&server)))).await?;
@@ -80,7 +80,7 @@ pub async fn regularly(bench: &Bench) -> Verdict {
 }
 
 /// A token is valid from 60 s before its start, and until its end. A key without an id verifies a token that names one.
-pub fn tokens_are_timed() -> Verdict {
+pub(super) fn tokens_are_timed() -> Verdict {
     let mut nameless = key("curve");
     nameless["kid"] = Value::Null;
     let keys = KeySet::parse(json!({ "keys": [key("rsa"), nameless] }).to_string().as_bytes()).map_err(text)?;

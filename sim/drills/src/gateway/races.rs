@@ -20,7 +20,7 @@ const HELD_MS: u64 = 4_500;
 const SUM: Checksum = Checksum::Crc32;
 
 /// The key exists all the time. So the answer describes one of its versions, or asks for another try where the docs allow that.
-pub async fn objects_are_replaced(mut bench: Bench) -> Verdict {
+pub(super) async fn objects_are_replaced(mut bench: Bench) -> Verdict {
     let is_lost = bench.random.random();
     let bench = &bench;
     rules_come_late(bench, is_lost).await?;
@@ -64,7 +64,7 @@ pub async fn objects_are_replaced(mut bench: Bench) -> Verdict {
 }
 
 /// The bucket is deleted and created again, unknown to the gateway. Its answer is wholly that of the new one.
-pub async fn bucket_is_replaced(bench: Bench) -> Verdict {
+pub(super) async fn bucket_is_replaced(bench: Bench) -> Verdict {
     bench.expect(bench.object("HEAD", "key"), "404").await?;
     let _unheard = bench.lose(WATCH, Leg::Reply, 0);
     let (bucket, enable) =
@@ -99,7 +99,7 @@ async fn rules_come_late(bench: &Bench, is_lost: bool) -> Verdict {
 }
 
 /// Rules are fetched once for each change of their bucket. The cache keeps some MiB of them, and never much more than 32.
-pub async fn rules_fill() -> Verdict {
+pub(super) async fn rules_fill() -> Verdict {
     let (cache, mut kept) = (LifecycleCache::default(), Vec::new());
     let get = |bucket: u64, attempt: u64, mark: u64, bytes: usize| {
         let rule = Rule { id: "x".repeat(bytes), ..Rule::default() };

@@ -19,7 +19,7 @@ const UNSEEN_ROT: [u8; 5] = [0xf1, 0x76, 0xec, 0x05, 0x01];
 const SUSPICION_MS: u64 = 11_000;
 
 /// A short range asks one slot, unless that is silent or rotten. An open range is fetched in steps, and never ends well with wrong bytes.
-pub async fn read_little(bench: Bench, store: &Store) -> Verdict {
+pub(super) async fn read_little(bench: Bench, store: &Store) -> Verdict {
     bench.expect(bench.put("key", BYTES), "200").await?;
     let Body::Blobs(blobs) = bench.record("key").await?.0.body else { return Err("the object has no blobs".to_owned()) };
     let open_range = || bench.object("GET", "key").header("range", "bytes=0-");

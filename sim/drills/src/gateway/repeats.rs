@@ -19,7 +19,7 @@ use runtime::time;
 
 const FAILED: &str = "412 PreconditionFailed";
 
-pub async fn outcomes_are_kept(mut bench: Bench) -> Verdict {
+pub(super) async fn outcomes_are_kept(mut bench: Bench) -> Verdict {
     // The objects are too large to be inline. An inline write may first send a command that opens a volume. Its reply would be lost
     // too, and the write would fail before it is tried.
     let (bytes, name) = (20_000, "n".repeat(bench.random.random_range(127..=128)));
@@ -70,7 +70,7 @@ pub async fn outcomes_are_kept(mut bench: Bench) -> Verdict {
 }
 
 /// A call is remembered for five minutes.
-pub async fn after_minutes(bench: &Bench) -> Verdict {
+pub(super) async fn after_minutes(bench: &Bench) -> Verdict {
     for (key, ms) in [("remembered", 0), ("later", 290_000), ("remembered", 0)] {
         pause(ms).await;
         bench.expect(once(bench.put(key, 1), key), "200").await?;
@@ -79,7 +79,7 @@ pub async fn after_minutes(bench: &Bench) -> Verdict {
 }
 
 /// 4096 calls are remembered, and not many more. One that is under way is never forgotten, and as many may be under way.
-pub async fn calls_fill(bench: &Bench) -> Verdict {
+pub(super) async fn calls_fill(bench: &Bench) -> Verdict {
     let repeats = Repeats::default();
     let write = |name: &str, bucket: u64, ms: u64, result: Result<u64, Error>| {
         let headers = HeaderMap::from_iter([(HeaderName::from_static("amz-sdk-invocation-id"), name.parse().expect("it is plain text"))]);

@@ -9,7 +9,7 @@ use rand::seq::SliceRandom;
 /// The first leaves the gateway only in part. The second fits into its buffers, but not into the socket.
 const OBJECTS: [(&str, usize); 3] = [("large", 600_000), ("buffered", 280_000), ("small", 10)];
 
-pub async fn give_way(bench: Bench) -> Verdict {
+pub(super) async fn give_way(bench: Bench) -> Verdict {
     let limit = bench.settings.connections_max;
     let mut random = bench.random.clone();
     let bench = &bench;
@@ -74,7 +74,7 @@ pub async fn give_way(bench: Bench) -> Verdict {
 }
 
 /// A TLS handshake that stalls gives way as any stranger does: after a second, and long before its own limit.
-pub async fn handshake_gives_way(bench: Bench) -> Verdict {
+pub(super) async fn handshake_gives_way(bench: Bench) -> Verdict {
     let mut stalled = Wire::open(&bench).await?;
     stalled.send(&[0x16]).await;
     pause(100).await;

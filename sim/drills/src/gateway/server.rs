@@ -12,7 +12,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-pub struct Server {
+pub(super) struct Server {
     address: SocketAddr,
     paths: Arc<Paths>,
     _serving: Task<()>,
@@ -30,19 +30,19 @@ struct Path {
 }
 
 #[derive(Clone)]
-pub struct Visit {
+pub(super) struct Visit {
     pub at: Instant,
     pub status: u16,
     pub body: Vec<u8>,
 }
 
-pub fn acceptor() -> Acceptor {
+pub(super) fn acceptor() -> Acceptor {
     Acceptor::new(Certificate::parse(&Pem { chain: certificate(), key: "7".to_owned() }).expect("it is well formed"))
 }
 
 impl Server {
     /// It also answers plain HTTP, so that a client which should refuse that is seen to use it.
-    pub async fn start() -> Result<Server, String> {
+    pub(super) async fn start() -> Result<Server, String> {
         let listener = TcpListener::bind(SocketAddr::from(([0, 0, 0, 0], 0))).await.map_err(text)?;
         let address = SocketAddr::new(Outsider::GatewayDrill.address(), listener.local_addr().map_err(text)?.port());
         let paths = Arc::<Paths>::default();
@@ -57,18 +57,18 @@ impl Server {
         Ok(Server { address, paths, _serving: serving })
     }
 
-    pub fn url(&self, path: &str) -> String {
+    pub(super) fn url(&self, path: &str) -> String {
         format!("https://{}{path}", self.address)
     }
 
     /// How `path` is answered from now on.
-    pub fn set(&self, path: &str, statuses: &[u16], delay_ms: u64, document: &str) {
+    pub(super) fn set(&self, path: &str, statuses: &[u16], delay_ms: u64, document: &str) {
         let mut paths = lock(&self.paths);
         let path = paths.entry(path.to_owned()).or_default();
         (path.statuses, path.delay_ms, path.document) = (statuses.iter().copied().collect(), delay_ms, document.to_owned());
     }
 
-    pub fn visits(&self, path: &str) -> Vec<Visit> {
+    pub(super) fn visits(&self, path: &str) -> Vec<Visit> {
         lock(&self.paths).get(path).map(|path| path.visits.clone()).unwrap_or_default()
     }
 }

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-pub async fn limits(mut bench: Bench) -> Verdict {
+pub(super) async fn limits(mut bench: Bench) -> Verdict {
     secret_keys(bench.random.random(), bench.random.random(), bench.random.random())?;
     key_sets()?;
     domains()?;

@@ -18,13 +18,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::messages::{APPEND, CREATE_SLOT, DELETE, READ, REOPEN};
 
-pub const BLOB_BYTES: usize = 20_000;
+pub(super) const BLOB_BYTES: usize = 20_000;
 /// Too little for shards, and enough for logs.
 const FULL_BYTES: u64 = 8 << 20;
 const UNAVAILABLE: &str = "503 ServiceUnavailable";
 
 /// The gateway deletes the blobs that no record will reference, long before an audit would. It keeps those of a commit in doubt.
-pub async fn orphans(bench: Bench, store: &Store) -> Verdict {
+pub(super) async fn orphans(bench: Bench, store: &Store) -> Verdict {
     let three = |key| bench.put(key, 3 * BLOB_BYTES);
     let paced = |abort_after| Tamper { abort_after, pace: Some((10_000, Duration::from_millis(200))), ..Tamper::default() };
     bench.expect(three("kept"), "200").await?;
@@ -60,7 +60,7 @@ pub async fn orphans(bench: Bench, store: &Store) -> Verdict {
 }
 
 /// Only a refusal by the partition lets blobs be deleted, and only once every partition has said that no record references them.
-pub async fn orphans_are_proved(mut bench: Bench) -> Verdict {
+pub(super) async fn orphans_are_proved(mut bench: Bench) -> Verdict {
     use metadata::Error::*;
     bench.expect(bench.put("key", BLOB_BYTES), "200").await?;
     let Body::Blobs(blobs) = bench.record("key").await?.0.body else { return Err("the object has no blobs".to_owned()) };
@@ -107,7 +107,7 @@ async fn exists(bench: &Bench, key: &str) -> Result<bool, String> {
 
 /// A lagging slot is passed over at once while the budget lasts, and then by one read a second. Slots that are all slow are waited for, up
 /// to the ceiling.
-pub async fn silence(bench: Bench) -> Verdict {
+pub(super) async fn silence(bench: Bench) -> Verdict {
     bench.expect(bench.put("key", 10_000), "200").await?;
     let begun = time::now();
     for number in 0..30 {
@@ -130,7 +130,7 @@ pub async fn silence(bench: Bench) -> Verdict {
 }
 
 /// A write goes to another volume if one slot fails it in any way. It gets 507 if too few drives have room, while reads and deletions go on.
-pub async fn refusals(mut bench: Bench, store: &Store) -> Verdict {
+pub(super) async fn refusals(mut bench: Bench, store: &Store) -> Verdict {
     let drives = store.cluster.machines[0].drives();
     store.seal_all().await?;
     let building = side::intercept(&bench.machine, |method, _| match method {
@@ -186,7 +186,7 @@ pub async fn refusals(mut bench: Bench, store: &Store) -> Verdict {
 }
 
 /// An object is called damaged only if the shards that are out of reach would not be enough.
-pub async fn rot(bench: Bench, store: &mut Store) -> Verdict {
+pub(super) async fn rot(bench: Bench, store: &mut Store) -> Verdict {
     let bytes = store.scheme().data() * SHARD_BLOCK_BYTES;
     for (key, rotten, outcomes) in [("bruised", 2, ["200", "503 SlowDown"]), ("lost", 3, ["500 InternalError"; 2])] {
         let before = store.blobs();

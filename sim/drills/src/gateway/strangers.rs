@@ -21,7 +21,7 @@ const QUERIES_MAX: usize = 8 + 4;
 const WATCHED_MS: u64 = 200;
 
 /// Many ask for different missing buckets while the root group is slow. Only a few look-ups are under way, and all get their answer.
-pub async fn lookups_are_bounded(bench: Bench) -> Verdict {
+pub(super) async fn lookups_are_bounded(bench: Bench) -> Verdict {
     let queries = Arc::new(AtomicUsize::new(0));
     let counted = queries.clone();
     let until = time::now() + Duration::from_millis(WATCHED_MS + 50);

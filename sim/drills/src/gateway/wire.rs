@@ -9,11 +9,11 @@ use runtime::time;
 use std::time::Duration;
 
 /// Outcomes without a whole reply: nothing more has come, the connection has ended, or it has ended within a reply.
-pub const SILENT: &str = "silence";
-pub const CLOSED: &str = "closed";
-pub const CUT: &str = "cut";
+pub(super) const SILENT: &str = "silence";
+pub(super) const CLOSED: &str = "closed";
+pub(super) const CUT: &str = "cut";
 
-pub struct Wire {
+pub(super) struct Wire {
     stream: TcpStream,
     unparsed: Vec<u8>,
     /// The part of an upload's body that was not sent yet.
@@ -25,7 +25,7 @@ pub struct Wire {
 }
 
 /// The head of `request` as a link, for a body of so many bytes.
-pub fn head(bench: &Bench, request: Request, bytes: usize) -> String {
+pub(super) fn head(bench: &Bench, request: Request, bytes: usize) -> String {
     let headers: String = request.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
     let (method, link) = (request.method.clone(), bench.client().presigned_url(&request.auth(Auth::Query { expires_s: 600 })));
     let (host, target) = link.trim_start_matches("http://").split_once('/').expect("it has a path");
@@ -34,54 +34,54 @@ pub fn head(bench: &Bench, request: Request, bytes: usize) -> String {
 }
 
 /// `request` with a wrong signature.
-pub fn forged(mut request: Request) -> Request {
+pub(super) fn forged(mut request: Request) -> Request {
     request.tamper.signature = true;
     request
 }
 
 impl Wire {
-    pub async fn open(bench: &Bench) -> Result<Wire, String> {
+    pub(super) async fn open(bench: &Bench) -> Result<Wire, String> {
         let stream = TcpStream::connect(bench.settings.listen).await.map_err(text)?;
         Ok(Wire { stream, unparsed: Vec::new(), unsent: Default::default(), body: Vec::new(), sent_bytes: 0, read_bytes: 0 })
     }
 
     /// A new connection that has sent the head of `request`.
-    pub async fn asking(bench: &Bench, request: Request, bytes: usize) -> Result<Wire, String> {
+    pub(super) async fn asking(bench: &Bench, request: Request, bytes: usize) -> Result<Wire, String> {
         let mut wire = Wire::open(bench).await?;
         wire.begin(bench, request, bytes).await;
         Ok(wire)
     }
 
     /// Sends the head of a request, which announces a body of [`content`].
-    pub async fn begin(&mut self, bench: &Bench, request: Request, bytes: usize) {
+    pub(super) async fn begin(&mut self, bench: &Bench, request: Request, bytes: usize) {
         self.send(head(bench, request, bytes).as_bytes()).await;
         self.unsent = content(bytes).bytes();
     }
 
     /// Sends at most so many more bytes of the body. Returns whether the connection took them.
-    pub async fn go_on(&mut self, bytes: usize) -> bool {
+    pub(super) async fn go_on(&mut self, bytes: usize) -> bool {
         let piece = self.unsent.split_to(bytes.min(self.unsent.len()));
         self.send(&piece).await
     }
 
     /// Sends the rest of the body, and demands this outcome.
-    pub async fn finish(&mut self, what: &str, expected: &str) -> Verdict {
+    pub(super) async fn finish(&mut self, what: &str, expected: &str) -> Verdict {
         self.go_on(usize::MAX).await;
         same(what, self.answer(5_000).await.as_str(), expected)
     }
 
-    pub async fn send(&mut self, bytes: &[u8]) -> bool {
+    pub(super) async fn send(&mut self, bytes: &[u8]) -> bool {
         self.sent_bytes += bytes.len();
         matches!(time::timeout(Duration::from_secs(20), self.stream.write_all(bytes)).await, Ok(Ok(())))
     }
 
     /// Closes the sending side.
-    pub async fn shut_down(&mut self) {
+    pub(super) async fn shut_down(&mut self) {
         let _ = self.stream.shutdown().await;
     }
 
     /// Reads once. Returns false at the end of the connection.
-    pub async fn read(&mut self) -> bool {
+    pub(super) async fn read(&mut self) -> bool {
         self.unparsed.reserve(64 << 10);
         let count = self.stream.read_buf(&mut self.unparsed).await.unwrap_or(0);
         self.read_bytes += count;
@@ -89,7 +89,7 @@ impl Wire {
     }
 
     /// The outcome of the next reply, waited for at most `ms`.
-    pub async fn answer(&mut self, ms: u64) -> String {
+    pub(super) async fn answer(&mut self, ms: u64) -> String {
         let deadline = time::now() + Duration::from_millis(ms);
         loop {
             if let Some(outcome) = self.parse() {

@@ -1,3 +1,3 @@
 //! The drill of `crates/placement` that needs a cluster. The others are in `crate-drills`.
 
-pub mod caches;
+pub(crate) mod caches;

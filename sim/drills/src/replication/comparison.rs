@@ -10,7 +10,7 @@ use super::stage::Stage;
 use node_replication::VerifyOptions;
 use std::collections::BTreeSet;
 
-pub async fn compare(stage: &Stage) -> Finding {
+pub(super) async fn compare(stage: &Stage) -> Finding {
     let sides = fetch_sides(stage).await?;
     for (side, inventory) in sides.iter().enumerate().take(stage.sites.len()) {
         follows_the_journal(stage, side, inventory)?;
@@ -39,7 +39,7 @@ pub async fn compare(stage: &Stage) -> Finding {
 }
 
 /// A Keepstone has each object of the source again, and a plain store serves the source's current ones.
-pub async fn compare_after_resync(stage: &Stage) -> Finding {
+pub(super) async fn compare_after_resync(stage: &Stage) -> Finding {
     let [here, there] = fetch_sides(stage).await?;
     for (key, ours) in here.iter().filter(|(key, _)| key.starts_with(SENT)) {
         let theirs = versions(&there, key);

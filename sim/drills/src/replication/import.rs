@@ -28,11 +28,11 @@ const VERIFY: ImportOptions = ImportOptions {
 };
 const WRITTEN_HERE: &str = "999999:100";
 
-pub struct ImportSite(JudgedSite);
+pub(super) struct ImportSite(JudgedSite);
 
 impl ImportSite {
     /// `site` has just been started.
-    pub async fn open(mut site: JudgedSite) -> Finding<ImportSite> {
+    pub(super) async fn open(mut site: JudgedSite) -> Finding<ImportSite> {
         site.stop_judging();
         site.cluster.enable_admin_service();
         site.create_bucket().await?;
@@ -41,7 +41,7 @@ impl ImportSite {
     }
 
     /// A client may first write `key` here, or delete a version.
-    pub async fn verify(&self, source: &JudgedSite, key: &str, random: &mut ChaCha12Rng) -> Finding {
+    pub(super) async fn verify(&self, source: &JudgedSite, key: &str, random: &mut ChaCha12Rng) -> Finding {
         let (dry_run, delete) = (random.random_ratio(1, 4), random.random_ratio(2, 3));
         let options = ImportOptions { dry_run, delete, max_delete: delete.then_some(1000), ..VERIFY };
         match random.random_range(0..5) {
@@ -63,7 +63,7 @@ impl ImportSite {
     }
 
     /// Once a pass has finished the import, another only compares.
-    pub async fn finish(&self, source: &JudgedSite, verify: bool) -> Finding {
+    pub(super) async fn finish(&self, source: &JudgedSite, verify: bool) -> Finding {
         self.judge(source, ImportOptions { verify, finish: true, delete: true, max_delete: Some(1000), ..VERIFY }).await
     }
 

@@ -5,19 +5,19 @@ use super::site::{BUCKET, Finding, JudgedSite, header, require, unserved};
 use jepsen_like::s3::{Element, Request};
 use std::collections::BTreeMap;
 
-pub const STATUS: &str = "x-amz-replication-status";
-pub const ENCRYPTION: &str = "x-amz-server-side-encryption";
-pub const HOLD: &str = "x-amz-object-lock-legal-hold";
-pub const RETAINED_UNTIL: &str = "x-amz-object-lock-retain-until-date";
+pub(super) const STATUS: &str = "x-amz-replication-status";
+pub(super) const ENCRYPTION: &str = "x-amz-server-side-encryption";
+pub(super) const HOLD: &str = "x-amz-object-lock-legal-hold";
+pub(super) const RETAINED_UNTIL: &str = "x-amz-object-lock-retain-until-date";
 /// Small, so that pages end between the versions of a key.
 const PAGE_KEYS: &str = "7";
 
 /// By key, the newest first.
-pub type Inventory = BTreeMap<String, Vec<ServedVersion>>;
+pub(super) type Inventory = BTreeMap<String, Vec<ServedVersion>>;
 
 /// An object or a delete marker. What it lacks is empty.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct ServedVersion {
+pub(super) struct ServedVersion {
     /// See [`super::journal::AcknowledgedWrite::name`].
     pub name: String,
     pub id: String,
@@ -33,23 +33,23 @@ pub struct ServedVersion {
 }
 
 impl ServedVersion {
-    pub fn is_marker(&self) -> bool {
+    pub(super) fn is_marker(&self) -> bool {
         self.etag.is_empty()
     }
 
     /// Its tag and its lock.
-    pub fn amendments(&self) -> (&str, bool, Option<u64>) {
+    pub(super) fn amendments(&self) -> (&str, bool, Option<u64>) {
         (&self.tag, self.is_held, remote::parse_time(&self.retained_until))
     }
 }
 
 /// If the site `has_lifecycle`, the keys that it may expire meanwhile are left out.
-pub async fn fetch(site: &JudgedSite, has_lifecycle: bool) -> Finding<Inventory> {
+pub(super) async fn fetch(site: &JudgedSite, has_lifecycle: bool) -> Finding<Inventory> {
     fetch_pages(site, has_lifecycle, true).await
 }
 
 /// Unless the site `is_calm`, a replica may arrive between the listing and a GET, so all versions are read by their ids.
-pub async fn fetch_pages(site: &JudgedSite, has_lifecycle: bool, is_calm: bool) -> Finding<Inventory> {
+pub(super) async fn fetch_pages(site: &JudgedSite, has_lifecycle: bool, is_calm: bool) -> Finding<Inventory> {
     let first = Request::bucket("GET", BUCKET).query("versions", "").query("max-keys", PAGE_KEYS);
     let (mut inventory, mut request) = (Inventory::new(), first.clone());
     loop {
@@ -87,7 +87,7 @@ async fn fetch_version(site: &JudgedSite, row: &Element, is_calm: bool) -> Findi
 }
 
 /// The value of the first tag in a document; empty if it has none.
-pub fn tag_in(document: &[u8]) -> String {
+pub(super) fn tag_in(document: &[u8]) -> String {
     let root = Element::parse(document).unwrap_or_default();
     root.child("TagSet").and_then(|set| set.child("Tag")).map(|tag| tag.text_of("Value").to_owned()).unwrap_or_default()
 }

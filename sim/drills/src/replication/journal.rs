@@ -4,20 +4,20 @@ use jepsen_like::s3::Content;
 use std::collections::BTreeSet;
 
 /// Sides are indexes of sites.
-pub const SOURCE: usize = 0;
-pub const PEER: usize = 1;
+pub(super) const SOURCE: usize = 0;
+pub(super) const PEER: usize = 1;
 
 /// The prefix that rules select.
-pub const SENT: &str = "sent/";
+pub(super) const SENT: &str = "sent/";
 /// Keys that are written once, before the rule.
-pub const UNTOUCHED: &str = "sent/old/";
+pub(super) const UNTOUCHED: &str = "sent/old/";
 /// Keys that only the source writes, and that its lifecycle expires.
-pub const EXPIRING: &str = "sent/expiring/";
+pub(super) const EXPIRING: &str = "sent/expiring/";
 /// The header with an object's name, `number:bytes`, from which its content follows.
-pub const VALUE: &str = "x-amz-meta-value";
+pub(super) const VALUE: &str = "x-amz-meta-value";
 
 #[derive(Default)]
-pub struct Journal {
+pub(super) struct Journal {
     /// In the order of their acknowledgements.
     pub writes: Vec<AcknowledgedWrite>,
     /// Tags that a client read, and then replaced. No tag is set twice.
@@ -27,7 +27,7 @@ pub struct Journal {
 
 /// A version or a delete marker, and what became of it.
 #[derive(Clone, Debug, Default)]
-pub struct AcknowledgedWrite {
+pub(super) struct AcknowledgedWrite {
     pub side: usize,
     pub key: String,
     pub id: String,
@@ -48,25 +48,25 @@ pub struct AcknowledgedWrite {
 
 impl Journal {
     /// A number that no object or tag has yet.
-    pub fn next_number(&mut self) -> u64 {
+    pub(super) fn next_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
     }
 
     /// Whether either side may have deleted the version of this name.
-    pub fn may_be_erased(&self, name: &str) -> bool {
+    pub(super) fn may_be_erased(&self, name: &str) -> bool {
         self.writes.iter().any(|write| write.name == name && write.may_be_erased.contains(&true))
     }
 }
 
 impl AcknowledgedWrite {
-    pub fn is_marker(&self) -> bool {
+    pub(super) fn is_marker(&self) -> bool {
         self.etag.is_empty()
     }
 }
 
 /// The bytes of the object with this name; `None` if it is no object's name.
-pub fn content_of(name: &str) -> Option<Content> {
+pub(super) fn content_of(name: &str) -> Option<Content> {
     let (number, bytes) = name.split_once(':')?;
     Some(Content::repeating(number.parse().ok()?, bytes.parse().ok()?))
 }

@@ -15,13 +15,13 @@ use runtime::time::{Instant, now, sleep};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub const FULL_RULE: DrawnRule = DrawnRule { is_enabled: true, prefix: SENT, markers: true, existing: true };
+pub(super) const FULL_RULE: DrawnRule = DrawnRule { is_enabled: true, prefix: SENT, markers: true, existing: true };
 const REMOTE: &str = "other";
 /// Longer than a link's longest pause.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_mins(7);
 
 /// Give each side that sends its remote and its rule.
-pub async fn connect(stage: &Stage) -> Finding {
+pub(super) async fn connect(stage: &Stage) -> Finding {
     for side in stage.senders() {
         add_remote(stage, side, false).await?;
     }
@@ -33,7 +33,7 @@ pub async fn connect(stage: &Stage) -> Finding {
 }
 
 /// Puts an empty bucket without versioning in the place of the plain remote, which no rule may name.
-pub async fn exchange_for_unversioned(stage: &Stage) -> Finding {
+pub(super) async fn exchange_for_unversioned(stage: &Stage) -> Finding {
     let remove = |operator: Operator| async move { operator.remove_remote(RemoteOwner::Account(AccountId::FIRST), REMOTE, soon()).await };
     stage.sites[SOURCE].operate("`remote remove`", remove).await?;
     stage.plain.iter().for_each(|plain| *plain.bucket() = plain::PlainBucket::unversioned());
@@ -70,7 +70,7 @@ async fn accept(operator: Operator) -> Result<(String, String), Box<dyn std::err
     Ok((issued.identity.access_key, issued.secret_key))
 }
 
-pub fn configuration(rule: DrawnRule) -> String {
+pub(super) fn configuration(rule: DrawnRule) -> String {
     let status = |is_on: bool| format!("<Status>{}</Status>", if is_on { "Enabled" } else { "Disabled" });
     let switches =
         [("DeleteMarkerReplication", rule.markers), ("ExistingObjectReplication", rule.existing), ("ReplicaModifications", true)];
@@ -84,31 +84,31 @@ pub fn configuration(rule: DrawnRule) -> String {
     )
 }
 
-pub async fn pause(site: &JudgedSite, lasts: Duration) -> Finding {
+pub(super) async fn pause(site: &JudgedSite, lasts: Duration) -> Finding {
     set_paused(site, true).await?;
     sleep(lasts).await;
     set_paused(site, false).await
 }
 
-pub async fn set_paused(site: &JudgedSite, is_paused: bool) -> Finding {
+pub(super) async fn set_paused(site: &JudgedSite, is_paused: bool) -> Finding {
     let set = move |operator: Operator| async move { operator.set_link_paused(&link_of(&operator).await?, is_paused, soon()).await };
     site.operate("`replication pause` or `resume`", set).await
 }
 
-pub async fn wait(site: &JudgedSite) -> Finding {
+pub(super) async fn wait(site: &JudgedSite) -> Finding {
     let deadline = Some(now() + CAUGHT_UP_WITHIN);
     let wait = move |operator: Operator| async move { operator.wait_for_link(&link_of(&operator).await?, deadline, |_| {}).await };
     site.operate("`replication wait`", wait).await
 }
 
-pub async fn wait_for_queue(site: &JudgedSite) -> Finding {
+pub(super) async fn wait_for_queue(site: &JudgedSite) -> Finding {
     let deadline = Some(now() + CAUGHT_UP_WITHIN);
     let wait = move |operator: Operator| async move { operator.wait_for_queue(&link_of(&operator).await?, deadline, |_| {}).await };
     site.operate("`replication wait`", wait).await
 }
 
 /// The keys that differ, apart from pending versions and keys that only the remote has.
-pub async fn verify(site: &JudgedSite, options: VerifyOptions) -> Finding<BTreeSet<String>> {
+pub(super) async fn verify(site: &JudgedSite, options: VerifyOptions) -> Finding<BTreeSet<String>> {
     let verify = move |operator: Operator| async move {
         let (link, mut gaps) = (link_of(&operator).await?, Vec::new());
         let totals = operator.compare_link(&link, options, &[], |gap| gaps.push(gap)).await?.totals;
@@ -119,10 +119,10 @@ pub async fn verify(site: &JudgedSite, options: VerifyOptions) -> Finding<BTreeS
     site.operate("`replication verify`", verify).await
 }
 
-pub async fn link_of(operator: &Operator) -> Result<ReplicationLink, Error> {
+pub(super) async fn link_of(operator: &Operator) -> Result<ReplicationLink, Error> {
     operator.replication_links(Some(BUCKET), soon()).await?.pop().ok_or_else(|| Error::NotFound("the bucket has no link".to_owned()))
 }
 
-pub fn soon() -> Instant {
+pub(super) fn soon() -> Instant {
     now() + PATIENCE
 }

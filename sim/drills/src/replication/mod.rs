@@ -14,7 +14,7 @@ mod oracle;
 mod plain;
 mod site;
 mod stage;
-pub mod verdicts;
+pub(crate) mod verdicts;
 mod writer;
 
 use futures::future::{join, join_all, join3};
@@ -27,7 +27,7 @@ use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Link, Machine};
 use runtime::time::{self, Instant, now, sleep};
 use site::{Finding, require};
-pub use stage::RemoteKind;
+pub(crate) use stage::RemoteKind;
 use stage::Stage;
 use std::time::Duration;
 use writer::Writer;
@@ -42,7 +42,7 @@ const OUTAGE_WRITES: u32 = 12;
 /// Longer than an election and the retry of a failed task together.
 const QUIET_FOR: Duration = Duration::from_secs(20);
 
-pub async fn run(kind: RemoteKind, seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
+pub(crate) async fn run(kind: RemoteKind, seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
     let stage = Stage::start(kind, seed, &mut random);
     let mut found = Vec::from_iter(go_through(&stage, &mut random).await.err());
     side::heal_all();

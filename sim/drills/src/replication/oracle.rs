@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 /// A bucket's one rule.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct DrawnRule {
+pub(super) struct DrawnRule {
     pub is_enabled: bool,
     pub prefix: &'static str,
     pub markers: bool,
@@ -14,7 +14,7 @@ pub struct DrawnRule {
 }
 
 /// One side's view of a link.
-pub struct SeenLink<'a> {
+pub(super) struct SeenLink<'a> {
     pub rule: DrawnRule,
     pub here: &'a Inventory,
     pub there: &'a Inventory,
@@ -30,7 +30,7 @@ pub struct SeenLink<'a> {
 
 /// What `verify` has to do about a key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum KeyVerdict {
+pub(super) enum KeyVerdict {
     Pass,
     /// The difference is deliberate or harmless, but the cluster may be unable to tell.
     Either,
@@ -38,7 +38,7 @@ pub enum KeyVerdict {
 }
 
 impl SeenLink<'_> {
-    pub fn verdict(&self, key: &str) -> KeyVerdict {
+    pub(super) fn verdict(&self, key: &str) -> KeyVerdict {
         let (ours, theirs) = (versions(self.here, key), versions(self.there, key));
         if !key.starts_with(self.rule.prefix) {
             return KeyVerdict::Pass;
@@ -48,7 +48,7 @@ impl SeenLink<'_> {
     }
 
     /// A selected version of this side's clients that the remote never had. `wait` must fail then.
-    pub fn find_unsent(&self) -> Option<(&str, &ServedVersion)> {
+    pub(super) fn find_unsent(&self) -> Option<(&str, &ServedVersion)> {
         for (key, ours) in self.here.iter().filter(|(key, _)| key.starts_with(self.rule.prefix)) {
             // A plain remote takes only what is current at its turn, and nothing tells its markers apart.
             let may_be_uncovered = self.erased_here.iter().any(|(erased, _)| erased == key);
@@ -115,6 +115,6 @@ impl SeenLink<'_> {
     }
 }
 
-pub fn versions<'a>(inventory: &'a Inventory, key: &str) -> &'a [ServedVersion] {
+pub(super) fn versions<'a>(inventory: &'a Inventory, key: &str) -> &'a [ServedVersion] {
     inventory.get(key).map_or(&[], Vec::as_slice)
 }

@@ -23,14 +23,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const BUCKET: &str = "photos";
+pub(super) const BUCKET: &str = "photos";
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The first violation ends the drill.
-pub type Finding<T = ()> = Result<T, Violation>;
+pub(super) type Finding<T = ()> = Result<T, Violation>;
 
-pub struct JudgedSite {
+pub(super) struct JudgedSite {
     pub cluster: Arc<Cluster>,
     pub judge: Arc<Judge>,
     /// One for each gateway.
@@ -42,7 +42,7 @@ pub struct JudgedSite {
 }
 
 impl JudgedSite {
-    pub fn start(site: Site, operator: Outsider, plan: Plan, has_tls: bool) -> JudgedSite {
+    pub(super) fn start(site: Site, operator: Outsider, plan: Plan, has_tls: bool) -> JudgedSite {
         let cluster = Arc::new(Cluster::start_planned_at(site, &plan));
         let name = format!("operator-of-{}", cluster.machines[0].name());
         let machine = Machine::start(&name, operator.address(), Vec::new(), std::future::pending::<()>);
@@ -68,11 +68,11 @@ impl JudgedSite {
         JudgedSite { cluster, judge, clients, plan, machine, watching: Some(watching) }
     }
 
-    pub fn stop_judging(&mut self) {
+    pub(super) fn stop_judging(&mut self) {
         drop(self.watching.take());
     }
 
-    pub async fn create_bucket(&self) -> Finding {
+    pub(super) async fn create_bucket(&self) -> Finding {
         let level = control::level::LEVEL;
         self.operate("the level", move |operator| async move { operator.control().require_level_of(level, now() + PATIENCE).await })
             .await?;
@@ -80,12 +80,12 @@ impl JudgedSite {
         created.map_err(|error| unserved("CreateBucket", error))
     }
 
-    pub async fn enable_versions_and_locks(&self) -> Finding {
+    pub(super) async fn enable_versions_and_locks(&self) -> Finding {
         self.set("versioning", "VersioningConfiguration", "<Status>Enabled</Status>").await?;
         self.set("object-lock", "ObjectLockConfiguration", "<ObjectLockEnabled>Enabled</ObjectLockEnabled>").await
     }
 
-    pub async fn set_lifecycle(&self) -> Finding {
+    pub(super) async fn set_lifecycle(&self) -> Finding {
         let rule = format!(
             "<Rule><Status>Enabled</Status><Filter><Prefix>{EXPIRING}</Prefix></Filter><Expiration><Days>1</Days></Expiration>\
              <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule>"
@@ -94,12 +94,12 @@ impl JudgedSite {
     }
 
     /// Give a setting of the bucket the document `root`.
-    pub async fn set(&self, setting: &str, root: &str, content: &str) -> Finding {
+    pub(super) async fn set(&self, setting: &str, root: &str, content: &str) -> Finding {
         self.ask(&with_body(Request::bucket("PUT", BUCKET).query(setting, ""), format!("<{root}>{content}</{root}>"))).await.map(drop)
     }
 
     /// A request that may be repeated, and must succeed.
-    pub async fn ask(&self, request: &Request) -> Finding<(HeaderMap, Bytes)> {
+    pub(super) async fn ask(&self, request: &Request) -> Finding<(HeaderMap, Bytes)> {
         let deadline = now() + PATIENCE;
         loop {
             match self.clients[0].call_whole(request).await {
@@ -112,7 +112,7 @@ impl JudgedSite {
     }
 
     /// Run an operator's command until it succeeds.
-    pub async fn operate<T, E, F>(&self, what: &str, command: impl Fn(Operator) -> F + Send + 'static) -> Finding<T>
+    pub(super) async fn operate<T, E, F>(&self, what: &str, command: impl Fn(Operator) -> F + Send + 'static) -> Finding<T>
     where
         T: Send + 'static,
         E: Display,
@@ -133,18 +133,18 @@ impl JudgedSite {
     }
 
     /// Returns when all faults of its plan are healed, and every gateway serves again.
-    pub async fn suffer_faults(&self) {
+    pub(super) async fn suffer_faults(&self) {
         let log = nemesis::carry_out(&self.cluster, &self.judge, &self.machine, &self.plan, now()).await;
         log.deeds.iter().for_each(|deed| tracing::info!(cluster = self.cluster.machines[0].name(), at = ?deed.at, "{}", deed.what));
         self.judge.serves_again(&self.clients, now()).await;
     }
 
-    pub fn check_tasks(&self) -> Finding {
+    pub(super) fn check_tasks(&self) -> Finding {
         self.judge.task_differences().pop().map_or(Ok(()), |text| Err(Violation::new("rows-agree", text)))
     }
 
     /// What its judge finds in logs, rows and drives.
-    pub async fn end(&self) -> Vec<Violation> {
+    pub(super) async fn end(&self) -> Vec<Violation> {
         let mut found = self.judge.end(&History::default(), &BTreeMap::new(), &[]).await;
         found.iter_mut().for_each(|violation| violation.text += &format!(" (in the cluster of {})", self.cluster.machines[0].name()));
         found
@@ -152,26 +152,26 @@ impl JudgedSite {
 }
 
 /// In the form of the simulator's stand-in for TLS.
-pub fn certificate_of(address: IpAddr) -> Pem {
+pub(super) fn certificate_of(address: IpAddr) -> Pem {
     Pem { chain: format!("7 0 {} {address}", u64::MAX), key: "7".to_owned() }
 }
 
 /// With the checksum that S3 demands of documents and of locked objects.
-pub fn with_body(request: Request, body: impl Into<Bytes>) -> Request {
+pub(super) fn with_body(request: Request, body: impl Into<Bytes>) -> Request {
     let body: Bytes = body.into();
     request.header(Checksum::Crc32.header(), Checksum::Crc32.of(&body)).source(body)
 }
 
 /// Empty if it is missing.
-pub fn header(headers: &HeaderMap, name: &str) -> String {
+pub(super) fn header(headers: &HeaderMap, name: &str) -> String {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned()
 }
 
-pub fn require(check: &str, holds: bool, text: impl FnOnce() -> String) -> Finding {
+pub(super) fn require(check: &str, holds: bool, text: impl FnOnce() -> String) -> Finding {
     holds.ok_or_else(|| Violation::new(check, text()))
 }
 
 /// A request or a command fails that no fault explains.
-pub fn unserved(what: &str, error: impl Display) -> Violation {
+pub(super) fn unserved(what: &str, error: impl Display) -> Violation {
     Violation::new("replication-serves", format!("{what} fails: {error}"))
 }

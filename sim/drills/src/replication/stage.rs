@@ -20,12 +20,12 @@ const OUTAGE: Duration = Duration::from_secs(90);
 const LONG_OUTAGE: Duration = Duration::from_mins(15);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum RemoteKind {
+pub(crate) enum RemoteKind {
     Keepstone,
     Plain,
 }
 
-pub struct Stage {
+pub(super) struct Stage {
     /// The source, and the peer unless the remote is `plain`.
     pub sites: Vec<JudgedSite>,
     pub plain: Option<PlainStore>,
@@ -39,7 +39,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    pub fn start(kind: RemoteKind, seed: u64, random: &mut ChaCha12Rng) -> Stage {
+    pub(super) fn start(kind: RemoteKind, seed: u64, random: &mut ChaCha12Rng) -> Stage {
         let draw = |seed| Plan::draw("replication", SCENARIO, seed).expect("the scenario is sound");
         let (plan, has_peer) = (draw(seed), kind == RemoteKind::Keepstone);
         // By remainders, so that the suites' seed 1 has the most to show in the least time.
@@ -64,7 +64,7 @@ impl Stage {
     }
 
     /// A second cluster, for a stage with a plain remote.
-    pub fn start_spare_site(seed: u64) -> JudgedSite {
+    pub(super) fn start_spare_site(seed: u64) -> JudgedSite {
         JudgedSite::start(
             Site::Peer,
             Outsider::PeerOperator,
@@ -73,31 +73,31 @@ impl Stage {
         )
     }
 
-    pub fn journal(&self) -> MutexGuard<'_, Journal> {
+    pub(super) fn journal(&self) -> MutexGuard<'_, Journal> {
         self.journal.lock().expect("nothing panics under this lock")
     }
 
     /// One of the keys that both sides write. Some must be escaped in paths and documents.
-    pub fn key(&self, number: usize) -> String {
+    pub(super) fn key(&self, number: usize) -> String {
         format!("{SENT}{}{number}", ["a", "b c+", "%41&<ü", "/./"][number % 4])
     }
 
     /// The sides that have a rule.
-    pub fn senders(&self) -> RangeInclusive<usize> {
+    pub(super) fn senders(&self) -> RangeInclusive<usize> {
         SOURCE..=if self.is_two_way { PEER } else { SOURCE }
     }
 
-    pub fn remote_machines(&self) -> &[Machine] {
+    pub(super) fn remote_machines(&self) -> &[Machine] {
         self.plain.as_ref().map_or_else(|| &self.sites[PEER].cluster.machines[..], |plain| std::slice::from_ref(&plain.machine))
     }
 
     /// Whether a rule selects it.
-    pub fn is_selected(&self, write: &AcknowledgedWrite) -> bool {
+    pub(super) fn is_selected(&self, write: &AcknowledgedWrite) -> bool {
         self.senders().contains(&write.side) && write.key.starts_with(SENT)
     }
 
     /// The writes of `side` that must reach the remote. A plain one gets no existing or failed version once that is covered.
-    pub fn due_writes(&self, side: usize) -> Vec<AcknowledgedWrite> {
+    pub(super) fn due_writes(&self, side: usize) -> Vec<AcknowledgedWrite> {
         let is_due = |write: &&AcknowledgedWrite| {
             let is_excused = write.may_be_erased[side] || self.may_be_overtaken(write);
             write.side == side && self.is_selected(write) && (write.was_completed || !is_excused)
@@ -106,13 +106,13 @@ impl Stage {
     }
 
     /// Whether a newer version may reach a plain remote first, even if no answer is lost.
-    pub fn may_be_overtaken(&self, write: &AcknowledgedWrite) -> bool {
+    pub(super) fn may_be_overtaken(&self, write: &AcknowledgedWrite) -> bool {
         let is_late = write.is_older_than_rule || plain::is_damaged_on_the_way(&write.name);
         self.plain.is_some() && !write.key.starts_with(UNTOUCHED) && is_late
     }
 
     /// Whether the other side has stored this object at some time. It sends no request, so it can tell during any fault.
-    pub fn remote_has_had(&self, write: &AcknowledgedWrite) -> bool {
+    pub(super) fn remote_has_had(&self, write: &AcknowledgedWrite) -> bool {
         match &self.plain {
             Some(plain) => plain.bucket().has(&write.key, &write.name),
             None => self.sites[PEER - write.side].judge.has_committed(&write.key, &write.name, &write.etag),
@@ -120,7 +120,7 @@ impl Stage {
     }
 
     /// How many writes the remotes have got from workers.
-    pub fn copies_received(&self) -> usize {
+    pub(super) fn copies_received(&self) -> usize {
         self.sites.iter().map(|site| site.judge.replicas_received()).chain(self.plain.iter().map(|plain| plain.bucket().writes)).sum()
     }
 }

@@ -68,7 +68,7 @@ struct Verdicts {
     bucket_created_ms: u64,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
     let mut stage = Stage::start(if seed.is_multiple_of(4) { RemoteKind::Plain } else { RemoteKind::Keepstone }, seed, &mut random);
     // A judge follows the logs, which a restore ends.
     stage.sites.iter_mut().for_each(|site| site.stop_judging());

@@ -17,19 +17,19 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// No retention ends during a drill.
 const RETENTION_S: u64 = 86_400;
 
-pub struct Writer<'a> {
+pub(super) struct Writer<'a> {
     stage: &'a Stage,
     side: usize,
     random: ChaCha12Rng,
 }
 
 impl<'a> Writer<'a> {
-    pub fn new(stage: &'a Stage, side: usize, random: &mut ChaCha12Rng) -> Writer<'a> {
+    pub(super) fn new(stage: &'a Stage, side: usize, random: &mut ChaCha12Rng) -> Writer<'a> {
         Writer { stage, side, random: ChaCha12Rng::from_rng(random) }
     }
 
     /// Send drawn requests until `until`. Faults, locks and the other clients make many of them fail.
-    pub async fn work(mut self, until: Instant) -> Finding {
+    pub(super) async fn work(mut self, until: Instant) -> Finding {
         while now() < until {
             let key = self.stage.key(self.random.random_range(0..self.stage.workload.keys));
             let result = match self.random.random_range(0..20) {
@@ -52,7 +52,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Write objects to `key` until one is acknowledged.
-    pub async fn insist(&mut self, key: &str, may_lock: bool) -> Finding {
+    pub(super) async fn insist(&mut self, key: &str, may_lock: bool) -> Finding {
         let deadline = now() + PATIENCE;
         loop {
             match self.write(key, may_lock).await {
@@ -63,13 +63,13 @@ impl<'a> Writer<'a> {
     }
 
     /// Delete the last write to `key` by its id, unless it is locked. The remote goes on serving it.
-    pub async fn roll_back(&mut self, key: &str) {
+    pub(super) async fn roll_back(&mut self, key: &str) {
         let last = self.stage.journal().writes.iter().rfind(|write| write.key == key).map(|write| write.name.clone());
         _ = self.erase(|write| Some(&write.name) == last.as_ref()).await;
     }
 
     /// If a recent object of this side shows COMPLETED, the remote has had it.
-    pub async fn check_a_status(&mut self) -> Finding {
+    pub(super) async fn check_a_status(&mut self) -> Finding {
         let side = self.side;
         let Some((index, write)) = self.pick(|write| write.side == side && !write.is_marker() && !write.was_completed) else {
             return Ok(());
@@ -83,7 +83,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Without TLS, an encrypted object must fail and stay here.
-    pub async fn write_unsendable(self) -> Finding {
+    pub(super) async fn write_unsendable(self) -> Finding {
         let (site, key, before) = (&self.stage.sites[self.side], format!("{SENT}secret"), self.stage.copies_received());
         site.ask(&Request::object("PUT", BUCKET, &key).header(ENCRYPTION, "AES256").source(Content::repeating(0, 100))).await?;
         let deadline = now() + PATIENCE;

@@ -19,7 +19,7 @@ const POLICIES: [(&str, [u8; 8]); 7] = [
     ("own-folder", [0, 0, 1, 0, 1, 0, 0, 0]),
 ];
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let (home, operator) = (Tenant::furnished(asker).await?, asker.operator.clone());
     let (control, id) = (operator.control(), home.id);
     let own_folder = policy(&[statement("Allow", "s3:*", &home.resource("/${aws:username}/*"))]);

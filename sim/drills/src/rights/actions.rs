@@ -105,7 +105,7 @@ const SETTINGS: &str = "
 /// A request, and each action that it needs with its resource.
 type Case = (Request, Vec<(String, String)>);
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     // The tags of `key` come and go.
     asker.expect(&home.root, home.object("PUT", "source").header("x-amz-tagging", "team=red"), OK).await;

@@ -17,7 +17,7 @@ const DAY_S: u64 = 86_400;
 /// No answer takes longer.
 const ANSWERED_WITHIN_S: u64 = 16;
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let (home, now_ms) = (Tenant::create(asker, "home").await?, time::wall_ms());
     let sender = json!({
         "StringEquals": { "aws:Referer": "page", "aws:UserAgent": "tool", "aws:RequestedRegion": "us-east-1" },

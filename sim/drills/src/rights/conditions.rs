@@ -39,7 +39,7 @@ const OPERATORS: &str = "
     IpAddress NotIpAddress 192.0.2.6 + 192.0.2.6 - 192.0.2.7
     IpAddress NotIpAddress 2001:db8::/33 + 2001:db8:7fff::1 - 2001:db8:8000::1 192.0.2.1";
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     for _ in 0..OPERATORS_TAKEN {
         let (condition, request, holds) = match asker.draws.one_of(8) {

@@ -22,7 +22,7 @@ struct Rule {
     max_age_s: Option<u64>,
 }
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     let put = |rules: &str| home.setting("PUT", "cors").source(format!("<CORSConfiguration>{rules}</CORSConfiguration>"));
     let rule = |more: &str| format!("<CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod>{more}</CORSRule>");

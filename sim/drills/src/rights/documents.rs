@@ -7,7 +7,7 @@ use sim::rights::tenant::{Tenant, policy, statement, with};
 
 const MALFORMED: Outcome = (400, "MalformedPolicy");
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     let open = with(statement("Allow", "s3:GetObject", &home.resource("/*")), "Principal", json!("*"));
     asker.pin();

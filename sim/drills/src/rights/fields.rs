@@ -19,7 +19,7 @@ const MALFORMED: Outcome = (400, "MalformedPOSTRequest");
 const TOO_MUCH: Outcome = (400, "MaxPostPreDataLengthExceededError");
 const UNREADABLE: Outcome = (400, "InvalidPolicyDocument");
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     let open = |folder: &str| with(statement("Allow", "s3:*Object*", &home.resource(folder)), "Principal", json!("*"));
     let sender = json!({

@@ -49,7 +49,7 @@ struct Form {
     conditions: Vec<Value>,
 }
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     let as_form = json!({ "StringEquals": { "s3:authType": "POST" } });
     let by_form = with(statement("Allow", "s3:Put*", &home.resource("/up/*")), "Condition", as_form);
@@ -199,7 +199,7 @@ impl Form {
     }
 }
 
-pub fn mac<M: Mac + KeyInit>(key: &[u8], text: &str) -> Vec<u8> {
+pub(super) fn mac<M: Mac + KeyInit>(key: &[u8], text: &str) -> Vec<u8> {
     let mut mac = M::new_from_slice(key).expect("HMAC takes keys of any length");
     mac.update(text.as_bytes());
     mac.finalize().into_bytes().to_vec()

@@ -10,7 +10,7 @@ use sim::rights::tenant::{Tenant, call, policy, session, statement, with};
 const KINDS: [&str; 4] = ["bucket", "stored", "inline", "managed"];
 
 /// An account with a user `ann`, whose policies select it by its path or its tag.
-pub struct SelectedUser {
+pub(crate) struct SelectedUser {
     home: Tenant,
     ann: Signer,
     /// Requests that only those policies allow.
@@ -23,7 +23,7 @@ fn iam(action: &str, parameters: &[(&str, &str)]) -> Request {
 }
 
 /// Before the rise: two users alike, of which the first will keep its policies.
-pub async fn before(asker: &mut Asker) -> Option<[SelectedUser; 2]> {
+pub(crate) async fn before(asker: &mut Asker) -> Option<[SelectedUser; 2]> {
     let users = [SelectedUser::create(asker, "kept").await?, SelectedUser::create(asker, "renewed").await?];
     let home = &users[0].home;
     let (foreign, malformed) = (policy(&[statement("Deny", "ec2:*", "*")]), (400, "MalformedPolicyDocument"));
@@ -47,7 +47,7 @@ pub async fn before(asker: &mut Asker) -> Option<[SelectedUser; 2]> {
 }
 
 /// After the rise.
-pub async fn after(asker: &mut Asker, [kept, mut renewed]: [SelectedUser; 2]) -> Option<()> {
+pub(crate) async fn after(asker: &mut Asker, [kept, mut renewed]: [SelectedUser; 2]) -> Option<()> {
     // These write the rows that hold a policy, and put none.
     for request in [
         iam("TagUser", &[("UserName", "ann"), ("Tags.member.1.Key", "floor"), ("Tags.member.1.Value", "1")]),

@@ -8,7 +8,7 @@ mod cors;
 mod documents;
 mod fields;
 mod forms;
-pub mod levels;
+pub(crate) mod levels;
 mod races;
 mod sessions;
 mod settings;
@@ -19,7 +19,7 @@ mod web;
 use sim::cluster::Cluster;
 use sim::rights::{Rights, Topic};
 
-pub const TABLES: &[Topic] = &[
+pub(crate) const TABLES: &[Topic] = &[
     ("accounts", |asker| Box::pin(accounts::work(asker))),
     ("actions", |asker| Box::pin(actions::work(asker))),
     ("calls", |asker| Box::pin(calls::work(asker))),
@@ -37,7 +37,7 @@ pub const TABLES: &[Topic] = &[
 ];
 
 /// Let the sessions expire. It sets a node's clock back for a moment, so nothing else may be under way.
-pub async fn expire_sessions(rights: &mut Rights, cluster: &Cluster) {
+pub(crate) async fn expire_sessions(rights: &mut Rights, cluster: &Cluster) {
     if let Some(asker) = rights.asker("sessions") {
         sessions::expire(asker, &cluster.machines).await;
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const RACES: usize = 12;
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     let tag = |team: &str| home.object("PUT", "key").query("tagging", "").source(tagging("team", team));
     let while_red = json!({ "StringEquals": { "s3:ExistingObjectTag/team": "red" } });

@@ -12,7 +12,7 @@ const INVALID: Outcome = (400, "ValidationError");
 /// No clock of a node is further off.
 const CLOCK_OFF_MS_MAX: u64 = 15 * 60_000;
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let (home, guest) = (Tenant::create(asker, "home").await?, Tenant::create(asker, "guest").await?);
     let (ann, bob) = (home.user(asker, "ann", &["full"]).await?, home.user(asker, "bob", &[]).await?);
     let (gus, hal) = (guest.user(asker, "gus", &["full"]).await?, guest.user(asker, "hal", &["read-only"]).await?);
@@ -157,7 +157,7 @@ fn expires(asker: &mut Asker, answer: &Answer, at_ms: u64) {
 }
 
 /// No run is as long as a session. So a node issues two while its clock is set back, of which one has expired when it is right again.
-pub async fn expire(asker: &mut Asker, machines: &[Machine]) {
+pub(super) async fn expire(asker: &mut Asker, machines: &[Machine]) {
     const BACK_MS: u32 = 1_200_000;
     asker.note = "The session began 1200 s ago".to_owned();
     let machine = &machines[asker.pin()];

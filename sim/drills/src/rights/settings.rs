@@ -15,7 +15,7 @@ const CONTEXT: &str = "x-amz-server-side-encryption-context";
 const BAD_ACL: Outcome = (400, "MalformedACLError");
 const BAD_REQUEST: Outcome = (400, "InvalidRequest");
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     asker.pin();
     acls(asker, &home).await;

@@ -13,7 +13,7 @@ const TAKEN: usize = 8;
 /// The headers of an upload, and a condition key with the value that they give it.
 type Marking<'a> = (Vec<(&'a str, &'a str)>, String, &'a str);
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     asker.expect(&home.root, Tenant::versioned_bucket(BUCKET), OK).await;
     let until = iso_date(time::wall_ms() / 1000 * 1000 + 5 * 86_400_000 / 2);

@@ -13,7 +13,7 @@ const UNTIL: &str = "x-amz-object-lock-retain-until-date";
 /// The last date that a retention can have.
 const LAST: &str = "9999-12-31T23:59:59.999Z";
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
     asker.expect(&home.root, Tenant::versioned_bucket(BUCKET), OK).await;
     let mut ids = Vec::new();

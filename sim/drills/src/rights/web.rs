@@ -13,7 +13,7 @@ const KEYS: &str = include_str!("web/keys.json");
 const TOKENS: &str = include_str!("web/tokens.txt");
 const INVALID: Outcome = (400, "InvalidIdentityToken");
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let (home, guest) = (Tenant::create(asker, "home").await?, Tenant::create(asker, "guest").await?);
     let provider = home.arn("oidc-provider/issuer.test");
     let open = json!({ "Effect": "Allow", "Action": "sts:AssumeRoleWithWebIdentity", "Principal": { "Federated": provider } });

@@ -27,7 +27,7 @@ const LOOK: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_mins(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize, Deserialize)]
-pub enum Incident {
+pub(super) enum Incident {
     /// Each node is stopped as soon as `ok-to-stop` agrees, with a `--stop-delay` of 5 s, and started again
     RollingRestart,
     /// A drive fails, and is replaced by an empty one
@@ -40,7 +40,7 @@ pub enum Incident {
 
 impl Incident {
     /// Strikes, and heals after `away`. Returns the time in between in which the cluster had settled; a rolling restart has none.
-    pub async fn happen(self, cluster: &Arc<Cluster>, shape: &Shape, seed: u64, away: Duration) -> Result<Range<Instant>, String> {
+    pub(super) async fn happen(self, cluster: &Arc<Cluster>, shape: &Shape, seed: u64, away: Duration) -> Result<Range<Instant>, String> {
         let (turn, mut random) = (seed as usize, stream_for(seed, "incident", 0, 0));
         let zone = shape.zone(turn % shape.zones);
         let node = zone[turn / shape.zones % zone.len()];

@@ -22,7 +22,7 @@ use year::FailureRates;
 const WARM_UP: Duration = Duration::from_secs(10);
 
 #[derive(Args, Clone)]
-pub struct Arguments {
+pub(super) struct Arguments {
     /// Nodes in each of three zones
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u8).range(1..=80))]
     nodes_per_zone: u8,
@@ -51,7 +51,7 @@ pub struct Arguments {
 }
 
 /// Runs each incident under each seed, and prints a table and the year.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let (nodes_per_zone, drives_per_node) = (arguments.nodes_per_zone.into(), arguments.drives.into());
     let shape @ Shape { scheme, .. } = Shape { zones: 3, nodes_per_zone, drives_per_node, scheme: arguments.scheme };
     if scheme.total() > shape.drives().len() || scheme.total().div_ceil(shape.zones) > scheme.parity() {

@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-pub const BUCKET: &str = "traffic";
+pub(super) const BUCKET: &str = "traffic";
 /// One size is stored inline, the other in a blob.
 const OBJECT_BYTES: [u64; 2] = [1 << 10, 32 << 10];
 const ATTEMPTS: u32 = 3;
@@ -30,7 +30,7 @@ const CHECK: Duration = Duration::from_secs(2);
 /// Failed checks in a row that take a gateway out. One good check brings it back.
 const FAILED_CHECKS_MAX: u32 = 2;
 
-pub struct Traffic {
+pub(super) struct Traffic {
     balancer: Arc<Balancer>,
     sending: Task<()>,
     _checks: Vec<Task<()>>,
@@ -51,7 +51,7 @@ struct State {
 
 /// What became of some requests.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub struct RequestCounts {
+pub(super) struct RequestCounts {
     pub requests: u64,
     /// At the first attempt, and at all attempts.
     pub failed: [u64; 2],
@@ -61,7 +61,7 @@ pub struct RequestCounts {
 
 impl Traffic {
     /// Begins to send `rate` requests a second.
-    pub fn start(cluster: &Arc<Cluster>, seed: u64, rate: u32) -> Traffic {
+    pub(super) fn start(cluster: &Arc<Cluster>, seed: u64, rate: u32) -> Traffic {
         let (nodes, random) = (cluster.machines.len(), stream_for(seed, "traffic", 0, 0));
         let state = State { random, gateways: vec![None; nodes], stored: Vec::new(), requests: Vec::new() };
         let balancer = Arc::new(Balancer { cluster: cluster.clone(), state: Mutex::new(state) });
@@ -70,7 +70,7 @@ impl Traffic {
     }
 
     /// Lets all requests end, and counts those that began in each period. Fails if a read returned wrong bytes or missed its object.
-    pub async fn count(self, periods: [Range<Instant>; 2]) -> Result<[RequestCounts; 2], String> {
+    pub(super) async fn count(self, periods: [Range<Instant>; 2]) -> Result<[RequestCounts; 2], String> {
         drop(self.sending);
         let requests = std::mem::take(&mut self.balancer.state().requests);
         let mut counts = [RequestCounts::default(); 2];
@@ -151,7 +151,7 @@ impl Balancer {
 }
 
 impl RequestCounts {
-    pub fn add(&mut self, other: RequestCounts) {
+    pub(super) fn add(&mut self, other: RequestCounts) {
         self.requests += other.requests;
         self.failed = [0, 1].map(|way| self.failed[way] + other.failed[way]);
         self.slow += other.slow;

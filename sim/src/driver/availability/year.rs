@@ -12,7 +12,7 @@ const HOUR_SECONDS: f64 = 3600.0;
 const YEAR_SECONDS: f64 = 8766.0 * HOUR_SECONDS;
 
 #[derive(Args, Clone, Copy)]
-pub struct FailureRates {
+pub(super) struct FailureRates {
     /// Rolling restarts in a year
     #[arg(long, value_name = "N", default_value_t = 12.0, value_parser = parse_amount)]
     restarts: f64,
@@ -34,7 +34,7 @@ pub struct FailureRates {
 }
 
 /// What was measured of one kind of incident.
-pub struct IncidentCost {
+pub(super) struct IncidentCost {
     pub incident: Incident,
     /// The mean downtime of one.
     pub seconds: f64,
@@ -43,14 +43,14 @@ pub struct IncidentCost {
 }
 
 /// Expected downtime.
-pub struct Year {
+pub(super) struct Year {
     single_seconds: f64,
     overlap_seconds: f64,
 }
 
 impl FailureRates {
     /// For a cluster of three zones, from the cost of each kind of incident.
-    pub fn year(&self, shape: &Shape, costs: &[IncidentCost]) -> Year {
+    pub(super) fn year(&self, shape: &Shape, costs: &[IncidentCost]) -> Year {
         let (mut single_seconds, mut away_seconds) = (0.0, 0.0);
         for cost in costs {
             let (count, hours) = match cost.incident {

@@ -29,10 +29,10 @@ const FRUITLESS_RUNS_MAX: usize = 100;
 const UNPROMISING_RUNS: u64 = 8;
 const VIOLATION_CHARS_MAX: usize = 160;
 
-pub type Bugs = BTreeSet<String>;
+pub(super) type Bugs = BTreeSet<String>;
 
 /// What the whole hunt knows.
-pub struct HuntedBugs {
+pub(super) struct HuntedBugs {
     /// The bugs that are neither found nor given up.
     pub sought: Bugs,
     /// The check that each bug names. It guides the halving, and decides nothing.
@@ -41,7 +41,7 @@ pub struct HuntedBugs {
 
 /// One run at a place.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct Trial {
+pub(super) struct Trial {
     /// How far its seed is from that of the place.
     pub nearby: usize,
     pub bugs: Bugs,
@@ -49,7 +49,7 @@ pub struct Trial {
 
 /// How promising the next run for an open failure is.
 #[derive(Clone, Copy, Debug)]
-pub enum Prospect {
+pub(super) enum Prospect {
     /// So many more runs should isolate a bug.
     Halving { runs: u64 },
     /// Both halves have passed, or failed other checks.
@@ -57,7 +57,7 @@ pub enum Prospect {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Failure {
+pub(super) struct Failure {
     /// It has only the suspects: the other bugs have changed nothing.
     pub trial: Trial,
     /// Each failed check with the start of its first violation, in the order of the run.
@@ -68,7 +68,7 @@ pub struct Failure {
 
 /// Why no single bug is blamed for a failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Reason {
+pub(super) enum Reason {
     WithoutBugs,
     /// The run without bugs fails another check, so this seed proves nothing about them.
     Hidden,
@@ -85,7 +85,7 @@ enum Baseline {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Bisection {
+pub(super) struct Bisection {
     /// The bugs that this place finds, each with the [`Trial::nearby`] of its run.
     pub found: BTreeMap<String, (usize, Detection)>,
     /// The same for the bugs with which a run came to no end in time.
@@ -105,14 +105,14 @@ pub struct Bisection {
 
 impl Bisection {
     /// The run that the search makes here while no failure is open. `None` if every bug has had its turn.
-    pub fn search(&self, hunted: &HuntedBugs) -> Option<Trial> {
+    pub(super) fn search(&self, hunted: &HuntedBugs) -> Option<Trial> {
         let is_untried = |bug: &&String| self.is_sought(bug, hunted) && !self.missed.contains_key(*bug);
         let bugs: Bugs = hunted.sought.iter().filter(is_untried).cloned().collect();
         (!bugs.is_empty()).then_some(Trial { nearby: 0, bugs })
     }
 
     /// The next run for the last open failure. After [`settle`](Self::settle), `None` means that none is open.
-    pub fn follow_up(&self, hunted: &HuntedBugs) -> Option<(Trial, Prospect)> {
+    pub(super) fn follow_up(&self, hunted: &HuntedBugs) -> Option<(Trial, Prospect)> {
         let failure = self.failures.last()?;
         let nearby = failure.trial.nearby;
         let suspects = &failure.trial.bugs;
@@ -138,7 +138,7 @@ impl Bisection {
     }
 
     /// Takes in how a run ended. The caller then calls [`settle`](Self::settle).
-    pub fn record(&mut self, trial: Trial, outcome: &Outcome, hunted: &HuntedBugs) {
+    pub(super) fn record(&mut self, trial: Trial, outcome: &Outcome, hunted: &HuntedBugs) {
         if trial.bugs.is_empty() {
             return self.record_baseline(&trial, outcome, hunted);
         }
@@ -184,7 +184,7 @@ impl Bisection {
     }
 
     /// Closes the failures that need no further run. Call it also after a bug was found elsewhere.
-    pub fn settle(&mut self, hunted: &HuntedBugs) {
+    pub(super) fn settle(&mut self, hunted: &HuntedBugs) {
         while let Some(failure) = self.failures.last().cloned() {
             let suspects = &failure.trial.bugs;
             let baseline = self.baselines[failure.trial.nearby];
@@ -237,7 +237,7 @@ impl Bisection {
     }
 
     /// The wall time of the run without bugs, once that has passed.
-    pub fn usual_ms(&self) -> Option<u64> {
+    pub(super) fn usual_ms(&self) -> Option<u64> {
         match self.baselines[0]? {
             Baseline::Passed { wall_ms, .. } => Some(wall_ms),
             Baseline::Failed => None,
@@ -257,7 +257,7 @@ impl Failure {
         Failure { trial: Trial { nearby: trial.nearby, bugs }, violations, other_checks: BTreeSet::new() }
     }
 
-    pub fn checks(&self) -> impl Iterator<Item = &String> {
+    pub(super) fn checks(&self) -> impl Iterator<Item = &String> {
         self.violations.iter().map(|(check, _)| check)
     }
 
@@ -282,7 +282,7 @@ impl Failure {
 }
 
 impl Prospect {
-    pub fn runs(self) -> u64 {
+    pub(super) fn runs(self) -> u64 {
         match self {
             Prospect::Halving { runs } => runs,
             Prospect::LongShot => UNPROMISING_RUNS,

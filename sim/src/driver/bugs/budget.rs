@@ -20,13 +20,13 @@ const SLACK_MS: u64 = 20_000;
 
 /// The wall time of runs, added up over all processors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct TimeSpent {
+pub(super) struct TimeSpent {
     pub search_ms: u64,
     /// All runs at a place that has an open failure, including the one without bugs and those that were cut short.
     pub bisection_ms: u64,
 }
 
-pub struct Budget {
+pub(super) struct Budget {
     pub spent: TimeSpent,
     /// The grants of the runs that are under way.
     pub granted_ms: u64,
@@ -34,7 +34,7 @@ pub struct Budget {
 
 impl Budget {
     /// The time limit for the next run of a bisection whose runs take `run_ms`. `None`: it must wait.
-    pub fn grant(&self, run_ms: u64, prospect: Prospect) -> Option<u64> {
+    pub(super) fn grant(&self, run_ms: u64, prospect: Prospect) -> Option<u64> {
         let credit_ms = (self.spent.search_ms / SEARCH_PER_CREDIT).saturating_sub(self.spent.bisection_ms + self.granted_ms);
         let limit_ms = credit_ms.min(slowest_ms(run_ms));
         if run_ms <= CHEAP_MS_MAX && matches!(prospect, Prospect::Halving { .. }) {
@@ -46,17 +46,17 @@ impl Budget {
 }
 
 /// What the rest of a bisection is likely to take.
-pub fn expected_ms(run_ms: u64, prospect: Prospect) -> u64 {
+pub(super) fn expected_ms(run_ms: u64, prospect: Prospect) -> u64 {
     run_ms.max(1) * prospect.runs()
 }
 
 /// Beyond this, a run that usually takes `usual_ms` is taken to hang.
-pub fn slowest_ms(usual_ms: u64) -> u64 {
+pub(super) fn slowest_ms(usual_ms: u64) -> u64 {
     SLOWDOWN_MAX * usual_ms + SLACK_MS
 }
 
 impl TimeSpent {
-    pub fn add(&mut self, more: TimeSpent) {
+    pub(super) fn add(&mut self, more: TimeSpent) {
         self.search_ms += more.search_ms;
         self.bisection_ms += more.bisection_ms;
     }

@@ -32,7 +32,7 @@ const CHEAP_DRILLS: &[Drill] = {
 };
 
 /// All hunts.
-pub struct Hunt {
+pub(super) struct Hunt {
     bugs: BTreeMap<String, Bug>,
     pub hunted: HuntedBugs,
     order: Order,
@@ -75,7 +75,7 @@ struct OpenPlace {
 }
 
 /// A run that is under way.
-pub struct StartedTrial {
+pub(super) struct StartedTrial {
     place: u64,
     trial: Trial,
     /// Its time limit, if the budget has set one.
@@ -83,7 +83,14 @@ pub struct StartedTrial {
 }
 
 impl Hunt {
-    pub fn new(bugs: &[&str], order: Order, scenarios: Vec<String>, varied: PathBuf, learned: LessonFile, wall: Option<Duration>) -> Hunt {
+    pub(super) fn new(
+        bugs: &[&str],
+        order: Order,
+        scenarios: Vec<String>,
+        varied: PathBuf,
+        learned: LessonFile,
+        wall: Option<Duration>,
+    ) -> Hunt {
         let names = || bugs.iter().map(|name| (*name).to_owned());
         Hunt {
             bugs: names().map(|name| (name, Bug::default())).collect(),
@@ -215,22 +222,22 @@ impl Hunt {
     }
 
     /// A text for each failure that no single bug is known to cause.
-    pub fn reports(&self) -> BTreeSet<String> {
+    pub(super) fn reports(&self) -> BTreeSet<String> {
         self.unexplained.iter().cloned().chain(self.open.values().flat_map(|open| open.reports(&self.varied))).collect()
     }
 
     /// With the earlier hunts that this one continues.
-    pub fn spent(&self) -> TimeSpent {
+    pub(super) fn spent(&self) -> TimeSpent {
         self.budget.spent
     }
 
     /// How many bugs were found, and of how many.
-    pub fn found(&self) -> (usize, usize) {
+    pub(super) fn found(&self) -> (usize, usize) {
         (self.bugs.values().filter(|bug| bug.found.is_some()).count(), self.bugs.len())
     }
 
     /// Writes what was found into the table. Plans are left out, since a hunt's own do not outlast it.
-    pub fn record(&self) -> Result<(), String> {
+    pub(super) fn record(&self) -> Result<(), String> {
         self.bugs.iter().try_for_each(|(name, bug)| match &bug.found {
             None | Some((_, Source::Plan(_), _)) => Ok(()),
             Some((_, source, detection)) => bug_table::record(name, source, detection),
@@ -238,7 +245,7 @@ impl Hunt {
     }
 
     /// A text for each bug: those that were found first come first, those that were missed last.
-    pub fn verdicts(&self) -> Vec<String> {
+    pub(super) fn verdicts(&self) -> Vec<String> {
         let mut bugs = Vec::from_iter(&self.bugs);
         bugs.sort_by_key(|(_, bug)| bug.found.as_ref().map_or(u64::MAX, |(place, ..)| *place));
         let verdict = |(name, bug): (&String, &Bug)| match (&bug.found, &bug.hung) {

@@ -17,7 +17,7 @@ use crate::driver::sweep::ReachedProbes;
 
 /// What must be the same for a run to end the same: the first line.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Origin {
+pub(super) struct Origin {
     /// Checksums of the files of this program and of the drills.
     program: String,
     /// Checksum of the scenarios' texts.
@@ -26,7 +26,7 @@ pub struct Origin {
 
 impl Origin {
     /// Of this process. Fails without the program of the drills.
-    pub fn here() -> Result<Origin, String> {
+    pub(super) fn here() -> Result<Origin, String> {
         let mut texts = Sha256::new();
         for name in scenarios::names()? {
             let text = scenarios::text(&name)?;
@@ -57,7 +57,7 @@ fn hex(digest: Sha256) -> String {
 
 /// What the runs of one seed or plan have shown so far. A later line replaces an earlier one.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Lesson {
+pub(super) struct Lesson {
     pub bisection: Bisection,
     pub spent: TimeSpent,
     /// The wall time that a further run is expected to take: that of the longest so far, or more if one was cut short.
@@ -74,14 +74,14 @@ struct Line {
 }
 
 /// Lessons by seed or plan, and the file that they are added to.
-pub struct LessonFile {
+pub(super) struct LessonFile {
     lessons: BTreeMap<String, Lesson>,
     file: Option<File>,
 }
 
 impl LessonFile {
     /// Load `path` if it matches `origin` and is not to be forgotten. Otherwise start empty, and report whether results were discarded.
-    pub fn open(path: &Path, origin: &Origin, forget: bool) -> Result<(LessonFile, bool), String> {
+    pub(super) fn open(path: &Path, origin: &Origin, forget: bool) -> Result<(LessonFile, bool), String> {
         let failed = |error: std::io::Error| format!("{}: {error}", path.display());
         let (mut same, mut lessons) = (false, BTreeMap::new());
         let present = File::open(path).ok();
@@ -109,29 +109,29 @@ impl LessonFile {
 
     /// Nothing, and nothing is kept.
     #[cfg(test)]
-    pub fn nothing() -> LessonFile {
+    pub(super) fn nothing() -> LessonFile {
         LessonFile { lessons: BTreeMap::new(), file: None }
     }
 
     /// How many runs are known.
-    pub fn runs(&self) -> usize {
+    pub(super) fn runs(&self) -> usize {
         self.lessons.len()
     }
 
     /// What the known runs took. Ask before any is [taken](Self::take).
-    pub fn spent(&self) -> TimeSpent {
+    pub(super) fn spent(&self) -> TimeSpent {
         let mut all = TimeSpent::default();
         self.lessons.values().for_each(|lesson| all.add(lesson.spent));
         all
     }
 
     /// What is known of `source`. Asked once: it is not held any longer.
-    pub fn take(&mut self, source: &Source) -> Option<Lesson> {
+    pub(super) fn take(&mut self, source: &Source) -> Option<Lesson> {
         self.lessons.remove(&source.arguments().join(" "))
     }
 
     /// Keep what is known of `source` for later hunts.
-    pub fn keep(&mut self, source: &Source, lesson: &Lesson) -> std::io::Result<()> {
+    pub(super) fn keep(&mut self, source: &Source, lesson: &Lesson) -> std::io::Result<()> {
         let Some(file) = &mut self.file else { return Ok(()) };
         // In one piece: another hunt may write too.
         file.write_all(&line(&Line { run: source.arguments().join(" "), lesson: lesson.clone() }))

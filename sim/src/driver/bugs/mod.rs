@@ -24,7 +24,7 @@ use learned::{LessonFile, Origin};
 const FOLDER: &str = "target/simulation/hunt";
 
 #[derive(Args)]
-pub struct Arguments {
+pub(super) struct Arguments {
     /// Runs of scenarios within which each bug must be found, in the order of a sweep; drills come first, and run between them
     #[arg(long, default_value_t = 1000, value_name = "MAX")]
     seeds: u64,
@@ -67,7 +67,7 @@ pub struct Arguments {
 }
 
 /// Look for each bug; success if all are found.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let mut wanted = inventory::planted_bugs()?;
     if arguments.list {
         for (name, place) in inventory::PLANTED {

@@ -17,7 +17,7 @@
 
 /// Times of rebuilds, in seconds.
 #[derive(Clone, Copy, PartialEq, Debug, Default, serde::Serialize, serde::Deserialize)]
-pub struct Times {
+pub(super) struct Times {
     pub count: u64,
     sum: f64,
     squares: f64,
@@ -27,26 +27,26 @@ pub struct Times {
 const STAGES_MAX: usize = 12;
 
 impl Times {
-    pub fn note(&mut self, seconds: f64) {
+    pub(super) fn note(&mut self, seconds: f64) {
         self.add(&Times { count: 1, sum: seconds, squares: seconds * seconds });
     }
 
-    pub fn add(&mut self, other: &Times) {
+    pub(super) fn add(&mut self, other: &Times) {
         self.count += other.count;
         self.sum += other.sum;
         self.squares += other.squares;
     }
 
-    pub fn mean(&self) -> f64 {
+    pub(super) fn mean(&self) -> f64 {
         self.sum / self.count.max(1) as f64
     }
 
-    pub fn deviation(&self) -> f64 {
+    pub(super) fn deviation(&self) -> f64 {
         (self.squares / self.count.max(1) as f64 - self.mean().powi(2)).max(0.0).sqrt()
     }
 
     /// Stages that make times as even as these.
-    pub fn stages(&self) -> usize {
+    pub(super) fn stages(&self) -> usize {
         let stages = (self.mean() / self.deviation().max(f64::MIN_POSITIVE)).powi(2).round();
         stages.clamp(1.0, STAGES_MAX as f64) as usize
     }
@@ -54,7 +54,7 @@ impl Times {
 
 /// What the chain goes by.
 #[derive(Clone, Copy, Debug)]
-pub struct Chain {
+pub(super) struct Chain {
     pub slots: usize,
     /// Slots that may be lacking.
     pub parity: usize,
@@ -67,7 +67,7 @@ pub struct Chain {
 
 impl Chain {
     /// Seconds until a volume that is whole is lost, on average.
-    pub fn volume_lasts(&self) -> f64 {
+    pub(super) fn volume_lasts(&self) -> f64 {
         let Chain { slots, parity, drive_lasts, rebuilt, stages } = *self;
         // 0 is whole; then by lacking slots, whether one was rebuilt since it was whole, and stage.
         let state = |lacking: usize, then: usize, stage: usize| 1 + ((lacking - 1) * 2 + then) * stages + stage;

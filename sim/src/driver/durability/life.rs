@@ -52,7 +52,7 @@ const BUCKET: &str = "life";
 
 /// What the life is like.
 #[derive(Clone)]
-pub struct Life {
+pub(super) struct Life {
     pub seed: u64,
     /// At its beginning.
     pub volumes: usize,
@@ -76,7 +76,7 @@ struct State {
 
 impl Life {
     /// Live it.
-    pub async fn live(self) -> Result<LifeTotals, String> {
+    pub(super) async fn live(self) -> Result<LifeTotals, String> {
         let plan = Plan::draw("durability", CLUSTER, self.seed).map_err(|error| error.to_string())?;
         side::set_default_link(plan.knobs.link());
         let cluster = Arc::new(Cluster::start(&plan));

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tally::LifeTotals;
 
 #[derive(Args, Clone)]
-pub struct Arguments {
+pub(super) struct Arguments {
     /// Number of clusters to simulate, one process each
     #[arg(long, value_name = "N", default_value_t = 4)]
     seeds: u64,
@@ -41,7 +41,7 @@ pub struct Arguments {
 }
 
 /// Run the clusters, and print what is measured beside what is expected.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     if arguments.json {
         let seen = one(arguments)?;
         println!("{}", serde_json::to_string(&seen).map_err(|error| error.to_string())?);

@@ -12,7 +12,7 @@ const PARITY: usize = 2;
 
 /// What was seen of some lives.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct LifeTotals {
+pub(super) struct LifeTotals {
     /// Seconds.
     pub lasted: f64,
     /// Seconds, summed over the volumes that were not lost.
@@ -30,7 +30,7 @@ pub struct LifeTotals {
 }
 
 impl LifeTotals {
-    pub fn add(&mut self, other: &LifeTotals) {
+    pub(super) fn add(&mut self, other: &LifeTotals) {
         self.lasted += other.lasted;
         self.volumes_lasted += other.volumes_lasted;
         self.failures += other.failures;
@@ -42,7 +42,7 @@ impl LifeTotals {
     }
 
     /// Measured and expected, for people.
-    pub fn compared(&self, drive_lasts: f64) -> String {
+    pub(super) fn compared(&self, drive_lasts: f64) -> String {
         let [first, next] = self.rebuilt.map(|times| times.mean());
         let measured = self.lost as f64 / self.volumes_lasted * 3600.0;
         let expected = |stages| {
@@ -79,7 +79,7 @@ impl fmt::Display for LifeTotals {
 
 /// Follows the volumes of one life.
 #[derive(Default)]
-pub struct Tally {
+pub(super) struct Tally {
     pub seen: LifeTotals,
     volumes: BTreeMap<VolumeId, VolumeHealth>,
     lost: BTreeSet<VolumeId>,
@@ -99,7 +99,7 @@ struct VolumeHealth {
 impl Tally {
     /// Take in how `volumes` stand at `now`, in seconds, on drives of which these live. A slot is on a drive once all of it was read back there, so that it is intact as
     /// long as the drive lives. Returns how many are lost since the last look.
-    pub fn look(&mut self, now: f64, volumes: &[Volume], living: &BTreeSet<DriveId>) -> u64 {
+    pub(super) fn look(&mut self, now: f64, volumes: &[Volume], living: &BTreeSet<DriveId>) -> u64 {
         let passed = now - std::mem::replace(&mut self.at, now);
         self.seen.lasted += passed;
         self.seen.volumes_lasted += passed * self.volumes.len() as f64;

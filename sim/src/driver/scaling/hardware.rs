@@ -14,13 +14,13 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const ZONES: usize = 3;
-pub const SCHEME: Scheme = Scheme::ReedSolomon { k: 4, m: 2 };
-pub const BLOB_BYTES: usize = protocol::limits::BLOB_BYTES / 64;
+pub(super) const ZONES: usize = 3;
+pub(super) const SCHEME: Scheme = Scheme::ReedSolomon { k: 4, m: 2 };
+pub(super) const BLOB_BYTES: usize = protocol::limits::BLOB_BYTES / 64;
 
 /// What each node has.
 #[derive(Args, Clone, Copy)]
-pub struct Hardware {
+pub(super) struct Hardware {
     /// Drives of a node
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u8).range(2..=24))]
     drives: u8,
@@ -34,19 +34,19 @@ pub struct Hardware {
 
 impl Hardware {
     /// Starts a cluster with one partition for every three nodes. It runs at full speed until [`Hardware::throttle`].
-    pub async fn start(self, seed: u64, nodes: usize, buckets: Vec<String>) -> Result<Arc<Cluster>, String> {
+    pub(super) async fn start(self, seed: u64, nodes: usize, buckets: Vec<String>) -> Result<Arc<Cluster>, String> {
         side::shrink_limits(["chunk-bytes".to_owned(), "fill-sync".to_owned()].into());
         let shape = self.shape(nodes);
         let knobs = Knobs { partitions: shape.nodes_per_zone as u16, ..Knobs::usual(&shape) };
         study::start_cluster(seed, &shape, &knobs, buckets).await
     }
 
-    pub fn shape(self, nodes: usize) -> Shape {
+    pub(super) fn shape(self, nodes: usize) -> Shape {
         Shape { zones: ZONES, nodes_per_zone: nodes / ZONES, drives_per_node: self.drives.into(), scheme: SCHEME }
     }
 
     /// Slows all drives and nodes' networks to their speeds.
-    pub fn throttle(self, cluster: &Cluster) {
+    pub(super) fn throttle(self, cluster: &Cluster) {
         for machine in &cluster.machines {
             side::set_bandwidth(machine, self.network_speed << 10);
             machine.drives().iter().for_each(|drive| drive.set_bandwidth("slots", self.drive_speed << 10));
@@ -56,7 +56,7 @@ impl Hardware {
 
 /// One row of the result, in simulated time.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Measurement {
+pub(super) struct Measurement {
     pub what: String,
     pub nodes: usize,
     /// Of all nodes.
@@ -73,7 +73,7 @@ pub struct Measurement {
 }
 
 /// The start of a [`Measurement`].
-pub struct Stopwatch {
+pub(super) struct Stopwatch {
     begun: Instant,
     nodes: usize,
     busy: Vec<(SimDrive, Duration)>,
@@ -81,13 +81,13 @@ pub struct Stopwatch {
 }
 
 impl Stopwatch {
-    pub fn start(cluster: &Cluster) -> Stopwatch {
+    pub(super) fn start(cluster: &Cluster) -> Stopwatch {
         let busy = cluster.machines.iter().flat_map(Machine::drives).map(|drive| (drive.clone(), busy_time(drive))).collect();
         Stopwatch { begun: time::now(), nodes: cluster.machines.len(), busy, handovers: handovers() }
     }
 
     /// The measurement until now, during which `bytes` were moved.
-    pub fn stop(&self, what: &str, bytes: u64, failed: u64) -> Measurement {
+    pub(super) fn stop(&self, what: &str, bytes: u64, failed: u64) -> Measurement {
         let seconds = time::since(self.begun).as_secs_f64();
         let busy = || self.busy.iter().map(|(drive, before)| busy_time(drive).saturating_sub(*before).as_secs_f64() / seconds);
         let (busy_mean, busy_most) = (busy().sum::<f64>() / self.busy.len() as f64, busy().fold(0.0, f64::max));

@@ -27,7 +27,7 @@ use wide::{RebuildRate, WideNodes};
 const NODES_MAX: usize = 240;
 
 #[derive(Args, Clone)]
-pub struct Arguments {
+pub(super) struct Arguments {
     /// Cluster sizes, multiples of three; the first is the base of the comparison
     #[arg(long, value_name = "N,..", value_delimiter = ',', default_value = "6,18,60", value_parser = parse_nodes)]
     nodes: Vec<usize>,
@@ -69,7 +69,7 @@ enum Part {
 }
 
 /// Measures each size, and prints a table.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let Arguments { seed, hardware, load, drive, burst, wide, .. } = *arguments;
     match arguments.study.trial()? {
         Some((Part::Requests, nodes)) => return arguments.study.simulate(seed, load.measure(seed, hardware, nodes)),

@@ -8,7 +8,7 @@ use runtime::side::stream_for;
 use std::sync::{Mutex, MutexGuard};
 
 #[derive(Clone, Copy)]
-pub enum Verb {
+pub(super) enum Verb {
     Put,
     Get,
     /// A GET of an object that is then forgotten, so that no cache helps a later one.
@@ -16,7 +16,7 @@ pub enum Verb {
 }
 
 /// What the clients share. Objects are numbered, and go to the buckets in turn.
-pub struct Objects {
+pub(super) struct Objects {
     pub object_bytes: u64,
     buckets: Vec<String>,
     state: Mutex<State>,
@@ -31,13 +31,13 @@ struct State {
 }
 
 impl Objects {
-    pub fn new(seed: u64, buckets: Vec<String>, object_bytes: u64) -> Objects {
+    pub(super) fn new(seed: u64, buckets: Vec<String>, object_bytes: u64) -> Objects {
         let state = State { random: stream_for(seed, "reads", 0, 0), last: 0, stored: Vec::new(), served: 0, failed: 0 };
         Objects { object_bytes, buckets, state: Mutex::new(state) }
     }
 
     /// Counts a server's error or a missing answer. Fails on any other error, and on wrong bytes.
-    pub async fn request(&self, client: &Client, verb: Verb) -> Result<(), String> {
+    pub(super) async fn request(&self, client: &Client, verb: Verb) -> Result<(), String> {
         let number = self.choose(verb).ok_or("no PUT succeeded; try faster hardware or fewer --clients")?;
         let (bucket, key) = (&self.buckets[number as usize % self.buckets.len()], number.to_string());
         let content = Content::repeating(number, self.object_bytes);
@@ -70,17 +70,17 @@ impl Objects {
     }
 
     /// The number of objects that a GET may choose.
-    pub fn stored_count(&self) -> usize {
+    pub(super) fn stored_count(&self) -> usize {
         self.state().stored.len()
     }
 
     /// No GET chooses the objects that are stored so far.
-    pub fn forget(&self) {
+    pub(super) fn forget(&self) {
         self.state().stored.clear();
     }
 
     /// The requests that were served and that failed since the last call.
-    pub fn take_counts(&self) -> (u64, u64) {
+    pub(super) fn take_counts(&self) -> (u64, u64) {
         let State { served, failed, .. } = &mut *self.state();
         (std::mem::take(served), std::mem::take(failed))
     }

@@ -12,7 +12,7 @@ use runtime::side::stream_for;
 
 /// What the drive holds.
 #[derive(Args, Clone, Copy)]
-pub struct DeadDrive {
+pub(super) struct DeadDrive {
     /// Slots of the drive that is rebuilt
     #[arg(long, value_name = "N", default_value_t = 120, value_parser = value_parser!(u64).range(1..=2000))]
     slots: u64,
@@ -23,7 +23,7 @@ pub struct DeadDrive {
 
 impl DeadDrive {
     /// The time from the failure until no layout names the drive. Fails if a shard is missing then.
-    pub async fn measure(self, seed: u64, hardware: Hardware, nodes: usize) -> Result<Vec<Measurement>, String> {
+    pub(super) async fn measure(self, seed: u64, hardware: Hardware, nodes: usize) -> Result<Vec<Measurement>, String> {
         let cluster = hardware.start(seed, nodes, vec!["bucket".to_owned()]).await?;
         let mut random = stream_for(seed, "layouts", 0, 0);
         let layouts = (0..self.slots).map(|_| draw_layout(&cluster.bootstrap.map, &mut random)).collect();

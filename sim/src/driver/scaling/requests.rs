@@ -17,7 +17,7 @@ const WARM_UP_PAUSE: Duration = Duration::from_secs(2);
 const RAMP: Duration = Duration::from_secs(2);
 
 #[derive(Args, Clone, Copy)]
-pub struct Load {
+pub(super) struct Load {
     /// Requests at once at each gateway
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = value_parser!(u64).range(1..=64))]
     pub clients: u64,
@@ -31,7 +31,7 @@ pub struct Load {
 
 impl Load {
     /// The throughput of PUT and of GET. Fails if a read returns wrong bytes or misses its object.
-    pub async fn measure(self, seed: u64, hardware: Hardware, nodes: usize) -> Result<Vec<Measurement>, String> {
+    pub(super) async fn measure(self, seed: u64, hardware: Hardware, nodes: usize) -> Result<Vec<Measurement>, String> {
         let buckets: Vec<String> = (0..nodes).map(|number| format!("bucket-{number}")).collect();
         let cluster = hardware.start(seed, nodes, buckets.clone()).await?;
         let objects = Objects::new(seed, buckets, OBJECT_BYTES);

@@ -34,7 +34,7 @@ const SETTLED: Duration = Duration::from_secs(15);
 const BUSY_MIN: f64 = 0.8;
 
 #[derive(Args, Clone, Copy)]
-pub struct PutBurst {
+pub(super) struct PutBurst {
     /// For `--only metadata`: measured PUTs for each node
     #[arg(long, value_name = "N", default_value_t = 300, value_parser = value_parser!(u64).range(10..=1000))]
     puts: u64,
@@ -58,7 +58,7 @@ pub struct PutBurst {
 
 /// One row of the result.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct PutRate {
+pub(super) struct PutRate {
     /// Until all replicas have applied the PUTs.
     replicated: Measurement,
     /// Until the clients have their answers.
@@ -73,7 +73,7 @@ pub struct PutRate {
 
 impl PutBurst {
     /// Fails if a listing lacks objects in the end.
-    pub async fn measure(self, seed: u64, hardware: Hardware, nodes: usize) -> Result<PutRate, String> {
+    pub(super) async fn measure(self, seed: u64, hardware: Hardware, nodes: usize) -> Result<PutRate, String> {
         let (shape, usual, at_once) = (hardware.shape(nodes), consensus::Settings::default(), usize::from(self.puts_at_once));
         let knobs = Knobs {
             partitions: self.partitions,
@@ -109,11 +109,11 @@ impl PutBurst {
 }
 
 impl PutRate {
-    pub const HEADER: &str = "| nodes | partitions | splits, voters and leaders moved | PUT/s acknowledged, of linear | PUT/s on all replicas, of linear \
+    pub(super) const HEADER: &str = "| nodes | partitions | splits, voters and leaders moved | PUT/s acknowledged, of linear | PUT/s on all replicas, of linear \
         | busiest partition's PUTs | drives busy: mean, most | failed requests | leaders that left a slow drive |\n|---|---|---|---|---|---|---|---|---|";
 
     /// Its line under [`PutRate::HEADER`], compared with the smaller cluster `base`.
-    pub fn row(&self, base: &PutRate) -> String {
+    pub(super) fn row(&self, base: &PutRate) -> String {
         let Measurement { nodes, busy_mean, busy_most, failed, handovers, .. } = &self.replicated;
         let growth = *nodes as f64 / base.replicated.nodes as f64;
         let cell = |rate: f64, first: f64| format!("{rate:.0}, {:.0} %", 100.0 * rate / first / growth);
@@ -128,7 +128,7 @@ impl PutRate {
     }
 
     /// Whether a drive was the bottleneck, and so the metadata.
-    pub fn is_bound_by_logs(&self) -> bool {
+    pub(super) fn is_bound_by_logs(&self) -> bool {
         self.replicated.busy_most >= BUSY_MIN
     }
 

@@ -22,7 +22,7 @@ const REBUILD_MAX: Duration = Duration::from_hours(4);
 /// Of the appends to one slot that are under way together, unless a single shard is larger.
 const APPENDING_BYTES_MAX: usize = 256 << 10;
 
-pub struct Victim {
+pub(super) struct Victim {
     control: control::Client,
     volumes: Vec<Volume>,
     content: VolumeContent,
@@ -30,20 +30,20 @@ pub struct Victim {
 
 /// What each volume of a [`Victim`] holds.
 #[derive(Clone, Copy)]
-pub struct VolumeContent {
+pub(super) struct VolumeContent {
     pub scheme: Scheme,
     pub blobs: u64,
     pub blob_bytes: usize,
 }
 
 impl Victim {
-    pub fn place(map: &ClusterMap) -> SlotPlace {
+    pub(super) fn place(map: &ClusterMap) -> SlotPlace {
         let node = map.nodes.last().expect("a cluster has nodes");
         SlotPlace { node: node.id, drive: node.drives.last().expect("a node has drives").id }
     }
 
     /// Writes a volume for each of the `layouts`, which all include [`Victim::place`].
-    pub async fn write(cluster: &Cluster, layouts: Vec<Vec<SlotPlace>>, content: VolumeContent) -> Result<Victim, String> {
+    pub(super) async fn write(cluster: &Cluster, layouts: Vec<Vec<SlotPlace>>, content: VolumeContent) -> Result<Victim, String> {
         let (line, groups) = cluster.root_clients()();
         let control = control::Client::new(line.clone(), groups.clone());
         let storage = storage::Client::new(line);
@@ -62,7 +62,7 @@ impl Victim {
     }
 
     /// Fails the drive, declares it lost, and waits until no layout names it.
-    pub async fn rebuild(&self, cluster: &Cluster) -> Result<(), String> {
+    pub(super) async fn rebuild(&self, cluster: &Cluster) -> Result<(), String> {
         let drive = Victim::place(&cluster.bootstrap.map).drive;
         for volume in &self.volumes {
             if self.control.volume_and_work(volume.id, soon()).await.map_err(text)?.0.slots != volume.slots {
@@ -82,19 +82,19 @@ impl Victim {
     }
 
     /// Of the shards that were written to the drive.
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.volumes.len() as u64 * self.content.blobs * self.content.shard_bytes() as u64
     }
 
     /// How many of its slots are being written or read back on their new drives. Until then a slot's file has a temporary name.
-    pub fn running_fills(&self, cluster: &Cluster) -> usize {
+    pub(super) fn running_fills(&self, cluster: &Cluster) -> usize {
         let is_own = |name: &str| self.volumes.iter().any(|volume| name.starts_with(&format!("slots/{:016x}-", volume.id.0)));
         let files = cluster.machines.iter().flat_map(Machine::drives).flat_map(SimDrive::files);
         files.filter(|file| file.name.ends_with(".target") && is_own(&file.name)).count()
     }
 
     /// Fails if a slot of its volumes lacks shards. A client may have added some.
-    pub async fn verify(&self, cluster: &Cluster) -> Result<(), String> {
+    pub(super) async fn verify(&self, cluster: &Cluster) -> Result<(), String> {
         for volume in &self.volumes {
             let volume = self.control.volume_and_work(volume.id, soon()).await.map_err(text)?.0;
             for (place, at) in addresses(&volume) {

@@ -6,7 +6,7 @@
 mod rebuild;
 mod requests;
 
-pub use rebuild::RebuildRate;
+pub(super) use rebuild::RebuildRate;
 
 use crate::cluster::Cluster;
 use crate::driver::study;
@@ -27,7 +27,7 @@ const WARM_UP_BUCKET: &str = "warm-up";
 
 #[derive(Args, Clone, Copy)]
 #[command(next_help_heading = "Wide nodes")]
-pub struct WideNodes {
+pub(super) struct WideNodes {
     /// Nodes, each in a zone of its own [default: 1 for `wide`, 3 for `wide-rebuild`]
     #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=3))]
     servers: Option<u8>,

@@ -9,7 +9,7 @@ const TABLES: [&str; 3] = ["[[nemesis]]", "[[change]]", "[[workload]]"];
 const SETTINGS: [&str; 3] = ["[hardware]", "[chores]", "[knobs]"];
 
 /// The smallest text that was found. `fails` is asked only about texts that parse; `None` ends the search.
-pub fn shrink(text: &str, mut fails: impl FnMut(&str) -> Option<bool>) -> String {
+pub(super) fn shrink(text: &str, mut fails: impl FnMut(&str) -> Option<bool>) -> String {
     let mut file = ScenarioText::of(text);
     let mut fails = |text: &str| if Scenario::parse("shrunk", text).is_ok() { fails(text) } else { Some(false) };
     while file.pass(&mut fails) == Some(true) {}

@@ -39,7 +39,7 @@ const OPERATIONS_AIM: usize = 20;
 const SEEDS: [u64; 3] = [1, 4, 12];
 
 #[derive(Args)]
-pub struct Arguments {
+pub(super) struct Arguments {
     #[command(flatten)]
     which: RunSelector,
     /// Where the small plan goes; default: target/simulation/shrunk/SCENARIO-SEED.json. A scenario file goes beside it
@@ -62,7 +62,7 @@ pub struct Arguments {
 }
 
 /// Shrink; success if the plan failed and a plan was saved.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let source = arguments.which.one()?;
     let plan = which::plan(&source)?;
     let name = format!("{}-{}", plan.scenario, plan.seed);

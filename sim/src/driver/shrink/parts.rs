@@ -10,7 +10,7 @@ use crate::plan::{Knobs, Phase, Plan};
 
 /// Parts of a kind, numbered from 0 in a plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(super) enum Kind {
     /// Most of the time of a run goes into its phases, so all later trials are quicker without them.
     Phases,
     Faults,
@@ -26,7 +26,7 @@ pub enum Kind {
 }
 
 /// In the order in which they are taken out: what takes most with it first.
-pub const KINDS: [Kind; 7] = [Kind::Phases, Kind::Faults, Kind::Stretches, Kind::Clients, Kind::Keys, Kind::Operations, Kind::World];
+pub(super) const KINDS: [Kind; 7] = [Kind::Phases, Kind::Faults, Kind::Stretches, Kind::Clients, Kind::Keys, Kind::Operations, Kind::World];
 
 /// Stretches of a plan at most.
 const STRETCHES: usize = 16;
@@ -46,7 +46,7 @@ const CALMS: [fn(&mut Knobs); 7] = [
 ];
 
 /// How many parts of a kind a plan has.
-pub fn count(plan: &Plan, kind: Kind) -> usize {
+pub(super) fn count(plan: &Plan, kind: Kind) -> usize {
     match kind {
         Kind::Phases => phases(plan).count(),
         Kind::Faults => plan.faults.len(),
@@ -59,7 +59,7 @@ pub fn count(plan: &Plan, kind: Kind) -> usize {
 }
 
 /// The plan without the parts in `pieces`, which do not overlap.
-pub fn without(plan: &Plan, kind: Kind, pieces: &[Range<usize>]) -> Plan {
+pub(super) fn without(plan: &Plan, kind: Kind, pieces: &[Range<usize>]) -> Plan {
     let goes = |number: usize| pieces.iter().any(|piece| piece.contains(&number));
     let mut less = plan.clone();
     match kind {

@@ -7,7 +7,7 @@ use crate::plan::Plan;
 
 /// Where the search is.
 #[derive(Debug)]
-pub struct Search {
+pub(super) struct Search {
     kind: usize,
     /// Parts in a piece.
     length: usize,
@@ -19,7 +19,7 @@ pub struct Search {
 }
 
 impl Search {
-    pub fn new(plan: &Plan) -> Search {
+    pub(super) fn new(plan: &Plan) -> Search {
         let mut search = Search { kind: 0, length: 0, at: 0, progress: false, done: false };
         search.begin(plan);
         search
@@ -31,12 +31,12 @@ impl Search {
     }
 
     /// The kind of the pieces that were given last.
-    pub fn kind(&self) -> Kind {
+    pub(super) fn kind(&self) -> Kind {
         KINDS[self.kind]
     }
 
     /// The next pieces, all of one kind, at most `most`; none: no part can go.
-    pub fn next(&mut self, plan: &Plan, most: usize) -> Vec<Range<usize>> {
+    pub(super) fn next(&mut self, plan: &Plan, most: usize) -> Vec<Range<usize>> {
         let mut pieces = Vec::new();
         while !self.done && pieces.len() < most {
             if self.at > 0 {
@@ -64,7 +64,7 @@ impl Search {
     }
 
     /// Pieces went: `plan` is what is left.
-    pub fn went(&mut self, plan: &Plan) {
+    pub(super) fn went(&mut self, plan: &Plan) {
         self.progress = true;
         self.at = self.at.min(count(plan, self.kind()));
     }

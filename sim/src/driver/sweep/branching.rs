@@ -7,7 +7,7 @@ use crate::strike::Branch;
 use crate::strike::passages::{Passage, Passages};
 
 #[derive(Default)]
-pub struct Branching {
+pub(super) struct Branching {
     waypoints: BTreeMap<String, Waypoint>,
     /// The other blows at the passage that was chosen last.
     due: Vec<(Source, Branch)>,
@@ -27,7 +27,7 @@ struct Waypoint {
 
 impl Branching {
     /// A run of the swarm has passed.
-    pub fn offer(&mut self, trunk: &Source, cost: u64, passages: Passages) {
+    pub(super) fn offer(&mut self, trunk: &Source, cost: u64, passages: Passages) {
         for (name, passages) in passages {
             let waypoint = self.waypoints.entry(name).or_default();
             waypoint.runs += 1;
@@ -37,7 +37,7 @@ impl Branching {
     }
 
     /// The next branch, with its trunk. `None` if no passage is left.
-    pub fn next(&mut self) -> Option<(Source, Branch)> {
+    pub(super) fn next(&mut self) -> Option<(Source, Branch)> {
         if self.due.is_empty() {
             let open = self.waypoints.iter_mut().filter(|(_, one)| one.trunk.as_ref().is_some_and(|(_, passages)| !passages.is_empty()));
             let (name, waypoint) = open.min_by_key(|(_, one)| one.cost.saturating_mul((one.runs * (1 + one.struck).pow(3)) as u64))?;

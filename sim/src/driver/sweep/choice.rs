@@ -68,7 +68,7 @@ impl Candidate {
 }
 
 /// What a sweep has drawn, run and reached.
-pub struct SeedChoice {
+pub(super) struct SeedChoice {
     /// Only seeds with this feature run.
     required: Option<usize>,
     drawn: u64,
@@ -86,7 +86,7 @@ pub struct SeedChoice {
 }
 
 impl SeedChoice {
-    pub fn new() -> SeedChoice {
+    pub(super) fn new() -> SeedChoice {
         let tried = vec![[0; TRAITS]; TRAITS];
         SeedChoice {
             required: None,
@@ -101,12 +101,12 @@ impl SeedChoice {
     }
 
     /// Chooses only seeds with `feature`. Panics unless it is one of [`FEATURES`].
-    pub fn require(&mut self, feature: &str) {
+    pub(super) fn require(&mut self, feature: &str) {
         self.required = Some(FEATURES.iter().position(|(name, _)| *name == feature).expect("the command line takes no other"));
     }
 
     /// The next seed to run, among those that `nth_seed` gives. None comes twice.
-    pub fn next(&mut self, nth_seed: impl Fn(u64) -> u64) -> u64 {
+    pub(super) fn next(&mut self, nth_seed: impl Fn(u64) -> u64) -> u64 {
         self.chosen += 1;
         let is_crowded = self.chosen.is_multiple_of(CROWDED_EVERY);
         let mut candidates = Vec::new();
@@ -156,7 +156,7 @@ impl SeedChoice {
     }
 
     /// The run of `seed` has reached these probes, at a `cost` in events. That is `None` if it failed.
-    pub fn reached<'a>(&mut self, seed: u64, cost: Option<u64>, probes: impl Iterator<Item = &'a str>) {
+    pub(super) fn reached<'a>(&mut self, seed: u64, cost: Option<u64>, probes: impl Iterator<Item = &'a str>) {
         let Some(candidate) = Candidate::draw(seed) else { return };
         if let Some(cost) = cost {
             // Its features share half of the estimate's error: the faults and knobs of one run may explain the rest.
@@ -197,7 +197,7 @@ impl SeedChoice {
     }
 
     /// For people: how far the chosen seeds cover the features.
-    pub fn coverage(&self) -> String {
+    pub(super) fn coverage(&self) -> String {
         let rarest = (0..FEATURES.len()).min_by_key(|one| self.tried[*one][*one]).expect("there are features");
         let met = self.possible.iter().filter(|(one, other)| self.tried[*one][*other] > 0).count();
         format!(

@@ -5,11 +5,11 @@ use clap::ValueEnum;
 use crate::driver::drill::Drill;
 
 /// Every drill runs under so many seeds before costs count.
-pub const FIRST_SEEDS: u64 = 3;
+pub(super) const FIRST_SEEDS: u64 = 3;
 /// The cost in events of a drill that has not been counted yet. It enters the mean as one run.
 const ASSUMED_COST: u64 = 300_000;
 
-pub struct DrillTurns(Vec<Account>);
+pub(super) struct DrillTurns(Vec<Account>);
 
 struct Account {
     drill: Drill,
@@ -19,13 +19,13 @@ struct Account {
 }
 
 impl DrillTurns {
-    pub fn new() -> DrillTurns {
+    pub(super) fn new() -> DrillTurns {
         let account = |drill: &Drill| Account { drill: *drill, turns: 0, counted_runs: 1, counted_cost: ASSUMED_COST };
         DrillTurns(Drill::value_variants().iter().map(account).collect())
     }
 
     /// The drill that is furthest behind its share, and the number of this turn among its own, from 0.
-    pub fn next(&mut self) -> (Drill, u64) {
+    pub(super) fn next(&mut self) -> (Drill, u64) {
         let served = |one: &Account| one.turns * (one.counted_cost / one.counted_runs) / u64::from(one.drill.weight());
         let account = self.0.iter_mut().min_by_key(|one| (one.turns.min(FIRST_SEEDS), served(one))).expect("there are drills");
         account.turns += 1;
@@ -33,7 +33,7 @@ impl DrillTurns {
     }
 
     /// A run of `drill` has cost so many events.
-    pub fn count(&mut self, drill: Drill, cost: u64) {
+    pub(super) fn count(&mut self, drill: Drill, cost: u64) {
         let account = self.0.iter_mut().find(|one| one.drill == drill).expect("each drill has an account");
         account.counted_runs += 1;
         account.counted_cost += cost;

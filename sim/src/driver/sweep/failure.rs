@@ -14,7 +14,7 @@ const VIOLATIONS_SHOWN: usize = 6;
 const FAILURES: &str = "target/simulation/failures";
 
 /// Saves the plan of a failed run, if it has one. Returns a line that names the run and its failed checks, and then lines with the details.
-pub fn save_and_describe(purpose: Purpose, run: &Run, outcome: &Outcome) -> Vec<String> {
+pub(crate) fn save_and_describe(purpose: Purpose, run: &Run, outcome: &Outcome) -> Vec<String> {
     let mut run = run.clone();
     let saved = match &run.source {
         Source::Plan(path) if matches!(purpose, Purpose::Varied | Purpose::Branch) => Some(keep_plan(path)),
@@ -50,14 +50,14 @@ pub fn save_and_describe(purpose: Purpose, run: &Run, outcome: &Outcome) -> Vec<
 }
 
 /// For a seed of a scenario or a drill whose two runs differ.
-pub fn not_deterministic(source: &Source, Outcome { scenario, seed, .. }: &Outcome) -> String {
+pub(super) fn not_deterministic(source: &Source, Outcome { scenario, seed, .. }: &Outcome) -> String {
     let selector = if let Source::Drill { drill, .. } = source { &format!("--drill {}", processes::word(drill)) } else { scenario };
     let diff = reproduce::line(&format!("cargo sim diff {selector} --seed {seed}"));
     format!("NOT DETERMINISTIC {scenario} seed {seed}: two processes end with different event hashes\n    see:   {diff}")
 }
 
 /// `None` if the canary's own check found it. Any other failure, such as a crash, does not count.
-pub fn missed_canary(canary: Canary, outcome: &Outcome) -> Option<String> {
+pub(super) fn missed_canary(canary: Canary, outcome: &Outcome) -> Option<String> {
     let (name, check) = (processes::word(&canary), canary.check());
     (!outcome.checks().contains(check)).then(|| {
         let again = again(&scenarios::canary_run(canary));

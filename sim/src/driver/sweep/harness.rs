@@ -29,7 +29,7 @@ const REPLAYED_SEED: u64 = 7;
 const RUN_TIME_MAX: Duration = Duration::from_mins(30);
 
 #[derive(Args)]
-pub struct TestArguments {
+pub(crate) struct TestArguments {
     #[command(flatten)]
     libtest: libtest_mimic::Arguments,
     #[command(flatten)]
@@ -37,7 +37,7 @@ pub struct TestArguments {
 }
 
 /// Lists or runs the tests. Fails if a variable or a file of `chaos-scenarios` is wrong.
-pub fn run(TestArguments { libtest, defects }: TestArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(TestArguments { libtest, defects }: TestArguments) -> Result<ExitCode, String> {
     let seeds = SeedChoice::parse(|name| Some(std::env::var_os(name)?.to_string_lossy().into_owned()))?;
     let mut suites = vec![Suite::Quick];
     // Otherwise hundreds of ignored tests would hide the others.

@@ -5,12 +5,12 @@ mod branching;
 mod choice;
 mod drill_turns;
 mod failure;
-pub mod harness;
+pub(super) mod harness;
 mod order;
 mod rarity;
 mod schedule;
 mod slice;
-pub mod strike;
+pub(super) mod strike;
 mod suite;
 mod summary;
 mod vary;
@@ -31,15 +31,15 @@ use crate::driver::processes::{self, Driver, Run, Source};
 use crate::driver::progress::Progress;
 use crate::driver::reproduce::{self, Origin};
 use crate::driver::scenarios;
-pub use failure::save_and_describe;
-pub use order::Order;
-pub use rarity::ReachedProbes;
-pub use schedule::Purpose;
+pub(super) use failure::save_and_describe;
+pub(super) use order::Order;
+pub(super) use rarity::ReachedProbes;
+pub(super) use schedule::Purpose;
 use schedule::{NextRun, Schedule};
 use slice::Slice;
 use suite::Suite;
 use summary::{Finding, Summary};
-pub use vary::{save, source};
+pub(super) use vary::{save, source};
 
 /// Failed runs that are shown in full; all are saved and named.
 const SHOWN_MAX: usize = 5;
@@ -47,7 +47,7 @@ const SHOWN_MAX: usize = 5;
 const SEEDS: u64 = 50;
 
 #[derive(Args)]
-pub struct Arguments {
+pub(super) struct Arguments {
     /// Scenarios by name; `all` for every one, and the drills
     #[arg(required_unless_present = "suite")]
     scenarios: Vec<String>,
@@ -63,14 +63,14 @@ pub struct Arguments {
 
 impl Arguments {
     /// A sweep of the swarm.
-    pub fn of_the_swarm(extent: Extent) -> Arguments {
+    pub(super) fn of_the_swarm(extent: Extent) -> Arguments {
         Arguments { scenarios: vec![jepsen_like::swarm::NAME.to_owned()], suite: None, slice: None, extent }
     }
 }
 
 /// Which seeds a sweep runs, and how.
 #[derive(Args)]
-pub struct Extent {
+pub(super) struct Extent {
     /// Runs for each scenario, on average; default: 50, or as many as fit into --wall
     #[arg(long, value_name = "N")]
     seeds: Option<u64>,
@@ -121,7 +121,7 @@ fn part_of_a_probe(text: &str) -> Result<String, &'static str> {
 }
 
 /// Run the sweep.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let asked = if arguments.suite.is_some() { vec![scenarios::ALL.to_owned()] } else { arguments.scenarios.clone() };
     let is_full = arguments.suite == Some(Suite::Full);
     // The large ones come first, so that no processor waits for them at the end.
@@ -184,7 +184,7 @@ fn schedule(arguments: &Arguments, chosen: &[String], has_drills: bool) -> Resul
 }
 
 /// Prints the seeds of an unguided sweep of the swarm, each with its features, and runs none.
-pub fn print_choice(extent: &Extent) -> Result<ExitCode, String> {
+pub(super) fn print_choice(extent: &Extent) -> Result<ExitCode, String> {
     let names = vec![jepsen_like::swarm::NAME.to_owned()];
     let mut order = Order::new(names, first_seeds(extent)?, extent.seeds.unwrap_or(SEEDS), extent.strict)
         .unguided()

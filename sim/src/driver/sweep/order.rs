@@ -43,7 +43,7 @@ const DRILLS_PER_ROUND: u64 = 4;
 
 /// What is run at a place.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Turn {
+pub(crate) enum Turn {
     Seed {
         scenario: String,
         seed: u64,
@@ -60,7 +60,7 @@ pub enum Turn {
 
 impl Turn {
     /// The scenario whose promises are judged, or `drill NAME`.
-    pub fn title(&self) -> String {
+    pub(crate) fn title(&self) -> String {
         match self {
             Turn::Seed { scenario, .. } | Turn::Varied { scenario, .. } | Turn::Branch { scenario, .. } => scenario.clone(),
             Turn::Drill { drill, .. } => processes::drill_title(*drill),
@@ -69,7 +69,7 @@ impl Turn {
 }
 
 /// Scenarios, seeds and varied plans, in order.
-pub struct Order {
+pub(crate) struct Order {
     scenarios: Vec<Line>,
     /// First seeds of the ranges that take turns.
     firsts: Vec<u64>,
@@ -102,7 +102,7 @@ struct Line {
 
 impl Order {
     /// `strict`: consecutive seeds in strict turns, and nothing else. So it is with a single scenario file.
-    pub fn new(mut scenarios: Vec<String>, firsts: Vec<u64>, rounds: u64, strict: bool) -> Order {
+    pub(crate) fn new(mut scenarios: Vec<String>, firsts: Vec<u64>, rounds: u64, strict: bool) -> Order {
         scenarios.shuffle(&mut stream_for(firsts.first().copied().unwrap_or(0), "sweep order", 0, 0));
         let is_guided = !strict && (scenarios.len() > 1 || scenarios.iter().any(|name| scenarios::is_swarm(name)));
         let choice = (!strict && scenarios.iter().any(|name| name == swarm::NAME)).then(SeedChoice::new);
@@ -127,12 +127,12 @@ impl Order {
     }
 
     /// The same order with drills in each round.
-    pub fn with_drills(self) -> Order {
+    pub(crate) fn with_drills(self) -> Order {
         Order { has_drills: true, ..self }
     }
 
     /// The same order without all that depends on how runs end.
-    pub fn unguided(self) -> Order {
+    pub(crate) fn unguided(self) -> Order {
         Order { is_guided: false, ..self }
     }
 
@@ -146,17 +146,17 @@ impl Order {
     }
 
     /// For people: what the chosen seeds of the swarm cover, if any are chosen.
-    pub fn coverage(&self) -> Option<String> {
+    pub(crate) fn coverage(&self) -> Option<String> {
         self.choice.as_ref().map(SeedChoice::coverage)
     }
 
     /// How many runs it has, drills included.
-    pub fn places(&self) -> u64 {
+    pub(crate) fn places(&self) -> u64 {
         self.first_place_of(self.rounds)
     }
 
     /// The round that `place` belongs to, from 0.
-    pub fn round_of(&self, place: u64) -> u64 {
+    pub(crate) fn round_of(&self, place: u64) -> u64 {
         match place.checked_sub(self.first_place_of(FIRST_SEEDS)) {
             Some(later) if self.has_drills => FIRST_SEEDS + later / (1 + DRILLS_PER_ROUND),
             _ => place / self.first_place_of(1),
@@ -170,12 +170,12 @@ impl Order {
     }
 
     /// The number of a scenario among all of them.
-    pub fn number_of(&self, scenario: &str) -> u64 {
+    pub(crate) fn number_of(&self, scenario: &str) -> u64 {
         self.scenarios.iter().position(|line| line.scenario == scenario).unwrap_or(0) as u64
     }
 
     /// The next place and what is run there. None: all are handed out, or one that this depends on is still under way.
-    pub fn next(&mut self) -> Option<(u64, Turn)> {
+    pub(crate) fn next(&mut self) -> Option<(u64, Turn)> {
         let (place, round) = (self.next, self.round_of(self.next));
         if round >= self.rounds {
             return None;
@@ -197,7 +197,7 @@ impl Order {
     }
 
     /// How the run of a place ended. Every place must be told, or later ones are never handed out.
-    pub fn ended(&mut self, place: u64, source: Source, scenario: &str, reached: ReachedProbes) {
+    pub(crate) fn ended(&mut self, place: u64, source: Source, scenario: &str, reached: ReachedProbes) {
         if self.is_guided {
             let reached = if self.branches.remove(&place) { ReachedProbes::default() } else { reached };
             self.ended.insert(place, (source, scenario.to_owned(), reached));

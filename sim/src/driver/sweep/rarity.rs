@@ -14,7 +14,7 @@ const WORTHY_MAX: usize = 256;
 /// Where a run came: probes, each with the power of two that says how often. Nothing if the run failed: what is like it would
 /// fail again and show nothing new.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct ReachedProbes {
+pub(crate) struct ReachedProbes {
     levels: BTreeMap<String, u32>,
     pub passages: Passages,
     /// What it took to come there: [`Outcome::cost`].
@@ -22,7 +22,7 @@ pub struct ReachedProbes {
 }
 
 impl ReachedProbes {
-    pub fn by(outcome: &Outcome) -> ReachedProbes {
+    pub(crate) fn by(outcome: &Outcome) -> ReachedProbes {
         if outcome.failed() {
             return ReachedProbes::default();
         }
@@ -30,11 +30,11 @@ impl ReachedProbes {
         ReachedProbes { passages: outcome.passages.clone(), cost: Some(outcome.cost()), ..ReachedProbes::of(probes) }
     }
 
-    pub fn names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.levels.keys().map(String::as_str)
     }
 
-    pub fn of<'a>(probes: impl IntoIterator<Item = (&'a str, u64)>) -> ReachedProbes {
+    pub(crate) fn of<'a>(probes: impl IntoIterator<Item = (&'a str, u64)>) -> ReachedProbes {
         let levels = probes.into_iter().map(|(probe, count)| (probe.to_owned(), u64::BITS - count.leading_zeros())).collect();
         ReachedProbes { levels, passages: Passages::new(), cost: None }
     }
@@ -42,7 +42,7 @@ impl ReachedProbes {
 
 /// All that the runs of a sweep reached.
 #[derive(Default)]
-pub struct Rarity {
+pub(super) struct Rarity {
     /// Probes, and how many runs reached them.
     runs: BTreeMap<String, u64>,
     /// How often a run reached a probe, as powers of two.
@@ -61,7 +61,7 @@ struct NovelRun {
 
 impl Rarity {
     /// Take a run into account, and keep it if it reached something new.
-    pub fn weigh(&mut self, source: Source, scenario: String, reached: ReachedProbes) {
+    pub(super) fn weigh(&mut self, source: Source, scenario: String, reached: ReachedProbes) {
         let mut new = false;
         for (probe, level) in &reached.levels {
             *self.runs.entry(probe.clone()).or_default() += 1;
@@ -76,7 +76,7 @@ impl Rarity {
     }
 
     /// A run and its scenario: the rarer what it reached, and the less often it was picked, the likelier. `draw` is from 0 to 1.
-    pub fn pick(&mut self, draw: f64) -> Option<(Source, String)> {
+    pub(super) fn pick(&mut self, draw: f64) -> Option<(Source, String)> {
         let weights: Vec<f64> = self.worthy.iter().map(|worthy| self.weight(worthy)).collect();
         let mut left = draw * weights.iter().sum::<f64>();
         let place = weights.iter().position(|weight| {

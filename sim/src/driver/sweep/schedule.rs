@@ -15,7 +15,7 @@ const COMPARE_EVERY: u64 = 10;
 /// Why something is run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// A plan, or a seed of a drill, that failed once.
     PastFailure,
     /// Must fail.
@@ -34,7 +34,7 @@ pub enum Purpose {
 
 /// What is to be run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum NextRun {
+pub(super) enum NextRun {
     /// A run outside the order.
     Fixed(Purpose, Source),
     Canary(Canary),
@@ -43,7 +43,7 @@ pub enum NextRun {
 }
 
 impl NextRun {
-    pub fn purpose(&self) -> Purpose {
+    pub(super) fn purpose(&self) -> Purpose {
         match self {
             NextRun::Fixed(purpose, _) => *purpose,
             NextRun::Canary(_) => Purpose::Canary,
@@ -56,7 +56,7 @@ impl NextRun {
 }
 
 /// What is yet to be run.
-pub struct Schedule {
+pub(super) struct Schedule {
     /// These come before the next place, even when the time is over.
     due: VecDeque<NextRun>,
     pub order: Order,
@@ -65,31 +65,31 @@ pub struct Schedule {
 
 impl Schedule {
     /// The `past` failures, the canaries, then `order`.
-    pub fn new(past: Vec<Source>, order: Order) -> Schedule {
+    pub(super) fn new(past: Vec<Source>, order: Order) -> Schedule {
         let past = past.into_iter().map(|source| NextRun::Fixed(Purpose::PastFailure, source));
         Schedule { due: past.chain(Canary::value_variants().iter().copied().map(NextRun::Canary)).collect(), order, slice: Slice::WHOLE }
     }
 
     /// The same with only the places of `slice`. A guided order would wait for the others, so it takes only the whole.
-    pub fn sliced(self, slice: Slice) -> Schedule {
+    pub(super) fn sliced(self, slice: Slice) -> Schedule {
         Schedule { slice, ..self }
     }
 
     /// The same with `runs` in place of an order.
-    pub fn fixed(past: Vec<Source>, runs: Vec<NextRun>) -> Schedule {
+    pub(super) fn fixed(past: Vec<Source>, runs: Vec<NextRun>) -> Schedule {
         let mut schedule = Schedule::new(past, Order::new(Vec::new(), Vec::new(), 0, true));
         schedule.due.extend(runs);
         schedule
     }
 
     /// About how many runs there will be in all. Ask before the first one.
-    pub fn total(&self) -> u64 {
+    pub(super) fn total(&self) -> u64 {
         let places = self.order.places() / self.slice.count;
         places.saturating_add(places / COMPARE_EVERY).saturating_add(self.due.len() as u64)
     }
 
     /// The next run. When `over`, no more places are begun.
-    pub fn next(&mut self, over: bool) -> Option<NextRun> {
+    pub(super) fn next(&mut self, over: bool) -> Option<NextRun> {
         if over || !self.due.is_empty() {
             return self.due.pop_front();
         }

@@ -5,7 +5,7 @@
 use super::order::Turn;
 
 #[derive(Clone, Copy)]
-pub struct Slice {
+pub(super) struct Slice {
     /// From 0.
     index: u64,
     /// Of all slices; at least 1.
@@ -13,17 +13,17 @@ pub struct Slice {
 }
 
 impl Slice {
-    pub const WHOLE: Slice = Slice { index: 0, count: 1 };
+    pub(super) const WHOLE: Slice = Slice { index: 0, count: 1 };
 
     /// Reads `K/N`, where `K` counts from 1.
-    pub fn parse(text: &str) -> Result<Slice, &'static str> {
+    pub(super) fn parse(text: &str) -> Result<Slice, &'static str> {
         match text.split_once('/').map(|(number, count)| (number.parse::<u64>(), count.parse::<u64>())) {
             Some((Ok(number), Ok(count))) if (1..=count).contains(&number) => Ok(Slice { index: number - 1, count }),
             _ => Err("write K/N with K from 1 to N, such as 2/4"),
         }
     }
 
-    pub fn has(self, place: u64, turn: &Turn) -> bool {
+    pub(super) fn has(self, place: u64, turn: &Turn) -> bool {
         // The first seed shuffles the places of the scenarios, but not those of the drills.
         let number: u64 = if matches!(turn, Turn::Drill { .. }) { place } else { turn.title().bytes().map(u64::from).sum() };
         number % self.count == self.index

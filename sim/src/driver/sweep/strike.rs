@@ -14,7 +14,7 @@ use crate::driver::which::{self, RunSelector};
 use crate::strike::{Branch, early_end};
 
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     #[command(flatten)]
     which: RunSelector,
     /// Strike only at waypoints whose names begin with PREFIX
@@ -34,7 +34,7 @@ pub struct Arguments {
 }
 
 /// Makes the run, and then its branches. Success if each branch struck and passed.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let (source, limit) = (arguments.which.one()?, Duration::from_secs(arguments.limit));
     let plan = which::plan(&source)?;
     if early_end(&plan).is_some() {

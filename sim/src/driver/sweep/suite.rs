@@ -19,7 +19,7 @@ const PAUSED_RISE_SEED: u64 = 2;
 /// Which scenarios run. Both suites also run past failures, the canaries, some seeds of the swarm, each drill, the stories of
 /// `small-life`, three trials of `rise`, the cheap runs that find planted bugs, and one seed a second time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Suite {
+pub(super) enum Suite {
     /// The scenarios in chaos-scenarios/quick.txt
     Quick,
     /// Every scenario of `all`, those in chaos-scenarios/large.txt, every trial of the rise to level 10, and a power cut at each operation of a split's handover
@@ -28,7 +28,7 @@ pub enum Suite {
 
 impl Suite {
     /// Its runs after the past failures and the canaries. Fails if a list of runs is wrong.
-    pub fn runs(self, all: &[String]) -> Result<Vec<NextRun>, String> {
+    pub(super) fn runs(self, all: &[String]) -> Result<Vec<NextRun>, String> {
         let listed = self.listed_runs(all)?;
         let fixed = |source| NextRun::Fixed(if matches!(source, Source::Drill { .. }) { Purpose::Drill } else { Purpose::Seed }, source);
         let finders: Vec<NextRun> = bug_table::worthwhile_runs()?.into_iter().map(fixed).filter(|run| !listed.contains(run)).collect();

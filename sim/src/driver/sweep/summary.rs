@@ -24,7 +24,7 @@ const UNMET_SHOWN: usize = 6;
 
 /// One run and what came of it.
 #[derive(Serialize)]
-pub struct Finding {
+pub(super) struct Finding {
     pub purpose: Purpose,
     /// Its event hash is not that of the other run of the same seed.
     pub differs: bool,
@@ -34,7 +34,7 @@ pub struct Finding {
 
 /// All of a sweep.
 #[derive(Serialize)]
-pub struct Summary {
+pub(super) struct Summary {
     origin: Origin,
     wall_seconds: f64,
     /// Scenarios of which a seed was run. Past failures and canaries do not count.
@@ -73,7 +73,7 @@ fn count_armed(runs: &[Finding], is_beyond_budget: bool) -> (usize, BTreeMap<Str
 }
 
 impl Summary {
-    pub fn of(runs: Vec<Finding>, scenarios_total: usize, canary_found: bool, took: Duration) -> Summary {
+    pub(super) fn of(runs: Vec<Finding>, scenarios_total: usize, canary_found: bool, took: Duration) -> Summary {
         let judged = |finding: &&Finding| finding.purpose != Purpose::Canary;
         let reached: BTreeSet<&str> =
             runs.iter().filter(judged).flat_map(|finding| finding.outcome.probes.keys()).map(String::as_str).collect();
@@ -107,12 +107,12 @@ impl Summary {
     }
 
     /// Whether all is well: a scenario was run, nothing failed or differs, and the canaries were found.
-    pub fn passed(&self) -> bool {
+    pub(super) fn passed(&self) -> bool {
         self.scenarios_run > 0 && self.failed == 0 && self.differ == 0 && self.canary_found
     }
 
     /// For people; the last line says it all.
-    pub fn print(&self) {
+    pub(super) fn print(&self) {
         self.print_scenarios();
         if !self.probes_never_reached.is_empty() {
             println!("{} of {} probes were never reached:", self.probes_never_reached.len(), inventory::PROBES.len());
@@ -142,7 +142,7 @@ impl Summary {
     }
 
     /// For people: how many seeds reached each probe that has `text` in its name.
-    pub fn print_probes(&self, text: &str) {
+    pub(super) fn print_probes(&self, text: &str) {
         let seeds = || self.runs.iter().filter(|finding| finding.purpose == Purpose::Seed).map(|finding| &finding.outcome);
         // The sources do not declare the names of steps.
         let named = seeds().flat_map(|outcome| outcome.probes.keys().map(String::as_str));
@@ -212,7 +212,7 @@ impl Summary {
     }
 
     /// For machines.
-    pub fn save(&self, path: &Path) -> Result<(), String> {
+    pub(super) fn save(&self, path: &Path) -> Result<(), String> {
         let json = serde_json::to_string_pretty(self).map_err(|error| error.to_string())?;
         std::fs::write(path, json + "\n").map_err(|error| format!("{}: {error}", path.display()))
     }

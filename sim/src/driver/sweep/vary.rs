@@ -31,7 +31,7 @@ const PACE: [&str; 2] = ["latency_us", "tail"];
 const SERVICE_SECONDS: u64 = 60;
 
 /// What runs at `turn`. A varied plan is saved in `folder`; its faults may come from `lenders`.
-pub fn source(turn: &Turn, lenders: &[String], folder: &Path) -> Source {
+pub(crate) fn source(turn: &Turn, lenders: &[String], folder: &Path) -> Source {
     match turn {
         Turn::Seed { scenario, seed, .. } => Source::Seed { scenario: scenario.clone(), seed: *seed },
         Turn::Drill { drill, seed } => Source::Drill { drill: *drill, seed: *seed },
@@ -54,7 +54,7 @@ pub fn source(turn: &Turn, lenders: &[String], folder: &Path) -> Source {
 }
 
 /// Save `plan` under a name that follows from all of it, so that no other plan ever has it.
-pub fn save(plan: &Plan, folder: &Path) -> Result<PathBuf, String> {
+pub(crate) fn save(plan: &Plan, folder: &Path) -> Result<PathBuf, String> {
     let digest = Sha256::digest(plan.to_json());
     let digits: String = digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect();
     let path = folder.join(format!("{}-{digits}.json", plan.scenario));

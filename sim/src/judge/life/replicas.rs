@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// By replica: the verb and the text of each fact at the last look.
 #[derive(Default)]
-pub struct FollowedReplicas(BTreeMap<String, BTreeSet<(&'static str, String)>>);
+pub(super) struct FollowedReplicas(BTreeMap<String, BTreeSet<(&'static str, String)>>);
 
 impl FollowedReplicas {
-    pub fn look(&mut self, group: u64, status: &[ReplicaStatus], story: &mut Story) {
+    pub(super) fn look(&mut self, group: u64, status: &[ReplicaStatus], story: &mut Story) {
         let mut before = std::mem::take(&mut self.0);
         for replica in status.iter().filter(|replica| replica.group.0 == group) {
             let name = format!("replica {} on drive {}", replica.replica.0, replica.drive.0);

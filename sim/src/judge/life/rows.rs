@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 type WriteId = (GroupId, u64, Revision);
 
 #[derive(Default)]
-pub struct FollowedRows {
+pub(super) struct FollowedRows {
     writes: BTreeMap<WriteId, SeenWrite>,
     /// Blobs in garbage queues, each with the backups that hold it.
     garbage: BTreeMap<BlobId, Vec<u64>>,
@@ -37,7 +37,7 @@ struct SeenWrite {
 
 impl FollowedRows {
     /// Whether a request belongs in the story: for a blob, while a version has it.
-    pub fn concerns(&self, subject: &Subject, Operation { bucket, key, .. }: &Operation) -> bool {
+    pub(super) fn concerns(&self, subject: &Subject, Operation { bucket, key, .. }: &Operation) -> bool {
         match subject {
             Subject::Key(followed) => key == followed,
             Subject::Group(_) => false,
@@ -47,7 +47,7 @@ impl FollowedRows {
         }
     }
 
-    pub fn look(&mut self, subject: &Subject, drives: &Drives, status: &[ReplicaStatus], logs: &Logs, story: &mut Story) {
+    pub(super) fn look(&mut self, subject: &Subject, drives: &Drives, status: &[ReplicaStatus], logs: &Logs, story: &mut Story) {
         let mut tell = |verb, what| story.add(side::elapsed_ns(), verb, what, None);
         let mut before = std::mem::take(&mut self.writes);
         let mut removed = Vec::new();

@@ -15,7 +15,7 @@ use runtime::side::{self, Corruption};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
-pub struct FollowedShards {
+pub(super) struct FollowedShards {
     files: BTreeMap<(DriveId, SlotAddress), SlotFile>,
     shards: BTreeMap<(BlobId, SlotAddress, DriveId), Standing>,
     /// The epoch under which each blob was written. A rebuilt shard has a later one.
@@ -66,7 +66,7 @@ impl SlotFile {
 }
 
 impl FollowedShards {
-    pub fn look(&mut self, subject: &Subject, drives: &Drives, harm: &Harm, logs: &Logs, story: &mut Story) {
+    pub(super) fn look(&mut self, subject: &Subject, drives: &Drives, harm: &Harm, logs: &Logs, story: &mut Story) {
         let now = self.read(subject, drives, harm);
         let mut before = std::mem::replace(&mut self.shards, now);
         let mut tell = |(blob, at, drive): (BlobId, SlotAddress, DriveId), verb, how: &str| {

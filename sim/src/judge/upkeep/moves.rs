@@ -23,7 +23,7 @@ const LOOK: Duration = Duration::from_millis(200);
 const ANSWER: Duration = Duration::from_secs(2);
 
 /// The widest kind of domain that an even spread of `volume` survives, if its present spread does not.
-pub fn needed_domain(volume: &Volume, drives: &Drives) -> Option<Domain> {
+pub(super) fn needed_domain(volume: &Volume, drives: &Drives) -> Option<Domain> {
     let most = |kind| most_in_one(volume.slots.iter().map(|slot| slot.drive), drives, kind);
     promise(volume.scheme, drives).filter(|kind| most(*kind) > volume.scheme.parity())
 }

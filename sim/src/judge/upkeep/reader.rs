@@ -27,14 +27,14 @@ const SLACK: Duration = Duration::from_secs(3);
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Create the bucket of this phase.
-pub async fn create_bucket(client: Client) -> Result<(), String> {
+pub(super) async fn create_bucket(client: Client) -> Result<(), String> {
     // The reply to an earlier try may have been lost.
     let is_owned = |error: Error| if error.code() == Some("BucketAlreadyOwnedByYou") { Ok(()) } else { Err(error) };
     again("the creation of a bucket", || async { client.create_bucket(BUCKET).await.or_else(is_owned) }).await
 }
 
 /// Write the object, where the knobs let it be read slowly.
-pub async fn write(cluster: &Cluster, machine: &Machine, gateway: usize, plan: &Plan) -> Option<Content> {
+pub(super) async fn write(cluster: &Cluster, machine: &Machine, gateway: usize, plan: &Plan) -> Option<Content> {
     if plan.knobs.blob_bytes > BLOB_BYTES_MAX || plan.knobs.gateway_bytes_max < GATEWAY_BYTES_MIN {
         return None;
     }
@@ -42,7 +42,7 @@ pub async fn write(cluster: &Cluster, machine: &Machine, gateway: usize, plan: &
     machine.spawn(async move { client.put(BUCKET, KEY, content).await.ok().map(|_| content) }).await
 }
 
-pub async fn read_slowly(cluster: &Arc<Cluster>, machine: &Machine, gateway: usize, object: Option<Content>) -> Vec<Violation> {
+pub(super) async fn read_slowly(cluster: &Arc<Cluster>, machine: &Machine, gateway: usize, object: Option<Content>) -> Vec<Violation> {
     let Some(content) = object else { return Vec::new() };
     let cluster = cluster.clone();
     let found = machine.spawn(async move { read(&cluster, gateway, content).await }).await;

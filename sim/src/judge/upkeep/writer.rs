@@ -25,7 +25,7 @@ const COMMIT_EVERY: Duration = Duration::from_millis(800);
 const ANSWER: Duration = Duration::from_secs(5);
 
 /// Durable blobs that wait for their records.
-pub struct LateBlobs {
+pub(super) struct LateBlobs {
     pub volume: VolumeId,
     bucket: BucketRef,
     writer: WriterId,

@@ -107,21 +107,21 @@ struct Target {
 type Ways = Vec<(Machine, Machine)>;
 
 impl Targets {
-    pub fn of(cluster: &Cluster) -> Targets {
+    pub(super) fn of(cluster: &Cluster) -> Targets {
         let target = |(index, machine): (usize, &Machine)| Target { machine: machine.clone(), state_folder: cluster.state_folder(index) };
         Targets { nodes: cluster.machines.iter().enumerate().map(target).collect(), aim: None, only: None }
     }
 
-    pub fn aim_at(&mut self, disk: Option<&SimDrive>) {
+    pub(super) fn aim_at(&mut self, disk: Option<&SimDrive>) {
         self.aim = disk.map(|disk| disk.label().to_owned());
     }
 
-    pub fn confine_to(&mut self, index: usize) {
+    pub(super) fn confine_to(&mut self, index: usize) {
         self.only = Some(index);
     }
 
     /// The fault takes effect at the first poll of the result, which must come before any other task runs.
-    pub fn strike(&self, kind: TransientFault, lasts: Duration, random: &mut ChaCha12Rng) -> BoxFuture<'static, ()> {
+    pub(super) fn strike(&self, kind: TransientFault, lasts: Duration, random: &mut ChaCha12Rng) -> BoxFuture<'static, ()> {
         let mut random = ChaCha12Rng::from_seed(random.random());
         let (node, disk) = self.draw_victim(&mut random);
         let operator = Machine::of_caller();

@@ -13,7 +13,7 @@ const DELETED: &str = "demanded-4";
 
 /// Each has a key or bucket of its own, so their order does not matter.
 #[derive(Clone, Copy, Debug)]
-pub enum LastWrite {
+pub(super) enum LastWrite {
     /// An object of several blobs.
     Large(Content),
     /// One that lies in its record.
@@ -28,12 +28,12 @@ pub enum LastWrite {
 
 impl LastWrite {
     /// All that may come before a claim.
-    pub fn before_claim(large: Content) -> [LastWrite; 5] {
+    pub(super) fn before_claim(large: Content) -> [LastWrite; 5] {
         [LastWrite::Large(large), LastWrite::Inline, LastWrite::Overwrite, LastWrite::Delete, LastWrite::Bucket]
     }
 
     /// It may be repeated.
-    pub async fn make(self, client: Client) -> Result<(), Error> {
+    pub(super) async fn make(self, client: Client) -> Result<(), Error> {
         match (self, self.object()) {
             (_, Some((key, content))) => client.put(BUCKET, key, content).await.map(drop),
             (LastWrite::Delete, _) => client.delete(BUCKET, DELETED).await,
@@ -45,7 +45,7 @@ impl LastWrite {
     }
 
     /// Whether the store shows the change. Fails if it gives no answer.
-    pub async fn is_kept(self, client: Client) -> Result<bool, Error> {
+    pub(super) async fn is_kept(self, client: Client) -> Result<bool, Error> {
         let found = match (self, self.object()) {
             (_, Some((key, content))) => async { client.get_stream(BUCKET, key).await?.verify(content).await }.await,
             (LastWrite::Delete, _) => client.get_stream(BUCKET, DELETED).await.map(drop),

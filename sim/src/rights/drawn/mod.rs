@@ -17,7 +17,7 @@ const REQUESTS: usize = 45;
 /// Reads at the end, whose answers must last.
 const LASTING: usize = 8;
 
-pub async fn work(asker: &mut Asker) -> Option<()> {
+pub(super) async fn work(asker: &mut Asker) -> Option<()> {
     let mut world = World::create(asker).await?;
     for _ in 0..ROUNDS {
         world.change(asker).await?;

@@ -3,17 +3,17 @@
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-pub const HOME: usize = 0;
-pub const GUEST: usize = 1;
-pub const FIRST: usize = 2;
+pub(super) const HOME: usize = 0;
+pub(super) const GUEST: usize = 1;
+pub(super) const FIRST: usize = 2;
 
 /// Values of condition keys.
-pub type Values = BTreeMap<&'static str, String>;
-pub const EXISTING_TAG: &str = "s3:ExistingObjectTag/team";
-pub const REQUEST_TAG: &str = "s3:RequestObjectTag/team";
+pub(super) type Values = BTreeMap<&'static str, String>;
+pub(super) const EXISTING_TAG: &str = "s3:ExistingObjectTag/team";
+pub(super) const REQUEST_TAG: &str = "s3:RequestObjectTag/team";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Grantee {
+pub(super) enum Grantee {
     Account(usize),
     AllUsers,
     AuthenticatedUsers,
@@ -21,15 +21,15 @@ pub enum Grantee {
 }
 
 /// With S3's name of the permission.
-pub type Grant = (Grantee, &'static str);
-pub const FULL_CONTROL: &str = "FULL_CONTROL";
+pub(super) type Grant = (Grantee, &'static str);
+pub(super) const FULL_CONTROL: &str = "FULL_CONTROL";
 
-pub fn private(owner: usize) -> Vec<Grant> {
+pub(super) fn private(owner: usize) -> Vec<Grant> {
     vec![(Grantee::Account(owner), FULL_CONTROL)]
 }
 
 #[derive(Clone, Debug)]
-pub struct Object {
+pub(super) struct Object {
     pub owner: usize,
     pub grants: Vec<Grant>,
     /// The value of its only tag, `team`.
@@ -38,13 +38,13 @@ pub struct Object {
 
 /// An element of a statement, or its `Not` form.
 #[derive(Clone, Debug)]
-pub struct Listed {
+pub(super) struct Listed {
     pub negated: bool,
     pub entries: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Statement {
+pub(super) struct Statement {
     pub denies: bool,
     /// `*`, ARNs, account numbers and canonical ids. `None` in a policy that is attached to a caller.
     pub principals: Option<Listed>,
@@ -55,7 +55,7 @@ pub struct Statement {
 }
 
 #[derive(Clone, Default, Debug)]
-pub struct Caller {
+pub(super) struct Caller {
     /// `None`: anonymous.
     pub account: Option<usize>,
     pub is_root: bool,
@@ -69,7 +69,7 @@ pub struct Caller {
 }
 
 #[derive(Clone, Debug)]
-pub struct Bucket {
+pub(super) struct Bucket {
     pub arn: String,
     /// `None`: the controls were deleted.
     pub ownership: Option<&'static str>,
@@ -82,7 +82,7 @@ pub struct Bucket {
 
 /// One decision.
 #[derive(Clone, Copy)]
-pub struct Question<'a> {
+pub(super) struct Question<'a> {
     pub caller: &'a Caller,
     /// Without `s3:`.
     pub action: &'a str,
@@ -92,16 +92,16 @@ pub struct Question<'a> {
 }
 
 impl Bucket {
-    pub fn acls_count(&self) -> bool {
+    pub(super) fn acls_count(&self) -> bool {
         self.ownership != Some("BucketOwnerEnforced")
     }
 
-    pub fn allows(&self, question: Question<'_>) -> bool {
+    pub(super) fn allows(&self, question: Question<'_>) -> bool {
         let by_session = question.caller.session_policy.as_ref().is_none_or(|policy| self.says(policy, false, false, question));
         !self.denies(question) && by_session && self.is_granted(question)
     }
 
-    pub fn denies(&self, question: Question<'_>) -> bool {
+    pub(super) fn denies(&self, question: Question<'_>) -> bool {
         let caller = question.caller;
         let repairs = question.action.ends_with("BucketPolicy") && caller.is_root && caller.account == Some(HOME);
         let mut own = [&caller.policies].into_iter().chain(&caller.session_policy);
@@ -109,7 +109,7 @@ impl Bucket {
     }
 
     /// Whether a Deny of the other delete action refuses this deletion of an unversioned object.
-    pub fn keeps_unversioned(&self, question: Question<'_>) -> bool {
+    pub(super) fn keeps_unversioned(&self, question: Question<'_>) -> bool {
         if question.action == "DeleteObjectVersion" {
             return self.denies(Question { action: "DeleteObject", ..question });
         }
@@ -118,7 +118,7 @@ impl Bucket {
     }
 
     /// A writer by the bucket's ACL may give the new object its ACL and tags.
-    pub fn allows_on_new(&self, question: Question<'_>) -> bool {
+    pub(super) fn allows_on_new(&self, question: Question<'_>) -> bool {
         let grantee = question.caller.account.map_or(Grantee::AllUsers, Grantee::Account);
         let own = Object { owner: question.caller.account.unwrap_or(HOME), grants: vec![(grantee, FULL_CONTROL)], team: None };
         let writes = || Bucket { policy: Vec::new(), ..self.clone() }.allows(Question { action: "PutObject", ..question });
@@ -195,7 +195,7 @@ fn holds(operator: &str, value: Option<&str>, operand: &str) -> bool {
 }
 
 /// Whether it allows anything to everybody, without a condition that demands a fixed caller.
-pub fn is_public(policy: &[Statement]) -> bool {
+pub(super) fn is_public(policy: &[Statement]) -> bool {
     policy.iter().filter(|statement| !statement.denies).any(|statement| {
         let confines = |(operator, key, _): &(&str, &str, String)| *operator == "StringEquals" && *key == "aws:PrincipalAccount";
         statement.principals.iter().flat_map(|listed| &listed.entries).any(|entry| entry == "*")
@@ -204,7 +204,7 @@ pub fn is_public(policy: &[Statement]) -> bool {
 }
 
 impl Listed {
-    pub fn covers(&self, text: &str) -> bool {
+    pub(super) fn covers(&self, text: &str) -> bool {
         self.entries.iter().any(|pattern| matches(pattern.as_bytes(), text.as_bytes())) != self.negated
     }
 
@@ -223,7 +223,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 impl Statement {
-    pub fn to_json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         let mut written = json!({ "Effect": if self.denies { "Deny" } else { "Allow" } });
         written[self.actions.name("Action")] = json!(self.actions.entries);
         written[self.resources.name("Resource")] = json!(self.resources.entries);

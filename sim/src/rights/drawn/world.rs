@@ -9,9 +9,9 @@ use access::{AccountId, PublicAccessBlock};
 use jepsen_like::s3::Request;
 use std::collections::BTreeMap;
 
-pub const KEYS: [&str; 5] = ["a/one", "a/two", "b/one", "b/c/two", "top"];
-pub const TEAMS: [&str; 2] = ["red", "blue"];
-pub const REFERER: &str = "https://page.test/";
+pub(super) const KEYS: [&str; 5] = ["a/one", "a/two", "b/one", "b/c/two", "top"];
+pub(super) const TEAMS: [&str; 2] = ["red", "blue"];
+pub(super) const REFERER: &str = "https://page.test/";
 const SWITCHES: [&str; 4] = ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"];
 const OWNERSHIPS: [&str; 3] = ["ObjectWriter", "BucketOwnerPreferred", "BucketOwnerEnforced"];
 const PERMISSIONS: [&str; 5] = ["READ", "WRITE", "READ_ACP", "WRITE_ACP", FULL_CONTROL];
@@ -21,7 +21,7 @@ const CANNED: &str = "private public-read public-read-write authenticated-read a
 /// The stored policy of the users and the role that have a drawn one.
 const STORED: &str = "drawn";
 
-pub struct World {
+pub(super) struct World {
     /// [`HOME`] and [`GUEST`].
     pub tenants: [Tenant; 2],
     /// Canonical id and display name, by account.
@@ -35,14 +35,14 @@ pub struct World {
 
 /// An ACL as a request states it.
 #[derive(Clone, Debug)]
-pub enum StatedAcl {
+pub(super) enum StatedAcl {
     Canned(&'static str),
     /// In the order of [`PERMISSIONS`], as headers keep no other.
     Listed(Vec<Grant>),
 }
 
 impl World {
-    pub async fn create(asker: &mut Asker) -> Option<World> {
+    pub(super) async fn create(asker: &mut Asker) -> Option<World> {
         let (home, guest) = (Tenant::create(asker, "home").await?, Tenant::create(asker, "guest").await?);
         let put = asker.operator.control().put_policy(STORED, &policy(&[allow_all().to_json()]), soon()).await;
         asker.done("policy put", put)?;
@@ -101,12 +101,12 @@ impl World {
         Some(world)
     }
 
-    pub fn home(&self) -> &Tenant {
+    pub(super) fn home(&self) -> &Tenant {
         &self.tenants[HOME]
     }
 
     /// Draw all permissions anew, and wait until they hold.
-    pub async fn change(&mut self, asker: &mut Asker) -> Option<()> {
+    pub(super) async fn change(&mut self, asker: &mut Asker) -> Option<()> {
         let stored = self.draw_policy(asker, false);
         let put = asker.operator.control().put_policy(STORED, &document(&stored), soon()).await;
         asker.done("policy put", put)?;
@@ -228,7 +228,7 @@ impl World {
     }
 
     /// The grants that something of `owner` gets, or the refusal. `by_guest`: another account than the bucket's stated the ACL.
-    pub fn accept(&self, stated: &StatedAcl, owner: usize, by_guest: bool) -> Result<Vec<Grant>, Outcome> {
+    pub(super) fn accept(&self, stated: &StatedAcl, owner: usize, by_guest: bool) -> Result<Vec<Grant>, Outcome> {
         let beside = |grants: &[Grant]| {
             model::private(owner).into_iter().chain(grants.iter().copied().filter(|(to, _)| *to != Grantee::Account(owner))).collect()
         };
@@ -252,7 +252,7 @@ impl World {
     }
 
     /// `request` with the ACL: in headers, or perhaps as a document if its `owner` is given.
-    pub fn state(&self, asker: &mut Asker, mut request: Request, stated: &StatedAcl, owner: Option<usize>) -> Request {
+    pub(super) fn state(&self, asker: &mut Asker, mut request: Request, stated: &StatedAcl, owner: Option<usize>) -> Request {
         let grants = match stated {
             StatedAcl::Canned(name) => return request.header("x-amz-acl", *name),
             StatedAcl::Listed(grants) => grants,
@@ -287,7 +287,7 @@ impl World {
     }
 
     /// `answer` must show this owner and these grants, or what stands for them while ACLs are off.
-    pub fn shows_acl(&self, asker: &mut Asker, answer: &Answer, owner: usize, grants: &[Grant]) {
+    pub(super) fn shows_acl(&self, asker: &mut Asker, answer: &Answer, owner: usize, grants: &[Grant]) {
         let (owner, grants) = if self.bucket.acls_count() { (owner, grants.to_vec()) } else { (HOME, model::private(HOME)) };
         let shown = (answer.text(&["Owner", "ID"]).to_owned(), answer.text(&["Owner", "DisplayName"]).to_owned());
         asker.same(answer, "the owner", &shown, &self.owners[owner]);
@@ -303,7 +303,7 @@ impl World {
     }
 }
 
-pub fn draw_acl(asker: &mut Asker) -> StatedAcl {
+pub(super) fn draw_acl(asker: &mut Asker) -> StatedAcl {
     if asker.draws.once_in(2) {
         return StatedAcl::Canned(asker.one(&CANNED.split_whitespace().collect::<Vec<_>>()));
     }
@@ -314,7 +314,7 @@ pub fn draw_acl(asker: &mut Asker) -> StatedAcl {
     StatedAcl::Listed(grants)
 }
 
-pub fn document(statements: &[Statement]) -> String {
+pub(super) fn document(statements: &[Statement]) -> String {
     policy(&statements.iter().map(Statement::to_json).collect::<Vec<_>>())
 }
 

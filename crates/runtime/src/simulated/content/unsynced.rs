@@ -43,7 +43,7 @@ impl Cut {
 
 impl Content {
     /// Begin a sync: what was written until now is what it will make durable, and nothing that comes later.
-    pub fn begin_sync(&mut self) -> PendingSync {
+    pub(crate) fn begin_sync(&mut self) -> PendingSync {
         self.begun += 1;
         let page = |number| self.pages.get(number).cloned().unwrap_or_default();
         let pages = self.before.iter().map(|(number, before)| (*number, page(number), before.sectors)).collect();
@@ -51,7 +51,7 @@ impl Content {
     }
 
     /// What a sync covers is durable, unless some of it was dropped meanwhile.
-    pub fn end_sync(&mut self, syncing: PendingSync) -> Result<(), Fault> {
+    pub(crate) fn end_sync(&mut self, syncing: PendingSync) -> Result<(), Fault> {
         if syncing.number <= self.dropped {
             return Err(Fault::Io { offset: 0, reason: "another sync failed, and dropped what this one was to make durable" });
         }
@@ -95,12 +95,12 @@ impl Content {
     }
 
     /// Whether everything is durable.
-    pub fn is_synced(&self) -> bool {
+    pub(crate) fn is_synced(&self) -> bool {
         self.before.is_empty() && self.resized.is_empty()
     }
 
     /// What was not synced is now kept or dropped, sector by sector; all that is left is durable.
-    pub fn cut(&mut self, cut: Cut, random: &mut ChaCha12Rng) {
+    pub(crate) fn cut(&mut self, cut: Cut, random: &mut ChaCha12Rng) {
         let length = self.length_after(cut, random);
         self.resized.clear();
         let mut healed = std::mem::take(&mut self.healed);
@@ -177,7 +177,7 @@ impl Content {
 
     /// Write back some pages, and perhaps the inode, as a kernel does. The process cannot know this, so they do not count as durable. But a
     /// power cut now falls back to this content instead of the last synced one.
-    pub fn write_back(&mut self, random: &mut ChaCha12Rng) {
+    pub(crate) fn write_back(&mut self, random: &mut ChaCha12Rng) {
         for (number, before) in &mut self.before {
             // One that was given back since is written no more.
             let Some(page) = self.pages.get(number).filter(|_| random.random()) else { continue };

@@ -75,7 +75,7 @@ impl<'a> Operation<'a> {
 }
 
 impl Mount {
-    pub fn new(drive: &SimDrive, life: MountOwner) -> Arc<Mount> {
+    pub(super) fn new(drive: &SimDrive, life: MountOwner) -> Arc<Mount> {
         Arc::new(Mount { drive: drive.clone(), life, closed: Mutex::default(), threads: Mutex::default() })
     }
 
@@ -235,7 +235,7 @@ impl Mount {
     }
 
     /// Its tasks are being killed: jobs that have not begun never will.
-    pub fn abandon_jobs(&self) {
+    pub(super) fn abandon_jobs(&self) {
         let waiting = self.threads().each_mut().map(|threads| std::mem::take(&mut threads.waiting));
         if waiting.iter().any(|jobs| !jobs.is_empty()) {
             // A destructor may wait for a lock that a killed job holds, and only a job can wait. This one then never resumes.

@@ -49,7 +49,7 @@ pub(super) enum Payload {
 }
 
 impl Payload {
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         if let Payload::Data(bytes) = self { bytes.len() } else { 0 }
     }
 }
@@ -87,7 +87,7 @@ pub(super) struct Way {
 }
 
 impl Way {
-    pub fn new(random: ChaCha12Rng) -> Way {
+    pub(super) fn new(random: ChaCha12Rng) -> Way {
         Way {
             flight: VecDeque::new(),
             timer: None,
@@ -103,7 +103,7 @@ impl Way {
     }
 
     /// Forget everything that is under way.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.flight.clear();
         self.timer = None;
         self.stall = None;
@@ -129,7 +129,7 @@ pub(super) struct End {
 }
 
 impl End {
-    pub fn new(host: u64, address: SocketAddr, phase: Phase) -> End {
+    pub(super) fn new(host: u64, address: SocketAddr, phase: Phase) -> End {
         End {
             host,
             address,
@@ -145,36 +145,36 @@ impl End {
     }
 
     /// Whether a process holds it or may yet get hold of it.
-    pub fn is_held(&self) -> bool {
+    pub(super) fn is_held(&self) -> bool {
         !matches!(self.phase, Phase::Closed | Phase::Vanished)
     }
 
-    pub fn wake(&mut self) {
+    pub(super) fn wake(&mut self) {
         self.wake_reader();
         self.wake_writer();
     }
 
-    pub fn wake_reader(&mut self) {
+    pub(super) fn wake_reader(&mut self) {
         if let Some(waker) = self.reader.take() {
             waker.wake();
         }
     }
 
-    pub fn wake_writer(&mut self) {
+    pub(super) fn wake_writer(&mut self) {
         if let Some(waker) = self.writer.take() {
             waker.wake();
         }
     }
 
     /// The kernel has given it up.
-    pub fn fail(&mut self, kind: io::ErrorKind) {
+    pub(super) fn fail(&mut self, kind: io::ErrorKind) {
         self.phase = Phase::Failed;
         self.error = Some(kind);
         self.wake();
     }
 
     /// Nothing is left of it.
-    pub fn vanish(&mut self) {
+    pub(super) fn vanish(&mut self) {
         self.phase = Phase::Vanished;
         self.received.clear();
         self.reader = None;
@@ -189,12 +189,12 @@ pub(super) struct Connection {
 
 impl Connection {
     /// The machines that `way` leads from and to.
-    pub fn hosts(&self, way: usize) -> (u64, u64) {
+    pub(super) fn hosts(&self, way: usize) -> (u64, u64) {
         (self.ends[way].host, self.ends[1 - way].host)
     }
 
     /// Whether the connection can have no further effect.
-    pub fn is_over(&self) -> bool {
+    pub(super) fn is_over(&self) -> bool {
         let is_quiet = self.ways.iter().all(|way| way.flight.is_empty());
         // A call that was given up may arrive all the same.
         let calls = self.ways[DIALLED].flight.front().is_some_and(|head| matches!(head.payload, Payload::Syn));

@@ -44,13 +44,13 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.queue.len() + self.unfinished >= BACKLOG
     }
 }
 
 impl Host {
-    pub fn new(address: IpAddr) -> Host {
+    pub(super) fn new(address: IpAddr) -> Host {
         Host {
             address,
             has_power: true,
@@ -65,13 +65,13 @@ impl Host {
     }
 
     /// The listener at `address`, which belongs to this machine.
-    pub fn listener(&mut self, address: SocketAddr) -> Option<&mut Listener> {
+    pub(super) fn listener(&mut self, address: SocketAddr) -> Option<&mut Listener> {
         let listener = self.listeners.get_mut(&address.port())?;
         (listener.bound.is_unspecified() || listener.bound == address.ip()).then_some(listener)
     }
 
     /// An unused port.
-    pub fn free_port(&mut self) -> io::Result<u16> {
+    pub(super) fn free_port(&mut self) -> io::Result<u16> {
         for _ in PORTS_FIRST..=PORTS_LAST {
             let port = self.next_port;
             self.next_port = if port == PORTS_LAST { PORTS_FIRST } else { port + 1 };

@@ -15,7 +15,7 @@ pub(super) struct InterfaceQueue {
 
 impl InterfaceQueue {
     /// Queues a segment; returns the nanoseconds until it has passed.
-    pub fn delay(&mut self, now: u64, bytes: usize) -> u64 {
+    pub(super) fn delay(&mut self, now: u64, bytes: usize) -> u64 {
         let Some(rate) = self.bytes_per_second else { return 0 };
         let own = transfer_nanos(bytes, rate);
         self.free_at = self.free_at.max(now) + own;

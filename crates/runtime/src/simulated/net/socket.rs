@@ -26,13 +26,13 @@ pub(crate) struct TcpListener {
 }
 
 impl TcpListener {
-    pub async fn bind(address: SocketAddr) -> Result<TcpListener> {
+    pub(crate) async fn bind(address: SocketAddr) -> Result<TcpListener> {
         let (net, host) = (SimNet::current(), machine_number());
         let (address, number) = net.with(|net| net.bind(host, address))?;
         Ok(TcpListener { net, host, address, number })
     }
 
-    pub async fn accept(&self) -> Result<(TcpStream, SocketAddr)> {
+    pub(crate) async fn accept(&self) -> Result<(TcpStream, SocketAddr)> {
         let port = self.address.port();
         let poll = |context: &mut Context<'_>| {
             self.net.with(|net| {
@@ -49,7 +49,7 @@ impl TcpListener {
         Ok((TcpStream { net: self.net.clone(), id, end: LISTENED }, peer))
     }
 
-    pub fn local_addr(&self) -> Result<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> Result<SocketAddr> {
         Ok(self.address)
     }
 }
@@ -68,7 +68,7 @@ pub(crate) struct TcpStream {
 }
 
 impl TcpStream {
-    pub async fn connect(address: SocketAddr) -> Result<TcpStream> {
+    pub(crate) async fn connect(address: SocketAddr) -> Result<TcpStream> {
         let (net, host) = (SimNet::current(), machine_number());
         let Some(id) = net.with(|net| net.dial(host, address))? else {
             crate::time::sleep(NO_HOST_WAIT).await;
@@ -80,13 +80,13 @@ impl TcpStream {
         Ok(stream)
     }
 
-    pub fn local_addr(&self) -> Result<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> Result<SocketAddr> {
         let address = self.net.with(|net| net.connections.get(&self.id).map(|connection| connection.ends[self.end].address));
         address.ok_or_else(|| Error::from(ErrorKind::NotConnected))
     }
 
     /// Always 0. A simulated socket holds little, so its writes alone show the peer's progress.
-    pub fn queued_bytes(&self) -> usize {
+    pub(crate) fn queued_bytes(&self) -> usize {
         0
     }
 

@@ -22,28 +22,28 @@ fn parts(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
 
 impl Platter {
     /// Bytes in all and bytes that are free, as the file system reports them. The quota does not show.
-    pub fn space(&self) -> (u64, u64) {
+    pub(crate) fn space(&self) -> (u64, u64) {
         let free = self.shown_free_pages();
         let total = if self.copy_on_write == Some(CopyOnWrite::Zfs) { self.file_pages() + free } else { self.capacity_pages };
         (total * PAGE_BYTES, free * PAGE_BYTES)
     }
 
     /// What `file` says that it takes of the drive. `None` if it is gone.
-    pub fn allocated_bytes(&self, file: u64) -> Option<u64> {
+    pub(crate) fn allocated_bytes(&self, file: u64) -> Option<u64> {
         let file = self.files.get(&file)?;
         Some(file.extents.as_ref().map_or_else(|| file.content.blocks(), Extents::reported) * PAGE_BYTES)
     }
 
-    pub fn is_pinned(&self, file: u64) -> bool {
+    pub(crate) fn is_pinned(&self, file: u64) -> bool {
         self.files.get(&file).and_then(|file| file.extents.as_ref()).is_some_and(Extents::is_pinned)
     }
 
     /// The pages that files take, without those that only snapshots hold.
-    pub fn file_pages(&self) -> u64 {
+    pub(crate) fn file_pages(&self) -> u64 {
         self.used_pages - self.pinned_pages
     }
 
-    pub fn pinned_pages(&self) -> u64 {
+    pub(crate) fn pinned_pages(&self) -> u64 {
         self.pinned_pages
     }
 
@@ -55,11 +55,11 @@ impl Platter {
         self.shown_free_pages().min(self.quota_pages.map_or(u64::MAX, |quota| quota.saturating_sub(self.file_pages())))
     }
 
-    pub fn copy_on_write(&self) -> Option<CopyOnWrite> {
+    pub(crate) fn copy_on_write(&self) -> Option<CopyOnWrite> {
         self.copy_on_write
     }
 
-    pub fn set_copy_on_write(&mut self, kind: CopyOnWrite) {
+    pub(crate) fn set_copy_on_write(&mut self, kind: CopyOnWrite) {
         self.drop_snapshots();
         self.copy_on_write = Some(kind);
         for number in self.files.keys().copied().collect::<Vec<u64>>() {
@@ -67,16 +67,16 @@ impl Platter {
         }
     }
 
-    pub fn has_snapshots(&self) -> bool {
+    pub(crate) fn has_snapshots(&self) -> bool {
         self.has_snapshots
     }
 
     /// Does nothing on a drive that overwrites in place.
-    pub fn take_snapshot(&mut self) {
+    pub(crate) fn take_snapshot(&mut self) {
         self.set_snapshots(self.copy_on_write.is_some());
     }
 
-    pub fn drop_snapshots(&mut self) {
+    pub(crate) fn drop_snapshots(&mut self) {
         self.set_snapshots(false);
         let pinned = std::mem::take(&mut self.pinned_pages);
         self.give_pages(pinned);
@@ -88,7 +88,7 @@ impl Platter {
     }
 
     /// Whether a sync of `file` lacks space. With copy on write it needs a free block, to record where the new blocks are.
-    pub fn lacks_room_to_sync(&self, file: u64) -> bool {
+    pub(crate) fn lacks_room_to_sync(&self, file: u64) -> bool {
         let extents = self.files.get(&file).and_then(|file| file.extents.as_ref());
         extents.is_some_and(Extents::has_unsynced_blocks) && self.free_pages() == 0
     }
@@ -118,7 +118,7 @@ impl Platter {
         if fitting.len() < bytes.len() { Err(Fault::Full) } else { Ok(()) }
     }
 
-    pub fn allocate(&mut self, file: u64, bytes: u64) -> Result<(), Fault> {
+    pub(crate) fn allocate(&mut self, file: u64, bytes: u64) -> Result<(), Fault> {
         let free = self.free_pages();
         let content = &self.files[&file].content;
         if bytes > 0 && content.unpaid(0..bytes).count() as u64 > free {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-pub struct Ledger {
+pub(super) struct Ledger {
     pub group: GroupId,
     client: Client,
     state: Mutex<State>,
@@ -30,7 +30,7 @@ struct State {
 }
 
 impl Ledger {
-    pub fn new(group: GroupId, client: Client) -> Ledger {
+    pub(super) fn new(group: GroupId, client: Client) -> Ledger {
         Ledger { group, client, state: Mutex::default() }
     }
 
@@ -42,7 +42,7 @@ impl Ledger {
     }
 
     /// Appends a fresh number. A writer has one command under way at a time.
-    pub async fn append(&self, writer: Option<u64>, load: Load, wait: Duration) -> Result<u64, Error> {
+    pub(super) async fn append(&self, writer: Option<u64>, load: Load, wait: Duration) -> Result<u64, Error> {
         let number = self.fresh();
         let session =
             writer.map(|writer| Session { id: CommandId { writer: WriterId(writer), counter: number }, lowest_unfinished: number });
@@ -68,7 +68,7 @@ impl Ledger {
     }
 
     /// Reads the list without its first `skipped` numbers, or all but its end if that is `None`.
-    pub async fn read(&self, skipped: Option<u64>, wait: Duration) -> Result<(), Error> {
+    pub(super) async fn read(&self, skipped: Option<u64>, wait: Duration) -> Result<(), Error> {
         let length = self.state().known.last_key_value().map_or(0, |(position, _)| position + 1);
         let first = skipped.unwrap_or(length.saturating_sub(1));
         let deadline = time::now() + wait;
@@ -90,12 +90,12 @@ impl Ledger {
         Ok(())
     }
 
-    pub fn has_acknowledged_since(&self, since: Instant) -> bool {
+    pub(super) fn has_acknowledged_since(&self, since: Instant) -> bool {
         self.state().last_acknowledged.is_some_and(|at| at > since)
     }
 
     /// The first contradiction so far.
-    pub fn verdict(&self) -> Result<(), String> {
+    pub(super) fn verdict(&self) -> Result<(), String> {
         self.state().wrong.as_ref().map_or(Ok(()), |text| Err(format!("group {}: {text}", self.group)))
     }
 

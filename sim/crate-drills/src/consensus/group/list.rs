@@ -10,14 +10,14 @@ const HEAD_BYTES: usize = 9;
 
 /// What a command does beside appending its number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Load {
+pub(super) enum Load {
     /// It carries so many bytes, which only the log holds.
     Logged(usize),
     /// It carries so many bytes, which the state keeps too.
     Stored(usize),
 }
 
-pub struct List {
+pub(super) struct List {
     /// The newest version of commands that this program knows.
     pub version: u32,
     pub history_from: u32,
@@ -26,7 +26,7 @@ pub struct List {
 }
 
 /// The command that appends `number`. Its reply is the number's position in the list.
-pub fn append(number: u64, load: Load) -> Bytes {
+pub(super) fn append(number: u64, load: Load) -> Bytes {
     let (kind, bytes) = match load {
         Load::Logged(bytes) => (b'l', bytes),
         Load::Stored(bytes) => (b's', bytes),
@@ -37,12 +37,12 @@ pub fn append(number: u64, load: Load) -> Bytes {
 }
 
 /// The query for the list from `position` on.
-pub fn from(position: u64) -> Bytes {
+pub(super) fn from(position: u64) -> Bytes {
     Bytes::copy_from_slice(&position.to_be_bytes())
 }
 
 /// The numbers in a reply.
-pub fn numbers(reply: &[u8]) -> impl Iterator<Item = u64> {
+pub(super) fn numbers(reply: &[u8]) -> impl Iterator<Item = u64> {
     reply.as_chunks().0.iter().map(|bytes| u64::from_be_bytes(*bytes))
 }
 

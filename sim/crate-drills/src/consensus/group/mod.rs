@@ -118,7 +118,7 @@ struct GroupDrill {
     story: Vec<String>,
 }
 
-pub async fn run(random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(random: ChaCha12Rng) -> Verdict {
     on_own_machine("group-drill", Outsider::GroupDrill, async move {
         let mut drill = GroupDrill::start(random);
         let verdict = drill.trials().await;

@@ -14,15 +14,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 /// Three for the voters of each group, and a spare one.
-pub const NODES: u64 = 4;
+pub(super) const NODES: u64 = 4;
 /// The id under which the drill itself calls.
-pub const CALLER: u64 = NODES + 1;
-pub const GROUPS: [GroupId; 2] = [GroupId(1), GroupId(2)];
-pub const VOTERS: u64 = 3;
+pub(super) const CALLER: u64 = NODES + 1;
+pub(super) const GROUPS: [GroupId; 2] = [GroupId(1), GroupId(2)];
+pub(super) const VOTERS: u64 = 3;
 const DRIVE_BYTES: u64 = 64 << 30;
 const PORT: u16 = 7000;
 
-pub struct Node {
+pub(super) struct Node {
     pub id: NodeId,
     pub machine: Machine,
     pub drive: SimDrive,
@@ -42,7 +42,7 @@ struct State {
 }
 
 impl Node {
-    pub fn start(number: u64, settings: Settings) -> Node {
+    pub(super) fn start(number: u64, settings: Settings) -> Node {
         let drive = SimDrive::new(&format!("the drive of drill node {number}"), DRIVE_BYTES);
         let (errs, stop) = Default::default();
         let state = Arc::new(Mutex::new(State { drive: DriveId(number), bootstrap: Bootstrap::First, version: 1, errs, stop, life: None }));
@@ -53,54 +53,54 @@ impl Node {
     }
 
     /// Where a replica of this id would live here.
-    pub fn place(&self, replica: ReplicaId) -> ReplicaPlace {
+    pub(super) fn place(&self, replica: ReplicaId) -> ReplicaPlace {
         ReplicaPlace { replica, node: self.id, drive: lock(&self.state).drive }
     }
 
-    pub fn host(&self) -> Option<Arc<Host>> {
+    pub(super) fn host(&self) -> Option<Arc<Host>> {
         lock(&self.state).life.as_ref().filter(|_| !self.machine.is_dead())?.as_ref().ok()?.upgrade()
     }
 
     /// Why the present life has left its drive out.
-    pub fn refusal(&self) -> Option<String> {
+    pub(super) fn refusal(&self) -> Option<String> {
         lock(&self.state).life.clone()?.err()
     }
 
     /// Empty while no host runs.
-    pub fn replicas(&self) -> Vec<ReplicaStatus> {
+    pub(super) fn replicas(&self) -> Vec<ReplicaStatus> {
         self.host().map(|host| host.status()).unwrap_or_default()
     }
 
-    pub fn replica(&self, group: GroupId, replica: ReplicaId) -> Option<ReplicaStatus> {
+    pub(super) fn replica(&self, group: GroupId, replica: ReplicaId) -> Option<ReplicaStatus> {
         self.replicas().into_iter().find(|status| (status.group, status.replica) == (group, replica))
     }
 
     /// Starts the next life of a dead machine.
-    pub fn restart(&self) {
+    pub(super) fn restart(&self) {
         lock(&self.state).life = None;
         self.machine.restart();
     }
 
     /// Tells it to end in order. Its machine is dead when it has.
-    pub fn stop(&self) {
+    pub(super) fn stop(&self) {
         lock(&self.state).stop.notify_one();
     }
 
-    pub fn version(&self) -> u32 {
+    pub(super) fn version(&self) -> u32 {
         lock(&self.state).version
     }
 
-    pub fn set_version(&self, version: u32) {
+    pub(super) fn set_version(&self, version: u32) {
         lock(&self.state).version = version;
     }
 
     /// One of its replicas applies its next command wrongly.
-    pub fn err_once(&self) {
+    pub(super) fn err_once(&self) {
         lock(&self.state).errs.store(true, Ordering::Relaxed);
     }
 
     /// An empty drive with a new id takes the place of its own.
-    pub fn renew_drive(&self) {
+    pub(super) fn renew_drive(&self) {
         self.machine.kill();
         self.drive.bring_back(&SimDrive::new(self.drive.label(), DRIVE_BYTES));
         let mut state = lock(&self.state);
@@ -137,12 +137,12 @@ async fn live(number: u64, platter: SimDrive, settings: Settings, shared: Arc<Mu
 }
 
 /// The groups and their first voters.
-pub fn founding() -> Vec<GroupSpec> {
+pub(super) fn founding() -> Vec<GroupSpec> {
     let place = |number| ReplicaPlace { replica: ReplicaId(number), node: NodeId(number), drive: DriveId(number) };
     GROUPS.map(|group| GroupSpec { group, voters: (1..=VOTERS).map(place).collect() }).to_vec()
 }
 
-pub fn rpc(number: u64) -> Rpc {
+pub(super) fn rpc(number: u64) -> Rpc {
     let peers = (1..=CALLER).map(|number| (NodeId(number), address(number))).collect();
     played_rpc(NodeId(number), ClusterId(5), address(number), peers)
 }

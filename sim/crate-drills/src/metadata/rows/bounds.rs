@@ -15,7 +15,7 @@ use protocol::{BlobRef, Body, Lifecycle, Record, UploadId, Versioning, VolumeId}
 
 const INLINE_BYTES: usize = 8 << 10;
 
-pub fn run(draw: &mut Draw) -> Verdict {
+pub(super) fn run(draw: &mut Draw) -> Verdict {
     let mut partition = opened()?;
     match draw.below(7) {
         0 | 1 => hidden_keys(&mut partition, draw.below(3)),

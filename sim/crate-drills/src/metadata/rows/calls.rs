@@ -57,7 +57,7 @@ struct Caller {
     bucket: BucketRef,
 }
 
-pub async fn run(draw: &mut Draw) -> Verdict {
+pub(super) async fn run(draw: &mut Draw) -> Verdict {
     let host = MemoryGroups::new();
     let caller = Caller { client: host.client(1), host, bucket: BucketRef { id: BucketId(1), partitions: [GROUP].into() } };
     must("opening a bucket", caller.client.open_bucket(&caller.bucket, 1, soon()).await)?;

@@ -10,7 +10,7 @@ use metadata::{Cutoff, Error, TaggedVersion, keys};
 use protocol::lifecycle::{DAY_MS, Transition, TransitionTime};
 use protocol::{ClassName, GroupId, Revision, Version};
 
-pub fn transition(draw: &mut Draw) -> Transition {
+pub(super) fn transition(draw: &mut Draw) -> Transition {
     let (days, newer) = (draw.one(&[0, 1, 2]), draw.one(&[0, 0, 1, 2]));
     let times = [TransitionTime::Days(days), TransitionTime::At(draw.moment()), TransitionTime::Noncurrent { days, newer }];
     Transition { class: draw.one(&ClassName::ALL), due: draw.one(&times) }
@@ -18,7 +18,7 @@ pub fn transition(draw: &mut Draw) -> Transition {
 
 impl Model {
     /// The class that the `nth` newest of a key's versions is due for.
-    pub fn next_class(&self, group: GroupId, key: &str, versions: &[StoredVersion], nth: usize) -> Option<ClassName> {
+    pub(super) fn next_class(&self, group: GroupId, key: &str, versions: &[StoredVersion], nth: usize) -> Option<ClassName> {
         let (stored, record, now_ms) = (&versions[nth], versions[nth].record()?, self.draw.now_ms);
         let is_due = |due| match due {
             TransitionTime::Days(days) => nth == 0 && self.is_old(group, record.revision, days),
@@ -35,7 +35,7 @@ impl Model {
         due.filter(|class| !stored.is_locked(now_ms) || !WEAKER.contains(class)).max().filter(|class| *class > stored.extra.class)
     }
 
-    pub async fn restore(&mut self, key: &str) -> Verdict {
+    pub(super) async fn restore(&mut self, key: &str) -> Verdict {
         let (id, until_ms) = (self.version_id(key), self.draw.moment());
         let (terms, mut refusals) = self.terms(key, id, true);
         let found = self.bucket.find(key, id).cloned();
@@ -58,7 +58,7 @@ impl Model {
     }
 
     /// End what is overdue in the bucket. The commands also name the rows that are not.
-    pub async fn end_overdue(&mut self, group: GroupId) -> Verdict {
+    pub(super) async fn end_overdue(&mut self, group: GroupId) -> Verdict {
         let cutoff = Cutoff { now_ms: self.draw.now_ms, upload_ms_max: self.draw.one(&[None, Some(DAY_MS), Some(7 * DAY_MS)]) };
         let (mut found, mut next) = (Vec::new(), Some(Vec::new()));
         while let Some(from) = next {

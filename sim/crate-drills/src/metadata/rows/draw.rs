@@ -11,10 +11,10 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 
-pub const KEYS: [&str; 12] = ["a", "a\0", "a\0/b", "a/", "a/b", "a/b/c", "a/c.jpg", "a0", "b--c", "b--d/e", "é/a.jpg", "\u{10ffff}"];
-pub const PREFIXES: [&str; 6] = ["", "a", "a/", "a/b", "a\0", "b-"];
+pub(super) const KEYS: [&str; 12] = ["a", "a\0", "a\0/b", "a/", "a/b", "a/b/c", "a/c.jpg", "a0", "b--c", "b--d/e", "é/a.jpg", "\u{10ffff}"];
+pub(super) const PREFIXES: [&str; 6] = ["", "a", "a/", "a/b", "a\0", "b-"];
 /// With the bytes of a value.
-pub const CHECKSUMS: [(ChecksumKind, usize); 5] = [
+pub(super) const CHECKSUMS: [(ChecksumKind, usize); 5] = [
     (ChecksumKind::Crc32, 4),
     (ChecksumKind::Crc32C, 4),
     (ChecksumKind::Crc64Nvme, 8),
@@ -22,7 +22,7 @@ pub const CHECKSUMS: [(ChecksumKind, usize); 5] = [
     (ChecksumKind::Sha256, 32),
 ];
 
-pub struct Draw {
+pub(super) struct Draw {
     random: ChaCha12Rng,
     /// Cluster time.
     pub now_ms: u64,
@@ -31,28 +31,28 @@ pub struct Draw {
 }
 
 impl Draw {
-    pub fn new(random: ChaCha12Rng) -> Draw {
+    pub(super) fn new(random: ChaCha12Rng) -> Draw {
         Draw { random, now_ms: 20_000 * DAY_MS, last_key: KEYS[0], blobs: 0 }
     }
 
-    pub fn one<T: Clone>(&mut self, choices: &[T]) -> T {
+    pub(super) fn one<T: Clone>(&mut self, choices: &[T]) -> T {
         choices.choose(&mut self.random).expect("there are some").clone()
     }
 
-    pub fn below(&mut self, end: usize) -> usize {
+    pub(super) fn below(&mut self, end: usize) -> usize {
         self.random.random_range(0..end)
     }
 
-    pub fn chance(&mut self, probability: f64) -> bool {
+    pub(super) fn chance(&mut self, probability: f64) -> bool {
         self.random.random_bool(probability)
     }
 
-    pub fn maybe<T>(&mut self, probability: f64, value: impl FnOnce(&mut Draw) -> T) -> Option<T> {
+    pub(super) fn maybe<T>(&mut self, probability: f64, value: impl FnOnce(&mut Draw) -> T) -> Option<T> {
         self.chance(probability).then(|| value(self))
     }
 
     /// Often the same as before, so that versions pile up.
-    pub fn key(&mut self) -> String {
+    pub(super) fn key(&mut self) -> String {
         if self.chance(0.3) {
             self.last_key = self.one(&KEYS);
         }
@@ -60,65 +60,65 @@ impl Draw {
     }
 
     /// Now or later, mostly at the end of this day.
-    pub fn moment(&mut self) -> u64 {
+    pub(super) fn moment(&mut self) -> u64 {
         let midnight_ms = (self.now_ms + 1).next_multiple_of(DAY_MS);
         self.one(&[self.now_ms, self.now_ms + 1, midnight_ms - 1, midnight_ms, midnight_ms, midnight_ms + 1, self.now_ms + DAY_MS])
     }
 
-    pub fn pass_time(&mut self) {
+    pub(super) fn pass_time(&mut self) {
         self.now_ms = self.moment();
     }
 
-    pub fn time(&mut self) -> Time {
+    pub(super) fn time(&mut self) -> Time {
         let day = DAY_MS as i64;
         let clock_ms = self.now_ms.saturating_add_signed(self.one(&[0, 0, 1, -1, 9000, -9000, day, -day, day + 1, -day - 1]));
         if self.chance(0.03) { Time { cluster_ms: 0, clock_ms: 5 } } else { Time { cluster_ms: self.now_ms, clock_ms } }
     }
 
-    pub fn mode(&mut self) -> LockMode {
+    pub(super) fn mode(&mut self) -> LockMode {
         self.one(&[LockMode::Governance, LockMode::Compliance])
     }
 
-    pub fn retention(&mut self) -> Retention {
+    pub(super) fn retention(&mut self) -> Retention {
         Retention { mode: self.mode(), until_ms: self.moment() + self.one(&[0, 0, 3 * DAY_MS]) }
     }
 
-    pub fn etag(&mut self) -> String {
+    pub(super) fn etag(&mut self) -> String {
         format!("{:032x}", 0xfa0 + self.below(3))
     }
 
-    pub fn conditions(&mut self) -> Preconditions {
+    pub(super) fn conditions(&mut self) -> Preconditions {
         let etags = |draw: &mut Draw| if draw.chance(0.4) { Etags::Any } else { Etags::Of(vec![draw.etag(), draw.etag()]) };
         Preconditions { if_match: self.maybe(0.12, etags), if_none_match: self.maybe(0.12, etags) }
     }
 
-    pub fn tags(&mut self) -> Vec<(String, String)> {
+    pub(super) fn tags(&mut self) -> Vec<(String, String)> {
         ["k", "l"].into_iter().filter_map(|key| self.maybe(0.6, |draw| (key.to_owned(), draw.one(&["1", "1", "2"]).to_owned()))).collect()
     }
 
-    pub fn headers(&mut self) -> Headers {
+    pub(super) fn headers(&mut self) -> Headers {
         let mut text = || self.maybe(0.3, |draw| draw.below(100).to_string());
         Headers { content_type: text(), expires: text(), user: self.tags(), ..Headers::default() }
     }
 
-    pub fn checksum(&mut self) -> Checksum {
+    pub(super) fn checksum(&mut self) -> Checksum {
         let (kind, bytes) = self.one(&CHECKSUMS);
         Checksum { kind, value: vec![self.one(&[1, 2]); bytes], composite: self.chance(0.5) }
     }
 
     /// At times with one grant more than is allowed.
-    pub fn acl(&mut self) -> Acl {
+    pub(super) fn acl(&mut self) -> Acl {
         let count = if self.chance(0.1) { self.one(&[100, 101]) } else { self.below(3) };
         let grants = self.maybe(0.5, |_| vec![Grant::full_control(AccountId(4)); count]);
         Acl { owner: self.maybe(0.5, |draw| AccountId(draw.one(&[2, 3]))), grants }
     }
 
-    pub fn master(&mut self) -> MasterKey {
+    pub(super) fn master(&mut self) -> MasterKey {
         let wrapped = WrappedKey { salt: [self.one(&[1, 2]); 16], ..WrappedKey::default() };
         MasterKey { name: self.one(&["s3", "s3", "other"]).to_owned(), fingerprint: Fingerprint([self.one(&[0, 0, 0, 1]); 8]), wrapped }
     }
 
-    pub fn envelope(&mut self) -> Envelope {
+    pub(super) fn envelope(&mut self) -> Envelope {
         let forms = [
             Form::S3 { master: self.master() },
             Form::Kms { master: self.master(), context: self.tags(), bucket_key: true },
@@ -128,7 +128,7 @@ impl Draw {
     }
 
     /// Of a version or upload. Mostly what its bucket takes.
-    pub fn extra(&mut self, may_lock: bool, must_encrypt: bool) -> Extra {
+    pub(super) fn extra(&mut self, may_lock: bool, must_encrypt: bool) -> Extra {
         let chance = if may_lock { 0.3 } else { 0.01 };
         let lock = Lock { retention: self.maybe(chance, Draw::retention), hold: self.maybe(chance, |draw| draw.chance(0.5)) };
         let encryption = self.maybe(if must_encrypt { 0.9 } else { 0.4 }, Draw::envelope).map(Box::new);
@@ -136,13 +136,13 @@ impl Draw {
         Extra { acl: self.maybe(0.4, Draw::acl).unwrap_or_default(), encryption, lock, class, ..Extra::default() }
     }
 
-    pub fn origin(&mut self) -> Origin {
+    pub(super) fn origin(&mut self) -> Origin {
         let (requester, request_id) = (format!("user-{}", self.below(9)), self.below(1000).to_string());
         Origin { kind: None, time_ms: self.moment(), requester, source: None, request_id }
     }
 
     /// A body for so many bytes of plain text. Its blobs are new.
-    pub fn body(&mut self, plain_bytes: u64, is_encrypted: bool) -> Body {
+    pub(super) fn body(&mut self, plain_bytes: u64, is_encrypted: bool) -> Body {
         let bytes = (plain_bytes + if is_encrypted { plain_bytes.div_ceil(65_520) * 16 } else { 0 }) as u32;
         if bytes < 9000 && self.chance(0.4) {
             let first = self.below(251);
@@ -157,7 +157,7 @@ impl Draw {
     }
 
     /// A new blob with the same content.
-    pub fn copy_of(&mut self, old: BlobRef) -> BlobRef {
+    pub(super) fn copy_of(&mut self, old: BlobRef) -> BlobRef {
         self.blobs += 1;
         BlobRef { volume: VolumeId(3), blob: BlobId { counter: self.blobs, ..old.blob }, ..old }
     }

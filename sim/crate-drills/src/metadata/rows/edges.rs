@@ -21,12 +21,12 @@ use runtime::side;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-pub const BUCKET: BucketId = BucketId(1);
-pub const SHARE: Share = Share { index: 0, of: 1 };
-pub const UPLOAD: UploadId = UploadId(1);
+pub(super) const BUCKET: BucketId = BucketId(1);
+pub(super) const SHARE: Share = Share { index: 0, of: 1 };
+pub(super) const UPLOAD: UploadId = UploadId(1);
 const HOUR_MS: u64 = DAY_MS / 24;
 
-pub fn run(draw: &mut Draw) -> Verdict {
+pub(super) fn run(draw: &mut Draw) -> Verdict {
     side::shrink_limits(BTreeSet::new());
     older_versions(draw.one(&[1, 2]))?;
     late_replicas()?;
@@ -43,19 +43,19 @@ pub fn run(draw: &mut Draw) -> Verdict {
     }
 }
 
-pub fn opened() -> Result<MemoryPartition, String> {
+pub(super) fn opened() -> Result<MemoryPartition, String> {
     let mut partition = MemoryPartition::new();
     partition.must::<()>(&Command::OpenBucket { bucket: BUCKET, attempt: 1, share: SHARE })?;
     partition.must::<()>(&Command::SetVersioning { bucket: BUCKET, attempt: 1, versioning: Versioning::Enabled })?;
     Ok(partition)
 }
 
-pub fn blob(counter: u64) -> BlobId {
+pub(super) fn blob(counter: u64) -> BlobId {
     BlobId { writer: WriterId(1), counter }
 }
 
 /// A part of two blobs, which are larger than real ones.
-pub fn part(number: u16, bytes: u64) -> Command {
+pub(super) fn part(number: u16, bytes: u64) -> Command {
     let half =
         |nth: u64| BlobRef { volume: VolumeId(1), blob: blob(u64::from(number) * 2 + nth), bytes: ((bytes + nth) / 2) as u32, checksum: 0 };
     let body = Body::Blobs(vec![half(0), half(1)]);
@@ -63,7 +63,7 @@ pub fn part(number: u16, bytes: u64) -> Command {
     Command::PutPart { bucket: BUCKET, key: "key".to_owned(), upload: UPLOAD, part }
 }
 
-pub fn complete(numbers: RangeInclusive<u16>) -> Command {
+pub(super) fn complete(numbers: RangeInclusive<u16>) -> Command {
     let parts = numbers.map(|number| NamedPart { number, etag: record().etag, checksum: None }).collect();
     let (key, conditions) = ("key".to_owned(), Preconditions::default());
     Command::CompleteUpload { bucket: BUCKET, key, upload: UPLOAD, parts, conditions, checksum: None, modified_ms: 0 }

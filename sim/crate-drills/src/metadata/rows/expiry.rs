@@ -19,7 +19,7 @@ struct Row {
 }
 
 /// Markers and uploads have neither tags nor a size.
-pub fn selects(filter: &Filter, key: &str, object: Option<&Record>) -> bool {
+pub(super) fn selects(filter: &Filter, key: &str, object: Option<&Record>) -> bool {
     key.starts_with(filter.prefix.as_deref().unwrap_or_default())
         && filter.tags.iter().all(|tag| object.is_some_and(|object| object.tags.contains(tag)))
         && filter.larger_than.is_none_or(|bytes| object.is_some_and(|object| object.bytes > bytes))
@@ -28,7 +28,7 @@ pub fn selects(filter: &Filter, key: &str, object: Option<&Record>) -> bool {
 
 impl Model {
     /// Mark the present revision. An earlier mark may arrive again afterwards.
-    pub async fn mark(&mut self, group: GroupId) -> Verdict {
+    pub(super) async fn mark(&mut self, group: GroupId) -> Verdict {
         let (revision, now_ms) = (must("listing lifecycles", self.walks.lifecycles(group, None, soon()).await)?.1, self.draw.now_ms);
         same("the revision to mark", revision, self.host.revision(group))?;
         let marks = self.marks.entry(group).or_default();
@@ -42,7 +42,7 @@ impl Model {
     }
 
     /// Whether so many days, and the rest of the last one, have passed since the first mark that covers `revision`.
-    pub fn is_old(&self, group: GroupId, revision: Revision, days: u32) -> bool {
+    pub(super) fn is_old(&self, group: GroupId, revision: Revision, days: u32) -> bool {
         let mark = self.marks.get(&group).into_iter().flatten().find(|(marked, _)| *marked >= revision);
         mark.is_some_and(|(_, made_ms)| (made_ms + u64::from(days) * DAY_MS).next_multiple_of(DAY_MS) <= self.draw.now_ms)
     }
@@ -96,7 +96,7 @@ impl Model {
     }
 
     /// Walk to the end of the bucket, at times from a drawn row on.
-    pub async fn expire(&mut self, group: GroupId) -> Verdict {
+    pub(super) async fn expire(&mut self, group: GroupId) -> Verdict {
         let (id, now_ms, (attempt, lifecycle)) = (self.bucket.at.id, self.draw.now_ms, &self.bucket.lifecycle);
         let (listed, _) = must("listing lifecycles", self.walks.lifecycles(group, None, soon()).await)?;
         let cursor = listed.into_iter().find(|(bucket, _)| *bucket == id).map(|(_, cursor)| cursor);

@@ -22,7 +22,7 @@ const SHARE: Share = Share { index: 0, of: 1 };
 
 impl Model {
     /// Take new buckets through their lives. The model's first buckets are not kept.
-    pub async fn fence_buckets(&mut self) -> Verdict {
+    pub(super) async fn fence_buckets(&mut self) -> Verdict {
         for id in 1..=BUCKETS {
             self.bucket = Bucket { fence: Fence::Unknown, attempt: 0, ..Bucket::new(id, vec![GROUP], &mut self.draw) };
             for _ in 0..STEPS {

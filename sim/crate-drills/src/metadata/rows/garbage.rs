@@ -16,7 +16,7 @@ const BYTES: u64 = 20_000;
 const SETTLED_WRITER: WriterId = WriterId(2);
 
 impl Model {
-    pub async fn make_garbage(&mut self) -> Verdict {
+    pub(super) async fn make_garbage(&mut self) -> Verdict {
         for number in 0..STEPS {
             let (key, group) = (self.draw.key(), self.draw.one(self.bucket.at.partitions.without_children()));
             match self.draw.below(24) {
@@ -42,7 +42,7 @@ impl Model {
     }
 
     /// Write an object or a part whose blobs may be refused.
-    pub async fn offer_doubtful_blobs(&mut self, key: &str) -> Verdict {
+    pub(super) async fn offer_doubtful_blobs(&mut self, key: &str) -> Verdict {
         let Some(place) = self.some_upload().filter(|_| self.draw.chance(0.5)) else {
             let (body, refusals) = self.doubtful_body(self.bucket.group(key), true).await?;
             return self.put_body(key, BYTES, body, refusals).await;

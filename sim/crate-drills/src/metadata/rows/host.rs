@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
+pub(super) const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
 /// Far more than a page may have, whatever was asked for.
 const REPLY_BYTES_MAX: usize = 3 << 20;
 
@@ -30,7 +30,7 @@ const WINDOW_FULL: u8 = 6;
 
 /// How a group fails. The first three strike queries too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub(super) enum Fault {
     Busy,
     Leaderless,
     /// Applies a command, and answers what does not decode.
@@ -43,7 +43,7 @@ pub enum Fault {
     LosesReply,
 }
 
-pub struct Replica {
+pub(super) struct Replica {
     pub partition: MemoryPartition,
     /// Each until its time, one after another.
     pub faults: Vec<(Fault, Instant)>,
@@ -56,18 +56,18 @@ pub struct Replica {
     complaint: Option<String>,
 }
 
-pub struct MemoryGroups {
+pub(super) struct MemoryGroups {
     pub groups: consensus::Client,
     replicas: Arc<Mutex<BTreeMap<GroupId, Replica>>>,
 }
 
 /// A deadline that only a fault lets pass.
-pub fn soon() -> Instant {
+pub(super) fn soon() -> Instant {
     time::now() + Duration::from_secs(60)
 }
 
 impl MemoryGroups {
-    pub fn new() -> MemoryGroups {
+    pub(super) fn new() -> MemoryGroups {
         let (node, listen) = (NodeId(1), SocketAddr::new(Outsider::RowsDrill.address(), 7000));
         let rpc = played_rpc(node, ClusterId(11), listen, BTreeMap::new());
         let replicas = Arc::new(Mutex::new(BTreeMap::from(GROUPS.map(|group| (group, Replica::new())))));
@@ -85,26 +85,26 @@ impl MemoryGroups {
     }
 
     /// Each number serves one client of the whole drill. No cluster gives out such writer ids.
-    pub fn client(&self, number: u64) -> Client {
+    pub(super) fn client(&self, number: u64) -> Client {
         Client::new(self.groups.clone(), WriterId((11 << 40) + number))
     }
 
-    pub fn with<T>(&self, group: GroupId, look: impl FnOnce(&mut Replica) -> T) -> T {
+    pub(super) fn with<T>(&self, group: GroupId, look: impl FnOnce(&mut Replica) -> T) -> T {
         look(self.replicas.lock().expect("no holder panics").get_mut(&group).expect("it is one of GROUPS"))
     }
 
-    pub fn revision(&self, group: GroupId) -> Revision {
+    pub(super) fn revision(&self, group: GroupId) -> Revision {
         self.with(group, |replica| replica.revision())
     }
 
     /// The revision that the last command must have made.
-    pub fn made(&self, group: GroupId) -> Result<Revision, String> {
+    pub(super) fn made(&self, group: GroupId) -> Result<Revision, String> {
         let (before, revision) = self.with(group, |replica| (replica.before_last_command, replica.revision()));
         demand(revision > before, || format!("a change takes the revision from {before} to {revision}")).map(|()| revision)
     }
 
     /// A recovered group must skip all revisions that its lost replicas can have given out.
-    pub fn recover(&self, group: GroupId) -> Verdict {
+    pub(super) fn recover(&self, group: GroupId) -> Verdict {
         let before = self.revision(group);
         self.with(group, |replica| replica.partition.machine.after_recovery(&mut replica.partition.rows.rows_mut()));
         let after = self.revision(group);
@@ -112,7 +112,7 @@ impl MemoryGroups {
     }
 
     /// Whether a refusal changed rows, or a reply was too large.
-    pub fn verdict(&self) -> Verdict {
+    pub(super) fn verdict(&self) -> Verdict {
         GROUPS.into_iter().find_map(|group| self.with(group, |replica| replica.complaint.take())).map_or(Ok(()), Err)
     }
 }

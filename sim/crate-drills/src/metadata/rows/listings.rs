@@ -75,7 +75,7 @@ fn line_of(listing: Listing, key: &str, stored: &StoredVersion, latest: bool) ->
 }
 
 impl Model {
-    pub async fn list(&mut self) -> Verdict {
+    pub(super) async fn list(&mut self) -> Verdict {
         let listing = self.draw.one(&[Listing::Objects, Listing::Objects, Listing::Versions, Listing::Versions, Listing::Uploads]);
         let places: Vec<Place> = self.lines(listing).iter().map(Line::place).collect();
         let draw = &mut self.draw;
@@ -92,7 +92,7 @@ impl Model {
         self.count().await
     }
 
-    pub async fn list_all(&mut self) -> Verdict {
+    pub(super) async fn list_all(&mut self) -> Verdict {
         for listing in [Listing::Objects, Listing::Versions, Listing::Uploads] {
             let query = ListQuery { max: self.draw.one(&[90, 1000, 1001, u32::MAX]), ..ListQuery::default() };
             self.list_as(listing, query, None).await.map_err(|text| format!("a listing of all {listing:?}: {text}"))?;

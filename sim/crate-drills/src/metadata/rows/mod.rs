@@ -38,14 +38,14 @@ const STEPS: usize = 2000;
 
 /// Which steps are drawn for the model.
 #[derive(Clone, Copy)]
-pub enum Focus {
+pub(crate) enum Focus {
     /// Commands and queries of every kind, and the fixed cases.
     Everything,
     Garbage,
     Fences,
 }
 
-pub async fn run(focus: Focus, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(focus: Focus, mut random: ChaCha12Rng) -> Verdict {
     let machine = Machine::start("rows-drill", Outsider::RowsDrill.address(), Vec::new(), std::future::pending::<()>);
     let mut draw = move || Draw::new(ChaCha12Rng::seed_from_u64(random.random()));
     let verdict = machine.spawn(async move {

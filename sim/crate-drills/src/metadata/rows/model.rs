@@ -31,10 +31,10 @@ const LIMITS: [&str; 9] = [
 ];
 
 /// The classes that promise less than STANDARD.
-pub const WEAKER: [ClassName; 2] = [ClassName::OnezoneIa, ClassName::DeepArchive];
+pub(super) const WEAKER: [ClassName; 2] = [ClassName::OnezoneIa, ClassName::DeepArchive];
 
 /// What a rule may name, and the kinds that S3 means by it.
-pub const EVENT_NAMES: [(&str, &[EventKind]); 20] = [
+pub(super) const EVENT_NAMES: [(&str, &[EventKind]); 20] = [
     ("s3:ObjectCreated:*", &[Put, Posted, Copied, Completed]),
     ("s3:ObjectRemoved:*", &[Deleted, DeletedBehindMarker]),
     ("s3:LifecycleExpiration:*", &[Expired, ExpiredBehindMarker]),
@@ -57,7 +57,7 @@ pub const EVENT_NAMES: [(&str, &[EventKind]); 20] = [
     ("s3:Object:*", &[]),
 ];
 
-pub struct Model {
+pub(super) struct Model {
     pub draw: Draw,
     pub host: MemoryGroups,
     pub client: Client,
@@ -78,7 +78,7 @@ pub struct Model {
 
 /// What a partition knows of a bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fence {
+pub(super) enum Fence {
     Unknown,
     Open,
     Closed,
@@ -87,7 +87,7 @@ pub enum Fence {
 
 impl Fence {
     /// Why a write is refused.
-    pub fn refusal(self) -> Option<Error> {
+    pub(super) fn refusal(self) -> Option<Error> {
         match self {
             Fence::Unknown | Fence::Removed => Some(Error::NotOpen),
             Fence::Closed => Some(Error::Closed),
@@ -96,7 +96,7 @@ impl Fence {
     }
 }
 
-pub struct Bucket {
+pub(super) struct Bucket {
     pub at: BucketRef,
     pub fence: Fence,
     pub attempt: u64,
@@ -114,7 +114,7 @@ pub struct Bucket {
 }
 
 #[derive(Clone, Debug)]
-pub struct StoredVersion {
+pub(super) struct StoredVersion {
     pub version: Version,
     pub extra: Extra,
     /// If an upload made it.
@@ -122,7 +122,7 @@ pub struct StoredVersion {
 }
 
 #[derive(Clone, Debug)]
-pub struct BegunUpload {
+pub(super) struct BegunUpload {
     pub upload: Upload,
     pub revision: Revision,
     /// Of its newest part, or else its own.
@@ -131,18 +131,18 @@ pub struct BegunUpload {
 }
 
 /// The reasons to refuse a command. It must get one of them, or succeed if there is none.
-pub type Refusals = Vec<Error>;
+pub(super) type Refusals = Vec<Error>;
 
-pub fn malformed() -> Error {
+pub(super) fn malformed() -> Error {
     Error::Malformed(String::new())
 }
 
-pub fn must<T>(what: &str, result: Result<T, Error>) -> Result<T, String> {
+pub(super) fn must<T>(what: &str, result: Result<T, Error>) -> Result<T, String> {
     result.map_err(|error| format!("{what} fails: {error:?}"))
 }
 
 /// The answer, if the command had to succeed.
-pub fn judge<T: Debug>(what: &str, result: Result<T, Error>, refusals: &[Error]) -> Result<Option<T>, String> {
+pub(super) fn judge<T: Debug>(what: &str, result: Result<T, Error>, refusals: &[Error]) -> Result<Option<T>, String> {
     let is_right = match &result {
         Ok(_) => refusals.is_empty(),
         Err(Error::Malformed(_)) => refusals.contains(&malformed()),
@@ -151,7 +151,7 @@ pub fn judge<T: Debug>(what: &str, result: Result<T, Error>, refusals: &[Error])
     demand(is_right, || format!("{what} gets {result:?}; the reasons to refuse it are {refusals:?}")).map(|()| result.ok())
 }
 
-pub fn matches(rule: &EventRule, kind: EventKind, key: &str) -> bool {
+pub(super) fn matches(rule: &EventRule, kind: EventKind, key: &str) -> bool {
     let holds = |end: &Option<KeyEnd>, test: &dyn Fn(&str) -> bool| end.as_ref().is_none_or(|end| test(&end.plain));
     EVENT_NAMES.iter().any(|(name, kinds)| {
         kinds.iter().any(|one| discriminant(one) == discriminant(&kind)) && rule.events.iter().any(|event| event == name)
@@ -160,7 +160,7 @@ pub fn matches(rule: &EventRule, kind: EventKind, key: &str) -> bool {
 }
 
 impl Model {
-    pub async fn open(mut draw: Draw) -> Result<Model, String> {
+    pub(super) async fn open(mut draw: Draw) -> Result<Model, String> {
         let small_limits: BTreeSet<String> = LIMITS.into_iter().filter(|_| draw.chance(0.5)).map(str::to_owned).collect();
         side::shrink_limits(small_limits.clone());
         let (host, groups) = (MemoryGroups::new(), GROUPS[..draw.one(&[1, 2, 3])].to_vec());
@@ -175,12 +175,18 @@ impl Model {
         Ok(Model { draw, host, client, walks, small_limits, bucket, other, marks, events, homes, referenced_at })
     }
 
-    pub fn change_buckets(&mut self) {
+    pub(super) fn change_buckets(&mut self) {
         std::mem::swap(&mut self.bucket, &mut self.other);
     }
 
     /// [`judge`] for a command about `key`. Every answer tells the partition's last revision.
-    pub fn judge<T: Debug>(&self, what: &str, key: &str, outcome: CommandOutcome<T>, refusals: &[Error]) -> Result<Option<T>, String> {
+    pub(super) fn judge<T: Debug>(
+        &self,
+        what: &str,
+        key: &str,
+        outcome: CommandOutcome<T>,
+        refusals: &[Error],
+    ) -> Result<Option<T>, String> {
         let what = format!("{what} of {key:?}");
         same(
             &format!("the revision with {} for {what}", kind(&outcome.result)),
@@ -191,7 +197,7 @@ impl Model {
     }
 
     /// Terms for a command about that version, and whether they make it fail. A command that makes no event needs no origin.
-    pub fn terms(&mut self, key: &str, id: Option<VersionId>, makes_event: bool) -> (Terms, Refusals) {
+    pub(super) fn terms(&mut self, key: &str, id: Option<VersionId>, makes_event: bool) -> (Terms, Refusals) {
         let (draw, mut refusals) = (&mut self.draw, Refusals::new());
         let origin = draw.maybe(0.95, Draw::origin).map(Box::new);
         let mut terms = Terms { time: draw.maybe(0.93, Draw::time), bypass: draw.chance(0.3), origin, ..Terms::default() };
@@ -216,7 +222,7 @@ impl Model {
     }
 
     /// Facts for a new version or upload.
-    pub fn extra(&mut self, refusals: &mut Refusals) -> Extra {
+    pub(super) fn extra(&mut self, refusals: &mut Refusals) -> Extra {
         let Protection { lock, must_encrypt } = self.bucket.protection;
         let extra = self.draw.extra(lock.is_some(), must_encrypt);
         refusals.extend(extra.acl.grants.as_ref().filter(|grants| grants.len() > 100).map(|_| malformed()));
@@ -226,18 +232,18 @@ impl Model {
     }
 
     /// A reading of a gateway's clock, near the time of the key's newest version.
-    pub fn clock(&mut self, key: &str) -> u64 {
+    pub(super) fn clock(&mut self, key: &str) -> u64 {
         let near = self.bucket.find(key, None).map_or(self.draw.now_ms, StoredVersion::modified_ms);
         near.saturating_add_signed(self.draw.one(&[-900_001, -900_000, -1, 0, 1, 1000]))
     }
 
-    pub fn commit_blobs(&mut self, key: &str, body: &protocol::Body) {
+    pub(super) fn commit_blobs(&mut self, key: &str, body: &protocol::Body) {
         let home = (self.bucket.group(key), Home::of(self.bucket.at.id, key));
         self.homes.extend(metadata::blobs_of(body).iter().map(|blob| (blob.blob, home)));
     }
 
     /// Queue the event of a change to `version`, if a rule names it. A removal shows no object.
-    pub fn note(&mut self, key: &str, kind: EventKind, revision: Revision, version: &Version, origin: Option<&Origin>) {
+    pub(super) fn note(&mut self, key: &str, kind: EventKind, revision: Revision, version: &Version, origin: Option<&Origin>) {
         let (bucket, origin) = (&self.bucket, origin.cloned().unwrap_or_default());
         let kind = origin.kind.unwrap_or(kind);
         let Some(rule) = bucket.event_rules.rules.iter().find(|rule| matches(rule, kind, key)) else { return };
@@ -257,7 +263,7 @@ impl Model {
 }
 
 impl Bucket {
-    pub fn new(id: u64, partitions: Vec<GroupId>, draw: &mut Draw) -> Bucket {
+    pub(super) fn new(id: u64, partitions: Vec<GroupId>, draw: &mut Draw) -> Bucket {
         let (versioned_from, locked_from) = (draw.one(&[0, 0, 0, 400, 1200, usize::MAX]), draw.one(&[0, 0, 600, 1200, usize::MAX]));
         let (versioning, protection, event_rules, lifecycle, keys, uploads) = Default::default();
         let at = BucketRef { id: BucketId(id), partitions: partitions.into() };
@@ -276,54 +282,54 @@ impl Bucket {
         }
     }
 
-    pub fn group(&self, key: &str) -> GroupId {
+    pub(super) fn group(&self, key: &str) -> GroupId {
         self.at.partitions.without_children()[(key_hash(self.at.id, key) % self.at.partitions.len() as u64) as usize]
     }
 
-    pub fn is_versioned(&self) -> bool {
+    pub(super) fn is_versioned(&self) -> bool {
         self.versioning != Versioning::Unversioned
     }
 
     /// Whether a write makes the null version.
-    pub fn makes_null(&self) -> bool {
+    pub(super) fn makes_null(&self) -> bool {
         self.versioning != Versioning::Enabled
     }
 
-    pub fn shown(&self, version: &Version) -> Option<VersionId> {
+    pub(super) fn shown(&self, version: &Version) -> Option<VersionId> {
         self.is_versioned().then(|| version.id())
     }
 
     /// The version of that id, or else the newest.
-    pub fn find(&self, key: &str, id: Option<VersionId>) -> Option<&StoredVersion> {
+    pub(super) fn find(&self, key: &str, id: Option<VersionId>) -> Option<&StoredVersion> {
         self.keys.get(key)?.iter().find(|stored| id.is_none_or(|id| stored.version.id() == id))
     }
 
     /// The version at `revision`, which must exist.
-    pub fn version_at(&mut self, key: &str, revision: Revision) -> Result<&mut StoredVersion, String> {
+    pub(super) fn version_at(&mut self, key: &str, revision: Revision) -> Result<&mut StoredVersion, String> {
         let mut versions = self.keys.get_mut(key).into_iter().flatten();
         versions.find(|stored| stored.version.revision() == revision).ok_or_else(|| format!("{key:?} has no revision {revision}"))
     }
 
-    pub fn current(&self, key: &str) -> Option<&Record> {
+    pub(super) fn current(&self, key: &str) -> Option<&Record> {
         self.find(key, None)?.record()
     }
 
-    pub fn add(&mut self, key: &str, version: Version, extra: Extra, parts: Vec<Part>) {
+    pub(super) fn add(&mut self, key: &str, version: Version, extra: Extra, parts: Vec<Part>) {
         self.remove(key, version.id());
         self.keys.entry(key.to_owned()).or_default().insert(0, StoredVersion { version, extra, parts });
     }
 
-    pub fn remove(&mut self, key: &str, id: VersionId) {
+    pub(super) fn remove(&mut self, key: &str, id: VersionId) {
         self.keys.entry(key.to_owned()).or_default().retain(|stored| stored.version.id() != id);
     }
 
     /// The time of the key's next version. It does not go back, except by more than 15 minutes.
-    pub fn modified_ms(&self, key: &str, clock_ms: u64) -> u64 {
+    pub(super) fn modified_ms(&self, key: &str, clock_ms: u64) -> u64 {
         let before = self.find(key, None).map(StoredVersion::modified_ms);
         before.filter(|before| (clock_ms..=clock_ms + 900_000).contains(before)).unwrap_or(clock_ms)
     }
 
-    pub fn unmet(&self, key: &str, conditions: &Preconditions) -> Option<Error> {
+    pub(super) fn unmet(&self, key: &str, conditions: &Preconditions) -> Option<Error> {
         let Some(current) = self.current(key) else { return conditions.if_match.as_ref().map(|_| Error::NoSuchKey) };
         let names = |etags: &Etags| !matches!(etags, Etags::Of(etags) if !etags.contains(&current.etag));
         let holds = conditions.if_match.as_ref().is_none_or(names) && !conditions.if_none_match.as_ref().is_some_and(names);
@@ -331,7 +337,7 @@ impl Bucket {
     }
 
     /// The facts of a new version: with the default retention, unless it has its own.
-    pub fn retained(&self, mut extra: Extra, terms: &Terms, refusals: &mut Refusals) -> Extra {
+    pub(super) fn retained(&self, mut extra: Extra, terms: &Terms, refusals: &mut Refusals) -> Extra {
         let Some(default) = self.protection.lock.and_then(|lock| lock.default).filter(|_| extra.lock.retention.is_none()) else {
             return extra;
         };
@@ -349,14 +355,14 @@ impl Bucket {
 }
 
 impl StoredVersion {
-    pub fn record(&self) -> Option<&Record> {
+    pub(super) fn record(&self) -> Option<&Record> {
         match &self.version {
             Version::Object(record) => Some(record),
             Version::Marker(_) => None,
         }
     }
 
-    pub fn is_locked(&self, now_ms: u64) -> bool {
+    pub(super) fn is_locked(&self, now_ms: u64) -> bool {
         self.extra.lock.hold == Some(true) || self.extra.lock.retention.is_some_and(|retention| now_ms < retention.until_ms)
     }
 

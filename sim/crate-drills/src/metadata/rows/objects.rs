@@ -19,7 +19,7 @@ fn binds(retention: Retention, terms: &Terms) -> Option<Error> {
 }
 
 impl Model {
-    pub async fn put(&mut self, key: &str) -> Verdict {
+    pub(super) async fn put(&mut self, key: &str) -> Verdict {
         let (mut terms, mut refusals) = self.terms(key, None, true);
         terms.extra = self.extra(&mut refusals);
         if let Some(origin) = &mut terms.origin {
@@ -43,20 +43,20 @@ impl Model {
     }
 
     /// A write that every bucket takes.
-    pub async fn put_plainly(&mut self, key: &str) -> Verdict {
+    pub(super) async fn put_plainly(&mut self, key: &str) -> Verdict {
         let body = self.draw.body(1, true);
         self.put_body(key, 1, body, Refusals::new()).await
     }
 
     /// A write that only its encrypted `body` can get refused.
-    pub async fn put_body(&mut self, key: &str, bytes: u64, body: Body, refusals: Refusals) -> Verdict {
+    pub(super) async fn put_body(&mut self, key: &str, bytes: u64, body: Body, refusals: Refusals) -> Verdict {
         let extra = Extra { encryption: Some(Box::new(self.draw.envelope())), ..Extra::default() };
         let record = Record { bytes, body, ..record() };
         self.put_as(key, record, Preconditions::default(), Terms { extra, ..self.plain_terms(self.draw.now_ms) }, refusals).await
     }
 
     /// With all that a command may need.
-    pub fn plain_terms(&self, now_ms: u64) -> Terms {
+    pub(super) fn plain_terms(&self, now_ms: u64) -> Terms {
         Terms { time: Some(metadata::Time { cluster_ms: now_ms, clock_ms: now_ms }), origin: Some(Box::default()), ..Terms::default() }
     }
 
@@ -76,7 +76,7 @@ impl Model {
     }
 
     /// None, or an id that the key may have. A null version has no number.
-    pub fn version_id(&mut self, key: &str) -> Option<VersionId> {
+    pub(super) fn version_id(&mut self, key: &str) -> Option<VersionId> {
         let stored = self.bucket.keys.get(key).into_iter().flatten().map(|stored| VersionId::Numbered(stored.version.revision()));
         let ids: Vec<VersionId> = stored.chain([VersionId::Null]).collect();
         self.draw.maybe(0.55, |draw| draw.one(&ids)).filter(|_| self.bucket.is_versioned())
@@ -91,14 +91,14 @@ impl Model {
         }
     }
 
-    pub async fn delete(&mut self, key: &str) -> Verdict {
+    pub(super) async fn delete(&mut self, key: &str) -> Verdict {
         let deletion = Deletion { version: self.version_id(key), conditions: self.draw.conditions(), modified_ms: self.clock(key) };
         let (mut terms, refusals) = self.terms(key, deletion.version, true);
         self.near_end_of_retention(key, deletion.version, &mut terms);
         self.delete_as(key, deletion, terms, refusals).await
     }
 
-    pub async fn delete_as(&mut self, key: &str, deletion: Deletion, terms: Terms, mut refusals: Refusals) -> Verdict {
+    pub(super) async fn delete_as(&mut self, key: &str, deletion: Deletion, terms: Terms, mut refusals: Refusals) -> Verdict {
         let (id, group) = (deletion.version, self.bucket.group(key));
         let (found, hides) = (self.bucket.find(key, id).cloned(), id.is_none() && self.bucket.is_versioned());
         if id.is_none() || found.is_some() {
@@ -127,7 +127,7 @@ impl Model {
     }
 
     /// Add a delete marker.
-    pub fn hide(&mut self, key: &str, revision: Revision, clock_ms: u64) -> Version {
+    pub(super) fn hide(&mut self, key: &str, revision: Revision, clock_ms: u64) -> Version {
         let marker =
             Version::Marker(Marker { revision, null: self.bucket.makes_null(), modified_ms: self.bucket.modified_ms(key, clock_ms) });
         self.bucket.add(key, marker.clone(), Extra::default(), Vec::new());
@@ -135,7 +135,7 @@ impl Model {
     }
 
     /// Change tags, ACL or lock. All else of the version must stay.
-    pub async fn amend(&mut self, key: &str) -> Verdict {
+    pub(super) async fn amend(&mut self, key: &str) -> Verdict {
         let (id, has_lock) = (self.version_id(key), self.bucket.protection.lock.is_some());
         let event = if self.draw.chance(if has_lock { 0.7 } else { 0.1 }) {
             None
@@ -195,12 +195,12 @@ impl Model {
         Ok(())
     }
 
-    pub async fn read(&mut self, key: &str) -> Verdict {
+    pub(super) async fn read(&mut self, key: &str) -> Verdict {
         let id = self.version_id(key);
         self.read_version(key, id).await
     }
 
-    pub async fn read_version(&mut self, key: &str, id: Option<VersionId>) -> Verdict {
+    pub(super) async fn read_version(&mut self, key: &str, id: Option<VersionId>) -> Verdict {
         let (at, stored, what) = (&self.bucket.at, self.bucket.find(key, id), format!("a read of {key:?}, version {id:?}"));
         let (version, extra) = stored.map(|stored| (stored.version.clone(), stored.extra.clone())).unzip();
         let expected = FoundVersion { version, extra: extra.unwrap_or_default(), versioned: self.bucket.is_versioned() };

@@ -49,7 +49,7 @@ fn lifecycle_rule(draw: &mut Draw) -> Rule {
 
 impl Model {
     /// Change one setting, at the step `number`.
-    pub async fn configure(&mut self, number: usize) -> Verdict {
+    pub(super) async fn configure(&mut self, number: usize) -> Verdict {
         let (draw, bucket, client) = (&mut self.draw, &mut self.bucket, &self.client);
         bucket.attempt += 1;
         let may_lock = number >= bucket.locked_from && bucket.versioning == Versioning::Enabled;
@@ -83,7 +83,7 @@ impl Model {
     }
 
     /// Enable versioning, under a rule that keeps up to as many noncurrent objects as S3 allows.
-    pub async fn keep_newer_versions(&mut self) -> Verdict {
+    pub(super) async fn keep_newer_versions(&mut self) -> Verdict {
         let (bucket, noncurrent) = (&mut self.bucket, Some(NoncurrentExpiration { days: 1, newer: self.draw.one(&[0, 99, 100, 100]) }));
         let lifecycle = Lifecycle { day_ms: DAY_MS, rules: vec![Rule { enabled: true, noncurrent, ..Rule::default() }] };
         (bucket.attempt, bucket.versioning, bucket.lifecycle) = (bucket.attempt + 1, Versioning::Enabled, (bucket.attempt + 1, lifecycle));
@@ -92,7 +92,7 @@ impl Model {
     }
 
     /// Remove both buckets. Only rows that are bounded, or stay by design, may be left.
-    pub async fn remove_buckets(&mut self) -> Verdict {
+    pub(super) async fn remove_buckets(&mut self) -> Verdict {
         for _ in 0..2 {
             self.list_all().await?;
             self.remove_bucket().await?;

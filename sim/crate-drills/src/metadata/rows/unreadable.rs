@@ -22,7 +22,7 @@ const BEGUN: UploadId = UploadId(2);
 
 type AllRows = BTreeMap<Vec<u8>, Bytes>;
 
-pub fn run(draw: &mut Draw) -> Verdict {
+pub(super) fn run(draw: &mut Draw) -> Verdict {
     let (partition, current) = stocked(draw)?;
     let sound = all(&partition.rows);
     let (queries, commands) = (queries(&partition, current), commands(&partition)?);

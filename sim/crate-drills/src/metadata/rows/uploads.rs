@@ -15,7 +15,7 @@ fn named(part: &Part) -> NamedPart {
 }
 
 impl Model {
-    pub async fn begin(&mut self, key: &str) -> Verdict {
+    pub(super) async fn begin(&mut self, key: &str) -> Verdict {
         let mut refusals = Refusals::from_iter(self.bucket.fence.refusal());
         let mut extra = self.extra(&mut refusals);
         extra.initiator =
@@ -40,7 +40,7 @@ impl Model {
     }
 
     /// Mostly the newest upload, so that it gets several parts.
-    pub fn some_upload(&mut self) -> Option<(String, UploadId)> {
+    pub(super) fn some_upload(&mut self) -> Option<(String, UploadId)> {
         let mut uploads: Vec<&BegunUpload> = self.bucket.uploads.values().collect();
         uploads.sort_by_key(|begun| std::cmp::Reverse((begun.upload.id.0 as u32, begun.revision)));
         let begun = uploads.get(if self.draw.chance(0.8) { 0 } else { self.draw.below(uploads.len().max(1)) })?;
@@ -51,7 +51,7 @@ impl Model {
         if self.small_limits.contains("part-bytes") { 160 << 10 } else { 5 << 20 }
     }
 
-    pub async fn put_part(&mut self) -> Verdict {
+    pub(super) async fn put_part(&mut self) -> Verdict {
         let Some(place) = self.some_upload() else { return Ok(()) };
         let least = self.part_bytes_min();
         let (number, bytes) =
@@ -63,7 +63,7 @@ impl Model {
         self.list_parts(&place, after, max).await
     }
 
-    pub async fn put_part_as(
+    pub(super) async fn put_part_as(
         &mut self,
         place: &(String, UploadId),
         number: u16,
@@ -95,7 +95,7 @@ impl Model {
         same("an upload", self.client.upload(at, key, *id, soon()).await.as_ref(), Ok(&begun.upload))
     }
 
-    pub async fn end_upload(&mut self) -> Verdict {
+    pub(super) async fn end_upload(&mut self) -> Verdict {
         let Some(place) = self.some_upload() else { return Ok(()) };
         let (begun, (key, id)) = (self.bucket.uploads[&place].clone(), &place);
         if self.draw.chance(0.1) {
@@ -226,7 +226,7 @@ impl Model {
     }
 
     /// Parts that fill several replies. Inline bytes stand for the long lists of blobs that real ones would have.
-    pub async fn upload_large_rows(&mut self, key: &str) -> Verdict {
+    pub(super) async fn upload_large_rows(&mut self, key: &str) -> Verdict {
         self.small_limits.insert("part-bytes".to_owned());
         runtime::side::shrink_limits(self.small_limits.clone());
         let extra = Extra { encryption: Some(Box::new(self.draw.envelope())), ..Extra::default() };

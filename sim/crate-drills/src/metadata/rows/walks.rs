@@ -31,12 +31,12 @@ impl Model {
         stored
     }
 
-    pub fn referenced(&self, group: GroupId) -> BTreeSet<BlobId> {
+    pub(super) fn referenced(&self, group: GroupId) -> BTreeSet<BlobId> {
         self.stored(group).into_values().flat_map(|(_, _, blobs)| blobs).map(|blob| blob.blob).collect()
     }
 
     /// The walk meets each of them once, and nothing else.
-    pub async fn walk_stored(&mut self, group: GroupId) -> Verdict {
+    pub(super) async fn walk_stored(&mut self, group: GroupId) -> Verdict {
         let (mut unmet, mut from) = (self.stored(group), StoredPosition::default());
         for _ in 0..PAGES_MAX {
             let blobs_max = self.draw.one(&[0, 1, 2, 5, 100, u32::MAX]);
@@ -58,7 +58,7 @@ impl Model {
     }
 
     /// The mover's walk meets the same. One blob is exchanged, once and only under its class; later reads show that nothing else changed.
-    pub async fn rebind(&mut self, group: GroupId) -> Verdict {
+    pub(super) async fn rebind(&mut self, group: GroupId) -> Verdict {
         let (mut entries, mut next) = (Vec::new(), Some(StoredPosition::default()));
         for _ in 0..PAGES_MAX {
             let Some(from) = next else { break };
@@ -97,7 +97,7 @@ impl Model {
     }
 
     /// The walk meets exactly the other generations of one key, uploads first. Each is exchanged once.
-    pub async fn rewrap(&mut self, group: GroupId) -> Verdict {
+    pub(super) async fn rewrap(&mut self, group: GroupId) -> Verdict {
         let (current, revision, mut unmet) = (self.draw.master(), self.host.revision(group), BTreeMap::new());
         let renewed = |old: &Envelope| {
             let object_key = WrappedKey { encrypted: [old.object_key.encrypted[0].wrapping_add(1); 32], ..old.object_key };
@@ -146,7 +146,7 @@ impl Model {
     }
 
     /// The queue holds exactly the blobs that nothing references, each with its home.
-    pub async fn collect(&mut self, group: GroupId) -> Verdict {
+    pub(super) async fn collect(&mut self, group: GroupId) -> Verdict {
         let referenced = self.referenced(group);
         let here =
             |homes: &BTreeMap<BlobId, (GroupId, _)>| homes.iter().filter(|(_, (of, _))| *of == group).map(|(blob, _)| *blob).collect();
@@ -187,7 +187,7 @@ impl Model {
     }
 
     /// Each target has the events of its rules, in order and right in every field.
-    pub async fn deliver(&mut self, group: GroupId) -> Verdict {
+    pub(super) async fn deliver(&mut self, group: GroupId) -> Verdict {
         let page_max = if self.small_limits.contains("event-page") { 2 } else { 256 };
         let mut queues = BTreeMap::new();
         for ((_, target), events) in self.events.iter().filter(|((of, _), events)| *of == group && !events.is_empty()) {

@@ -9,7 +9,7 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 use std::collections::BTreeSet;
 
-pub const SETUP: Setup = Setup { rebuild_after_s: 4, ..Setup::USUAL };
+pub(super) const SETUP: Setup = Setup { rebuild_after_s: 4, ..Setup::USUAL };
 /// The same with a walk over all volumes.
 const WALKED_S: f64 = 16.0;
 /// More volumes than one pass looks at.
@@ -18,7 +18,7 @@ const CROWD: u64 = 80;
 const BETWEEN_PASSES_S: f64 = 0.8;
 
 /// One volume needs a move (slot 0), a rebuild in place (slot 1) and a last copy (slot 2), and all of them keep failing.
-pub async fn works_fail(stage: &mut Stage) -> Verdict {
+pub(super) async fn works_fail(stage: &mut Stage) -> Verdict {
     let (volume, best) = (stage.sealed([0; 6]).await?, stage.place(0, 1));
     stage.reports().free_bytes.extend([2, 3].map(|ordinal| (stage.place(0, ordinal).drive, ROOM_FOR_MOVES - 1)));
     stage.reports().closed.insert(stage.place(5, 3).drive);
@@ -86,7 +86,7 @@ fn slot(work: &Work) -> u8 {
 }
 
 /// Volumes lack sources or targets for a while, and then their targets leave.
-pub async fn walks_go_on(stage: &mut Stage) -> Verdict {
+pub(super) async fn walks_go_on(stage: &mut Stage) -> Verdict {
     // By the number of their slots on closed drives.
     let mut volumes = [(0, [0; 6]), (1, [0, 1, 0, 0, 0, 0]), (2, [0, 1, 1, 0, 0, 0]), (3, [0, 1, 1, 1, 0, 0])];
     volumes.shuffle(&mut stage.random);
@@ -138,7 +138,7 @@ pub async fn walks_go_on(stage: &mut Stage) -> Verdict {
 }
 
 /// Many volumes wait for busy targets, and have outdated last copies. Two come after them, and can begin at once.
-pub async fn volumes_crowd(stage: &Stage) -> Verdict {
+pub(super) async fn volumes_crowd(stage: &Stage) -> Verdict {
     let (lost, source) = ([stage.place(0, 0).drive, stage.place(2, 1).drive], stage.place(4, 3).drive);
     for _ in 0..CROWD {
         let volume = stage.sealed([0; 6]).await?;

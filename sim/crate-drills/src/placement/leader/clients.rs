@@ -27,7 +27,7 @@ const LOOKUPS: [Lookup; 7] = [
     Lookup::Caller(KEYS[0]),
 ];
 
-pub async fn run(stage: &mut Stage) -> Verdict {
+pub(super) async fn run(stage: &mut Stage) -> Verdict {
     level_rises(stage).await?;
     done(stage.control.create_identity(KEYS[0], "", [0; 16], soon()).await)?;
     let id = create(stage, BUCKETS[0]).await?;

@@ -10,7 +10,7 @@ use rand::RngExt;
 
 const UNKNOWN: VolumeId = VolumeId(0);
 
-pub async fn run(stage: &mut Stage) -> Verdict {
+pub(super) async fn run(stage: &mut Stage) -> Verdict {
     slots_are_damaged(stage).await?;
     last_copies_are_found(stage).await
 }

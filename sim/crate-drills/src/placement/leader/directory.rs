@@ -48,7 +48,7 @@ struct Arguments {
     flags: [bool; 2],
 }
 
-pub async fn run(stage: &mut Stage) -> Verdict {
+pub(super) async fn run(stage: &mut Stage) -> Verdict {
     let (mut model, gateway) = (DirectoryModel::default(), stage.watcher.clone());
     // An identity from before level 2 is a root of the first account.
     model.accounts.insert(AccountId::FIRST, Account::first());

@@ -12,7 +12,7 @@ use rand_chacha::ChaCha12Rng;
 
 const SCHEME: Scheme = Scheme::Replicas { n: 1 };
 
-pub fn run(random: &mut ChaCha12Rng) -> Verdict {
+pub(super) fn run(random: &mut ChaCha12Rng) -> Verdict {
     let (map, mut rows) = (spread::map(1, 1, 1, 1), MemoryRows::default());
     let to = SlotPlace { node: map.nodes[0].id, drive: map.nodes[0].drives[0].id };
     let founding = Bootstrap { map, partitions: [GroupId(1)].into(), scheme: SCHEME, best_effort: true, region: "us-east-1".to_owned() };

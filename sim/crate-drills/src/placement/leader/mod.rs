@@ -82,7 +82,7 @@ const TRIALS: [Trial; 20] = [
     Trial::LostDrives,
 ];
 
-pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
     limits::run(&mut random)?;
     let drive = |number| SimDrive::new(&format!("drive {number} of the leader drill"), 64 << 30);
     let drives: Vec<_> = (0..TRIALS_A_RUN * DRIVES).map(drive).collect();

@@ -37,13 +37,13 @@ struct Drives {
     barred: BTreeSet<DriveId>,
 }
 
-pub const LOST_SETUP: Setup = Setup { rebuild_after_s: AFTER_S, ..Setup::USUAL };
+pub(super) const LOST_SETUP: Setup = Setup { rebuild_after_s: AFTER_S, ..Setup::USUAL };
 
-pub fn setup(random: &mut ChaCha12Rng) -> Setup {
+pub(super) fn setup(random: &mut ChaCha12Rng) -> Setup {
     Setup { shape: *SHAPES.choose(random).expect("there are some"), rebuild_after_s: AFTER_S, ..Setup::USUAL }
 }
 
-pub async fn drives_go(stage: &mut Stage) -> Verdict {
+pub(super) async fn drives_go(stage: &mut Stage) -> Verdict {
     let all = stage.reports().drives.clone();
     let mut drives = Drives { map: stage.map.clone(), all: all.clone(), gone: BTreeSet::new(), barred: BTreeSet::new() };
     let allocator = Allocator::new(&stage.map);
@@ -92,7 +92,7 @@ pub async fn drives_go(stage: &mut Stage) -> Verdict {
 }
 
 /// Drives that were declared lost make no large outage of a later failure. Its rebuild begins after the short delay.
-pub async fn lost_drives_do_not_count(stage: &mut Stage) -> Verdict {
+pub(super) async fn lost_drives_do_not_count(stage: &mut Stage) -> Verdict {
     let volume = stage.sealed([0; 6]).await?;
     for node in 1..6 {
         let drive = stage.place(node, 1).drive;

@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-pub const DRIVE_BYTES: u64 = 20 << 36;
+pub(super) const DRIVE_BYTES: u64 = 20 << 36;
 /// The least free space of a drive that is the target of a move: a twentieth.
-pub const ROOM_FOR_MOVES: u64 = 1 << 36;
+pub(super) const ROOM_FOR_MOVES: u64 = 1 << 36;
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 
 /// What all nodes say. Each says the part that is about its own drives.
 #[derive(Default)]
-pub struct Reports {
+pub(super) struct Reports {
     pub drives: Vec<SlotPlace>,
     pub closed: BTreeSet<DriveId>,
     pub without_replicas: BTreeSet<DriveId>,
@@ -31,13 +31,13 @@ pub struct Reports {
 }
 
 impl Reports {
-    pub fn room_of(&self, node: NodeId) -> Vec<DriveRoom> {
+    pub(super) fn room_of(&self, node: NodeId) -> Vec<DriveRoom> {
         let slots = |drive| self.roomy.iter().filter(|(on, _)| *on == drive).map(|(_, slot)| *slot).collect();
         self.drives_of(node).map(|drive| DriveRoom { drive, slots: slots(drive) }).collect()
     }
 
     /// No drive has room for a move.
-    pub fn fill_drives(&mut self) {
+    pub(super) fn fill_drives(&mut self) {
         self.free_bytes = self.drives.iter().map(|place| (place.drive, ROOM_FOR_MOVES - 1)).collect();
     }
 
@@ -60,7 +60,7 @@ impl Reports {
 }
 
 /// Reports until it is dropped. A report that fails is made again with the next.
-pub async fn play(node: NodeId, control: Client, reports: Arc<Mutex<Reports>>) {
+pub(super) async fn play(node: NodeId, control: Client, reports: Arc<Mutex<Reports>>) {
     let shared = reports.clone();
     let _heartbeats = control.heartbeat(move || lock(&shared).heartbeat(node));
     let mut had_copies = false;
@@ -92,6 +92,6 @@ async fn report(node: NodeId, control: &Client, reports: &Mutex<Reports>, had_co
     Ok(())
 }
 
-pub fn lock(reports: &Mutex<Reports>) -> MutexGuard<'_, Reports> {
+pub(super) fn lock(reports: &Mutex<Reports>) -> MutexGuard<'_, Reports> {
     reports.lock().expect("nothing panics under this lock")
 }

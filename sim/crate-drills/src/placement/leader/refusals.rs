@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const WRITER: NodeId = NodeId(1);
 
-pub async fn run(stage: &mut Stage) -> Verdict {
+pub(super) async fn run(stage: &mut Stage) -> Verdict {
     stage.reports().tells_room = true;
     stage.settle().await?;
     creations_fail(stage).await?;

@@ -11,7 +11,7 @@ use rand::seq::SliceRandom;
 
 const WRITER: NodeId = NodeId(1);
 
-pub async fn run(stage: &mut Stage) -> Verdict {
+pub(super) async fn run(stage: &mut Stage) -> Verdict {
     stage.reports().tells_room = true;
     emptiest_go_first(stage).await?;
     stage.reports().roomy.clear();

@@ -25,18 +25,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// A report and a pass of the leader, in seconds.
-pub const NOTICED_S: f64 = 5.0;
-pub const SCHEME: Scheme = Scheme::ReedSolomon { k: 4, m: 2 };
+pub(super) const NOTICED_S: f64 = 5.0;
+pub(super) const SCHEME: Scheme = Scheme::ReedSolomon { k: 4, m: 2 };
 /// What keepers give as the reason of a failure.
-pub const FAILURE: &str = "the drill says so";
+pub(super) const FAILURE: &str = "the drill says so";
 /// The id under which the operator calls. It never reports room, as a gateway of an older build.
-pub const OPERATOR: NodeId = NodeId(99);
+pub(super) const OPERATOR: NodeId = NodeId(99);
 const FIRST_VOTER: u64 = 100;
 /// The command that [`RiggedRoot`] takes for a group recovery.
 const RECOVER: &[u8] = b"\xffrecover";
 
 #[derive(Clone, Copy)]
-pub struct Setup {
+pub(super) struct Setup {
     /// Zones, racks of a zone, nodes of a rack, and drives of a node.
     pub shape: (u64, u64, u64, u16),
     /// Seconds until a drive that is away counts as gone. A large outage gets twice as many.
@@ -48,10 +48,10 @@ pub struct Setup {
 }
 
 impl Setup {
-    pub const USUAL: Setup = Setup { shape: (3, 1, 2, 4), rebuild_after_s: 600, root_voters: 1, partitions: 0 };
+    pub(super) const USUAL: Setup = Setup { shape: (3, 1, 2, 4), rebuild_after_s: 600, root_voters: 1, partitions: 0 };
 }
 
-pub struct Stage {
+pub(super) struct Stage {
     pub map: ClusterMap,
     pub random: ChaCha12Rng,
     /// The operator's.
@@ -122,7 +122,7 @@ impl StateMachine for RiggedRoot {
 
 impl Stage {
     /// Returns when the root group knows all commands. The cluster stays at level 1, because no node says which level it knows.
-    pub async fn start(setup: Setup, mut drives: Vec<SimDrive>, random: ChaCha12Rng) -> Result<Stage, String> {
+    pub(super) async fn start(setup: Setup, mut drives: Vec<SimDrive>, random: ChaCha12Rng) -> Result<Stage, String> {
         let Setup { shape, rebuild_after_s, root_voters, partitions } = setup;
         let address = |node: NodeId| SocketAddr::new(Outsider::LeaderDrill.address(), 7000 + node.0 as u16);
         let mut map = spread::map(shape.0, shape.1, shape.2, shape.3);
@@ -193,29 +193,29 @@ impl Stage {
         Ok(stage)
     }
 
-    pub fn reports(&self) -> MutexGuard<'_, Reports> {
+    pub(super) fn reports(&self) -> MutexGuard<'_, Reports> {
         nodes::lock(&self.reports)
     }
 
     /// Counts the commands or queries of a kind, and answers them with `error`, if there is one.
-    pub fn rig(&self, kind: &'static str, error: Option<Error>, is_applied: bool) {
+    pub(super) fn rig(&self, kind: &'static str, error: Option<Error>, is_applied: bool) {
         *self.rig.lock().expect("nothing panics under this lock") = Some(Rig { kind, error, is_applied, count: 0 });
     }
 
-    pub fn refuse(&self, kind: &'static str, error: Error) {
+    pub(super) fn refuse(&self, kind: &'static str, error: Error) {
         self.rig(kind, Some(error), false);
     }
 
     /// Returns how many there were.
-    pub fn unrig(&self) -> usize {
+    pub(super) fn unrig(&self) -> usize {
         self.rig.lock().expect("nothing panics under this lock").take().map_or(0, |rig| rig.count)
     }
 
-    pub fn silence(&mut self, node: NodeId) {
+    pub(super) fn silence(&mut self, node: NodeId) {
         self.playing.remove(&node);
     }
 
-    pub fn wake_all(&mut self) {
+    pub(super) fn wake_all(&mut self) {
         for node in self.map.nodes.iter().map(|node| node.id) {
             let playing = nodes::play(node, self.new_client(node), self.reports.clone());
             self.playing.entry(node).or_insert_with(|| task::spawn(playing));
@@ -223,48 +223,48 @@ impl Stage {
     }
 
     /// Waits until the leader has all reports, and knows the volumes that were made behind its back.
-    pub async fn settle(&self) -> Verdict {
+    pub(super) async fn settle(&self) -> Verdict {
         wait(2.5).await;
         done(self.control.health(soon()).await).map(drop)
     }
 
     /// A client at `node`, with empty caches.
-    pub fn new_client(&self, node: NodeId) -> Client {
+    pub(super) fn new_client(&self, node: NodeId) -> Client {
         Client::new(self.lines[&node].0.clone(), self.lines[&node].1.clone())
     }
 
-    pub fn groups(&self) -> &consensus::Client {
+    pub(super) fn groups(&self) -> &consensus::Client {
         self.groups_at(OPERATOR)
     }
 
-    pub fn groups_at(&self, node: NodeId) -> &consensus::Client {
+    pub(super) fn groups_at(&self, node: NodeId) -> &consensus::Client {
         &self.lines[&node].1
     }
 
-    pub async fn propose(&self, command: Command) -> Result<Reply, String> {
+    pub(super) async fn propose(&self, command: Command) -> Result<Reply, String> {
         let answer = self.groups().propose(ROOT, None, wire::encode(&command).into(), soon()).await.map_err(|error| error.to_string())?;
         done(wire::decode::<Answer>(&answer).map_err(|error| error.to_string())?.result)
     }
 
     /// Changes the rows as a group recovery does.
-    pub async fn recover(&self) -> Verdict {
+    pub(super) async fn recover(&self) -> Verdict {
         self.groups().propose(ROOT, None, RECOVER.into(), soon()).await.map(drop).map_err(|error| error.to_string())
     }
 
-    pub fn place(&self, node: usize, ordinal: usize) -> SlotPlace {
+    pub(super) fn place(&self, node: usize, ordinal: usize) -> SlotPlace {
         SlotPlace { node: self.map.nodes[node].id, drive: self.map.nodes[node].drives[ordinal].id }
     }
 
     /// One slot on each of six nodes, on the drives of these ordinals.
-    pub fn layout(&self, ordinals: [usize; 6]) -> Vec<SlotPlace> {
+    pub(super) fn layout(&self, ordinals: [usize; 6]) -> Vec<SlotPlace> {
         ordinals.into_iter().enumerate().map(|(node, ordinal)| self.place(node, ordinal)).collect()
     }
 
-    pub async fn sealed(&self, ordinals: [usize; 6]) -> Result<Volume, String> {
+    pub(super) async fn sealed(&self, ordinals: [usize; 6]) -> Result<Volume, String> {
         self.create(SCHEME, self.layout(ordinals), false, VolumeState::Sealed).await
     }
 
-    pub async fn create(&self, scheme: Scheme, slots: Vec<SlotPlace>, at_risk: bool, state: VolumeState) -> Result<Volume, String> {
+    pub(super) async fn create(&self, scheme: Scheme, slots: Vec<SlotPlace>, at_risk: bool, state: VolumeState) -> Result<Volume, String> {
         let Reply::Volume(new) = self.propose(Command::CreateVolume { scheme, slots, at_risk }).await? else {
             return Err("no volume is created".to_owned());
         };
@@ -276,7 +276,7 @@ impl Stage {
         self.volume(new.id).await
     }
 
-    pub async fn volume(&self, id: VolumeId) -> Result<Volume, String> {
+    pub(super) async fn volume(&self, id: VolumeId) -> Result<Volume, String> {
         let volume = done(self.control.volume_and_work(id, soon()).await)?.0;
         self.is_pushed(&volume).await.map(|()| volume)
     }
@@ -291,7 +291,7 @@ impl Stage {
         Ok(())
     }
 
-    pub async fn volumes(&self) -> Result<Vec<Volume>, String> {
+    pub(super) async fn volumes(&self) -> Result<Vec<Volume>, String> {
         let mut all: Vec<Volume> = Vec::new();
         loop {
             let page = done(self.control.volumes(all.last().map_or(VolumeId(0), |last| last.id), soon()).await)?;
@@ -306,12 +306,12 @@ impl Stage {
         }
     }
 
-    pub async fn work(&self, id: VolumeId) -> Result<Option<Work>, String> {
+    pub(super) async fn work(&self, id: VolumeId) -> Result<Option<Work>, String> {
         Ok(done(self.control.volume_and_work(id, soon()).await)?.1)
     }
 
     /// Demands that work on a volume begins within `seconds`.
-    pub async fn work_begins(&self, when: &str, id: VolumeId, seconds: f64) -> Result<Work, String> {
+    pub(super) async fn work_begins(&self, when: &str, id: VolumeId, seconds: f64) -> Result<Work, String> {
         let deadline = time::now() + Duration::from_secs_f64(seconds);
         loop {
             if let Some(work) = self.work(id).await? {
@@ -323,24 +323,24 @@ impl Stage {
     }
 
     /// Reports a failure, for which the target is to blame or not.
-    pub async fn fail(&self, work: &Work, target: bool) -> Verdict {
+    pub(super) async fn fail(&self, work: &Work, target: bool) -> Verdict {
         done(self.control.not_filled(work, FillFailure { why: FAILURE.to_owned(), target, seen: Epoch(0) }, soon()).await)
     }
 
     /// All slots of a volume have room. The fullest has `used_bytes`.
-    pub fn give_room(&self, volume: &Volume, used_bytes: u64) {
+    pub(super) fn give_room(&self, volume: &Volume, used_bytes: u64) {
         let used = |slot| if slot == 3 { used_bytes } else { 1 };
         let roomy = |slot| RoomySlot { at: address(volume, slot), scheme: volume.scheme, used_bytes: used(slot) };
         self.reports().roomy.extend(volume.slots.iter().zip(0..).map(|(place, slot)| (place.drive, roomy(slot))));
     }
 
     /// The volume that the leader offers to a writer at `node`.
-    pub async fn offer(&self, node: NodeId, avoid: &[DriveId]) -> Result<Volume, String> {
+    pub(super) async fn offer(&self, node: NodeId, avoid: &[DriveId]) -> Result<Volume, String> {
         Ok(Volume::clone(&*done(self.new_client(node).volume_for_writing(avoid, soon()).await)?))
     }
 
     /// Builds or reopens a volume, as its writer would.
-    pub async fn open(&self, volume: &Volume) -> Verdict {
+    pub(super) async fn open(&self, volume: &Volume) -> Verdict {
         let open = match (volume.state, volume.epoch) {
             (VolumeState::Open, _) => return Ok(()),
             (_, Epoch(1)) => self.control.volume_built(volume.id, soon()).await,
@@ -350,21 +350,21 @@ impl Stage {
     }
 }
 
-pub fn address(volume: &Volume, slot: u8) -> SlotAddress {
+pub(super) fn address(volume: &Volume, slot: u8) -> SlotAddress {
     SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) }
 }
 
-pub fn soon() -> Instant {
+pub(super) fn soon() -> Instant {
     time::now() + Duration::from_secs(10)
 }
 
-pub async fn wait(seconds: f64) {
+pub(super) async fn wait(seconds: f64) {
     time::sleep(Duration::from_secs_f64(seconds)).await;
 }
 
 /// Demands that a call succeeds.
 #[track_caller]
-pub fn done<T>(outcome: Result<T, Error>) -> Result<T, String> {
+pub(super) fn done<T>(outcome: Result<T, Error>) -> Result<T, String> {
     let at = std::panic::Location::caller();
     outcome.map_err(|error| format!("the call at {at} fails: {error}"))
 }

@@ -10,12 +10,12 @@ use rand::RngExt;
 use runtime::time;
 use std::time::Duration;
 
-pub const SETUP: Setup = Setup { root_voters: 2, ..Setup::USUAL };
+pub(super) const SETUP: Setup = Setup { root_voters: 2, ..Setup::USUAL };
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = Duration::from_hours(24);
 const HOMES: [Home; 2] = [Home { bucket: BucketId(1), key_hash: 1 }, Home { bucket: BucketId(1), key_hash: 2 }];
 
-pub async fn leaders_change(stage: &mut Stage) -> Verdict {
+pub(super) async fn leaders_change(stage: &mut Stage) -> Verdict {
     let (roomy, damaged, closed) = (stage.sealed([0; 6]).await?, stage.sealed([1; 6]).await?, stage.place(5, 3).drive);
     let (writer, keeper) = (NodeId(stage.random.random_range(1..=6)), damaged.slots[0].node);
     stage.give_room(&roomy, 2);
@@ -57,7 +57,7 @@ async fn tell_room(stage: &Stage, last: NodeId) -> Verdict {
     Ok(())
 }
 
-pub async fn hand_over(stage: &Stage) -> Verdict {
+pub(super) async fn hand_over(stage: &Stage) -> Verdict {
     let leader = || stage.hosts.iter().find(|(_, host)| host.leads(ROOT).is_some()).map(|(node, _)| *node);
     let (former, deadline) = (leader().ok_or("the root group has no leader")?, soon());
     while leader().is_none_or(|leader| leader == former) {
@@ -107,7 +107,7 @@ async fn are_held(control: &control::Client, age: Duration) -> Result<[bool; 2],
 }
 
 /// Nothing replaces a drive that may still serve. A new drive gets into the map, and takes slots.
-pub async fn drives_are_replaced(stage: &mut Stage) -> Verdict {
+pub(super) async fn drives_are_replaced(stage: &mut Stage) -> Verdict {
     let volume = stage.sealed([0; 6]).await?;
     stage.reports().fill_drives();
     stage.settle().await?;

@@ -26,7 +26,7 @@ impl Row for LaterNote {
     const ROWS_MAX: usize = Note::ROWS_MAX;
 }
 
-pub async fn run(stage: &Stage) -> Verdict {
+pub(super) async fn run(stage: &Stage) -> Verdict {
     rows_are_edited(stage).await?;
     keys_are_rotated(&stage.control).await?;
     permissions_are_confirmed(stage).await

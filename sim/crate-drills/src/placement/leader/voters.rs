@@ -13,9 +13,9 @@ use rand::RngExt;
 use runtime::time;
 use std::time::Duration;
 
-pub const SETUP: Setup = Setup { shape: (3, 1, 1, 3), partitions: 5, ..Setup::USUAL };
+pub(super) const SETUP: Setup = Setup { shape: (3, 1, 1, 3), partitions: 5, ..Setup::USUAL };
 /// One drive is free for each group.
-pub const ROOT_SETUP: Setup = Setup { shape: (3, 1, 2, 1), root_voters: 0, partitions: 1, ..Setup::USUAL };
+pub(super) const ROOT_SETUP: Setup = Setup { shape: (3, 1, 2, 1), root_voters: 0, partitions: 1, ..Setup::USUAL };
 /// A few passes of the leader and an exchange, in seconds.
 const REPLACED_S: u64 = 20;
 /// How often the leader checks the spread of voters.
@@ -31,7 +31,7 @@ enum Cause {
     TargetFails,
 }
 
-pub async fn run(stage: &mut Stage) -> Verdict {
+pub(super) async fn run(stage: &mut Stage) -> Verdict {
     stage.settle().await?;
     let quick = [Cause::BeyondRepair, Cause::LogDamaged, Cause::Lost][stage.random.random_range(0..3)];
     let slow = [Cause::Closed, Cause::ZoneWasFull, Cause::TargetFails][stage.random.random_range(0..3)];
@@ -119,7 +119,7 @@ async fn replace(stage: &mut Stage, cause: Cause) -> Verdict {
 
 /// The root group replaces its own leader or another voter, and a partition's voter too. A watching gateway learns the new voters unasked,
 /// and the next leader hears all nodes and keeps time.
-pub async fn root_voters_leave(stage: &mut Stage) -> Verdict {
+pub(super) async fn root_voters_leave(stage: &mut Stage) -> Verdict {
     let gateway = NodeId(stage.random.random_range(1..=6));
     let _watch = stage.new_client(gateway).watch();
     stage.settle().await?;

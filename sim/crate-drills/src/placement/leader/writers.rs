@@ -44,7 +44,7 @@ const EVENTS: [(Event, [bool; 3]); 10] = [
     (Event::NodeIsUnreachable, [false, false, true]),
 ];
 
-pub async fn run(stage: &mut Stage) -> Verdict {
+pub(super) async fn run(stage: &mut Stage) -> Verdict {
     stage.reports().tells_room = true;
     stage.settle().await?;
     first_volumes(stage).await?;

@@ -17,11 +17,11 @@ const COMMANDS: u32 = 600;
 /// Each is the beginning of the next, or follows it at once.
 const NAMES: [&str; 3] = ["ab", "ab-c", "ac"];
 
-pub fn one<T: Clone>(random: &mut ChaCha12Rng, among: &[T]) -> T {
+pub(super) fn one<T: Clone>(random: &mut ChaCha12Rng, among: &[T]) -> T {
     among[random.random_range(0..among.len())].clone()
 }
 
-pub fn judge(random: &mut ChaCha12Rng) -> Result<(), String> {
+pub(super) fn judge(random: &mut ChaCha12Rng) -> Result<(), String> {
     let mut map = spread::map(random);
     while map.nodes.iter().flat_map(|node| &node.drives).count() < 2 {
         map = spread::map(random);

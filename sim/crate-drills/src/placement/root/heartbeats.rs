@@ -32,7 +32,7 @@ struct HeardNode {
     era: u64,
 }
 
-pub fn judge(random: &mut ChaCha12Rng) -> Result<(), String> {
+pub(super) fn judge(random: &mut ChaCha12Rng) -> Result<(), String> {
     let map = spread::map(random);
     let mut heard: BTreeMap<NodeId, HeardNode> = map.nodes.iter().map(|node| (node.id, HeardNode::default())).collect();
     let (mut watch, mut mute, mut broken) = (Liveness::default(), BTreeSet::new(), BTreeSet::new());

@@ -26,7 +26,7 @@ fn everyone(members: &Members) -> Vec<ReplicaPlace> {
     all
 }
 
-pub fn judge(random: &mut ChaCha12Rng) -> Result<(), String> {
+pub(super) fn judge(random: &mut ChaCha12Rng) -> Result<(), String> {
     let mut members = Members::founding(&GroupSpec { group: GroupId(1), voters: (1..=3).map(place).collect() });
     for _ in 0..CHANGES {
         let (last, all) = (members.last.0, everyone(&members));

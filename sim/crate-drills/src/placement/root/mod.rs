@@ -8,7 +8,7 @@ mod spread;
 use jepsen_like::violation::Violation;
 use runtime::side::stream_for;
 
-pub fn run(seed: u64) -> Vec<Violation> {
+pub(crate) fn run(seed: u64) -> Vec<Violation> {
     let stream = |name: &str| stream_for(seed, name, 0, 0);
     let found = [
         ("root-as-modelled", drawn::judge(&mut stream("drawn commands"))),

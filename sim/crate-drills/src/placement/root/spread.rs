@@ -15,7 +15,7 @@ const MAPS: usize = 12;
 const CHOICES: usize = 8;
 
 /// Up to three zones, with nodes, racks and drives in uneven numbers.
-pub fn map(random: &mut ChaCha12Rng) -> ClusterMap {
+pub(super) fn map(random: &mut ChaCha12Rng) -> ClusterMap {
     let mut nodes = Vec::new();
     for zone in 0..random.random_range(1..=3) {
         for _ in 0..random.random_range(1..=3) {
@@ -34,7 +34,7 @@ pub fn map(random: &mut ChaCha12Rng) -> ClusterMap {
     ClusterMap { cluster: ClusterId(7), version: 1, nodes }
 }
 
-pub fn judge(random: &mut ChaCha12Rng) -> Result<(), String> {
+pub(super) fn judge(random: &mut ChaCha12Rng) -> Result<(), String> {
     for _ in 0..MAPS {
         let mut map = map(random);
         let every: Vec<(NodeId, DriveId)> = drives(&map).map(|(node, drive)| (node.id, drive)).collect();

@@ -39,7 +39,7 @@ enum Choice {
     RestoresWithoutRestart,
 }
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     on_own_machine("newer-copy-drill", Outsider::StoreDrill, async move {
         use Choice::*;
         let choice = [StartsTheNodes, RecoversAllDrives, RestoresFromNothing, RecoversOneDrive, RestoresWithoutRestart][seed as usize % 5];

@@ -94,7 +94,7 @@ const BESIDE_A_LONE_NODE: Budget =
 
 /// It strikes a drive that has shards, or its node. The client's gateway is on another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub(super) enum Fault {
     NodeStops,
     NodeDies,
     NodeGoesSilent,
@@ -110,7 +110,7 @@ pub enum Fault {
 use Fault::*;
 
 impl Fault {
-    pub const ALL: [Fault; 9] =
+    pub(super) const ALL: [Fault; 9] =
         [NodeStops, NodeDies, NodeGoesSilent, NodeIsCutOff, DriveFails, DriveHangs, DriveIsSlow, DriveIsFull, QuorumIsLost];
 
     /// The longest wait for a write and for a read while the fault is new, in milliseconds. Leaders that are lost need an election, and

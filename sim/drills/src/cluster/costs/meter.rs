@@ -9,7 +9,7 @@ use storage::messages::{APPEND, READ};
 
 /// What is counted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unit {
+pub(super) enum Unit {
     /// Attempts to propose a command to a group.
     Commands,
     /// Attempts to query a group.
@@ -57,11 +57,11 @@ const UNITS: [Unit; 14] = [
 ];
 
 /// The most of some units. A unit that is not listed may not occur.
-pub type Budget<'a> = &'a [(Unit, u64)];
+pub(super) type Budget<'a> = &'a [(Unit, u64)];
 
 /// What a store does by itself, as measured. A budget allows [`MARGIN`] times as much.
 #[derive(Clone, Copy)]
-pub struct Background {
+pub(super) struct Background {
     pub in_ten_seconds: Budget<'static>,
     /// Besides, at any moment: a round of upkeep, a checkpoint, a new volume.
     pub at_once: Budget<'static>,
@@ -69,14 +69,14 @@ pub struct Background {
 
 /// The [`OtherCalls`] of six healthy nodes in ten seconds: 24 for map notes, 6 for reports, and 11 for milestones. Every 15 s each node
 /// checks the root's milestone, and the five voters of both partitions check theirs if the log has grown.
-pub const PERIODIC_CALLS: u64 = 24 + 6 + 11;
+pub(super) const PERIODIC_CALLS: u64 = 24 + 6 + 11;
 
 /// Background work may take so many times what was measured. The rounds of different jobs can meet, and a fault can strike at a bad
 /// moment. A retry that has lost its pause costs far more than either.
-pub const MARGIN: u64 = 3;
+pub(super) const MARGIN: u64 = 3;
 
 /// Of a healthy store.
-pub const IDLE: Background = Background {
+pub(super) const IDLE: Background = Background {
     in_ten_seconds: &[
         (Commands, 1),
         (Queries, 88),
@@ -105,13 +105,13 @@ pub const IDLE: Background = Background {
 const COPY: Budget = &[(CopyCalls, 6), (Queries, 110), (RaftCasts, 700), (OtherCalls, 110), (Syncs, 60), (DiskOperations, 400)];
 
 /// The counts at one moment.
-pub struct Meter {
+pub(super) struct Meter {
     at: Instant,
     counts: [u64; UNITS.len()],
 }
 
 impl Meter {
-    pub fn read(cluster: &Cluster) -> Meter {
+    pub(super) fn read(cluster: &Cluster) -> Meter {
         let mut counts = [0; UNITS.len()];
         for (method, calls) in side::calls() {
             counts[unit_of(method) as usize] += calls.count;
@@ -125,7 +125,7 @@ impl Meter {
     }
 
     /// How much of `unit` was used since this reading.
-    pub fn used(&self, cluster: &Cluster, unit: Unit) -> u64 {
+    pub(super) fn used(&self, cluster: &Cluster, unit: Unit) -> u64 {
         Meter::read(cluster).counts[unit as usize] - self.counts[unit as usize]
     }
 
@@ -134,7 +134,7 @@ impl Meter {
     /// Units that the requests use get no [`MARGIN`], because it would hide one more shard or sync in each request. Queries are the
     /// exception: periodic jobs make many, so the trial of requests counts those of its cheapest request separately.
     /// Warnings get no margin beside requests either: they are the only sign of a read that asks a closed drive again and again.
-    pub fn demand(&self, cluster: &Cluster, what: &str, requests: u64, each: Budget, background: Background) -> Verdict {
+    pub(super) fn demand(&self, cluster: &Cluster, what: &str, requests: u64, each: Budget, background: Background) -> Verdict {
         let (later, ms) = (Meter::read(cluster), time::since(self.at).as_millis() as u64);
         let copies = if self.used(cluster, CopyCalls) > 0 { 1 + ms / 60_000 } else { 0 };
         let mut excesses = Vec::new();
@@ -159,7 +159,7 @@ impl Meter {
 }
 
 /// Demands that `what` has taken at most `most_ms` since `begun`.
-pub fn waited(what: &str, begun: Instant, most_ms: u64) -> Verdict {
+pub(super) fn waited(what: &str, begun: Instant, most_ms: u64) -> Verdict {
     let took = time::since(begun);
     demand(took.as_millis() <= u128::from(most_ms), || format!("{what} took {took:?}, and {most_ms} ms are enough"))
 }

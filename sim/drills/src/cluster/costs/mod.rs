@@ -45,7 +45,7 @@ enum Trial {
     Under(Fault),
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let trial = match random.random_range(0..10) {
         0..2 => Trial::Requests,
         2..4 => Trial::Upkeep,

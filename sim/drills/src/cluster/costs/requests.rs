@@ -12,7 +12,7 @@ use std::time::Duration;
 const WARMING: u64 = 4;
 const METERED: u64 = 32;
 /// What begins with a start, such as the first comparison of slots, is over by then.
-pub const SETTLED: Duration = Duration::from_secs(10);
+pub(super) const SETTLED: Duration = Duration::from_secs(10);
 const LEFT_ALONE: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy, Debug)]

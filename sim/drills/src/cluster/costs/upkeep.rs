@@ -43,7 +43,7 @@ const ROUNDS: Background = Background {
 const COLLECTED_MS: u64 = 8_000;
 
 /// `knobs` with short rounds.
-pub fn hurried(knobs: Knobs) -> Knobs {
+pub(super) fn hurried(knobs: Knobs) -> Knobs {
     let ms = ROUND.as_millis() as u64;
     Knobs { scrub_within_ms: ms, audit_after_ms: ms, day_ms: Some(ms), collect_after_ms: COLLECT_AFTER.as_millis() as u64, ..knobs }
 }

@@ -25,7 +25,7 @@ const ALARM_WITHIN: Duration = Duration::from_secs(10);
 
 /// The metadata copy is made after the first writes, and a machine may miss the third.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Phase {
+pub(super) enum Phase {
     Before,
     First,
     Second,
@@ -62,7 +62,7 @@ impl KeyHistory {
     }
 }
 
-pub struct Ledger {
+pub(super) struct Ledger {
     keys: BTreeMap<String, KeyHistory>,
     /// The losses of all plans whose digest the operator has given.
     pub accepted: Vec<Loss>,
@@ -71,7 +71,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    pub async fn new(store: &Store) -> Result<Ledger, String> {
+    pub(super) async fn new(store: &Store) -> Result<Ledger, String> {
         let bucket = done("listing buckets", store.cluster.operator().buckets(PATIENCE).await)?.remove(0);
         let history = |key: String| {
             let partition = bucket.partitions.of_hash(Home::of(bucket.id, &key).key_hash).expect("a bucket has partitions");
@@ -84,7 +84,7 @@ impl Ledger {
     }
 
     /// Splits a drawn partition that has some objects.
-    pub async fn split_if(&mut self, splits: bool, store: &mut Store) -> Verdict {
+    pub(super) async fn split_if(&mut self, splits: bool, store: &mut Store) -> Verdict {
         let living = self.keys.values().filter(|history| history.writes.last().is_some_and(|write| write.content.is_some()));
         let living = Vec::from_iter(living.map(|history| history.partition));
         let large = living.iter().copied().filter(|one| living.iter().filter(|other| *other == one).count() > 2);
@@ -100,12 +100,12 @@ impl Ledger {
         Ok(())
     }
 
-    pub async fn remove_access_key(&self, store: &Store) -> Verdict {
+    pub(super) async fn remove_access_key(&self, store: &Store) -> Verdict {
         demand(self.is_access_key_served(store).await, || "a new access key does not work".to_owned())?;
         done("removing an access key", store.cluster.operator().remove_identity(&self.access_key.identity.access_key, soon()).await)
     }
 
-    pub async fn judge_access_key(&self, store: &Store) -> Verdict {
+    pub(super) async fn judge_access_key(&self, store: &Store) -> Verdict {
         let is_right = self.accepted.contains(&Loss::Withdrawals) || !self.is_access_key_served(store).await;
         demand(is_right, || format!("a removed access key works again. Accepted: {:?}", self.accepted))
     }
@@ -120,7 +120,7 @@ impl Ledger {
     }
 
     /// Writes or deletes some keys through one node, and leaves time for all followers to get that.
-    pub async fn write(&mut self, store: &mut Store, node: usize, phase: Phase) -> Verdict {
+    pub(super) async fn write(&mut self, store: &mut Store, node: usize, phase: Phase) -> Verdict {
         let client = store.cluster.client(node);
         for (key, history) in &mut self.keys {
             if !store.random.random_bool(if phase == Phase::First { 0.8 } else { 0.4 }) {
@@ -143,7 +143,7 @@ impl Ledger {
     }
 
     /// Reads the files of all drives that have not died. They had enough shards of `blobs_before_rot`.
-    pub fn note_what_is_left(&mut self, store: &Store, disaster: &Disaster, blobs_before_rot: &[BlobId]) -> Verdict {
+    pub(super) fn note_what_is_left(&mut self, store: &Store, disaster: &Disaster, blobs_before_rot: &[BlobId]) -> Verdict {
         for (index, machine) in store.cluster.machines.iter().enumerate() {
             for drive in machine.drives().iter().filter(|drive| !drive.has_failed()) {
                 let replicas = done("listing replicas", consensus::inspect::stored_replicas(drive.inspect().as_ref()))?;
@@ -168,7 +168,7 @@ impl Ledger {
     }
 
     /// A second disaster has struck `drive`. What the other drives held after the first one is still owed, since nothing was confirmed.
-    pub fn note_second_loss(&mut self, store: &Store, drive: &SimDrive) {
+    pub(super) fn note_second_loss(&mut self, store: &Store, drive: &SimDrive) {
         let shards = store.shards();
         let slots_of = |blob: &BlobId| BTreeSet::from_iter(shards.iter().filter(|shard| shard.blob == *blob).map(|shard| shard.slot)).len();
         for history in self.keys.values_mut() {
@@ -182,7 +182,7 @@ impl Ledger {
 
     /// Judges each key. Those that are rightly unreadable are then deleted, as `status` advises. `is_well` is what the store has
     /// just said.
-    pub async fn judge(&mut self, store: &mut Store, is_well: bool) -> Verdict {
+    pub(super) async fn judge(&mut self, store: &mut Store, is_well: bool) -> Verdict {
         let (client, mut unreadable, mut outdated) = (store.client(), Vec::new(), 0);
         for (key, history) in &self.keys {
             let wrong = |what: &str| format!("key {key} {what}: {history:?}. Accepted: {:?}", self.accepted);

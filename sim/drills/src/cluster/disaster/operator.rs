@@ -36,15 +36,15 @@ pub(super) struct PlanFollower<'a> {
     cut: Vec<StepKind>,
 }
 
-pub struct SimMachine(pub NodeId, pub Machine);
+pub(crate) struct SimMachine(pub NodeId, pub Machine);
 
 impl<'a> PlanFollower<'a> {
-    pub fn new(store: &'a mut Store, ledger: &'a mut Ledger) -> PlanFollower<'a> {
+    pub(super) fn new(store: &'a mut Store, ledger: &'a mut Ledger) -> PlanFollower<'a> {
         PlanFollower { store, ledger, taken: Vec::new(), cut: Vec::new() }
     }
 
     /// The `second` disaster strikes one more drive when it is due, unless the operator has begun to give data up by then.
-    pub async fn recover(mut self, mut second: Option<(usize, DriveFate)>) -> Verdict {
+    pub(super) async fn recover(mut self, mut second: Option<(usize, DriveFate)>) -> Verdict {
         let (mut end, mut index) = (now() + PATIENCE, self.store.random.random_range(0..3));
         let faults = self.store.faults();
         loop {
@@ -310,7 +310,7 @@ impl<'a> PlanFollower<'a> {
 }
 
 /// Whether the status reports objects that cannot be read.
-pub fn names_lost_objects(status: &Overview) -> bool {
+pub(crate) fn names_lost_objects(status: &Overview) -> bool {
     status.checks().iter().any(|row| (row.code, row.result) == ("objects-readable", CheckResult::Failed))
 }
 

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 const WITNESS: usize = 2;
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("two-sites-drill", Outsider::StoreDrill, async move {
         let (drives, single_copy) = [(2, false), (1, true), (1, false)][(seed % 3) as usize];
         let mut plan = Plan::draw("two-sites", &scenario(drives), seed).expect("the drill writes a sound scenario");

@@ -14,7 +14,7 @@ use sim::cluster::{Cluster, Site};
 use sim::plan::{DriveAddress, Knobs, Plan, Shape};
 
 #[derive(Clone, Copy, Debug)]
-pub struct Layout {
+pub(super) struct Layout {
     pub machines: usize,
     /// Of each machine.
     pub drives: usize,
@@ -23,7 +23,7 @@ pub struct Layout {
     pub has_system_disk: bool,
 }
 
-pub const LAYOUTS: [Layout; 6] = [
+pub(super) const LAYOUTS: [Layout; 6] = [
     Layout { machines: 1, drives: 1, scheme: "replicas(1)", has_system_disk: false },
     Layout { machines: 3, drives: 2, scheme: "rs(4,2)", has_system_disk: false },
     Layout { machines: 1, drives: 2, scheme: "replicas(2)", has_system_disk: false },
@@ -43,7 +43,7 @@ expect = { reads = "linearizable", acknowledged = "never lost" }
 "#;
 
 impl Layout {
-    pub fn start(self, seed: u64, mut random: ChaCha12Rng) -> Store {
+    pub(super) fn start(self, seed: u64, mut random: ChaCha12Rng) -> Store {
         let scheme = self.scheme.parse().expect("the table has schemes");
         let shape = Shape { zones: self.machines, nodes_per_zone: 1, drives_per_node: self.drives, scheme };
         let knobs = Knobs {
@@ -69,7 +69,7 @@ impl Layout {
     }
 
     /// Waits until the new store has this layout, and is well.
-    pub async fn prepare(self, store: &mut Store) -> Verdict {
+    pub(super) async fn prepare(self, store: &mut Store) -> Verdict {
         store.await_level().await?;
         if self.has_system_disk {
             self.add_data_drives(store).await?;

@@ -26,7 +26,7 @@ const HOUR: Duration = Duration::from_hours(1);
 /// Enough for a new note, or for the mover to move all objects.
 const SETTLED: Duration = Duration::from_secs(40);
 
-pub async fn go_through(store: &mut Store) -> Verdict {
+pub(super) async fn go_through(store: &mut Store) -> Verdict {
     child_inherits_a_missed_restore(store).await?;
     let client = store.cluster.client(0);
     let machine = &store.cluster.machines[0];

@@ -17,12 +17,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Each write has a size of its own, which therefore names its content.
-pub fn content_of(size: u64) -> Content {
+pub(super) fn content_of(size: u64) -> Content {
     Content::repeating(size, size)
 }
 
 /// Copies as `tar` or `rsync` do: it lists the files once, and skips those that are gone at their turn.
-pub async fn copy_files(source: &SimDrive, pause_max: Duration, random: &mut ChaCha12Rng) -> Result<SimDrive, String> {
+pub(super) async fn copy_files(source: &SimDrive, pause_max: Duration, random: &mut ChaCha12Rng) -> Result<SimDrive, String> {
     let image = SimDrive::new("a copy", DRIVE_BYTES);
     let target = image.mount();
     let mut files = source.files();
@@ -36,7 +36,7 @@ pub async fn copy_files(source: &SimDrive, pause_max: Duration, random: &mut Cha
 }
 
 /// Gives the root group's state files on `drive` the contents that they have on `old`. The log stays.
-pub fn set_root_state_back(drive: &SimDrive, old: &SimDrive) -> disk::Result<()> {
+pub(super) fn set_root_state_back(drive: &SimDrive, old: &SimDrive) -> disk::Result<()> {
     let disk = drive.mount();
     for file in old.files().iter().filter(|file| file.name.starts_with("raft/g0-") && file.name.ends_with(".redb")) {
         disk.open(&file.name, Open::OrNew)?.set_len(0)?;
@@ -46,17 +46,17 @@ pub fn set_root_state_back(drive: &SimDrive, old: &SimDrive) -> disk::Result<()>
 }
 
 /// Snapshots of all drives, machine by machine.
-pub fn of_drives(store: &Store) -> Vec<SimDrive> {
+pub(super) fn of_drives(store: &Store) -> Vec<SimDrive> {
     store.cluster.machines.iter().flat_map(Machine::drives).map(|drive| drive.copy(&format!("image of {}", drive.label()))).collect()
 }
 
-pub fn remove_slots(image: &SimDrive) -> disk::Result<()> {
+pub(super) fn remove_slots(image: &SimDrive) -> disk::Result<()> {
     let disk = image.mount();
     disk.list("slots")?.iter().try_for_each(|entry| disk.remove(&format!("slots/{}", entry.name)))
 }
 
 /// The sizes of the versions that an export saves with the right bytes.
-pub async fn exported(images: &[SimDrive], choose_source: impl FnOnce(&mut ExportRequest)) -> BTreeSet<u64> {
+pub(super) async fn exported(images: &[SimDrive], choose_source: impl FnOnce(&mut ExportRequest)) -> BTreeSet<u64> {
     let mut request = ExportRequest::new(images.iter().map(SimDrive::mount).collect(), SimDrive::new("scratch", 1 << 30).mount());
     request.store_secret = Some(Site::Drill.secrets().store);
     request.all_versions = true;

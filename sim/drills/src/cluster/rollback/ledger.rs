@@ -40,7 +40,7 @@ struct Write {
     is_evident: bool,
 }
 
-pub struct Ledger {
+pub(super) struct Ledger {
     /// The acknowledged writes before the rollback, the oldest first.
     histories: BTreeMap<Object, Vec<Write>>,
     /// The size under each version id, also after the rollback.
@@ -51,12 +51,12 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    pub fn new() -> Ledger {
+    pub(super) fn new() -> Ledger {
         Ledger { histories: BTreeMap::new(), ids: BTreeMap::new(), exportable: BTreeSet::new(), puts: 0 }
     }
 
     /// Creates the buckets, and writes each key.
-    pub async fn fill(&mut self, store: &mut Store) -> Verdict {
+    pub(super) async fn fill(&mut self, store: &mut Store) -> Verdict {
         let client = store.client();
         create_buckets(client.clone(), vec![BUCKET.to_owned(), VERSIONED.to_owned()], soon()).await?;
         let enable = Request::bucket("PUT", VERSIONED).query("versioning", "");
@@ -69,7 +69,7 @@ impl Ledger {
     }
 
     /// Overwrites or deletes a key, and adds a version.
-    pub async fn write_some(&mut self, store: &mut Store) -> Verdict {
+    pub(super) async fn write_some(&mut self, store: &mut Store) -> Verdict {
         let key = store.random.random_range(0..KEYS).to_string();
         if store.random.random_bool(0.2) {
             let client = store.client();
@@ -110,7 +110,7 @@ impl Ledger {
     }
 
     /// Call it before the boot, with the time up to which each disk has everything.
-    pub async fn note_what_is_left(&mut self, store: &Store, disk_times: &[Instant]) {
+    pub(super) async fn note_what_is_left(&mut self, store: &Store, disk_times: &[Instant]) {
         let shards = store.shards();
         for write in self.histories.values_mut().flatten() {
             write.was_whole = write.is_whole(store, &shards);
@@ -123,7 +123,7 @@ impl Ledger {
     }
 
     /// Rule 1, for a store that says it is well.
-    pub async fn judge_losses(&self, store: &Store) -> Verdict {
+    pub(super) async fn judge_losses(&self, store: &Store) -> Verdict {
         let mut lost = Vec::new();
         for ((object, writes), in_effect) in self.histories.iter().zip(self.writes_in_effect(store).await) {
             lost.extend(writes[in_effect?..].iter().filter(|write| write.is_evident).map(|write| format!("{write} of {object:?}")));
@@ -133,7 +133,7 @@ impl Ledger {
 
     /// Rule 3. It covers the last content of an object that has gone back or is not served, and the former content of one that lacks its
     /// shards. A client has replaced all other contents, so the store may have collected them before it met an observer.
-    pub async fn judge_what_is_kept(&self, store: &Store) -> Verdict {
+    pub(super) async fn judge_what_is_kept(&self, store: &Store) -> Verdict {
         let in_effect = self.writes_in_effect(store).await;
         let shards = store.shards();
         let mut deleted = Vec::new();
@@ -154,7 +154,7 @@ impl Ledger {
     }
 
     /// Rule 4. It adds versions through one node, for as long as that takes them.
-    pub async fn judge_new_ids(&mut self, store: &Store, node: usize) -> Verdict {
+    pub(super) async fn judge_new_ids(&mut self, store: &Store, node: usize) -> Verdict {
         let client = store.cluster.client(node).with_timeout(PAUSE);
         // The large ones come last, as they need more drives.
         for count in 0..8 {
@@ -166,7 +166,7 @@ impl Ledger {
     }
 
     /// Deletes the objects that cannot be read, as `status` advises, but none whose content the drives held.
-    pub async fn delete_unreadable(&mut self, store: &Store) {
+    pub(super) async fn delete_unreadable(&mut self, store: &Store) {
         let client = store.cluster.client(0).with_timeout(PAUSE);
         for (object, size) in listed(&client).await.unwrap_or_default() {
             let was_lost = self.histories.values().flatten().any(|write| write.size == Some(size) && !write.was_whole);
@@ -198,7 +198,7 @@ impl Ledger {
 }
 
 /// Rule 2, for a store that says it is well.
-pub async fn judge_listed(store: &Store) -> Verdict {
+pub(super) async fn judge_listed(store: &Store) -> Verdict {
     // Taken first, because a GET may start the repair of what it misses.
     let images = image::of_drives(store);
     let client = store.cluster.client(0);

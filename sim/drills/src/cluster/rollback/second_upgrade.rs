@@ -27,7 +27,7 @@ const OLD_LEVEL: u32 = 9;
 /// Longer than the time between two notes.
 const NOTED: Duration = Duration::from_secs(20);
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     on_own_machine("second-upgrade-drill", Outsider::StoreDrill, async move {
         let layouts = Vec::from_iter(LAYOUTS.into_iter().filter(|layout| !layout.has_system_disk));
         let layout = layouts[seed as usize % layouts.len()];

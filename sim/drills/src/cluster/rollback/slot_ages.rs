@@ -44,7 +44,7 @@ enum Trial {
     RefusedWrites,
 }
 
-pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     use Trial::*;
     let trial = [RefusedWrites, ForgottenVolume, OlderSlots, TooFewSlots][seed as usize % 4];
     let is_slow = matches!(trial, OlderSlots | RefusedWrites);

@@ -12,11 +12,11 @@ use runtime::task::{Task, spawn};
 use runtime::time::sleep;
 use std::time::Duration;
 
-pub const BACKUPS: &str = "backups";
-pub const LOGS: &str = "logs";
-pub const VAULT: &str = "vault";
+pub(super) const BACKUPS: &str = "backups";
+pub(super) const LOGS: &str = "logs";
+pub(super) const VAULT: &str = "vault";
 /// The prefix of the object that no client reads.
-pub const ARCHIVE: &str = "archive";
+pub(super) const ARCHIVE: &str = "archive";
 
 const DAY_MS: u64 = DAY.as_millis() as u64;
 const RULES: &str = "<LifecycleConfiguration>\

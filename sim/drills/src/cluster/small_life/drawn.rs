@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The large objects of one life add up to about this percentage of the room. Their bytes cost processor time.
 const WRITTEN_PERCENT_MAX: u64 = 600;
 
-pub fn life(random: &mut ChaCha12Rng) -> Life {
+pub(super) fn life(random: &mut ChaCha12Rng) -> Life {
     // More drives cost more processor time for each simulated second.
     let (drives, drive_mib, run_count) = one(random, &[(1, 160..=320, 40), (1, 160..=320, 40), (2, 128..=224, 28), (6, 100..=140, 18)]);
     let usual_stop = one(random, &[16 * HOUR, 23 * HOUR, 23 * HOUR, 3 * DAY, 7 * DAY, 9 * DAY]);

@@ -8,7 +8,7 @@ use node_local::settings::{AUDIT_AFTER, SCRUB_WITHIN};
 use std::time::Duration;
 
 /// A run of ten minutes or more, with a right clock and working drives.
-pub struct FullRun {
+pub(super) struct FullRun {
     pub began_ms: u64,
     pub ended_ms: u64,
     /// A fast clock has shown a later date than this run's. The store cannot tell which was right, and may count ages from the later one.
@@ -23,7 +23,7 @@ enum Stage {
 }
 
 #[derive(Clone, Debug)]
-pub struct Due {
+pub(super) struct Due {
     stages: Vec<Stage>,
     ended_stages: usize,
     /// When the present stage began.
@@ -34,27 +34,27 @@ const NEXT_RUN: Stage = Stage::After(Duration::ZERO);
 
 impl Due {
     /// Work that is due at `date_ms`, and so within two full runs from then on.
-    pub fn at(date_ms: u64) -> Due {
+    pub(super) fn at(date_ms: u64) -> Due {
         Due::new(date_ms, &[NEXT_RUN, NEXT_RUN])
     }
 
     /// The end of what a lifecycle rule keeps for so many days. S3 rounds that up to midnight.
-    pub fn after_days(now_ms: u64, days: u32) -> Due {
+    pub(super) fn after_days(now_ms: u64, days: u32) -> Due {
         Due::new(now_ms, &[Stage::AgeBegins, Stage::After(DAY * (days + 1)), NEXT_RUN])
     }
 
     /// The deletion of what a cut upload has left, on drives that have room.
-    pub fn of_orphans(now_ms: u64) -> Due {
+    pub(super) fn of_orphans(now_ms: u64) -> Due {
         Due::new(now_ms, &[NEXT_RUN, Stage::After(AUDIT_AFTER), NEXT_RUN])
     }
 
     /// Catching up with `lag`. Each later stop closes as much as it has lasted, less what passes at 30 times real speed after its start.
-    pub fn of_lag(now_ms: u64, lag: Duration) -> Due {
+    pub(super) fn of_lag(now_ms: u64, lag: Duration) -> Due {
         Due::new(now_ms, &[Stage::After(lag * 3 / 2)])
     }
 
     /// Finding rot takes two rounds of the scrub, as the first may just have passed the place.
-    pub fn of_rot(now_ms: u64) -> Due {
+    pub(super) fn of_rot(now_ms: u64) -> Due {
         Due::new(now_ms, &[Stage::After(SCRUB_WITHIN); 2])
     }
 
@@ -62,7 +62,7 @@ impl Due {
         Due { stages: stages.to_vec(), ended_stages: 0, since_ms }
     }
 
-    pub fn note(&mut self, run: &FullRun) {
+    pub(super) fn note(&mut self, run: &FullRun) {
         let ends_stage = match self.stages.get(self.ended_stages) {
             Some(Stage::After(wait)) => run.began_ms >= self.since_ms + wait.as_millis() as u64,
             Some(Stage::AgeBegins) => run.began_ms >= self.since_ms && !run.follows_fast_clock,
@@ -75,12 +75,12 @@ impl Due {
     }
 
     /// Goes back to the first stage. After a wrong clock, the store counts ages anew.
-    pub fn begin_again(&mut self, now_ms: u64) {
+    pub(super) fn begin_again(&mut self, now_ms: u64) {
         self.ended_stages = 0;
         self.since_ms = self.since_ms.max(now_ms);
     }
 
-    pub fn is_overdue(&self) -> bool {
+    pub(super) fn is_overdue(&self) -> bool {
         self.ended_stages == self.stages.len()
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 const MIB: u64 = 1 << 20;
 /// Objects up to this size still fit after larger ones are refused.
-pub const SMALL_BYTES_MAX: u64 = 4 * MIB;
+pub(super) const SMALL_BYTES_MAX: u64 = 4 * MIB;
 const INLINE_BYTES_MAX: u64 = 8 << 10;
 /// With its header.
 const BLOB_BYTES_MAX: u64 = 8 * MIB + (8 << 10);
@@ -23,22 +23,22 @@ const OBJECT_OVERHEAD_BYTES: u64 = 4 << 10;
 /// Database files grow in large steps, so inline objects take this multiple of their size.
 const INLINE_FACTOR: u64 = 3;
 
-pub type Name = (&'static str, String);
+pub(super) type Name = (&'static str, String);
 
-pub struct StoredObject {
+pub(super) struct StoredObject {
     pub content: Content,
     pub expiry: Option<Deadline>,
 }
 
 /// The end of an object, a lock or an unfinished upload.
 #[derive(Clone)]
-pub struct Deadline {
+pub(super) struct Deadline {
     pub earliest_ms: u64,
     pub due: Due,
 }
 
 /// A locked version or an unfinished upload.
-pub struct HeldItem {
+pub(super) struct HeldItem {
     pub key: String,
     /// Of the version or the upload.
     pub id: String,
@@ -46,7 +46,7 @@ pub struct HeldItem {
     pub end: Deadline,
 }
 
-pub struct Ledger {
+pub(super) struct Ledger {
     drive_bytes: u64,
     data_shards: u64,
     pub objects: BTreeMap<Name, StoredObject>,
@@ -62,7 +62,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(drive_bytes: u64, scheme: Scheme) -> Ledger {
+    pub(super) fn new(drive_bytes: u64, scheme: Scheme) -> Ledger {
         Ledger {
             drive_bytes,
             data_shards: scheme.data() as u64,
@@ -77,71 +77,71 @@ impl Ledger {
     }
 
     /// A key that was never used, and a content of `bytes` that no other has.
-    pub fn new_object(&mut self, prefix: &str, bytes: u64) -> (String, Content) {
+    pub(super) fn new_object(&mut self, prefix: &str, bytes: u64) -> (String, Content) {
         self.names_given += 1;
         // Simulated drives hold repeating contents in little memory.
         (format!("{prefix}/{:05}", self.names_given), Content::repeating(self.names_given, bytes))
     }
 
-    pub fn add(&mut self, bucket: &'static str, key: String, content: Content, expiry: Option<Deadline>) {
+    pub(super) fn add(&mut self, bucket: &'static str, key: String, content: Content, expiry: Option<Deadline>) {
         self.objects.insert((bucket, key), StoredObject { content, expiry });
     }
 
-    pub fn add_cut_upload(&mut self, bucket: &'static str, key: String, content: Content, now_ms: u64) {
+    pub(super) fn add_cut_upload(&mut self, bucket: &'static str, key: String, content: Content, now_ms: u64) {
         self.leftovers.push((self.footprint(content.length), Due::of_orphans(now_ms)));
         self.unacknowledged.insert((bucket, key), StoredObject { content, expiry: None });
     }
 
     /// Records that a write of `bytes` was acknowledged.
-    pub fn note_write(&mut self, bytes: u64) {
+    pub(super) fn note_write(&mut self, bytes: u64) {
         self.small_bytes_since_large = if bytes > SMALL_BYTES_MAX { 0 } else { self.small_bytes_since_large + self.footprint(bytes) };
     }
 
     /// Records that `bytes` were deleted, or written in vain.
-    pub fn note_garbage(&mut self, bytes: u64, now_ms: u64) {
+    pub(super) fn note_garbage(&mut self, bytes: u64, now_ms: u64) {
         self.leftovers.push((self.footprint(bytes), Due::at(now_ms)));
     }
 
     /// This share of the object bytes that fit into the empty store.
-    pub fn percent_of_room(&self, percent: u64) -> u64 {
+    pub(super) fn percent_of_room(&self, percent: u64) -> u64 {
         (self.drive_bytes - self.kept_free_bytes() - LOG_BYTES) * self.data_shards * percent / 100
     }
 
     /// Whether the store must take a write of `bytes`: live data leaves room, or it is a small object and large ones have filled the store.
     /// A part is no small object, as it belongs to an upload of any size.
-    pub fn is_write_owed(&self, bytes: u64, is_part: bool) -> bool {
+    pub(super) fn is_write_owed(&self, bytes: u64, is_part: bool) -> bool {
         let footprint = self.footprint(bytes);
         let fits = self.live_bytes() + footprint + self.kept_free_bytes() <= self.drive_bytes;
         fits || (!is_part && bytes <= SMALL_BYTES_MAX && self.small_bytes_since_large + footprint <= self.margin_bytes() / 8)
     }
 
     /// What live data and the fixed overhead take of each drive, at most.
-    pub fn live_bytes(&self) -> u64 {
+    pub(super) fn live_bytes(&self) -> u64 {
         let held = self.locks.iter().chain(&self.uploads).map(|item| item.content);
         let contents = self.objects.values().map(|object| object.content).chain(held);
         LOG_BYTES + SLACK_BYTES + contents.map(|content| self.footprint(content.length)).sum::<u64>()
     }
 
     /// The least free space of each drive, now that all overdue leftovers must be gone.
-    pub fn free_bytes_min(&self) -> u64 {
+    pub(super) fn free_bytes_min(&self) -> u64 {
         let waiting: u64 = self.leftovers.iter().filter(|(_, due)| !due.is_overdue()).map(|(bytes, _)| bytes).sum();
         self.drive_bytes.saturating_sub(self.live_bytes() + waiting)
     }
 
     /// A drive with less free space is full.
-    pub fn kept_free_bytes(&self) -> u64 {
+    pub(super) fn kept_free_bytes(&self) -> u64 {
         // A very small drive is full a little sooner, so that its last large blob leaves three quarters of the margin.
         let with_one_blob = (self.margin_bytes() * 3 / 4 + BLOB_BYTES_MAX).min(self.drive_bytes / 5);
         self.drive_bytes / 50 + self.margin_bytes().max(with_one_blob)
     }
 
     /// The objects that no rule removes.
-    pub fn lasting_objects(&self) -> Vec<(Name, Content)> {
+    pub(super) fn lasting_objects(&self) -> Vec<(Name, Content)> {
         self.objects.iter().filter(|(_, object)| object.expiry.is_none()).map(|(name, object)| (name.clone(), object.content)).collect()
     }
 
     /// All work that the store owes.
-    pub fn dues(&mut self) -> impl Iterator<Item = &mut Due> {
+    pub(super) fn dues(&mut self) -> impl Iterator<Item = &mut Due> {
         let expiries = self.objects.values_mut().filter_map(|object| object.expiry.as_mut());
         let ends = self.locks.iter_mut().chain(&mut self.uploads).map(|item| &mut item.end);
         expiries.chain(ends).map(|end| &mut end.due).chain(self.leftovers.iter_mut().map(|(_, due)| due))

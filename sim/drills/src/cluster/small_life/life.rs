@@ -6,11 +6,11 @@ use protocol::Scheme;
 use std::fmt;
 use std::time::Duration;
 
-pub const MINUTE: Duration = Duration::from_secs(60);
-pub const HOUR: Duration = Duration::from_hours(1);
-pub const DAY: Duration = Duration::from_hours(24);
+pub(super) const MINUTE: Duration = Duration::from_secs(60);
+pub(super) const HOUR: Duration = Duration::from_hours(1);
+pub(super) const DAY: Duration = Duration::from_hours(24);
 
-pub struct Life {
+pub(super) struct Life {
     pub name: &'static str,
     /// One, two or six.
     pub drives: usize,
@@ -22,7 +22,7 @@ pub struct Life {
 
 /// The time from a start or a resume to the next stop.
 #[derive(Clone, Debug)]
-pub struct Run {
+pub(super) struct Run {
     /// It comes before the chores.
     pub trouble: Option<Trouble>,
     pub chores: Vec<Chore>,
@@ -34,7 +34,7 @@ pub struct Run {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Chore {
+pub(super) enum Chore {
     /// A backup program writes packs of 5 to 9 MiB, until it has written so much or gets a 507.
     Backup {
         percent: u64,
@@ -67,14 +67,14 @@ pub enum Chore {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct CutUpload {
+pub(super) struct CutUpload {
     pub percent: u64,
     /// How much of it is sent when the run ends.
     pub sent_percent: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ending {
+pub(super) enum Ending {
     Stop,
     Kill,
     PowerCut,
@@ -82,7 +82,7 @@ pub enum Ending {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Trouble {
+pub(super) enum Trouble {
     /// A bit flips in the [`Chore::Archive`].
     Rot,
     /// A drive is gone until the next start.
@@ -95,7 +95,7 @@ pub enum Trouble {
 
 impl Life {
     /// The one that `keepstone server` chooses.
-    pub fn scheme(&self) -> Scheme {
+    pub(super) fn scheme(&self) -> Scheme {
         if self.drives == 6 { Scheme::ReedSolomon { k: 4, m: 2 } } else { Scheme::Replicas { n: self.drives as u8 } }
     }
 }
@@ -109,7 +109,7 @@ impl fmt::Display for Life {
 
 impl Run {
     /// A run without trouble that ends by a clean stop.
-    pub fn new(chores: &[Chore], lasts: Duration, then_off: Duration) -> Run {
+    pub(super) fn new(chores: &[Chore], lasts: Duration, then_off: Duration) -> Run {
         Run { trouble: None, chores: chores.to_vec(), lasts, amid_upload: None, ending: Ending::Stop, then_off }
     }
 }

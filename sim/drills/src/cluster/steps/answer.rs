@@ -26,7 +26,7 @@ const LEFT_OUT: [&str; 15] = [
 const DOUBT: &str = "It is not known whether";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub(super) enum Answer {
     /// Success or a refusal that says something about the bucket.
     Final(String),
     /// It may be tried again, and has changed nothing.
@@ -43,7 +43,7 @@ impl fmt::Display for Answer {
 }
 
 impl Answer {
-    pub async fn of(reply: Result<Reply, Error>, bucket: &str) -> Answer {
+    pub(super) async fn of(reply: Result<Reply, Error>, bucket: &str) -> Answer {
         match read(reply, bucket).await {
             Ok(answer) => answer,
             Err(Error::Unsent(why)) => Answer::NotDone(why),
@@ -51,16 +51,16 @@ impl Answer {
         }
     }
 
-    pub fn is_final(&self) -> bool {
+    pub(super) fn is_final(&self) -> bool {
         matches!(self, Answer::Final(_))
     }
 
-    pub fn is_in_doubt(&self) -> bool {
+    pub(super) fn is_in_doubt(&self) -> bool {
         matches!(self, Answer::InDoubt(_))
     }
 
     /// Whether it does not contradict `right`.
-    pub fn fits(&self, right: &Answer) -> bool {
+    pub(super) fn fits(&self, right: &Answer) -> bool {
         self.is_in_doubt() || self == right
     }
 }

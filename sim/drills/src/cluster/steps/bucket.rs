@@ -16,7 +16,7 @@ const FIRST_NUMBER: usize = 10;
 
 /// The requests that make a bucket.
 #[derive(Clone, Copy, Debug)]
-pub struct Recipe {
+pub(super) struct Recipe {
     /// `None`: the bucket does not exist.
     creation: Option<Operation>,
     settings: &'static [Operation],
@@ -24,13 +24,13 @@ pub struct Recipe {
     has_upload: bool,
 }
 
-pub struct Bucket {
+pub(super) struct Bucket {
     pub target: Target,
 }
 
 impl Recipe {
     /// One in which `first` has something to do, mostly.
-    pub fn draw(first: Operation, random: &mut ChaCha12Rng) -> Recipe {
+    pub(super) fn draw(first: Operation, random: &mut ChaCha12Rng) -> Recipe {
         use Operation::*;
         let settings: [&[Operation]; 7] = [
             &[],
@@ -72,7 +72,7 @@ impl Recipe {
 }
 
 impl Bucket {
-    pub async fn make(client: &Client, name: String, recipe: Recipe) -> Result<Bucket, String> {
+    pub(super) async fn make(client: &Client, name: String, recipe: Recipe) -> Result<Bucket, String> {
         let (etag, version, upload) = ("\"none\"".to_owned(), "null".to_owned(), "0".repeat(32));
         let mut bucket = Bucket { target: Target { bucket: name, etag, version, upload, parts: completion("none", "AAAAAA==") } };
         let upload: &[Operation] = if recipe.has_upload { &[Operation::BeginUpload, Operation::PutPart] } else { &[] };
@@ -100,7 +100,7 @@ impl Bucket {
     }
 
     /// Makes `operation` as the request with this `number` in its case.
-    pub async fn ask(&self, client: &Client, operation: Operation, number: usize) -> Answer {
+    pub(super) async fn ask(&self, client: &Client, operation: Operation, number: usize) -> Answer {
         self.send(client, &operation.request(&self.target, number)).await
     }
 
@@ -109,7 +109,7 @@ impl Bucket {
     }
 
     /// Its settings, what becomes of new objects, and its objects.
-    pub async fn show(&self, client: &Client) -> Result<Vec<String>, String> {
+    pub(super) async fn show(&self, client: &Client) -> Result<Vec<String>, String> {
         let probe = |key| Request::object("PUT", &self.target.bucket, key).source("a probe");
         let settings = Setting::ALL.map(|setting| Operation::Show(setting).request(&self.target, 0));
         let mut lines = Vec::new();
@@ -121,7 +121,7 @@ impl Bucket {
     }
 
     /// All versions with their bytes, tags and grants, and all uploads with their parts.
-    pub async fn objects(&self, client: &Client) -> Result<Vec<String>, String> {
+    pub(super) async fn objects(&self, client: &Client) -> Result<Vec<String>, String> {
         let mut requests = [Operation::ListVersions, Operation::ListUploads].map(|listing| listing.request(&self.target, 0)).to_vec();
         for listing in requests.clone() {
             let Ok((_, body)) = answered(|| client.call_whole(&listing)).await else { continue };

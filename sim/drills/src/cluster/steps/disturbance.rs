@@ -33,7 +33,7 @@ const RECOVERED: Duration = Duration::from_secs(6);
 
 /// Steps count from 0.
 #[derive(Debug)]
-pub enum Disturbance {
+pub(super) enum Disturbance {
     /// At each step the request stands still, and a rival runs through another gateway. If `is_deaf`, its own hears of no change.
     Overtaken {
         rivals: Vec<(usize, Operation)>,
@@ -57,7 +57,7 @@ pub enum Disturbance {
 
 impl Disturbance {
     /// Some for a request that has these `steps` if it is left alone: the more steps, the more.
-    pub fn draw_all(first: Operation, steps: &[(usize, Method)], random: &mut ChaCha12Rng) -> Vec<Disturbance> {
+    pub(super) fn draw_all(first: Operation, steps: &[(usize, Method)], random: &mut ChaCha12Rng) -> Vec<Disturbance> {
         let draw = |_| Disturbance::draw(first, steps.choose(random).expect("there are some").0, random);
         // The hardest case: all is done, and the gateway never learns it.
         let unheard =
@@ -70,7 +70,7 @@ impl Disturbance {
 
     /// Whether clients must not notice it. A read can be tried elsewhere, and a rival that is done stands in no way. But a change of a
     /// bucket may shut others out, and bytes or parts that are being read may go with their version.
-    pub fn is_borne_by(&self, first: Operation) -> bool {
+    pub(super) fn is_borne_by(&self, first: Operation) -> bool {
         use Operation::{Attributes, Copy, CopyIfAbsent, CopyPart, Get, GetPart, GetRange, GetVersion};
         let reads_twice = matches!(first, Get | GetRange | GetPart | GetVersion | Attributes | Copy | CopyIfAbsent | CopyPart);
         match self {

@@ -66,7 +66,7 @@ struct Twin {
     shown: Vec<String>,
 }
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     side::shrink_limits(["part-bytes".to_owned()].into());
     // Simulated time costs more than requests do.
     side::set_default_link(Link::calm(Duration::from_micros(100)..Duration::from_micros(300)));

@@ -5,15 +5,15 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 
-pub const BLOB_BYTES: usize = 128 << 10;
+pub(super) const BLOB_BYTES: usize = 128 << 10;
 /// The key that requests are about, and the one that is copied to it.
-pub const KEY: &str = "key";
-pub const SOURCE: &str = "key-source";
-pub const INLINE_BYTES: u64 = 300;
-pub const BLOBS_BYTES: u64 = BLOB_BYTES as u64 + 20_000;
+pub(super) const KEY: &str = "key";
+pub(super) const SOURCE: &str = "key-source";
+pub(super) const INLINE_BYTES: u64 = 300;
+pub(super) const BLOBS_BYTES: u64 = BLOB_BYTES as u64 + 20_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Operation {
+pub(super) enum Operation {
     Get,
     GetRange,
     GetPart,
@@ -62,7 +62,7 @@ pub enum Operation {
 
 /// A document of a bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Setting {
+pub(super) enum Setting {
     Versioning,
     Encryption,
     Lock,
@@ -71,7 +71,7 @@ pub enum Setting {
 }
 
 /// What requests name in their bucket.
-pub struct Target {
+pub(super) struct Target {
     pub bucket: String,
     /// Of the last object that was stored under [`KEY`], if there was one.
     pub etag: String,
@@ -125,14 +125,14 @@ const OF_BUCKET: [Operation; 18] = [
 ];
 
 impl Operation {
-    pub fn draw(random: &mut ChaCha12Rng) -> Operation {
+    pub(super) fn draw(random: &mut ChaCha12Rng) -> Operation {
         one_of(&[&READS, &OF_KEY, &OF_KEY, &OF_UPLOAD, &OF_BUCKET], random)
     }
 
     /// Requests that overtake this one, in their order. Mostly they change what it is about.
     ///
     /// S3 reads the source of a copy at one time and writes its target at another. So no rivals change both.
-    pub fn rivals(self, random: &mut ChaCha12Rng) -> Vec<Operation> {
+    pub(super) fn rivals(self, random: &mut ChaCha12Rng) -> Vec<Operation> {
         let near: &[Operation] = match self {
             Copy | CopyIfAbsent | CopyPart => &[PutSource, DeleteSource, Abort],
             ListUploads | ListParts | PutPart | Complete | CompleteIfAbsent | Abort => &OF_UPLOAD,
@@ -147,16 +147,16 @@ impl Operation {
         }
     }
 
-    pub fn is_of_bucket(self) -> bool {
+    pub(super) fn is_of_bucket(self) -> bool {
         OF_BUCKET.contains(&self)
     }
 
-    pub fn is_read(self) -> bool {
+    pub(super) fn is_read(self) -> bool {
         READS.contains(&self) || matches!(self, HeadBucket | Show(_))
     }
 
     /// Requests with different `number`s write different bytes and tags.
-    pub fn request(self, target: &Target, number: usize) -> Request {
+    pub(super) fn request(self, target: &Target, number: usize) -> Request {
         let name = target.bucket.as_str();
         let object = |method| Request::object(method, name, KEY);
         let of_upload = |method| object(method).query("uploadId", &target.upload);
@@ -219,7 +219,7 @@ impl Operation {
 }
 
 impl Setting {
-    pub const ALL: [Setting; 5] = [Setting::Versioning, Setting::Encryption, Setting::Lock, Setting::Lifecycle, Setting::Tags];
+    pub(super) const ALL: [Setting; 5] = [Setting::Versioning, Setting::Encryption, Setting::Lock, Setting::Lifecycle, Setting::Tags];
 
     fn request(self, method: &str, bucket: &str) -> Request {
         let name = match self {
@@ -253,7 +253,7 @@ impl Setting {
 }
 
 /// The checksum of uploads and writes. That of an upload is composite, so its parts' rows are read to show it.
-pub const SUM: Checksum = Checksum::Crc32;
+pub(super) const SUM: Checksum = Checksum::Crc32;
 
 fn summed(request: Request, content: Content) -> Request {
     request.header(SUM.header(), SUM.of(&content.bytes()))

@@ -9,7 +9,7 @@ use rand::seq::IndexedRandom;
 use runtime::{task, time};
 use std::time::Duration;
 
-pub const MEMORY_BYTES: usize = 4 << 20;
+pub(super) const MEMORY_BYTES: usize = 4 << 20;
 /// Much more than a gateway, a connection and a client hold of a body that is not read.
 const OBJECT_BYTES: usize = 4 << 20;
 const SERVED_WITHIN: Duration = Duration::from_secs(15);

@@ -15,9 +15,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Limits with which a search takes several pages.
-pub const SMALL_LIMITS: [&str; 1] = ["record-page"];
+pub(super) const SMALL_LIMITS: [&str; 1] = ["record-page"];
 const OBJECTS: usize = 20;
-pub const ANSWER_WAIT: Duration = Duration::from_secs(3);
+pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(3);
 
 impl Store {
     /// A drive is declared lost while rot sleeps on others. Nodes crash and the partition splits, before, during or after the search.

@@ -158,7 +158,7 @@ impl Store {
         demand(copied.is_err() && found.is_err_and(|error| error.status() == Some(404)), || format!("a copy of {key}: {copied:?}"))
     }
 
-    pub fn reports_no_loss(&self) -> Verdict {
+    pub(crate) fn reports_no_loss(&self) -> Verdict {
         let nodes = (0..self.cluster.machines.len()).filter_map(|index| self.cluster.node(index));
         let lost = nodes.flat_map(|node| node.report().lost).find(|losses| losses.objects > 0);
         lost.map_or(Ok(()), |losses| Err(format!("a node reports {losses:?}")))

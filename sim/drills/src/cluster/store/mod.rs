@@ -77,7 +77,7 @@ const WEIGHTS: [(Trial, u32); 13] = [
     (Trial::ReadsFindLossesBelowLevel9, 1),
 ];
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let (trial, _) = *WEIGHTS.choose_weighted(&mut random, |(_, weight)| *weight).expect("there are some");
     let of_losses = [Trial::LossesOutlastFaults, Trial::ObjectsAreLost, Trial::ObjectsAreLostBelowLevel9];
     let trial = if trial == Trial::ObjectsAreLost { of_losses[(seed % 3) as usize] } else { trial };

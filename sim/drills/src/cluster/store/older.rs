@@ -10,9 +10,9 @@ use runtime::time;
 use std::time::Duration;
 use storage::messages::{DELETE, DIGEST, HEADERS, HELD, IDS, POSITIONS, READ_TO_REPAIR};
 
-pub const LATER_METHODS: [Method; 8] = [POSITIONS, HEADERS, DELETE, DIGEST, IDS, READ_TO_REPAIR, HELD, LEVEL];
+pub(super) const LATER_METHODS: [Method; 8] = [POSITIONS, HEADERS, DELETE, DIGEST, IDS, READ_TO_REPAIR, HELD, LEVEL];
 /// The index of the older node.
-pub const OLDER: usize = 2;
+pub(super) const OLDER: usize = 2;
 /// Several rounds of the scrub, the audit and the garbage collection.
 const ROUNDS: Duration = Duration::from_secs(45);
 /// An election, and several tries to raise the level.

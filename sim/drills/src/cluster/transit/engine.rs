@@ -13,15 +13,15 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-pub const TRANSIT_KEY: &str = "keepstone";
+pub(super) const TRANSIT_KEY: &str = "keepstone";
 /// All tokens begin with it.
-pub const TOKEN_PREFIX: &str = "hvs.simulated-token-";
+pub(super) const TOKEN_PREFIX: &str = "hvs.simulated-token-";
 const TOKEN_FILE: &str = "/run/vault/token";
 /// Longer than a caller waits.
 const HANG: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum EngineFault {
+pub(super) enum EngineFault {
     HangsUp,
     Hangs,
     Sealed,
@@ -33,7 +33,7 @@ pub enum EngineFault {
 }
 
 /// Each fault, and the words by which the status must name it.
-pub const FAULTS: [(EngineFault, &str); 7] = [
+pub(super) const FAULTS: [(EngineFault, &str); 7] = [
     (EngineFault::HangsUp, "does not answer"),
     (EngineFault::Hangs, "does not answer"),
     (EngineFault::Sealed, "is sealed"),
@@ -44,7 +44,7 @@ pub const FAULTS: [(EngineFault, &str); 7] = [
 ];
 
 #[derive(Clone, Default)]
-pub struct Engine(Arc<Mutex<State>>);
+pub(super) struct Engine(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -62,7 +62,7 @@ fn address() -> SocketAddr {
 }
 
 impl Engine {
-    pub fn start() -> Engine {
+    pub(super) fn start() -> Engine {
         let engine = Engine::default();
         engine.rotate();
         engine.set_fault(None);
@@ -70,30 +70,30 @@ impl Engine {
         engine
     }
 
-    pub fn settings() -> control::TransitEngine {
+    pub(super) fn settings() -> control::TransitEngine {
         control::TransitEngine::new(&format!("http://{}", address()), TOKEN_FILE)
     }
 
     /// An expired token never works again: the end of that fault brings a new one.
-    pub fn set_fault(&self, fault: Option<EngineFault>) {
+    pub(super) fn set_fault(&self, fault: Option<EngineFault>) {
         let mut state = self.state();
         side::set_token_file(TOKEN_FILE, (fault != Some(EngineFault::TokenFileGone)).then(|| format!("{TOKEN_PREFIX}{}\n", state.token)));
         state.token += u32::from(fault == Some(EngineFault::TokenExpired));
         state.fault = fault;
     }
 
-    pub fn rotate(&self) {
+    pub(super) fn rotate(&self) {
         self.state().version += 1;
     }
 
     /// Raises `min_decryption_version` to the newest version.
-    pub fn revoke_former_versions(&self) {
+    pub(super) fn revoke_former_versions(&self) {
         let mut state = self.state();
         state.version_min = state.version;
     }
 
     /// All that it has encrypted, in Base64.
-    pub fn plain_texts(&self) -> Vec<String> {
+    pub(super) fn plain_texts(&self) -> Vec<String> {
         self.state().texts.values().map(|(_, text)| text.clone()).collect()
     }
 

@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The group that trials work on, and one that shares its nodes. The name of one begins with that of the other.
-pub const GROUP: GroupId = GroupId(1);
-pub const OTHER: GroupId = GroupId(11);
+pub(super) const GROUP: GroupId = GroupId(1);
+pub(super) const OTHER: GroupId = GroupId(11);
 /// The longest wait for what must happen by itself.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 /// A driver has done what it had to do by then.
-pub const MOMENT: Duration = Duration::from_millis(250);
+pub(super) const MOMENT: Duration = Duration::from_millis(250);
 
-pub struct Bench {
+pub(super) struct Bench {
     pub random: ChaCha12Rng,
     pub nodes: Vec<Node>,
     pub program: Program,
@@ -34,7 +34,7 @@ pub struct Bench {
 
 /// What was written to one group.
 #[derive(Clone, Default)]
-pub struct Writer {
+pub(super) struct Writer {
     pub model: Model,
     /// The last command, its number in the session, and its reply.
     pub command: Bytes,
@@ -42,16 +42,16 @@ pub struct Writer {
     reply: Vec<u8>,
 }
 
-pub fn session(writer: u64, counter: u64, lowest_unfinished: u64) -> Option<Session> {
+pub(super) fn session(writer: u64, counter: u64, lowest_unfinished: u64) -> Option<Session> {
     Some(Session { id: CommandId { writer: WriterId(writer), counter }, lowest_unfinished })
 }
 
-pub fn patiently() -> Instant {
+pub(super) fn patiently() -> Instant {
     time::now() + PATIENCE
 }
 
 /// Settings with a small log. Its entries are never written forward.
-pub fn small() -> Settings {
+pub(super) fn small() -> Settings {
     Settings { segment_bytes: 16 << 10, segments_max: 1000, mark_interval: 8, snapshot_page_bytes: 600, ..Settings::default() }
 }
 
@@ -60,14 +60,14 @@ fn client(groups: &[GroupSpec]) -> Client {
 }
 
 impl Bench {
-    pub fn new(random: ChaCha12Rng) -> Bench {
+    pub(super) fn new(random: ChaCha12Rng) -> Bench {
         let program = Program { settings: small(), groups: Vec::new(), version: 1, drives: 1, tells_stalls: false };
         let nodes = (0..NODES).map(Node::new).collect();
         Bench { random, nodes, program, client: client(&[]), writers: BTreeMap::new(), story: Vec::new() }
     }
 
     /// Begins anew, with empty drives. No node runs.
-    pub fn clear(&mut self, settings: Settings, groups: Vec<GroupSpec>) {
+    pub(super) fn clear(&mut self, settings: Settings, groups: Vec<GroupSpec>) {
         self.nodes.iter_mut().for_each(Node::wipe);
         self.writers = groups.iter().map(|spec| (spec.group, Writer::default())).collect();
         self.program = Program { settings, groups, version: 1, drives: 1, tells_stalls: false };
@@ -75,19 +75,19 @@ impl Bench {
     }
 
     /// Begins anew with [`GROUP`] on the first nodes, and starts them.
-    pub async fn found(&mut self, settings: Settings, voters: usize) -> Verdict {
+    pub(super) async fn found(&mut self, settings: Settings, voters: usize) -> Verdict {
         self.clear(settings, vec![node::spec(GROUP, voters)]);
         self.start(0..voters).await?;
         self.read(GROUP).await
     }
 
     /// The client forgets all but the first voters.
-    pub fn renew_client(&mut self) {
+    pub(super) fn renew_client(&mut self) {
         self.client = client(&self.program.groups);
     }
 
     /// Starts or restarts nodes, which must open all their drives.
-    pub async fn start(&mut self, nodes: impl IntoIterator<Item = usize>) -> Verdict {
+    pub(super) async fn start(&mut self, nodes: impl IntoIterator<Item = usize>) -> Verdict {
         for index in nodes {
             same("the drives that are left out", self.nodes[index].start(self.program.clone()).await, BTreeMap::new())?;
         }
@@ -96,13 +96,13 @@ impl Bench {
     }
 
     /// The model takes `command`, which is not sent yet.
-    pub fn expect(&mut self, group: GroupId, command: &Command, bytes_min: usize) {
+    pub(super) fn expect(&mut self, group: GroupId, command: &Command, bytes_min: usize) {
         let writer = self.writers.entry(group).or_default();
         (writer.reply, writer.command, writer.counter) = (writer.model.apply(command), command.encode(bytes_min), writer.counter + 1);
     }
 
     /// Sends the last command, perhaps again. The reply must be that of its first time.
-    pub async fn send(&self, group: GroupId, deadline: Instant) -> Verdict {
+    pub(super) async fn send(&self, group: GroupId, deadline: Instant) -> Verdict {
         let Writer { command, counter, reply, .. } = &self.writers[&group];
         let got = self.client.propose(group, session(1, *counter, *counter), command.clone(), deadline).await;
         let got = got.map_err(|error| format!("command {counter}: {error}; {}", self.troubles()))?;
@@ -110,13 +110,13 @@ impl Bench {
     }
 
     /// Writes a drawn command of `bytes_min` at least.
-    pub async fn write(&mut self, group: GroupId, bytes_min: usize) -> Verdict {
+    pub(super) async fn write(&mut self, group: GroupId, bytes_min: usize) -> Verdict {
         let command = Command::draw(&mut self.random);
         self.expect(group, &command, bytes_min);
         self.send(group, patiently()).await
     }
 
-    pub async fn write_some(&mut self, group: GroupId, count: usize) -> Verdict {
+    pub(super) async fn write_some(&mut self, group: GroupId, count: usize) -> Verdict {
         for _ in 0..count {
             let bytes_min = self.random.random_range(0..900);
             self.write(group, bytes_min).await?;
@@ -125,7 +125,7 @@ impl Bench {
     }
 
     /// All rows, and a drawn range of them, are those of the model.
-    pub async fn read(&mut self, group: GroupId) -> Verdict {
+    pub(super) async fn read(&mut self, group: GroupId) -> Verdict {
         for range in [Range::all(), Range::draw(&mut self.random)] {
             let got = self.client.read(group, encode(&range).into(), patiently()).await;
             let got = got.map_err(|error| format!("a read: {error}; {}", self.troubles()))?;
@@ -135,14 +135,14 @@ impl Bench {
     }
 
     /// The node that leads `group`, once there is one.
-    pub async fn leader(&self, group: GroupId) -> Result<usize, String> {
+    pub(super) async fn leader(&self, group: GroupId) -> Result<usize, String> {
         let find = || self.nodes.iter().position(|node| node.leads(group).is_some());
         self.until(PATIENCE, "a group has a leader", || find().is_some()).await?;
         Ok(find().expect("it was just found"))
     }
 
     /// Has the leader of [`GROUP`] hand over, and returns the next one.
-    pub async fn hand_over(&mut self) -> Result<usize, String> {
+    pub(super) async fn hand_over(&mut self) -> Result<usize, String> {
         let (old, deadline) = (self.leader(GROUP).await?, patiently());
         let term = self.nodes[old].leads(GROUP);
         while self.nodes[old].leads(GROUP) == term {
@@ -158,7 +158,7 @@ impl Bench {
     }
 
     /// The replicas of `group` on `nodes` come to say the same of themselves as their leader, and hold the same rows.
-    pub async fn agree(&mut self, group: GroupId, nodes: &[usize]) -> Verdict {
+    pub(super) async fn agree(&mut self, group: GroupId, nodes: &[usize]) -> Verdict {
         self.read(group).await?;
         let told = |one: ReplicaStatus| (one.term, one.leader, one.applied, one.committed, one.state_hash, one.members, one.trouble);
         let leader = self.leader(group).await?;
@@ -180,7 +180,7 @@ impl Bench {
         Ok(())
     }
 
-    pub async fn until(&self, wait: Duration, what: &str, holds: impl Fn() -> bool) -> Verdict {
+    pub(super) async fn until(&self, wait: Duration, what: &str, holds: impl Fn() -> bool) -> Verdict {
         let deadline = time::now() + wait;
         while !holds() {
             demand(time::now() < deadline, || format!("not within {wait:?}: {what}; {}", self.troubles()))?;
@@ -189,13 +189,13 @@ impl Bench {
         Ok(())
     }
 
-    pub fn tell(&mut self, what: String) {
+    pub(super) fn tell(&mut self, what: String) {
         tracing::info!("the host drill: {what}");
         self.story.push(what);
     }
 
     /// How all replicas are, for people.
-    pub fn troubles(&self) -> String {
+    pub(super) fn troubles(&self) -> String {
         let statuses = self.nodes.iter().flat_map(|node| &node.host).flat_map(|host| host.status());
         let line = |one: ReplicaStatus| {
             let trouble = one.trouble.as_deref().unwrap_or("runs");

@@ -37,7 +37,7 @@ async fn found_five(bench: &mut Bench, settings: Settings) -> Result<Vec<GroupId
 }
 
 /// A replica makes a checkpoint after enough bytes, after enough time since its first change, and at a shutdown. It makes no other.
-pub async fn checkpoints_are_due(bench: &mut Bench) -> Verdict {
+pub(super) async fn checkpoints_are_due(bench: &mut Bench) -> Verdict {
     bench.found(Settings { checkpoint_bytes: 10 * KIB, checkpoint_after: AFTER, tail_bytes: 4 * KIB, ..small() }, 1).await?;
     for is_by_time in [false, bench.random.random(), bench.random.random()] {
         // A look during the last checkpoint may have asked for one more, which follows the next command.
@@ -89,7 +89,7 @@ async fn routine_commands_wait(bench: &mut Bench) -> Verdict {
 }
 
 /// Two checkpoints of a drive hang. No third takes a thread, the other groups go on, and all answer queries. Then each has its turn.
-pub async fn checkpoints_take_turns(bench: &mut Bench) -> Verdict {
+pub(super) async fn checkpoints_take_turns(bench: &mut Bench) -> Verdict {
     let groups = found_five(bench, Settings { checkpoint_bytes: KIB, ..small() }).await?;
     let (made, mut armed) = (begun(), [1, 2].map(|nth| side::arm_waypoint(BEGUN, nth)));
     for group in groups.iter().chain(&groups[2..]) {
@@ -107,7 +107,7 @@ pub async fn checkpoints_take_turns(bench: &mut Bench) -> Verdict {
 }
 
 /// Five groups exceed a drive's memory for applied entries. The largest alone gives some back. Later their tails share half of it.
-pub async fn largest_goes_first(bench: &mut Bench) -> Verdict {
+pub(super) async fn largest_goes_first(bench: &mut Bench) -> Verdict {
     const MEMORY_BYTES: usize = 250 * KIB;
     let groups = found_five(bench, Settings { log_memory_bytes: MEMORY_BYTES, checkpoint_after: AFTER, ..Settings::default() }).await?;
     let (made, first) = (begun(), time::now());
@@ -130,7 +130,7 @@ pub async fn largest_goes_first(bench: &mut Bench) -> Verdict {
 }
 
 /// Many checkpoints are due at once. The end of one wakes only the replicas that can begin theirs, and none is forgotten.
-pub async fn checkpoints_queue(bench: &mut Bench) -> Verdict {
+pub(super) async fn checkpoints_queue(bench: &mut Bench) -> Verdict {
     const GROUPS: u64 = 24;
     let woken = || side::probes().get("consensus-woken-for-checkpoint").copied().unwrap_or(0);
     bench.clear(Settings { checkpoint_bytes: KIB, ..small() }, (1..=GROUPS).map(|group| spec(GroupId(group), 1)).collect());
@@ -146,7 +146,7 @@ pub async fn checkpoints_queue(bench: &mut Bench) -> Verdict {
 }
 
 /// A batch is always being written. Neither an idle group nor one with a trickle of commands keeps the log from being cut.
-pub async fn busy_log_is_cut(bench: &mut Bench) -> Verdict {
+pub(super) async fn busy_log_is_cut(bench: &mut Bench) -> Verdict {
     const SEGMENTS_MAX: usize = 4;
     const SEGMENTS_WRITTEN: usize = 10;
     let groups =
@@ -183,7 +183,7 @@ pub async fn busy_log_is_cut(bench: &mut Bench) -> Verdict {
 
 /// A sole voter serves commands and queries while its checkpoint waits to be written. Then the power fails, in each round one operation
 /// later, until the checkpoint and the cut of the log are through. No peer could make up for a loss.
-pub async fn checkpoint_loses_power(bench: &mut Bench) -> Verdict {
+pub(super) async fn checkpoint_loses_power(bench: &mut Bench) -> Verdict {
     const CHECKPOINT_BYTES: usize = 4 * KIB;
     const OPERATIONS_MIN: u64 = 6;
     const OPERATIONS_MAX: u64 = 200;

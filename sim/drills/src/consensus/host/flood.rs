@@ -18,14 +18,14 @@ use runtime::{entropy, time};
 use std::sync::{Arc, Mutex};
 
 #[derive(Clone, Copy)]
-pub enum Request {
+pub(super) enum Request {
     /// A command of so many bytes, without a session.
     Command(usize),
     Query,
     Change(Change),
 }
 
-pub struct Flood {
+pub(super) struct Flood {
     group: GroupId,
     request: Request,
     answers: Arc<Mutex<Vec<Step>>>,
@@ -33,13 +33,13 @@ pub struct Flood {
 }
 
 /// It changes only the count of commands, so the order of a flood does not matter.
-pub fn counting() -> Command {
+pub(super) fn counting() -> Command {
     Command { writes: Vec::new(), range: Range::all(), reply_bytes: 0 }
 }
 
 impl Flood {
     /// Sends `count` requests to the first voter of `group` on the node `index`.
-    pub fn start(index: usize, group: GroupId, request: Request, count: usize) -> Flood {
+    pub(super) fn start(index: usize, group: GroupId, request: Request, count: usize) -> Flood {
         let replica = ReplicaId(node_id(index).0);
         let (method, meta, body) = match request {
             Request::Command(bytes) => (COMMAND, encode(&(group, replica, None::<()>)), counting().encode(bytes)),
@@ -63,16 +63,16 @@ impl Flood {
     }
 
     /// The answers so far.
-    pub fn answers(&self) -> Vec<Step> {
+    pub(super) fn answers(&self) -> Vec<Step> {
         self.answers.lock().expect("no holder panics").clone()
     }
 
-    pub fn count(&self, answer: Step) -> usize {
+    pub(super) fn count(&self, answer: Step) -> usize {
         self.answers().iter().filter(|one| **one == answer).count()
     }
 
     /// Each request is served or refused as busy. The model takes the commands that were served. Returns how many requests were.
-    pub async fn end(mut self, bench: &mut Bench) -> Result<usize, String> {
+    pub(super) async fn end(mut self, bench: &mut Bench) -> Result<usize, String> {
         join_all(std::mem::take(&mut self.calls)).await;
         let other = self.answers().into_iter().find(|one| !matches!(one, Step::Reply | Step::Busy));
         demand(other.is_none(), || format!("a request of a flood ends with {other:?}; {}", bench.troubles()))?;

@@ -20,7 +20,7 @@ const ALL: [usize; 3] = [0, 1, 2];
 
 /// A follower misses a few hundred entries that fit in the tail of the log, and the leader changes. Over a slow link it catches up in a few
 /// round trips, and without a snapshot.
-pub async fn follower_lags(bench: &mut Bench) -> Verdict {
+pub(super) async fn follower_lags(bench: &mut Bench) -> Verdict {
     bench.found(Settings { checkpoint_bytes: 1 << 10, segment_bytes: 64 << 10, ..small() }, 3).await?;
     bench.agree(GROUP, &ALL).await?;
     let follower = (bench.leader(GROUP).await? + 1) % 3;
@@ -48,7 +48,7 @@ pub async fn follower_lags(bench: &mut Bench) -> Verdict {
 }
 
 /// A leader is slow to apply a change of members. Meanwhile it is deposed, the members change again, and it is sent a snapshot.
-pub async fn snapshot_overtakes(bench: &mut Bench) -> Verdict {
+pub(super) async fn snapshot_overtakes(bench: &mut Bench) -> Verdict {
     bench.found(Settings { checkpoint_bytes: 1 << 10, tail_bytes: 0, ..small() }, 3).await?;
     bench.write_some(GROUP, 3).await?;
     bench.agree(GROUP, &ALL).await?;
@@ -85,7 +85,7 @@ async fn change_all(bench: &mut Bench, changes: &[Change]) -> Verdict {
 }
 
 /// Two voters lose an entry each while the third is away. They heal each other, unless it is the same entry: then they wait for the third.
-pub async fn voters_heal_each_other(bench: &mut Bench) -> Verdict {
+pub(super) async fn voters_heal_each_other(bench: &mut Bench) -> Verdict {
     bench.found(small(), 3).await?;
     bench.write_some(GROUP, 6).await?;
     bench.agree(GROUP, &ALL).await?;
@@ -119,7 +119,7 @@ fn is_healed(bench: &Bench, index: usize) -> Verdict {
 
 /// A state machine stumbles over a command or a query, and its replica gets another state. Then a follower starts on an old copy of its
 /// drive. That one may have lost votes, so it stops for good.
-pub async fn replica_is_set_back(bench: &mut Bench) -> Verdict {
+pub(super) async fn replica_is_set_back(bench: &mut Bench) -> Verdict {
     bench.found(small(), 3).await?;
     bench.write_some(GROUP, 4).await?;
     bench.agree(GROUP, &ALL).await?;

@@ -19,7 +19,7 @@ async fn set_row(bench: &mut Bench, key: u8, byte: Option<u8>) -> Verdict {
 }
 
 /// Once a follower has caught up by a snapshot, its leader's file grows no more than that of the other follower.
-pub async fn snapshot_is_released(bench: &mut Bench) -> Verdict {
+pub(super) async fn snapshot_is_released(bench: &mut Bench) -> Verdict {
     bench.found(Settings { checkpoint_bytes: 256, tail_bytes: 0, ..small() }, 3).await?;
     bench.agree(GROUP, &ALL).await?;
     let leader = bench.leader(GROUP).await?;
@@ -43,7 +43,7 @@ pub async fn snapshot_is_released(bench: &mut Bench) -> Verdict {
 }
 
 /// An emptied state is not compacted under writes or reads, and is once they end.
-pub async fn compaction_waits_for_quiet(bench: &mut Bench) -> Verdict {
+pub(super) async fn compaction_waits_for_quiet(bench: &mut Bench) -> Verdict {
     let compacted = || side::probes().get("consensus-state-compacted").copied().unwrap_or(0);
     bench.found(Settings { checkpoint_bytes: 1 << 10, ..small() }, 1).await?;
     let (before, is_read) = (compacted(), bench.random.random());

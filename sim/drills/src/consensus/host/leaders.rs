@@ -11,7 +11,7 @@ use runtime::time;
 use std::time::Duration;
 
 /// A leader that hears no majority steps down. It answers all that waits then, and refuses what comes later.
-pub async fn leader_is_alone(bench: &mut Bench) -> Verdict {
+pub(super) async fn leader_is_alone(bench: &mut Bench) -> Verdict {
     bench.found(small(), 2).await?;
     let leader = bench.leader(GROUP).await?;
     bench.nodes[1 - leader].kill();
@@ -25,7 +25,7 @@ pub async fn leader_is_alone(bench: &mut Bench) -> Verdict {
 }
 
 /// A learner gets a vote only if it has answered lately, and lacks at most 128 entries.
-pub async fn learner_lags(bench: &mut Bench) -> Verdict {
+pub(super) async fn learner_lags(bench: &mut Bench) -> Verdict {
     const ELECTION: Duration = Duration::from_secs(10);
     bench.found(Settings { election_ticks: 100, ..Settings::default() }, 1).await?;
     bench.start([1]).await?;

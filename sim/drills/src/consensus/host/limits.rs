@@ -36,7 +36,7 @@ struct Session {
 }
 
 /// Drawn commands of neighbouring writers are new, repeated, finished or beyond the window. Restarts change nothing.
-pub async fn sessions_are_kept(bench: &mut Bench) -> Verdict {
+pub(super) async fn sessions_are_kept(bench: &mut Bench) -> Verdict {
     let checkpoint_bytes = [1 << 10, 1 << 20][bench.random.random_range(0..2)];
     bench.found(Settings { checkpoint_bytes, ..small() }, 1).await?;
     let mut sessions: BTreeMap<u64, Session> = BTreeMap::new();
@@ -94,7 +94,7 @@ fn rows_in_memory(bench: &mut Bench) -> Verdict {
 }
 
 /// The largest command is taken, and one byte more is not. A state that needs several blocks of checksums is read back after a power cut.
-pub async fn sizes_are_large(bench: &mut Bench) -> Verdict {
+pub(super) async fn sizes_are_large(bench: &mut Bench) -> Verdict {
     bench.found(Settings { checkpoint_bytes: 1 << 20, ..small() }, 1).await?;
     let mut command = Command::draw(&mut bench.random);
     command.writes = (0..5).map(|key| (vec![key], Some((key, bench.random.random_range(700 << 10..1 << 20))))).collect();
@@ -111,7 +111,7 @@ pub async fn sizes_are_large(bench: &mut Bench) -> Verdict {
 
 /// Two voters start on full drives, without spares, and with only the end of a segment left. Elections and reads go on, commands are
 /// refused, and they are taken again without a restart once there is room.
-pub async fn log_is_full(bench: &mut Bench) -> Verdict {
+pub(super) async fn log_is_full(bench: &mut Bench) -> Verdict {
     const SECTORS: usize = 1024;
     bench.found(Settings { segment_bytes: (SECTORS * SECTOR_BYTES) as u64, ..small() }, 2).await?;
     let drives = [0, 1].map(|index| bench.nodes[index].drives[0].clone());
@@ -153,7 +153,7 @@ async fn on_full_drives(bench: &mut Bench) -> Verdict {
 }
 
 /// Two groups of one drive each stay below its memory for applied entries, and together they exceed it. Only that makes a checkpoint due.
-pub async fn entries_share_memory(bench: &mut Bench) -> Verdict {
+pub(super) async fn entries_share_memory(bench: &mut Bench) -> Verdict {
     const MEMORY_BYTES: usize = 256 << 10;
     const COMMANDS: usize = 10;
     let (checkpoint_bytes, checkpoint_after) = (64 << 20, Duration::from_hours(1));

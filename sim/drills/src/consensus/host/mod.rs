@@ -129,7 +129,7 @@ const TRIALS_OF_LOAD: [Trial; 10] = [
 /// Every seed ends with these.
 const TRIALS_OF_SLOW_DRIVES: [Trial; 2] = [Trial::OneDriveIsSlow, Trial::ElectionIsSlow];
 
-pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
     let machine = Machine::start("host-drill", Outsider::HostDrill.address(), Vec::new(), std::future::pending::<()>);
     let own = machine.clone();
     let verdict = machine.spawn(async move {

@@ -20,7 +20,7 @@ fn refused<T: Debug>(what: &str, outcome: Result<T, Error>) -> Verdict {
     demand(matches!(outcome, Err(Error::Unavailable { .. })), || format!("{what}: {outcome:?}"))
 }
 
-pub async fn group_moves(bench: &mut Bench) -> Verdict {
+pub(super) async fn group_moves(bench: &mut Bench) -> Verdict {
     let tail_bytes = bench.random.random_range(0..2) << 18;
     bench.found(Settings { checkpoint_bytes: 2 << 10, tail_bytes, ..small() }, 1).await?;
     bench.write_some(GROUP, 8).await?;

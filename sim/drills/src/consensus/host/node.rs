@@ -14,12 +14,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-pub const NODES: usize = 4;
+pub(super) const NODES: usize = 4;
 const DRIVE_BYTES: u64 = 1 << 30;
 
 /// What a host is opened with.
 #[derive(Clone)]
-pub struct Program {
+pub(super) struct Program {
     pub settings: Settings,
     pub groups: Vec<GroupSpec>,
     /// The newest version of commands that it knows.
@@ -30,7 +30,7 @@ pub struct Program {
     pub tells_stalls: bool,
 }
 
-pub struct Node {
+pub(super) struct Node {
     index: usize,
     pub machine: Machine,
     pub drives: [SimDrive; 2],
@@ -42,14 +42,14 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(index: usize) -> Node {
+    pub(super) fn new(index: usize) -> Node {
         let drives = [0, 1].map(|nth| SimDrive::new(&format!("drive {} of the host drill", drive_id(index, nth)), DRIVE_BYTES));
         let machine = Machine::start(&format!("host-drill-node-{index}"), address(index).ip(), drives.to_vec(), std::future::pending::<()>);
         Node { index, machine, drives, bootstrap: [Bootstrap::First; 2], stumbles: Arc::default(), host: None, listening: None }
     }
 
     /// Kills it, and opens a host in its next life. Returns the drives that are left out, with the reasons.
-    pub async fn start(&mut self, program: Program) -> BTreeMap<DriveId, String> {
+    pub(super) async fn start(&mut self, program: Program) -> BTreeMap<DriveId, String> {
         self.kill();
         self.machine.restart();
         let (index, drives, bootstrap) = (self.index, self.drives.clone(), self.bootstrap);
@@ -76,7 +76,7 @@ impl Node {
         refused
     }
 
-    pub fn kill(&mut self) {
+    pub(super) fn kill(&mut self) {
         if !self.machine.is_dead() {
             self.machine.kill();
         }
@@ -84,59 +84,59 @@ impl Node {
     }
 
     /// Ends it in order.
-    pub async fn stop(&mut self) {
+    pub(super) async fn stop(&mut self) {
         self.on_host(|host| async move { host.shut_down().await }).await;
         self.kill();
     }
 
     /// Kills it, and empties its drives.
-    pub fn wipe(&mut self) {
+    pub(super) fn wipe(&mut self) {
         self.kill();
         self.drives.iter().for_each(|drive| drive.bring_back(&SimDrive::new(drive.label(), DRIVE_BYTES)));
         self.bootstrap = [Bootstrap::First; 2];
     }
 
     /// Does `work` on its machine.
-    pub fn on_host<F: Future<Output: Send + 'static> + Send + 'static>(&self, work: impl FnOnce(Arc<Host>) -> F) -> Task<F::Output> {
+    pub(super) fn on_host<F: Future<Output: Send + 'static> + Send + 'static>(&self, work: impl FnOnce(Arc<Host>) -> F) -> Task<F::Output> {
         self.machine.spawn(work(self.host.clone().expect("a host runs")))
     }
 
-    pub fn replicas(&self, group: GroupId) -> Vec<ReplicaStatus> {
+    pub(super) fn replicas(&self, group: GroupId) -> Vec<ReplicaStatus> {
         self.host.iter().flat_map(|host| host.status()).filter(|status| status.group == group).collect()
     }
 
-    pub fn status(&self, group: GroupId) -> Result<ReplicaStatus, String> {
+    pub(super) fn status(&self, group: GroupId) -> Result<ReplicaStatus, String> {
         self.replicas(group).pop().ok_or_else(|| format!("node {} has no replica of group {group}", node_id(self.index)))
     }
 
-    pub fn leads(&self, group: GroupId) -> Option<u64> {
+    pub(super) fn leads(&self, group: GroupId) -> Option<u64> {
         self.host.as_ref()?.leads(group)
     }
 
-    pub fn held(&self) -> EntryMemory {
+    pub(super) fn held(&self) -> EntryMemory {
         self.host.as_ref().expect("a host runs").entries_held()
     }
 
     /// Bytes of messages that wait to be sent to the node `index`.
-    pub fn unsent(&self, index: usize) -> usize {
+    pub(super) fn unsent(&self, index: usize) -> usize {
         self.listening.as_ref().expect("a host runs").0.queued_bytes(node_id(index))
     }
 
     /// The files of the replicas of `group` on its drives.
-    pub fn files_of(&self, group: GroupId) -> Vec<String> {
+    pub(super) fn files_of(&self, group: GroupId) -> Vec<String> {
         let names = self.drives.iter().flat_map(SimDrive::files).map(|file| file.name);
         names.filter(|name| name.starts_with(&format!("raft/g{group}-"))).collect()
     }
 }
 
 /// Does `work` on a drive of a node that is down.
-pub async fn on_drive<T: Send + 'static>(drive: &SimDrive, work: impl FnOnce(&Arc<dyn Disk>) -> T + Send + 'static) -> T {
+pub(super) async fn on_drive<T: Send + 'static>(drive: &SimDrive, work: impl FnOnce(&Arc<dyn Disk>) -> T + Send + 'static) -> T {
     let disk = drive.mount();
     disk::run(&disk.clone(), move || work(&disk)).await
 }
 
 /// Durably replaces the bytes of a file, or removes it.
-pub async fn set_file(drive: &SimDrive, name: &str, bytes: Option<Vec<u8>>) -> Result<(), String> {
+pub(super) async fn set_file(drive: &SimDrive, name: &str, bytes: Option<Vec<u8>>) -> Result<(), String> {
     let name = name.to_owned();
     let work = move |disk: &Arc<dyn Disk>| {
         // Or a removal would count as a hazard of the product.
@@ -154,7 +154,7 @@ pub async fn set_file(drive: &SimDrive, name: &str, bytes: Option<Vec<u8>>) -> R
     on_drive(drive, work).await.map_err(|error| error.to_string())
 }
 
-pub fn read_file(drive: &SimDrive, name: &str) -> Result<Vec<u8>, String> {
+pub(super) fn read_file(drive: &SimDrive, name: &str) -> Result<Vec<u8>, String> {
     let read = || {
         let file = drive.inspect().open(name, disk::Open::Existing)?;
         let mut bytes = vec![0; file.len()? as usize];
@@ -164,29 +164,29 @@ pub fn read_file(drive: &SimDrive, name: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Nodes are counted from 0, and their ids from 1. The id after the last is the drill's own.
-pub fn node_id(index: usize) -> NodeId {
+pub(super) fn node_id(index: usize) -> NodeId {
     NodeId(index as u64 + 1)
 }
 
-pub fn drive_id(index: usize, nth: usize) -> DriveId {
+pub(super) fn drive_id(index: usize, nth: usize) -> DriveId {
     DriveId(node_id(index).0 * 10 + nth as u64)
 }
 
 /// A replica on the first drive of a node.
-pub fn place(replica: u64, index: usize) -> ReplicaPlace {
+pub(super) fn place(replica: u64, index: usize) -> ReplicaPlace {
     ReplicaPlace { replica: ReplicaId(replica), node: node_id(index), drive: drive_id(index, 0) }
 }
 
 /// A group on the first nodes. Each replica has the id of its node.
-pub fn spec(group: GroupId, voters: usize) -> GroupSpec {
+pub(super) fn spec(group: GroupId, voters: usize) -> GroupSpec {
     GroupSpec { group, voters: (0..voters).map(|index| place(node_id(index).0, index)).collect() }
 }
 
-pub fn address(index: usize) -> SocketAddr {
+pub(super) fn address(index: usize) -> SocketAddr {
     SocketAddr::from(([10, 13, 0, index as u8 + 1], 7000))
 }
 
-pub fn rpc(index: usize, address: fn(usize) -> SocketAddr) -> Rpc {
+pub(super) fn rpc(index: usize, address: fn(usize) -> SocketAddr) -> Rpc {
     let peers = (0..NODES).map(|index| (node_id(index), address(index))).collect();
     played_rpc(node_id(index), ClusterId(13), address(index), peers)
 }

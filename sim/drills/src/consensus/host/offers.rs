@@ -26,19 +26,19 @@ const OFFERS_MAX: usize = 64;
 const ADDRESS: (GroupId, u64, u64) = (GROUP, 1, 9);
 
 /// The number of rows in a page and whether it is the last, and the heads of a tail. An error says that they are gone.
-pub type Page = Result<(u32, bool), ()>;
-pub type Tail = Result<Vec<EntryHead>, ()>;
+pub(super) type Page = Result<(u32, bool), ()>;
+pub(super) type Tail = Result<Vec<EntryHead>, ()>;
 /// The count and the hash of all rows. An error says that they are not known yet.
-pub type Proof = Result<(u64, u64), ()>;
-pub const PROOF_IS_GONE: u8 = 2;
-pub type Row = (Vec<u8>, Vec<u8>);
+pub(super) type Proof = Result<(u64, u64), ()>;
+pub(super) const PROOF_IS_GONE: u8 = 2;
+pub(super) type Row = (Vec<u8>, Vec<u8>);
 /// Term, index, kind and length of an entry.
-pub type EntryHead = (u64, u64, u8, u32);
+pub(super) type EntryHead = (u64, u64, u8, u32);
 /// A replica's report to a damaged peer: term, whether it leads, commit index, start, end, what the peer acknowledged, entries, offer.
-pub type Report = (u64, bool, u64, u64, u64, u64, Vec<EntryHead>, Option<Offer>);
+pub(super) type Report = (u64, bool, u64, u64, u64, u64, Vec<EntryHead>, Option<Offer>);
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Offer {
+pub(super) struct Offer {
     pub index: u64,
     pub term: u64,
     pub members: Members,
@@ -48,7 +48,7 @@ pub struct Offer {
 }
 
 /// The count and the hash of a state's rows and sessions.
-pub fn proof_of(tables: &[Vec<Row>]) -> (u64, u64) {
+pub(super) fn proof_of(tables: &[Vec<Row>]) -> (u64, u64) {
     let framed = |part: &[u8]| [&(part.len() as u64).to_le_bytes(), part].concat();
     let rows = (0..).zip(tables).flat_map(|(table, rows)| rows.iter().map(move |(key, value)| [vec![table], framed(key), framed(value)]));
     let rows: Vec<Vec<u8>> = rows.map(|parts| parts.concat()).collect();
@@ -113,7 +113,7 @@ impl Receiver {
     }
 }
 
-pub async fn snapshots_are_offered(bench: &mut Bench) -> Verdict {
+pub(super) async fn snapshots_are_offered(bench: &mut Bench) -> Verdict {
     let settings = Settings { checkpoint_bytes: 1 << 10, tail_bytes: 0, log_memory_bytes: 2 * KEPT_BYTES, snapshot_idle: IDLE, ..small() };
     bench.found(settings, 1).await?;
     let receiver = Receiver(node::rpc(NODES, node::address));

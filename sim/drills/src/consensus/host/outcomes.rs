@@ -50,7 +50,7 @@ enum Outcome {
     TooOld,
 }
 
-pub async fn client_is_answered(machine: &Machine, random: &mut ChaCha12Rng) -> Verdict {
+pub(super) async fn client_is_answered(machine: &Machine, random: &mut ChaCha12Rng) -> Verdict {
     let stage = Stage::new(machine).await;
     for _ in 0..4 {
         members_are_told(&stage, random).await?;

@@ -30,7 +30,7 @@ fn within(entries_bytes: usize) -> Settings {
 }
 
 /// A crowd of commands or queries meets a leader that its follower does not answer.
-pub async fn crowd_waits(bench: &mut Bench) -> Verdict {
+pub(super) async fn crowd_waits(bench: &mut Bench) -> Verdict {
     // With slow ticks the leader stays, and requests no read index again.
     bench.found(Settings { tick: Duration::from_millis(400), ..Settings::default() }, 2).await?;
     let (leader, request) = (bench.leader(GROUP).await?, if bench.random.random() { Request::Query } else { Request::Command(0) });
@@ -54,7 +54,7 @@ pub async fn crowd_waits(bench: &mut Bench) -> Verdict {
 }
 
 /// A leader that cannot commit takes half of its node's memory. Little waits to be sent, and a change of members still gets in.
-pub async fn quorum_is_silent(bench: &mut Bench) -> Verdict {
+pub(super) async fn quorum_is_silent(bench: &mut Bench) -> Verdict {
     bench.found(Settings { election_ticks: 30, ..within(8 * MIB) }, 2).await?;
     let leader = bench.leader(GROUP).await?;
     bench.nodes[1 - leader].machine.pause();
@@ -73,7 +73,7 @@ pub async fn quorum_is_silent(bench: &mut Bench) -> Verdict {
 
 /// The log of a node's second drive stands still. Its next batch and its inbox fill up to their bounds. [`GROUP`] on the first drive goes
 /// on, even if that leaves the node no memory.
-pub async fn drive_stands_still(bench: &mut Bench) -> Verdict {
+pub(super) async fn drive_stands_still(bench: &mut Bench) -> Verdict {
     let (entries_bytes, inbox_bytes) = if bench.random.random_ratio(2, 3) { (8 * MIB, 4 * MIB) } else { (40 * MIB, 5 * MIB) };
     bench.tell(format!("a node has {entries_bytes} bytes for entries"));
     let stalled = |group| GroupSpec { group, voters: vec![ReplicaPlace { drive: drive_id(0, 1), ..place(node_id(0).0, 0) }] };

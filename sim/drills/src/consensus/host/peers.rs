@@ -115,7 +115,7 @@ async fn call(rpc: &Rpc, method: Method, meta: Vec<u8>, body: Vec<u8>) -> Result
     called.map_err(|error| error.to_string())
 }
 
-pub async fn peers_are_made_up(bench: &mut Bench) -> Verdict {
+pub(super) async fn peers_are_made_up(bench: &mut Bench) -> Verdict {
     bench.clear(small(), vec![spec(GROUP, 3)]);
     bench.start([0]).await?;
     log_is_sent(bench).await?;

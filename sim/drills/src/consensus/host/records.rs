@@ -81,7 +81,7 @@ impl Kept {
     }
 }
 
-pub async fn log_is_modelled(random: &mut ChaCha12Rng) -> Verdict {
+pub(super) async fn log_is_modelled(random: &mut ChaCha12Rng) -> Verdict {
     for (loses_power, is_harmed, is_full) in [(true, false, false), (false, true, false), (false, false, true), (false, true, true)] {
         // The largest is read in several chunks, and is zeroed ahead of its batches.
         let segment_bytes = if random.random_ratio(1, 12) { 1200 << 10 } else { [16 << 10, 64 << 10][random.random_range(0..2)] };

@@ -22,7 +22,7 @@ const STARTED: usize = 3;
 const LAST_OPERATIONS: u64 = 16;
 const TERM_STEP: u64 = 1 << 20;
 
-pub async fn quorum_is_lost(bench: &mut Bench) -> Verdict {
+pub(super) async fn quorum_is_lost(bench: &mut Bench) -> Verdict {
     let survivor = Survivor::make(bench).await?;
     for nth in 0..INSPECTED {
         let harm = survivor.restore(bench, nth > 0).await?;

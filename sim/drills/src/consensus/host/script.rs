@@ -17,11 +17,11 @@ use sim::cluster::Outsider;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-pub const REPLY: &[u8] = b"the reply";
+pub(super) const REPLY: &[u8] = b"the reply";
 
 /// What meets one attempt. Up to `Failed` these are the answers of a replica, in the order of their numbers on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Step {
+pub(super) enum Step {
     Reply,
     NotLeader(Option<ReplicaId>),
     Dropped,
@@ -41,14 +41,14 @@ pub enum Step {
     NodeBusy,
 }
 
-pub struct Attempt {
+pub(super) struct Attempt {
     pub sent: Instant,
     pub step: Step,
     /// The node that it reached, counted from 0, and what it asked there.
     pub arrived: Option<(usize, Method, Bytes, Bytes)>,
 }
 
-pub struct Script {
+pub(super) struct Script {
     /// The last one is repeated for ever.
     pub steps: Vec<Step>,
     /// This node replies, whatever the steps say.
@@ -60,19 +60,19 @@ pub struct Script {
     pub attempts: Vec<Attempt>,
 }
 
-pub struct Stage {
+pub(super) struct Stage {
     script: Arc<Mutex<Script>>,
     pub caller: Rpc,
     _nodes: Vec<(Rpc, Task<()>)>,
     _interception: Interception,
 }
 
-pub fn founding() -> Members {
+pub(super) fn founding() -> Members {
     Members::founding(&spec(GROUP, 3))
 }
 
 impl Script {
-    pub fn of(steps: Vec<Step>) -> Script {
+    pub(super) fn of(steps: Vec<Step>) -> Script {
         Script { steps, home: None, told: Default::default(), members: founding(), attempts: Vec::new() }
     }
 
@@ -107,7 +107,7 @@ impl Script {
 }
 
 impl Stage {
-    pub async fn new(machine: &Machine) -> Stage {
+    pub(super) async fn new(machine: &Machine) -> Stage {
         let script = Arc::new(Mutex::new(Script::of(vec![Step::Reply])));
         let mut nodes = Vec::new();
         for index in 0..NODES {
@@ -132,7 +132,7 @@ impl Stage {
         Stage { script, caller: node::rpc(NODES, address), _nodes: nodes, _interception: side::intercept(machine, fate) }
     }
 
-    pub fn script(&self) -> MutexGuard<'_, Script> {
+    pub(super) fn script(&self) -> MutexGuard<'_, Script> {
         lock(&self.script)
     }
 }

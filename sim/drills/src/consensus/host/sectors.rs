@@ -12,10 +12,10 @@ use runtime::side::SimDrive;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-pub const SECTOR_BYTES: usize = 512;
+pub(super) const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Debug)]
-pub struct Batch {
+pub(super) struct Batch {
     pub file: String,
     generation: u64,
     pub sectors: Range<usize>,
@@ -24,7 +24,7 @@ pub struct Batch {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum HarmKind {
+pub(super) enum HarmKind {
     None,
     /// The first sector of one more batch was written.
     TornBatch,
@@ -39,7 +39,7 @@ pub enum HarmKind {
 
 /// Harm that was done to a log.
 #[derive(Debug)]
-pub struct Harm {
+pub(super) struct Harm {
     pub kind: HarmKind,
     /// The first batch that has bad sectors, counted over the whole log.
     pub batch: Option<usize>,
@@ -49,7 +49,7 @@ pub struct Harm {
 }
 
 /// The batches of an intact log, oldest first.
-pub fn batches(drive: &SimDrive) -> Result<Vec<Batch>, String> {
+pub(super) fn batches(drive: &SimDrive) -> Result<Vec<Batch>, String> {
     let mut batches = Vec::new();
     for file in drive.files() {
         let digits = file.name.strip_circumfix("raft/log-", ".seg");
@@ -65,14 +65,14 @@ pub fn batches(drive: &SimDrive) -> Result<Vec<Batch>, String> {
 }
 
 /// The entries of which a part lies in these sectors of an intact log.
-pub fn entries_in(drive: &SimDrive, file: &str, sectors: Range<usize>) -> Result<BTreeSet<(GroupId, u64)>, String> {
+pub(super) fn entries_in(drive: &SimDrive, file: &str, sectors: Range<usize>) -> Result<BTreeSet<(GroupId, u64)>, String> {
     let all = done("reading an intact log", entry_sectors(drive.inspect().as_ref()))?.into_iter();
     let inside = all.filter(|one| one.file == file && sectors.contains(&(one.offset as usize / SECTOR_BYTES)));
     Ok(inside.flat_map(|one| one.entries).map(|(group, _, index)| (group, index)).collect())
 }
 
 /// Lets a sector rot, or makes it unreadable.
-pub fn spoil(drive: &SimDrive, file: &str, sector: usize, random: &mut ChaCha12Rng) -> Result<(), String> {
+pub(super) fn spoil(drive: &SimDrive, file: &str, sector: usize, random: &mut ChaCha12Rng) -> Result<(), String> {
     let offset = (sector * SECTOR_BYTES) as u64;
     let spoiled = match random.random_bool(0.3) {
         true => drive.damage(file, offset, SECTOR_BYTES as u64),
@@ -82,7 +82,7 @@ pub fn spoil(drive: &SimDrive, file: &str, sector: usize, random: &mut ChaCha12R
 }
 
 /// Harms the intact log that has `batches`. The ends of the log and of its segments are hit most often.
-pub async fn harm(drive: &SimDrive, batches: &[Batch], random: &mut ChaCha12Rng) -> Result<Harm, String> {
+pub(super) async fn harm(drive: &SimDrive, batches: &[Batch], random: &mut ChaCha12Rng) -> Result<Harm, String> {
     use HarmKind::{BothHeads, Entries, OneHead, TornBatch, TwoBatches, UnbegunSegment};
     let last = batches.len() - 1;
     let any = random.random_range(0..=last);

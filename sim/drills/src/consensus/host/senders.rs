@@ -235,7 +235,7 @@ async fn send(rpc: &Rpc, offer: Offer) -> Verdict {
     done("an offer", rpc.call(node_id(0), Class::Control, MESSAGES, 0, frame.into(), Vec::new(), patiently()).await).map(drop)
 }
 
-pub async fn snapshots_are_fetched(bench: &mut Bench) -> Verdict {
+pub(super) async fn snapshots_are_fetched(bench: &mut Bench) -> Verdict {
     for flaw in Flaw::value_variants().sample(&mut bench.random, 3).copied().collect::<Vec<_>>() {
         let heals = flaw != Crowded && bench.random.random();
         bench.story.truncate(1);

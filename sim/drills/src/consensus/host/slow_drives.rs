@@ -40,7 +40,7 @@ fn count_of(probe: &str) -> u64 {
 }
 
 /// All drives are busy, and then only the leader's has a long sync: it stays. Once the others have been quick for a while, it leaves.
-pub async fn one_drive_is_slow(bench: &mut Bench) -> Verdict {
+pub(super) async fn one_drive_is_slow(bench: &mut Bench) -> Verdict {
     const PROBE: &str = "consensus-leader-left-its-slow-drive";
     let leader = found(bench, true).await?;
     let term = bench.nodes[leader].leads(GROUP);
@@ -67,7 +67,7 @@ pub async fn one_drive_is_slow(bench: &mut Bench) -> Verdict {
 }
 
 /// The leader dies, and the election takes longer than a client waits in an outage, because each sync takes seconds. No command fails.
-pub async fn election_is_slow(bench: &mut Bench) -> Verdict {
+pub(super) async fn election_is_slow(bench: &mut Bench) -> Verdict {
     const PROBE: &str = "consensus-client-waited-for-an-election";
     // Real disks are that slow behind other writes, which explain the wait. These have none, and would seem to stand still.
     let leader = found(bench, false).await?;

@@ -17,7 +17,7 @@ const STALL: Duration = Duration::from_millis(3600);
 const IMPATIENCE: Duration = Duration::from_secs(2);
 
 /// All logs of a group stall. Its leader stays, and logs each command once. A caller that gives up does not know the outcome.
-pub async fn logs_stall(bench: &mut Bench) -> Verdict {
+pub(super) async fn logs_stall(bench: &mut Bench) -> Verdict {
     let voters = if bench.random.random() { 3 } else { 1 };
     bench.clear(Settings::default(), vec![spec(GROUP, voters)]);
     bench.program.tells_stalls = true;

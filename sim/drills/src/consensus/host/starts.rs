@@ -92,7 +92,7 @@ async fn found(bench: &mut Bench, settings: Settings) -> Verdict {
 }
 
 /// Something happens to the files or the settings of a node that is down. No replica runs without what it had, and the others are unharmed.
-pub async fn files_are_wrong(bench: &mut Bench) -> Verdict {
+pub(super) async fn files_are_wrong(bench: &mut Bench) -> Verdict {
     found(bench, Settings { checkpoint_bytes: 1 << 10, tail_bytes: 0, ..small() }).await?;
     bench.nodes[0].stop().await;
     let drives = bench.nodes[0].drives.clone();
@@ -203,7 +203,7 @@ async fn befall(bench: &mut Bench, mishap: Mishap, outdated: &[u8]) -> Verdict {
 }
 
 /// A command is under way when its replica, its drive or its host ends. It must not be called refused, and nothing else may end with it.
-pub async fn replica_ends(bench: &mut Bench) -> Verdict {
+pub(super) async fn replica_ends(bench: &mut Bench) -> Verdict {
     found(bench, small()).await?;
     let (drive, how) = (bench.nodes[0].drives[0].clone(), bench.random.random_range(0..3));
     bench.tell(["its state machine stumbles", "a sync fails", "its host is dropped"][how].to_owned());

@@ -20,7 +20,7 @@ const LOGGED: Duration = Duration::from_millis(80);
 /// Inspection finds the batch that follows a bad one of up to so many sectors.
 const SKIPPED_SECTORS: usize = 32;
 
-pub struct Survivor {
+pub(super) struct Survivor {
     pub node: usize,
     pub place: ReplicaPlace,
     /// The intact drive, and its log.
@@ -31,7 +31,7 @@ pub struct Survivor {
     pub replicas: BTreeMap<GroupId, IntactReplica>,
 }
 
-pub struct IntactReplica {
+pub(super) struct IntactReplica {
     pub status: ReplicaStatus,
     log: ReplicaLog,
     checkpoint: Checkpoint,
@@ -43,7 +43,7 @@ impl IntactReplica {
     }
 
     /// The index up to which its state and its log lack nothing.
-    pub fn whole_to(&self, lost: &BTreeSet<(GroupId, u64)>) -> u64 {
+    pub(super) fn whole_to(&self, lost: &BTreeSet<(GroupId, u64)>) -> u64 {
         let gap = (self.checkpoint.applied + 1..=self.last()).find(|index| lost.contains(&(self.status.group, *index)));
         gap.map_or(self.last(), |index| index - 1)
     }
@@ -51,7 +51,7 @@ impl IntactReplica {
 
 impl Survivor {
     /// Two groups work on three nodes. Two nodes die, the leader of [`GROUP`] logs some more, and then it ends too.
-    pub async fn make(bench: &mut Bench) -> Result<Survivor, String> {
+    pub(super) async fn make(bench: &mut Bench) -> Result<Survivor, String> {
         let (checkpoint_bytes, tail_bytes) = ([4 << 10, 8 << 20][bench.random.random_range(0..2)], bench.random.random_range(0..2) << 18);
         bench.clear(Settings { checkpoint_bytes, tail_bytes, ..small() }, vec![spec(GROUP, 3), spec(OTHER, 3)]);
         bench.program.version = bench.random.random_range(1..3);
@@ -124,7 +124,7 @@ impl Survivor {
     }
 
     /// What [`GROUP`] held after the entry `index`.
-    pub fn at(&self, index: u64) -> Writer {
+    pub(super) fn at(&self, index: u64) -> Writer {
         self.history.range(..=index).next_back().map(|(_, writer)| writer.clone()).unwrap_or_default()
     }
 
@@ -161,7 +161,7 @@ impl Survivor {
     }
 
     /// Puts its drive back as it was, perhaps with drawn harm to the log.
-    pub async fn restore(&self, bench: &mut Bench, is_harmed: bool) -> Result<Harm, String> {
+    pub(super) async fn restore(&self, bench: &mut Bench, is_harmed: bool) -> Result<Harm, String> {
         bench.nodes[self.node].kill();
         let drive = &bench.nodes[self.node].drives[0];
         drive.bring_back(&self.image);
@@ -175,7 +175,7 @@ impl Survivor {
     }
 
     /// Inspection shows no wrong entry, loses no more than it must, and says when it has lost something.
-    pub async fn inspect(&self, bench: &Bench, harm: &Harm) -> Verdict {
+    pub(super) async fn inspect(&self, bench: &Bench, harm: &Harm) -> Verdict {
         let drive = &bench.nodes[self.node].drives[0];
         let (view, is_cut_short) = view_of(drive).await?;
         let warnings = (view.lost_batches(), is_cut_short);
@@ -230,7 +230,7 @@ impl Survivor {
     }
 
     /// A start does what the table in `docs/internals/formats/consensus.md` says, and so does the next.
-    pub async fn open(&self, bench: &mut Bench, harm: &Harm) -> Verdict {
+    pub(super) async fn open(&self, bench: &mut Bench, harm: &Harm) -> Verdict {
         for _ in 0..2 {
             let refused = bench.nodes[self.node].start(bench.program.clone()).await;
             demand(refused.is_empty() == harm.opens, || format!("the drives that are left out: {refused:?}"))?;
@@ -247,7 +247,7 @@ impl Survivor {
 }
 
 /// What inspection makes of a log, and whether that is cut short.
-pub async fn view_of(drive: &SimDrive) -> Result<(LogView, bool), String> {
+pub(super) async fn view_of(drive: &SimDrive) -> Result<(LogView, bool), String> {
     let viewed = on_drive(drive, |disk| {
         let mut view = LogView::default();
         view.advance(disk.as_ref())?;

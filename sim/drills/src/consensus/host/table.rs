@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The row that counts the applied commands. It lies above all drawn keys.
-pub const COUNT_ROW: &[u8] = &[0xff];
+pub(super) const COUNT_ROW: &[u8] = &[0xff];
 /// What a group recovery adds to that count.
 const RECOVERY_STEP: u64 = 1000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Range {
+pub(super) struct Range {
     from: Vec<u8>,
     to: Vec<u8>,
     /// A scan is stopped after so many rows.
@@ -28,7 +28,7 @@ pub struct Range {
 type RowWrite = (Vec<u8>, Option<(u8, usize)>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Command {
+pub(super) struct Command {
     pub writes: Vec<RowWrite>,
     pub range: Range,
     /// The reply is padded to this length.
@@ -38,7 +38,7 @@ pub struct Command {
 /// The count, the row at the beginning of a range, its first and last row, and the rows of a scan. Values are shown by checksums.
 type Sight = (u64, Option<u64>, [Option<(Vec<u8>, u64)>; 2], Vec<(Vec<u8>, u64)>);
 
-pub struct Table {
+pub(super) struct Table {
     pub version: u32,
     /// The next command or query unwinds, as a bug of a state machine would.
     pub stumbles: Arc<AtomicBool>,
@@ -46,39 +46,39 @@ pub struct Table {
 
 /// What a group must hold.
 #[derive(Clone, Default)]
-pub struct Model {
+pub(super) struct Model {
     pub rows: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-pub fn draw_key(random: &mut ChaCha12Rng) -> Vec<u8> {
+pub(super) fn draw_key(random: &mut ChaCha12Rng) -> Vec<u8> {
     (0..random.random_range(0..3)).map(|_| [0, 1, 0xfe][random.random_range(0..3)]).collect()
 }
 
 impl Range {
-    pub fn all() -> Range {
+    pub(super) fn all() -> Range {
         Range { from: Vec::new(), to: COUNT_ROW.to_vec(), rows_max: usize::MAX }
     }
 
     /// It may be empty, or end before it begins.
-    pub fn draw(random: &mut ChaCha12Rng) -> Range {
+    pub(super) fn draw(random: &mut ChaCha12Rng) -> Range {
         Range { from: draw_key(random), to: draw_key(random), rows_max: random.random_range(1..6) }
     }
 }
 
 impl Command {
-    pub fn draw(random: &mut ChaCha12Rng) -> Command {
+    pub(super) fn draw(random: &mut ChaCha12Rng) -> Command {
         let value = |random: &mut ChaCha12Rng| (random.random(), [0, 1, 40, 700][random.random_range(0..4)]);
         let writes = (0..random.random_range(1..4)).map(|_| (draw_key(random), random.random_bool(0.7).then(|| value(random)))).collect();
         Command { writes, range: Range::draw(random), reply_bytes: 0 }
     }
 
     /// The one command that [`Table`] calls routine.
-    pub fn routine() -> Command {
+    pub(super) fn routine() -> Command {
         Command { writes: Vec::new(), range: Range { from: b"routine".to_vec(), ..Range::all() }, reply_bytes: 0 }
     }
 
     /// Its bytes, padded to `bytes_min`.
-    pub fn encode(&self, bytes_min: usize) -> Bytes {
+    pub(super) fn encode(&self, bytes_min: usize) -> Bytes {
         let head = encode(self);
         padded([&[head.len() as u8], head.as_slice()].concat(), bytes_min).into()
     }
@@ -158,7 +158,7 @@ impl StateMachine for Table {
 
 impl Model {
     /// The reply to `command`.
-    pub fn apply(&mut self, command: &Command) -> Vec<u8> {
+    pub(super) fn apply(&mut self, command: &Command) -> Vec<u8> {
         self.count_up(1);
         for (key, value) in &command.writes {
             self.rows.remove(key);
@@ -167,7 +167,7 @@ impl Model {
         padded(self.query(&command.range), command.reply_bytes)
     }
 
-    pub fn query(&self, range: &Range) -> Vec<u8> {
+    pub(super) fn query(&self, range: &Range) -> Vec<u8> {
         let inside = self.rows.iter().filter(|(key, _)| range.from <= **key && **key < range.to);
         let mut inside: Vec<_> = inside.map(|(key, value)| (key.clone(), sum(value))).collect();
         let ends = [inside.first().cloned(), inside.last().cloned()];
@@ -175,7 +175,7 @@ impl Model {
         encode::<Sight>(&(self.count(), self.rows.get(&range.from).map(|value| sum(value)), ends, inside))
     }
 
-    pub fn recover(&mut self) {
+    pub(super) fn recover(&mut self) {
         self.count_up(RECOVERY_STEP);
     }
 

@@ -19,7 +19,7 @@ const TRUST: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","P
 /// More than a record holds.
 const OBJECT_BYTES: usize = 20_000;
 
-pub struct Changer<'a> {
+pub(super) struct Changer<'a> {
     store: &'a mut Store,
     line: (Rpc, Groups),
     control: Client,
@@ -29,7 +29,7 @@ pub struct Changer<'a> {
 }
 
 impl<'a> Changer<'a> {
-    pub async fn new(store: &'a mut Store) -> Result<Changer<'a>, String> {
+    pub(super) async fn new(store: &'a mut Store) -> Result<Changer<'a>, String> {
         let line = store.cluster.root_clients()();
         let control = Client::new(line.0.clone(), line.1.clone());
         let mut changer = Changer { store, line, control, truth: Truth::empty(), count: 0 };
@@ -38,16 +38,16 @@ impl<'a> Changer<'a> {
         Ok(changer)
     }
 
-    pub fn truth(&self) -> &Truth {
+    pub(super) fn truth(&self) -> &Truth {
         &self.truth
     }
 
-    pub fn draw_pause(&mut self) -> Duration {
+    pub(super) fn draw_pause(&mut self) -> Duration {
         Duration::from_secs(1).mul_f64(self.store.random.random::<f64>().powi(2))
     }
 
     /// Makes one drawn change. At times it is to the row of `waiting`.
-    pub async fn change(&mut self, waiting: Option<Lookup>) -> Verdict {
+    pub(super) async fn change(&mut self, waiting: Option<Lookup>) -> Verdict {
         let random = &mut self.store.random;
         // The first changes often. The last keeps a missed change for long.
         let nth = (random.random::<f64>().powi(3) * KEYS.len() as f64) as usize;

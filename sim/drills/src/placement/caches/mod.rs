@@ -30,7 +30,7 @@ use std::time::Duration;
 /// While the root answers: the 5 s after which an entry is fetched again, and the way of a pushed change.
 const LAG_MAX: Duration = Duration::from_secs(7);
 
-pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let shape = Shape { zones: 1, nodes_per_zone: 1, drives_per_node: 6, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
     let knobs = Knobs { partitions: 1, ..Knobs::usual(&shape) };
     on_own_machine("cache-drill", Outsider::CacheDrill, async move {

@@ -42,14 +42,14 @@ enum Phase {
 const WEIGHTS: [(Phase, u32); 5] =
     [(Phase::Watching, 20), (Phase::Unwatched, 14), (Phase::Restarted, 4), (Phase::CutOff, 2), (Phase::LongCutOff, 1)];
 
-pub struct Sighting {
+pub(super) struct Sighting {
     pub lookup: Lookup,
     pub during: Range<Instant>,
     pub answer: Result<String, Error>,
 }
 
 #[derive(Default)]
-pub struct Observations {
+pub(super) struct Observations {
     pub sightings: Vec<Sighting>,
     /// When the root could not be reached.
     cuts: Vec<Range<Instant>>,
@@ -57,17 +57,17 @@ pub struct Observations {
 
 impl Observations {
     /// When the root did not answer for the cache of `lookup`, or not in time.
-    pub fn troubles(&self, lookup: Lookup) -> Vec<Range<Instant>> {
+    pub(super) fn troubles(&self, lookup: Lookup) -> Vec<Range<Instant>> {
         let slow = self.sightings.iter().filter(|one| one.lookup.shares_cache(lookup) && one.during.end - one.during.start >= SLOW);
         slow.map(|one| &one.during).chain(&self.cuts).cloned().collect()
     }
 }
 
 /// Names a lookup that waits for the root, so that its row can be changed just then.
-pub type Waiting = Arc<watch::Sender<Option<Lookup>>>;
+pub(super) type Waiting = Arc<watch::Sender<Option<Lookup>>>;
 
 /// Runs on `machine`.
-pub async fn run(
+pub(super) async fn run(
     machine: Machine,
     waiting: Waiting,
     connect: impl FnOnce() -> (Rpc, consensus::Client),

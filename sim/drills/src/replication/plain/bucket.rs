@@ -15,7 +15,7 @@ const SUBRESOURCES: [&str; 10] =
     ["lifecycle", "versioning", "object-lock", "versions", "list-type", "uploads", "uploadId", "tagging", "retention", "legal-hold"];
 
 #[derive(Default)]
-pub struct PlainBucket {
+pub(crate) struct PlainBucket {
     /// Bytes are compared when they arrive, and not kept.
     pub versions: Inventory,
     /// A late request may put an older tag back.
@@ -34,11 +34,11 @@ struct PlainUpload {
 }
 
 impl PlainBucket {
-    pub fn unversioned() -> PlainBucket {
+    pub(crate) fn unversioned() -> PlainBucket {
         PlainBucket { is_unversioned: true, ..PlainBucket::default() }
     }
 
-    pub fn apply(&mut self, request: &PlainRequest) -> PlainAnswer {
+    pub(crate) fn apply(&mut self, request: &PlainRequest) -> PlainAnswer {
         self.writes += usize::from(request.is_write());
         if request.is_write() && !request.key.starts_with(SENT) {
             return self.refuse(request, "is for a key that no rule selects");
@@ -69,17 +69,17 @@ impl PlainBucket {
     }
 
     /// Whether it has the object of this name, with the right bytes.
-    pub fn has(&self, key: &str, name: &str) -> bool {
+    pub(crate) fn has(&self, key: &str, name: &str) -> bool {
         self.versions.get(key).is_some_and(|versions| versions.iter().any(|version| version.name == name))
     }
 
     /// Whether the key's current version is an object.
-    pub fn serves(&self, key: &str) -> bool {
+    pub(crate) fn serves(&self, key: &str) -> bool {
         self.versions.get(key).is_some_and(|versions| !versions[0].is_marker())
     }
 
     /// The name of the object that a PUT or a request about an upload is for; else empty.
-    pub fn object_of(&self, request: &PlainRequest) -> String {
+    pub(crate) fn object_of(&self, request: &PlainRequest) -> String {
         self.uploads.get(request.parameter("uploadId")).map_or(request, |upload| &upload.creation).header(VALUE).to_owned()
     }
 

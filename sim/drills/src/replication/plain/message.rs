@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 #[derive(Clone)]
-pub struct PlainRequest {
+pub(crate) struct PlainRequest {
     pub method: String,
     /// Empty for the bucket itself.
     pub key: String,
@@ -18,7 +18,7 @@ pub struct PlainRequest {
 }
 
 #[derive(Debug)]
-pub struct PlainAnswer {
+pub(crate) struct PlainAnswer {
     pub status: u16,
     /// Whole lines.
     pub headers: String,
@@ -27,7 +27,7 @@ pub struct PlainAnswer {
 
 impl PlainRequest {
     /// Fails unless the whole request arrives.
-    pub async fn receive(stream: &mut BufReader<TcpStream>) -> io::Result<PlainRequest> {
+    pub(crate) async fn receive(stream: &mut BufReader<TcpStream>) -> io::Result<PlainRequest> {
         let (head, body) = read_request(stream).await?;
         Ok(PlainRequest { body, ..PlainRequest::decode_head(&head).ok_or(io::ErrorKind::InvalidData)? })
     }
@@ -46,40 +46,40 @@ impl PlainRequest {
         })
     }
 
-    pub fn is_write(&self) -> bool {
+    pub(crate) fn is_write(&self) -> bool {
         !matches!(self.method.as_str(), "GET" | "HEAD")
     }
 
     /// Empty if it is missing.
-    pub fn header(&self, name: &str) -> &str {
+    pub(crate) fn header(&self, name: &str) -> &str {
         header(&self.head, name)
     }
 
     /// Empty if it is missing.
-    pub fn parameter(&self, name: &str) -> &str {
+    pub(crate) fn parameter(&self, name: &str) -> &str {
         self.query.get(name).map_or("", String::as_str)
     }
 }
 
 impl PlainAnswer {
-    pub fn empty() -> PlainAnswer {
+    pub(crate) fn empty() -> PlainAnswer {
         PlainAnswer { status: 200, headers: String::new(), body: Vec::new() }
     }
 
-    pub fn document(root: &str, content: &str) -> PlainAnswer {
+    pub(crate) fn document(root: &str, content: &str) -> PlainAnswer {
         PlainAnswer { body: format!("<{root}>{content}</{root}>").into(), ..PlainAnswer::empty() }
     }
 
-    pub fn error(status: u16, code: &str) -> PlainAnswer {
+    pub(crate) fn error(status: u16, code: &str) -> PlainAnswer {
         PlainAnswer { status, ..PlainAnswer::document("Error", &format!("<Code>{code}</Code>")) }
     }
 
-    pub fn with(mut self, header: &str, value: &str) -> PlainAnswer {
+    pub(crate) fn with(mut self, header: &str, value: &str) -> PlainAnswer {
         self.headers += &format!("{header}: {value}\r\n");
         self
     }
 
-    pub fn encode(&self, request: &PlainRequest) -> Vec<u8> {
+    pub(crate) fn encode(&self, request: &PlainRequest) -> Vec<u8> {
         let head = format!("HTTP/1.1 {} Said\r\n{}content-length: {}\r\n\r\n", self.status, self.headers, self.body.len());
         [head.as_bytes(), if request.method == "HEAD" { &[] } else { &self.body[..] }].concat()
     }

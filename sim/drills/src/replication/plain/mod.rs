@@ -7,7 +7,7 @@ mod bucket;
 mod message;
 
 use super::journal::content_of;
-pub use bucket::PlainBucket;
+pub(super) use bucket::PlainBucket;
 use message::{PlainAnswer, PlainRequest};
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
@@ -24,10 +24,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// It is served, and listed under a prefix, but not in the listing of the whole bucket.
-pub const HIDDEN: &str = "sent/hidden/key";
+pub(super) const HIDDEN: &str = "sent/hidden/key";
 const LATE_MS_MAX: u64 = 8_000;
 
-pub struct PlainStore {
+pub(super) struct PlainStore {
     pub machine: Machine,
     state: Arc<State>,
 }
@@ -49,27 +49,27 @@ enum RequestFate {
 }
 
 impl PlainStore {
-    pub fn start(seed: u64) -> PlainStore {
+    pub(super) fn start(seed: u64) -> PlainStore {
         let random = Mutex::new(stream_for(seed, "plain store", 0, 0));
         let state = Arc::new(State { bucket: Mutex::default(), random, is_faulty: AtomicBool::new(false) });
         PlainStore { machine: start_server("plain-store", address(), state.clone(), State::converse), state }
     }
 
-    pub fn set_faulty(&self, is_faulty: bool) {
+    pub(super) fn set_faulty(&self, is_faulty: bool) {
         self.state.is_faulty.store(is_faulty, Ordering::Relaxed);
     }
 
-    pub fn bucket(&self) -> MutexGuard<'_, PlainBucket> {
+    pub(super) fn bucket(&self) -> MutexGuard<'_, PlainBucket> {
         self.state.bucket()
     }
 }
 
-pub fn address() -> SocketAddr {
+pub(super) fn address() -> SocketAddr {
     SocketAddr::new(Outsider::PlainStore.address(), 9000)
 }
 
 /// Whether a bit flips in each body of this object while the store is faulty. So its task fails, and newer versions overtake it.
-pub fn is_damaged_on_the_way(name: &str) -> bool {
+pub(super) fn is_damaged_on_the_way(name: &str) -> bool {
     content_of(name).is_some_and(|content| content.seed.is_multiple_of(7))
 }
 

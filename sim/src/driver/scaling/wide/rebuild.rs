@@ -32,7 +32,7 @@ const LOOK: Duration = Duration::from_millis(10);
 
 /// One row of the result.
 #[derive(Serialize, Deserialize)]
-pub struct RebuildRate {
+pub(crate) struct RebuildRate {
     /// From the start of the first fill to the end of the last.
     by_clock: Measurement,
     fills_max: usize,
@@ -40,7 +40,7 @@ pub struct RebuildRate {
 
 impl WideNodes {
     /// The rate with so many `disks` in each node. Fails if a client reads wrong bytes, or a shard is missing in the end.
-    pub async fn measure_rebuild(self, seed: u64, disks: usize) -> Result<RebuildRate, String> {
+    pub(crate) async fn measure_rebuild(self, seed: u64, disks: usize) -> Result<RebuildRate, String> {
         let shape = self.shape(SERVERS, disks);
         let cluster = start(seed, shape, 1).await?;
         let objects = Objects::new(seed, vec![BUCKET.to_owned()], OBJECT_BYTES);
@@ -72,11 +72,11 @@ impl WideNodes {
 }
 
 impl RebuildRate {
-    pub const HEADER: &str = "| nodes, drives | fills at once | MiB/s | hours for 12 TB \
+    pub(crate) const HEADER: &str = "| nodes, drives | fills at once | MiB/s | hours for 12 TB \
         | drives busy: mean, most | failed requests |\n|---|---|---|---|---|---|";
 
     /// Its line under [`RebuildRate::HEADER`].
-    pub fn row(&self) -> String {
+    pub(crate) fn row(&self) -> String {
         let Measurement { nodes, drives, mib_per_second, busy_mean, busy_most, failed, .. } = self.by_clock;
         let hours = DISK_BYTES / f64::from(1 << 20) / mib_per_second / 3600.0;
         let busy = [busy_mean, busy_most].map(|share| format!("{:.0} %", 100.0 * share)).join(", ");

@@ -22,7 +22,7 @@ const MAP_WAIT: Duration = Duration::from_secs(5);
 
 impl WideNodes {
     /// The throughput of PUT and of GET, with so many `disks` in each node. Fails if a read returns wrong bytes or misses its object.
-    pub async fn measure_requests(self, seed: u64, disks: usize) -> Result<Vec<Measurement>, String> {
+    pub(crate) async fn measure_requests(self, seed: u64, disks: usize) -> Result<Vec<Measurement>, String> {
         let shape = self.shape(SERVERS, disks);
         let cluster = start(seed, shape, 0).await?;
         time::sleep(MAP_WAIT).await;

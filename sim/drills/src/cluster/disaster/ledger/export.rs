@@ -9,7 +9,7 @@ use sim::cluster::Site;
 
 impl Ledger {
     /// It reads images of the drives, because some machines still run.
-    pub async fn judge_export(&self, store: &mut Store) -> Verdict {
+    pub(crate) async fn judge_export(&self, store: &mut Store) -> Verdict {
         let mut images = Vec::new();
         for machine in &store.cluster.machines {
             for drive in machine.drives().iter().filter(|drive| !drive.has_failed()) {
