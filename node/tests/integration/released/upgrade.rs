@@ -280,7 +280,7 @@ mod slow {
         let mut machines = found(&held, &FOUNDERS, 1, "replicas(3)");
         let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
         await_pairs(&ledger, 9);
-        machines.until("a1", &format!("{old} status {CONFIG}"), "\nlevel 9\n");
+        machines.until("a1", &format!("{old} status {CONFIG}"), "\nlevel 9, ");
         machines.stop("a1", "TERM");
         machines.start("a1", "keepstone node");
         machines.logs("a1", "holds level 9 on node 2, node 3.");
