@@ -1,7 +1,7 @@
 //! A node's part in the rise to the [base level](control::level::BASE_LEVEL), which cannot be undone.
 //!
 //! Two upgraded nodes of three suffice for that rise. In a rolling upgrade they would shut the third one out, and close the way back
-//! unseen. So a node whose drives are below the base first looks for anyone who objects.
+//! unseen. So a node whose drives are below the base first asks whether any peer objects.
 //!
 //! Always holds: a start that is refused here has only read its folders. A peer that does not answer objects to nothing. If it runs an
 //! older release, the handshake keeps it away from this node.
