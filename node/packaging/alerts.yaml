@@ -71,6 +71,23 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "Bucket {{ $labels.bucket }} has used 90% of its quota, at which PUTs are refused. See `keepstone usage`."}
+      - alert: KeepstoneAccountQuotaFilling
+        expr: max by (account) (keepstone_account_quota_used_ratio) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Account {{ $labels.account }} has used 90% of its quota, at which writes are refused. See `keepstone usage`."}
+      - alert: KeepstoneQuotaRefusesWrites
+        expr: sum by (account) (increase(keepstone_account_refusals_total{reason="quota"}[15m])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "A full quota refuses writes of account {{ $labels.account }}. See `keepstone usage`."}
+      - alert: KeepstoneEventsDropped
+        expr: sum(increase(keepstone_event_drops_total[1h])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The full queue of a webhook has dropped events. See `keepstone webhook list`."}
+      - alert: KeepstoneAccessLogLinesDropped
+        expr: increase(keepstone_access_log_lines_dropped_total[1h]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The node at {{ $labels.instance }} has dropped lines of access logs. `keepstone status` says why."}
       - alert: KeepstoneServerErrors
         expr: sum(rate(keepstone_s3_requests_total{status=~"5.."}[5m])) / sum(rate(keepstone_s3_requests_total[5m])) > 0.01
         for: 5m

@@ -49,6 +49,7 @@ pub use health::Health;
 pub use leading_slash::rule::SlashScan;
 pub use metrics::Figures;
 pub use metrics::buckets::{BucketFigures, BucketTraffic, TrafficByBucket};
+pub use metrics::drops::RecentDrops;
 pub use operations::{Operations, is_bucket_name};
 pub use outcomes::{FailingRequests, RequestOutcomes};
 pub use request::facts::RequestFacts;

@@ -1,11 +1,13 @@
 //! Metrics of the S3 front end. Labels come from fixed sets, or name accounts and buckets that exist: no request can invent one.
 
 pub(crate) mod buckets;
+pub(crate) mod drops;
 pub(crate) mod trace;
 pub(crate) mod traffic;
 
 use crate::gate::operation::Operation;
 use buckets::BucketFigures;
+use drops::{DropCounter, RecentDrops};
 use http::StatusCode;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -50,6 +52,7 @@ pub struct Figures {
 pub(crate) struct EventFigures {
     pub waiting: Gauge,
     pub dropped: Gauge,
+    pub drops: DropCounter,
     pub delivered: Counter,
     pub failed: Counter,
     pub discarded: Counter,
@@ -91,7 +94,7 @@ impl AccountFigures {
 #[derive(Clone, Default)]
 pub(crate) struct LogFigures {
     pub stored: Counter,
-    pub dropped: Counter,
+    pub dropped: DropCounter,
     pub damaged_files: Counter,
     pub spooled_bytes: Gauge,
 }
@@ -170,6 +173,16 @@ impl Figures {
         &self.trace
     }
 
+    /// The events that were lately dropped in partitions that this node led.
+    pub fn dropped_events(&self) -> RecentDrops {
+        self.events.drops.recent()
+    }
+
+    /// The lines of access logs that this gateway has lately dropped.
+    pub fn dropped_log_lines(&self) -> RecentDrops {
+        self.logs.dropped.recent()
+    }
+
     /// Call `listener` for each successful request with whether it changed something and how long it took. Only the first listener is kept.
     pub fn listen(&self, listener: impl Fn(bool, Duration) + Send + Sync + 'static) {
         _ = self.listener.set(Box::new(listener));
@@ -208,6 +221,7 @@ impl Figures {
             "Events that ever found their queue full, in the partitions that this node leads",
             self.events.dropped.clone(),
         );
+        registry.register("event_drops", "Events that were dropped while this node led their partition", self.events.drops.total.clone());
         registry.register("events_delivered", "Events that a target accepted", self.events.delivered.clone());
         registry.register("event_posts_failed", "Posts of events that failed and are tried again", self.events.failed.clone());
         registry.register("events_discarded", "Events whose target was removed", self.events.discarded.clone());
@@ -215,7 +229,7 @@ impl Figures {
         registry.register(
             "access_log_lines_dropped",
             "Lines that found no room, or whose target bucket was deleted",
-            self.logs.dropped.clone(),
+            self.logs.dropped.total.clone(),
         );
         registry.register("access_log_damaged_files", "Spool files that could not be read to their end", self.logs.damaged_files.clone());
         registry.register("access_log_spooled_bytes", "Lines that wait on this node's drives", self.logs.spooled_bytes.clone());

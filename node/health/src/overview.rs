@@ -40,6 +40,7 @@ mod state_checks;
 mod stopping;
 mod summary;
 mod table;
+mod tenant_checks;
 mod text;
 mod transit_checks;
 mod upgrade;
@@ -103,6 +104,8 @@ pub struct Overview {
     links: Option<Vec<node_replication::LinkSummary>>,
     /// `None` below level 9, and if the root group does not answer.
     losses: Option<repair::LossSurvey>,
+    /// Empty if the root group does not answer.
+    quotas: tenant_checks::QuotaSurvey,
     /// Tables of the root group with a row that could not be decoded.
     undecodable: BTreeSet<String>,
     /// Problems that the caller found.

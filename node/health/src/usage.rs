@@ -30,6 +30,8 @@ pub enum UsageScope {
     Bucket(String),
     /// Those of these buckets that exist.
     Buckets(Vec<String>),
+    /// The accounts that have a quota, and the buckets that count against any quota.
+    WithQuota,
 }
 
 /// What accounts and buckets hold. `keepstone usage --json` prints it.
@@ -98,7 +100,11 @@ type BucketCounts = (WeighedUsage, ColdAmounts);
 impl UsageReport {
     #[runtime::boxed]
     pub async fn fetch(control: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<Self, Error> {
-        let (directory, buckets) = futures::try_join!(control.directory_now(deadline), scope.fetch_buckets(control, deadline))?;
+        let (directory, mut buckets) = futures::try_join!(control.directory_now(deadline), scope.fetch_buckets(control, deadline))?;
+        let has_quota = |account: AccountId| directory.account_quota(account) != Quota::default();
+        if *scope == UsageScope::WithQuota {
+            buckets.retain(|it| directory.bucket_quota(it.id) != Quota::default() || has_quota(AccountId::of_bucket_owner(&it.owner)));
+        }
         let references: Vec<_> = buckets.iter().map(|bucket| BucketRef { id: bucket.id, partitions: bucket.partitions.clone() }).collect();
         let counted = fetch_counts(control, walks, &references, deadline).await?;
         let mut owned: BTreeMap<AccountId, Vec<Option<&BucketCounts>>> = BTreeMap::new();
@@ -110,7 +116,10 @@ impl UsageReport {
             owned.entry(owner).or_default().push(counts);
             report.buckets.push(BucketUsage { name: bucket.name, account: owner.to_string(), usage: Usage::sum(&[counts]), quota });
         }
-        let is_covered = |account: &Arc<Account>| [UsageScope::All, UsageScope::Account(account.id)].contains(scope);
+        let is_covered = |account: &Arc<Account>| match scope {
+            UsageScope::WithQuota => has_quota(account.id),
+            _ => [UsageScope::All, UsageScope::Account(account.id)].contains(scope),
+        };
         for account in directory.accounts().into_iter().filter(is_covered) {
             let own = owned.remove(&account.id).unwrap_or_default();
             report.accounts.push(AccountUsage {
@@ -167,6 +176,18 @@ impl UsageScope {
 }
 
 impl Usage {
+    /// How full the fullest limit of `quota` is, with so many `buckets`; 0 without a limit.
+    pub fn quota_used_ratio(&self, buckets: u64, quota: Quota) -> f64 {
+        let all = [
+            (self.bytes, quota.bytes),
+            (self.metadata_bytes, quota.metadata_bytes()),
+            (self.objects + self.uploads, quota.objects),
+            (self.delete_markers, quota.objects),
+            (buckets, quota.buckets),
+        ];
+        all.into_iter().filter_map(|(used, quota)| Some(used as f64 / quota?.max(1) as f64)).fold(0.0, f64::max)
+    }
+
     /// `None` if one of `buckets` is unknown.
     fn sum(buckets: &[Option<&BucketCounts>]) -> Option<Usage> {
         let (mut sum, mut cold) = BucketCounts::default();

@@ -4,7 +4,7 @@
 //! looked yet, or cannot, says so inside the value.
 
 use consensus::ReplicaPlace;
-use gateway::{FailingRequests, SlashScan};
+use gateway::{FailingRequests, RecentDrops, SlashScan};
 use keys::transit::TransitFailure;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
@@ -169,6 +169,10 @@ pub struct NodeFacts {
     pub untried_transit_keys: Option<Vec<String>>,
     /// The kinds of request that keep failing at its gateway.
     pub failing_requests: Option<Vec<FailingRequests>>,
+    /// See [`gateway::Figures::dropped_events`].
+    pub dropped_events: Option<RecentDrops>,
+    /// See [`gateway::Figures::dropped_log_lines`].
+    pub dropped_log_lines: Option<RecentDrops>,
     /// The addresses that it uses whatever the map says: `[rpc] peers`.
     pub address_overrides: Option<Vec<(NodeId, String)>>,
     /// Whether it has `[s3] drop_leading_slash`.

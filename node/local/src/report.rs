@@ -13,7 +13,7 @@ use crate::facts::{DriveBacking, NodeFacts};
 use crate::state_folder::StateFolder;
 use bytes::Bytes;
 use control::policy::stand_in::StandIns;
-use gateway::{RequestOutcomes, SlashScan};
+use gateway::{Figures, RequestOutcomes, SlashScan};
 use keys::transit::TransitKeys;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId, WriterId};
 use runtime::disk::limit::LimitCause;
@@ -242,6 +242,7 @@ pub struct Reporter {
     state_folder: OnceLock<Weak<StateFolder>>,
     drops_leading_slash: OnceLock<bool>,
     outcomes: OnceLock<Arc<RequestOutcomes>>,
+    figures: OnceLock<Figures>,
     slash_scan: OnceLock<watch::Receiver<SlashScan>>,
     address_overrides: OnceLock<Vec<(NodeId, String)>>,
     control: OnceLock<control::Client>,
@@ -278,6 +279,7 @@ impl Reporter {
             state_folder: OnceLock::new(),
             drops_leading_slash: OnceLock::new(),
             outcomes: OnceLock::new(),
+            figures: OnceLock::new(),
             slash_scan: OnceLock::new(),
             address_overrides: OnceLock::new(),
             control: OnceLock::new(),
@@ -380,6 +382,8 @@ impl Reporter {
             names_read_keys: Some(true),
             drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),
             failing_requests: Some(self.outcomes.get().map(|outcomes| outcomes.failing()).unwrap_or_default()),
+            dropped_events: Some(self.figures.get().map(Figures::dropped_events).unwrap_or_default()),
+            dropped_log_lines: Some(self.figures.get().map(Figures::dropped_log_lines).unwrap_or_default()),
             slash_scan: Some(self.slash_scan.get().map(|scan| scan.borrow().clone()).unwrap_or_default()),
             are_writes_paused: Some(self.control.get().is_some_and(control::Client::are_writes_paused)),
             unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
@@ -446,6 +450,11 @@ impl Reporter {
     /// Sets the source of [`NodeFacts::failing_requests`], once.
     pub fn note_outcomes(&self, outcomes: Arc<RequestOutcomes>) {
         self.outcomes.get_or_init(|| outcomes);
+    }
+
+    /// Sets the source of [`NodeFacts::dropped_events`] and [`NodeFacts::dropped_log_lines`], once.
+    pub fn note_figures(&self, figures: Figures) {
+        self.figures.get_or_init(|| figures);
     }
 
     /// Sets the source of [`NodeFacts::slash_scan`], once.

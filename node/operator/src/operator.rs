@@ -64,7 +64,7 @@ pub use roles::ListedRole;
 pub use scrubs::DriveScrub;
 pub use set_aside::SetAsideObjects;
 pub use sign_ons::{ListedSignOn, SignOnSettings};
-pub use targets::ListedTarget;
+pub use targets::{ListedTarget, TargetQueue};
 pub use tenants::QuotaTarget;
 pub use users::ListedUser;
 

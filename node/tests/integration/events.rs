@@ -109,6 +109,9 @@ fn events_reach_their_target_in_order_through_failures_and_a_kill() {
     let unanswered = records(&dead, 1);
     assert_eq!(unanswered[0]["eventName"], "ObjectRemoved:Delete");
     until_metric(&up, "events_waiting", |waiting| waiting == 1.0);
+    let listed: Value = serde_json::from_str(&done(&data, &["webhook", "list", "--json"])).unwrap();
+    let queue = listed["webhooks"].as_array().unwrap().iter().find(|row| row["arn"] == format!("{ARN}:dead")).map(|row| &row["queue"]);
+    assert_eq!(queue, Some(&serde_json::json!({ "waiting": 1, "full": false })), "{listed}");
     live.answer(503);
     block_on(async { ok(&up.client(), object("PUT", "a b/last").source("x")).await });
     up.kill();
@@ -230,6 +233,10 @@ fn access_logs_go_only_where_the_caller_may_write_and_outlive_a_restart() {
     up.stop();
     let up = Up::start(&data);
     until_metric(&up, "access_log_lines_dropped_total", |dropped| dropped > 0.0);
+    crate::machines::eventually(|| {
+        let status = run(&data, &["status"]);
+        if status.success && status.stdout.contains("because their target bucket gone was deleted") { Ok(()) } else { Err(status.stdout) }
+    });
     until_metric(&up, "access_log_spooled_bytes", |bytes| bytes == 0.0);
     block_on(async {
         let logs = contents(&up.client(), "logs").await;

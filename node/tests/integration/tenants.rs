@@ -63,7 +63,17 @@ fn every_write_obeys_the_quota_to_the_byte_and_usage_shows_it() {
     assert_eq!(usage(), expected);
     let (_, page) = get(up.metrics(), "/metrics");
     assert!(page.lines().any(|line| line.starts_with("keepstone_account_bytes{") && line.contains("} 100000")), "{page}");
+    let status = || Some(commands.run("status")).filter(|status| status.success).ok_or_else(|| "the store is not well".to_owned());
+    let warns = |is_expected: bool| {
+        eventually(|| {
+            let text = status()?.stdout;
+            if text.contains("warning: account shop has used ") == is_expected { Ok(()) } else { Err(text) }
+        })
+    };
+    warns(true);
     commands.ok("quota set --account shop --bytes none");
+    // It still has all the buckets that it may have.
+    warns(false);
     assert_eq!(commands.rows("quota list"), ["account shop - - 2"]);
     becomes(&shop, &Request::object("PUT", "one", "c").source("x"), 200);
 }

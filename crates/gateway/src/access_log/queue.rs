@@ -37,7 +37,7 @@ impl Queue {
     pub(super) fn push(&self, log: &Log, at: OffsetDateTime, line: &str) {
         let mut waiting = self.waiting();
         if waiting.bytes + line.len() > BYTES_MAX {
-            self.figures.dropped.inc();
+            self.figures.dropped.add(1, "its drives took them too slowly");
             return;
         }
         waiting.bytes += line.len();
@@ -67,7 +67,7 @@ mod tests {
         let (log, queue) = (Log { bucket: "b".into(), owner: access::AccountId::FIRST, logging }, Queue::new(LogFigures::default()));
         for round in 1..=2 {
             (0..17).for_each(|_| queue.push(&log, OffsetDateTime::UNIX_EPOCH, &"x".repeat(1 << 20)));
-            assert_eq!(queue.figures.dropped.get(), round);
+            assert_eq!(queue.figures.dropped.total.get(), round);
             assert_eq!(queue.take().values().map(|(_, lines)| lines.len()).sum::<usize>(), BYTES_MAX);
         }
     }

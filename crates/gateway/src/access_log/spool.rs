@@ -85,7 +85,8 @@ impl Spool {
         let is_full = files.bytes() >= self.bytes_max || files.open.len() + files.closed.len() >= self.files_max;
         for (batch, (begun, lines)) in self.queue.take() {
             if is_full || !self.spool(&mut files, batch, begun, &lines).await {
-                self.queue.figures.dropped.inc_by(count(lines.as_bytes()));
+                let cause = if is_full { "its spool was full" } else { "none of its drives took them" };
+                self.queue.figures.dropped.add(count(lines.as_bytes()), cause);
             }
         }
         let Files { open, closed } = &mut *files;
@@ -160,23 +161,22 @@ impl Spool {
         };
         if let Some((object, lines)) = content.filter(|(_, lines)| !lines.is_empty()) {
             let count = count(&lines);
-            let counter = match self.operations.store_log(&object, lines).await {
-                Ok(()) => &figures.stored,
+            match self.operations.store_log(&object, lines).await {
+                Ok(()) => _ = figures.stored.inc_by(count),
                 Err(error) if *error.code() == S3ErrorCode::NoSuchBucket => {
                     tracing::warn!(bucket = object.bucket, count, "dropping lines of access logs: their target bucket was deleted");
-                    &figures.dropped
+                    figures.dropped.add(count, &format!("their target bucket {} was deleted", object.bucket));
                 }
                 // Kept, they would fill the spool that all accounts share.
                 Err(error) if error.code().as_str() == "QuotaExceeded" => {
                     tracing::warn!(bucket = object.bucket, count, "dropping lines of access logs: their target bucket is at its quota");
-                    &figures.dropped
+                    figures.dropped.add(count, &format!("their target bucket {} or its account was at its quota", object.bucket));
                 }
                 Err(error) => {
                     tracing::warn!(bucket = object.bucket, code = error.code().as_str(), "cannot store access logs; will retry");
                     return false;
                 }
-            };
-            counter.inc_by(count);
+            }
         }
         figures.damaged_files.inc_by(u64::from(!is_sound));
         if let Err(error) = file.remove().await {

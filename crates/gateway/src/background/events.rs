@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::feature;
-use metadata::events::Event;
+use metadata::events::{Backlog, Event};
 use prometheus_client::metrics::gauge::Gauge;
 use protocol::GroupId;
 use runtime::sync::Semaphore;
@@ -72,11 +72,16 @@ impl Delivery {
     async fn serve_partition(self: Arc<Self>, partition: GroupId, budget: Arc<Semaphore>) {
         let mut couriers: BTreeMap<String, Task<()>> = BTreeMap::new();
         let (mut waiting, mut dropped) = (Summand::of(&self.figures.waiting), Summand::of(&self.figures.dropped));
+        let mut dropped_before = None;
         loop {
             let has_targets = self.has_targets();
             if let Ok(backlog) = self.cluster.metadata.backlog(partition, time::now() + REPLY_TIMEOUT).await {
                 waiting.set(backlog.queues.values().map(|queue| queue.events).sum());
                 dropped.set(backlog.dropped);
+                // What the first look finds may be months old, or counted by the former leader.
+                if let Some(before) = dropped_before.replace(backlog.dropped).filter(|before| *before < backlog.dropped) {
+                    self.note_drops(partition, backlog.dropped - before, &backlog);
+                }
                 couriers.retain(|_, courier| !courier.is_finished());
                 for name in backlog.queues.into_keys() {
                     let backoff = time::Backoff::new(RETRY_MIN, runtime::shrinkable("event-retry-pause", RETRY_MAX, 5 * RETRY_MIN));
@@ -90,6 +95,18 @@ impl Delivery {
             }
             time::sleep(POLL_EVERY).await;
         }
+    }
+
+    fn note_drops(&self, partition: GroupId, count: u64, backlog: &Backlog) {
+        // The partition does not record which queue has dropped them, and that one may have room again.
+        let cause = match backlog.queues.keys().find(|name| backlog.is_full(name)) {
+            Some(name) => format!("the queue of the webhook {name} was full"),
+            None => "the queue of a webhook was full".to_owned(),
+        };
+        if self.figures.drops.recent().count == 0 {
+            tracing::warn!(%partition, "dropping events, because {cause}");
+        }
+        self.figures.drops.add(count, &cause);
     }
 
     fn job(&self) -> runtime::jobs::Job {

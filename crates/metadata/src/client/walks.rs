@@ -263,6 +263,12 @@ impl Walks {
         Ok(self.ask(partition, &Query::Garbage { after, max }, deadline).await?.0)
     }
 
+    /// The events that wait in a partition, as [`Client::backlog`](crate::Client::backlog).
+    #[runtime::boxed]
+    pub async fn backlog(&self, partition: GroupId, deadline: Instant) -> Result<crate::events::Backlog, Error> {
+        Ok(self.ask(partition, &Query::Backlog, deadline).await?.0)
+    }
+
     /// The counts of a bucket in one partition, as [`Client::usage`](crate::Client::usage).
     #[runtime::boxed]
     pub async fn usage(&self, partition: GroupId, bucket: BucketId, deadline: Instant) -> Result<Option<crate::BucketUsage>, Error> {

@@ -2,6 +2,7 @@
 
 use super::space::{SpaceAccount, SpaceEvidence};
 use super::spares::{self, Spares};
+use super::tenant_checks::QuotaSurvey;
 use super::{Availability, ClusterView, Overview, Root, classes, emptied, growth, reach, starting, stopping};
 use crate::missed_restores::MissedRestore;
 use crate::partition_list::unlisted_owners;
@@ -63,11 +64,13 @@ impl ClusterView {
         };
         map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
         // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
-        let (garbage, losses) = match &root {
-            Ok(root) => {
-                futures::join!(self.count_garbage(now() + DELETED_WAIT).map(Some), self.losses(root.standing.level, now() + DELETED_WAIT))
-            }
-            Err(_) => (None, None),
+        let (garbage, losses, quotas) = match &root {
+            Ok(root) => futures::join!(
+                self.count_garbage(now() + DELETED_WAIT).map(Some),
+                self.losses(root.standing.level, now() + DELETED_WAIT),
+                self.survey_quotas(now() + DELETED_WAIT)
+            ),
+            Err(_) => (None, None, QuotaSurvey::default()),
         };
         let silent = garbage.iter().flat_map(|garbage| &garbage.silent).copied().collect();
         let links = if root.is_ok() { self.links(now() + DELETED_WAIT).await } else { None };
@@ -82,6 +85,7 @@ impl ClusterView {
             undecodable: self.control.last_directory().iter().flat_map(|directory| directory.undecodable_tables()).collect(),
             links,
             losses,
+            quotas,
             added_troubles: Vec::new(),
             silent,
             not_in_force: BTreeMap::new(),

@@ -348,6 +348,19 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such failure")
         .says("every kind of request that kept failing on a node in the hour before has succeeded since", "send such a request to the node")
         .see("status.md#failing-requests"),
+    Check::new("events-kept", Warning, EachNode(Overview::dropped_events))
+        .counts("such node")
+        .says("no node has dropped an event in the last hour", "check the receiver, and see `keepstone webhook list`")
+        .see("status.md#drops-and-full-quotas"),
+    Check::new("access-logs-kept", Warning, EachNode(Overview::dropped_log_lines))
+        .counts("such node")
+        .says("no node has dropped a line of an access log in the last hour", "remove the cause that the line names")
+        .see("status.md#drops-and-full-quotas"),
+    Check::new("quotas-have-room", Warning, Whole(Overview::full_quotas))
+        .needs(&[RootGroup, Partitions, Rows])
+        .counts("such quota")
+        .says("no account or bucket has used over 90% of its quota", "delete objects, or raise the quota with `keepstone quota set`")
+        .see("status.md#drops-and-full-quotas"),
     Check::new("job-stable", Problem, Whole(Overview::panicked_jobs))
         .needs(&[Nodes])
         .counts("such job")

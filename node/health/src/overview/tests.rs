@@ -103,6 +103,7 @@ fn well(nodes: u64) -> Overview {
         undecodable: BTreeSet::new(),
         links: Some(Vec::new()),
         losses: Some(repair::LossSurvey::default()),
+        quotas: Default::default(),
         added_troubles: Vec::new(),
         silent: Vec::new(),
         not_in_force: BTreeMap::new(),

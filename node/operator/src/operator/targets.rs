@@ -4,7 +4,10 @@ use super::{Error, Operator};
 use access::AccountId;
 use control::{Directory, Edit};
 use keys::event_target::{Target, Webhook};
+use metadata::{Partitions, Visit, Walks};
 use runtime::time::Instant;
+use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// What may be shown of a target. Its path and token are secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -13,6 +16,14 @@ pub struct ListedTarget {
     pub arn: String,
     /// Scheme, host and port.
     pub host: String,
+}
+
+/// The events that wait for one target, in all partitions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct TargetQueue {
+    pub waiting: u64,
+    /// Its queue is full in some partition, which drops new events.
+    pub full: bool,
 }
 
 impl Operator {
@@ -53,6 +64,25 @@ impl Operator {
         let region = self.founding(deadline).await?.region;
         let rows = self.control.directory_now(deadline).await?.all::<Target>();
         Ok(rows.iter().map(|(row, target)| ListedTarget { arn: Target::arn("sqs", &region, row), host: target.host.clone() }).collect())
+    }
+
+    /// The queues that are not empty, by the ARN of their target. [`Error::Incomplete`] if a partition does not answer.
+    #[runtime::boxed]
+    pub async fn target_queues(&self, deadline: Instant) -> Result<BTreeMap<String, TargetQueue>, Error> {
+        let founding = self.founding(deadline).await?;
+        self.learn_groups(deadline).await?;
+        let partitions = Partitions::new(&Walks::new(self.groups.clone()), &founding.partitions);
+        let ask = |visit: Visit| async move { visit.walks.backlog(visit.partition, deadline).await };
+        let backlogs = partitions.try_cover(ask).await.map_err(|error| Error::Incomplete(error.to_string()))?;
+        let mut queues: BTreeMap<String, TargetQueue> = BTreeMap::new();
+        for backlog in &backlogs {
+            for (row, size) in &backlog.queues {
+                let queue = queues.entry(Target::arn("sqs", &founding.region, row)).or_default();
+                queue.waiting += size.events;
+                queue.full |= backlog.is_full(row);
+            }
+        }
+        Ok(queues)
     }
 
     /// Removes a target, which discards the events that wait for it. Refused if the account has none of this name.

@@ -71,20 +71,8 @@ fn accounts(page: &mut Page, accounts: &[AccountUsage]) {
     gauges("account_objects", "All versions, without delete markers", |it| Some(it.usage.as_ref()?.objects as f64));
     gauges("account_buckets", "Buckets that the account owns", |it| Some(it.buckets as f64));
     gauges("account_quota_used_ratio", "Of the account's fullest quota; 0 without one", |it| {
-        Some(quota_used_ratio(it.usage.as_ref()?, it.buckets, it.quota))
+        Some(it.usage.as_ref()?.quota_used_ratio(it.buckets, it.quota))
     });
-}
-
-/// How full the fullest limit of `quota` is; 0 without one.
-fn quota_used_ratio(usage: &Usage, buckets: u64, quota: Quota) -> f64 {
-    let all = [
-        (usage.bytes, quota.bytes),
-        (usage.metadata_bytes, quota.metadata_bytes()),
-        (usage.objects + usage.uploads, quota.objects),
-        (usage.delete_markers, quota.objects),
-        (buckets, quota.buckets),
-    ];
-    all.into_iter().filter_map(|(used, quota)| Some(used as f64 / quota?.max(1) as f64)).fold(0.0, f64::max)
 }
 
 fn bucket_usage(page: &mut Page, all: &[BucketUsage], traffic: &TrafficByBucket) {
@@ -100,7 +88,7 @@ fn bucket_usage(page: &mut Page, all: &[BucketUsage], traffic: &TrafficByBucket)
     page.gauges("bucket_quota_objects", "The bucket's quota of objects", allowed(|quota| quota.objects));
     // The rest shows its fullest bucket, so that an alert covers the small ones too.
     let limited = all.iter().filter(|it| it.quota != Quota::default());
-    let ratios = buckets::lines(limited, is_named, |it| Some(quota_used_ratio(it.usage.as_ref()?, 0, it.quota)), f64::max);
+    let ratios = buckets::lines(limited, is_named, |it| Some(it.usage.as_ref()?.quota_used_ratio(0, it.quota)), f64::max);
     page.gauges("bucket_quota_used_ratio", "Of the bucket's fullest quota", ratios);
 }
 

@@ -75,6 +75,7 @@ pub(crate) async fn serve_s3(
     match gateway::Gateway::start(settings, cluster).await {
         Ok(gateway) => {
             reporter.note_outcomes(gateway.outcomes().clone());
+            reporter.note_figures(gateway.figures().clone());
             let refusals = Arc::downgrade(&reporter);
             gateway.await_returning_space(move || {
                 refusals.upgrade().iter().for_each(|reporter| reporter.note_refused_write());

@@ -51,6 +51,8 @@ pub(super) async fn targets_refuse(mut bench: Bench, store: &Store) -> Verdict {
     let pauses: Vec<_> = tries.array_windows().map(|[one, next]| (next.at - one.at).as_secs_f64().round() as u64).collect();
     same("the seconds between tries", pauses, runtime::shrinkable("event-retry-pause", vec![1, 2, 4, 8], vec![1, 2, 4, 5, 5]))?;
     counted(store, [QUEUED, dropped, 3, tries.len(), 0]).await?;
+    let queues = store.cluster.operator().target_queues(soon()).await.map_err(|error| error.to_string())?;
+    same("the listed queues", Vec::from_iter(queues.values().map(|queue| (queue.waiting as usize, queue.full))), vec![(QUEUED, true)])?;
 
     // A slow target that refuses one event in between. That one is tried again after the shortest pause.
     let (failed, all) = (server.visits("/shaky").len(), (1..=QUEUED).collect::<Vec<_>>());
@@ -71,6 +73,7 @@ pub(super) async fn targets_refuse(mut bench: Bench, store: &Store) -> Verdict {
         counted(store, [0, dropped, 3 + QUEUED, failed + 1, 0]).await?;
     }
     same("the events of the steady target", accepted(&server, "/steady"), vec![1, 2, 3])?;
+    warned(store, dropped).await?;
     set_target(&bench, "shaky", None).await?;
     set_target(&bench, "steady", None).await
 }
@@ -94,6 +97,14 @@ async fn set_target(bench: &Bench, name: &str, url: Option<String>) -> Verdict {
 fn accepted(server: &Server, path: &str) -> Vec<usize> {
     let size = |body: &[u8]| serde_json::from_slice::<Value>(body).ok()?["Records"][0]["s3"]["object"]["size"].as_u64();
     server.visits(path).iter().filter(|visit| visit.status < 300).map(|visit| size(&visit.body).unwrap_or(0) as usize).collect()
+}
+
+/// The warning outlasts the full queue, and names its webhook.
+async fn warned(store: &Store, dropped: usize) -> Verdict {
+    let checks = store.cluster.operator().brief_overview(&[], soon()).await.checks();
+    let text = checks.into_iter().find(|row| row.code == "events-kept").map(|row| row.text).unwrap_or_default();
+    let warns = text.contains(&format!("has dropped {dropped} event")) && text.contains("/shaky was full");
+    demand(warns == (dropped > 0), || format!("after {dropped} drops, the status says: {text}"))
 }
 
 async fn counted(store: &Store, counts: [usize; 5]) -> Verdict {

@@ -40,6 +40,15 @@ pub struct QueueSize {
     pub bytes: u64,
 }
 
+impl Backlog {
+    /// Whether the next event for `target` is dropped.
+    pub fn is_full(&self, target: &str) -> bool {
+        let free_bytes = ROOM_BYTES.saturating_sub(self.queues.values().map(|queue| queue.bytes).sum());
+        let queue = self.queues.get(target).copied().unwrap_or_default();
+        queue.events >= runtime::shrinkable("queued-events", EVENTS_MAX, 5) || queue.bytes >= free_bytes.max(GRANTED_BYTES)
+    }
+}
+
 fn page_max() -> usize {
     runtime::shrinkable("event-page", PAGE_MAX, 2)
 }
@@ -51,15 +60,14 @@ pub(crate) fn backlog(rows: &impl Read) -> Result<Backlog, Error> {
 /// Queue the event with the foreign id of its version, or count it as dropped.
 pub(super) fn push(rows: &mut RowsMut<'_>, target: &str, event: &Event, foreign_id: &Option<String>) -> Result<(), Error> {
     let mut backlog = backlog(rows)?;
-    let free_bytes = ROOM_BYTES.saturating_sub(backlog.queues.values().map(|queue| queue.bytes).sum());
-    let queue = backlog.queues.entry(target.to_owned()).or_default();
-    if queue.events < runtime::shrinkable("queued-events", EVENTS_MAX, 5) && queue.bytes < free_bytes.max(GRANTED_BYTES) {
+    if backlog.is_full(target) {
+        backlog.dropped += 1;
+    } else {
         let value = prefixed::encode(foreign_id, event);
+        let queue = backlog.queues.entry(target.to_owned()).or_default();
         queue.events += 1;
         queue.bytes += value.len() as u64;
         rows.put(&keys::event(target, event.revision), &value);
-    } else {
-        backlog.dropped += 1;
     }
     write(rows, &keys::backlog(), &backlog);
     Ok(())

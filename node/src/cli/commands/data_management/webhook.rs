@@ -6,7 +6,9 @@ use crate::cli::{ANSWER_WAIT, Failure, files};
 use clap::{Args, Subcommand};
 use keys::event_target::Webhook;
 use node_operator::answers::WebhookRow;
+use node_operator::operator::TargetQueue;
 use runtime::time::now;
+use serde::Serialize;
 use std::path::PathBuf;
 
 const FILE_BYTES_MAX: usize = 32 << 10;
@@ -29,7 +31,7 @@ pub(crate) enum WebhookCommand {
         #[arg(long)]
         replace: bool,
     },
-    /// List the ARN and host of each webhook
+    /// List the ARN and host of each webhook, the events that wait for it, and whether its queue drops new ones
     List(ListFlags),
     /// Remove a webhook, and discard the events that wait for it
     Remove {
@@ -49,6 +51,14 @@ pub(crate) struct WebhookFlags {
     account: Option<String>,
 }
 
+#[derive(Serialize)]
+struct WebhookWithQueue {
+    #[serde(flatten)]
+    row: WebhookRow,
+    /// `None`: a partition did not answer.
+    queue: Option<TargetQueue>,
+}
+
 pub(crate) async fn run(command: WebhookCommand) -> Result<(), Failure> {
     match command {
         WebhookCommand::Add { target, url, token_file, ca_file, replace } => {
@@ -59,10 +69,7 @@ pub(crate) async fn run(command: WebhookCommand) -> Result<(), Failure> {
             let arn = operator.add_target(account, &target.name, &webhook, replace, now() + ANSWER_WAIT).await?;
             outln!("{arn}");
         }
-        WebhookCommand::List(flags) => {
-            let webhooks = flags.store.connect()?.targets(now() + ANSWER_WAIT).await?;
-            flags.print(&Vec::from_iter(webhooks.into_iter().map(WebhookRow::from)));
-        }
+        WebhookCommand::List(flags) => list(&flags).await?,
         WebhookCommand::Remove { target: WebhookFlags { store, name, account } } => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
             operator.remove_target(account, &name, now() + ANSWER_WAIT).await?;
@@ -72,12 +79,30 @@ pub(crate) async fn run(command: WebhookCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-impl Listed for WebhookRow {
+async fn list(flags: &ListFlags) -> Result<(), Failure> {
+    let operator = flags.store.connect()?;
+    let targets = operator.targets(now() + ANSWER_WAIT).await?;
+    let queues = if targets.is_empty() { Ok(Default::default()) } else { operator.target_queues(now() + ANSWER_WAIT).await };
+    let rows = targets.into_iter().map(|target| {
+        let queue = queues.as_ref().ok().map(|queues| queues.get(&target.arn).copied().unwrap_or_default());
+        WebhookWithQueue { row: WebhookRow::from(target), queue }
+    });
+    flags.print(&Vec::from_iter(rows));
+    // The list of webhooks is complete, so scripts that read it go on.
+    if let Err(error) = &queues {
+        errln!("The queues are unknown: {error}. See `keepstone status`.");
+    }
+    Ok(())
+}
+
+impl Listed for WebhookWithQueue {
     const KEY: &'static str = "webhooks";
-    const HEADER: &'static [&'static str] = &["ARN", "HOST"];
+    const HEADER: &'static [&'static str] = &["ARN", "HOST", "WAITING", "QUEUE"];
     const NONE: &'static str = "There are no webhooks.";
 
     fn cells(&self) -> Vec<String> {
-        vec![self.arn.clone(), self.host.clone()]
+        let waiting = self.queue.map_or_else(|| "unknown".to_owned(), |queue| queue.waiting.to_string());
+        let state = self.queue.map_or("unknown", |queue| if queue.full { "FULL: drops new events" } else { "has room" });
+        vec![self.row.arn.clone(), self.row.host.clone(), waiting, state.to_owned()]
     }
 }
