@@ -204,6 +204,16 @@ mod slow {
         let test = |key: &str| format!("policy test --as {key} --action s3:GetObject --resource arn:aws:s3:::orders/secret");
         commands.fails(&test(&reader.access_key), "NoSecrets");
         commands.fails(&test("anonymous"), "denied");
+        let of_user = |user: &str| test("KEY").replace("--as KEY", &format!("--user {user}"));
+        commands.fails(&of_user("backup --account shop"), "NoSecrets");
+        commands.ok(&of_user("backup --account shop --with aws:SourceIp=10.1.2.3"));
+        commands.fails(&of_user("backup"), "has no user");
+        let users: serde_json::Value = serde_json::from_str(&commands.ok("user list --json")).unwrap();
+        let backup = users["users"].as_array().unwrap().iter().find(|user| user["name"] == "backup").unwrap();
+        let arn = format!("arn:aws:iam::{}:user/backup", backup["account"].as_str().unwrap());
+        commands.fails(&of_user(&arn), "NoSecrets");
+        commands.fails(&of_user(&format!("{arn} --account shop")), "leave out --account");
+        commands.fails(&of_user(&arn.replace("user/backup", "root")), "For a root");
         assert!(commands.ok(&format!("{} --with aws:SourceIp=10.1.2.3", test(&reader.access_key))).contains("read-only"));
         let no_deletion = NO_SECRETS.replace("GetObject", "DeleteObject");
         std::fs::write(&file, format!("\u{feff}{no_deletion:9000}")).unwrap();

@@ -69,7 +69,12 @@ mod slow {
             up.client().with_credentials(Credentials::new(keys["access_key"].as_str().unwrap(), keys["secret_key"].as_str().unwrap()));
         becomes(&bob, &Request::object("PUT", "photos", "a").source("x"), 200);
         commands.fails("bucket remove photos", "not empty");
+        let rule = "<ID>old</ID><Status>Enabled</Status><Filter><Prefix>tmp/</Prefix></Filter><Expiration><Days>30</Days></Expiration>";
+        let rules = format!("<LifecycleConfiguration><Rule>{rule}</Rule></LifecycleConfiguration>");
+        becomes(&bob, &Request::bucket("PUT", "photos").query("lifecycle", "").source(rules), 200);
+        assert!(commands.ok("bucket show photos").contains(r#""old" for prefix "tmp/": expire objects after 30 days"#));
         let shown = json(&commands, "bucket show photos");
+        assert_eq!(shown["lifecycle_rules"][0]["id"], "old");
         assert_eq!(
             [&shown["account_name"], &shown["versioning"], &shown["usage"]["objects"]],
             [&json!("shop"), &json!("enabled"), &json!(1)]

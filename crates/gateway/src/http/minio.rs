@@ -15,8 +15,9 @@ const BUCKET: &str = "minio";
 /// A node without a quorum must still answer a liveness probe, which Kubernetes gives a second.
 const LOOKUP_WAIT: Duration = Duration::from_millis(500);
 /// A part of the name of a call, and the commands that do its work. The first match counts.
-const COMMANDS: [(&str, &str); 15] = [
+const COMMANDS: [(&str, &str); 16] = [
     ("add-user", "`keepstone access-key import` or `keepstone apply`"),
+    ("set-user-status", "`keepstone access-key disable KEY` or `enable KEY` for each key that `keepstone user list` shows for the user"),
     ("service-account", "`keepstone access-key`"),
     ("access-key", "`keepstone access-key`"),
     ("polic", "`keepstone policy` or `keepstone apply`"),

@@ -22,6 +22,8 @@ pub enum SigningIdentity<'a> {
     NodeKey,
     /// The access key of a stored identity.
     Stored(&'a str),
+    /// Any working key of the user with this name in this account. The user need not have one.
+    User(AccountId, &'a str),
 }
 
 /// The decision on an [`AccessQuestion`], and what it assumed.
@@ -102,6 +104,9 @@ impl Operator {
         match signer {
             SigningIdentity::Anonymous => Ok(Caller::anonymous()),
             SigningIdentity::NodeKey => Ok(Caller::new(Principal::Root { account: AccountId::FIRST }, directory.cluster(), Vec::new())),
+            SigningIdentity::User(account, name) => directory
+                .user_caller(account, name)
+                .ok_or_else(|| Error::NotFound(format!("account {account} has no user {name:?}: see `keepstone user list`"))),
             SigningIdentity::Stored(access_key) => {
                 if !self.control.identity_even_if_new(access_key, deadline).await?.ok_or(NoSuchIdentity)?.enabled {
                     return Err(Error::Invalid("the access key is disabled, so all of its requests are refused".to_owned()));

@@ -14,7 +14,7 @@ use std::any::TypeId;
 use std::path::PathBuf;
 
 /// The ids of the arguments that change nothing. Any other makes a `view` command need the scope `admin`.
-const VIEW_ARGUMENTS: &str = "json, brief, verbose, account, bucket, name, nodes, signer, action, resource, with";
+const VIEW_ARGUMENTS: &str = "json, brief, verbose, account, bucket, name, nodes, signer, user, action, resource, with";
 
 /// What the rules say about one command line.
 pub(crate) struct Judgement {

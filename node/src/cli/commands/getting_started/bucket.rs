@@ -1,5 +1,7 @@
 //! `keepstone bucket`. A node makes each change as an S3 request of the account's root, so S3's rules apply.
 
+mod lifecycle;
+
 use crate::cli::commands::getting_started::bucket_restore;
 use crate::cli::commands::permissions::quota;
 use crate::cli::flags::list::{ListFlags, Listed, optional};
@@ -7,10 +9,13 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{Args, Subcommand};
 use gateway::gate::signing::format_iso;
+use lifecycle::ShownRule;
 use node_health::usage::UsageScope;
 use node_local::plural::count;
 use node_local::units::size;
 use node_operator::operator::BucketSummary;
+use runtime::time::now;
+use serde::Serialize;
 
 #[derive(Subcommand)]
 pub(crate) enum BucketCommand {
@@ -36,7 +41,7 @@ pub(crate) enum BucketCommand {
         #[command(flatten)]
         flags: ListFlags,
     },
-    /// Show a bucket's owner, usage and main settings
+    /// Show a bucket's owner, usage, main settings and lifecycle rules
     Show {
         #[command(flatten)]
         bucket: BucketFlags,
@@ -65,6 +70,13 @@ pub(crate) struct BucketFlags {
     name: String,
 }
 
+#[derive(Serialize)]
+struct ShownBucket<'a> {
+    #[serde(flatten)]
+    bucket: &'a BucketSummary,
+    lifecycle_rules: Vec<ShownRule>,
+}
+
 pub(crate) async fn run(command: BucketCommand) -> Result<(), Failure> {
     match command {
         BucketCommand::Create { bucket: BucketFlags { store, name }, account, versioning, object_lock } => {
@@ -84,9 +96,12 @@ pub(crate) async fn run(command: BucketCommand) -> Result<(), Failure> {
             check_counted(&buckets)?;
         }
         BucketCommand::Show { bucket: BucketFlags { store, name }, json } => {
-            let buckets = store.connect()?.bucket_summaries(&UsageScope::Bucket(name), ANSWER_WAIT).await?;
+            let operator = store.connect()?;
+            let buckets = operator.bucket_summaries(&UsageScope::Bucket(name), ANSWER_WAIT).await?;
             let bucket = buckets.first().ok_or("the bucket has just been removed")?;
-            outln!("{}", if json { serde_json::to_string(bucket)? } else { describe(bucket) });
+            let rules = operator.control().bucket_lifecycle(&bucket.name, now() + ANSWER_WAIT).await?;
+            let shown = ShownBucket { bucket, lifecycle_rules: ShownRule::all(&rules.set, rules.setting.as_ref()) };
+            outln!("{}", if json { serde_json::to_string(&shown)? } else { describe(&shown) });
             check_counted(&buckets)?;
         }
         BucketCommand::Set { bucket: BucketFlags { store, name }, versioning } => {
@@ -123,7 +138,9 @@ fn access(bucket: &BucketSummary) -> &'static str {
     }
 }
 
-fn describe(bucket: &BucketSummary) -> String {
+fn describe(shown: &ShownBucket<'_>) -> String {
+    let bucket = shown.bucket;
+    let rules = Vec::from_iter(shown.lifecycle_rules.iter().map(ToString::to_string));
     let usage = bucket.usage.as_ref().map_or("unknown".to_owned(), |usage| {
         let (objects, old) = (count(usage.objects, "object"), count(usage.noncurrent_objects, "old version"));
         let (markers, uploads) = (count(usage.delete_markers, "delete marker"), count(usage.uploads, "unfinished upload"));
@@ -140,6 +157,7 @@ fn describe(bucket: &BucketSummary) -> String {
         ("versioning", bucket.versioning.to_owned()),
         ("object lock", on_or_off(bucket.object_lock)),
         ("default encryption", on_or_off(bucket.default_encryption)),
+        ("lifecycle rules", if rules.is_empty() { "none".to_owned() } else { rules.join(&format!("\n{:20}", "")) }),
     ];
     lines.map(|(name, value)| format!("{name:20}{value}")).join("\n")
 }
