@@ -2,6 +2,7 @@
 //!
 //! Always holds: each of S3's names is a class. One without a definition of its own shares the volumes of STANDARD.
 
+use super::promise::code_instead_of_copies;
 use super::{LiveMap, MapDrive, StorageClass, survived_by};
 use crate::policy::durability::{Domain, cheaper, default_scheme, durability};
 use protocol::{ClassName, ClusterMap, Scheme};
@@ -93,11 +94,14 @@ impl LiveMap {
     /// scheme was last chosen.
     pub fn suggested_scheme(&self) -> Option<Scheme> {
         let (drives, present) = (self.for_class(ClassName::Standard), self.head.class.scheme);
-        let scheme = (self.head.reshaped > self.head.redefined).then(|| default_scheme(&drives).0)?;
-        let mut changed = self.clone();
-        changed.head.class.scheme = scheme;
+        let default = (self.head.reshaped > self.head.redefined).then(|| default_scheme(&drives).0)?;
         let spare = |scheme| durability(&drives, scheme).spare_after_widest;
-        let is_better = spare(scheme).cmp(&spare(present)).then(cheaper(present, scheme)).is_gt();
-        (is_better && changed.weakening(self, ClassName::Standard).is_none() && changed.check_promise().is_ok()).then_some(scheme)
+        let mut preferred = code_instead_of_copies(&drives).into_iter().chain([default]).take_while(|scheme| *scheme != present);
+        preferred.find(|&scheme| {
+            let mut changed = self.clone();
+            changed.head.class.scheme = scheme;
+            let is_better = spare(scheme).cmp(&spare(present)).then(cheaper(present, scheme)).is_gt();
+            is_better && changed.weakening(self, ClassName::Standard).is_none() && changed.check_promise().is_ok()
+        })
     }
 }

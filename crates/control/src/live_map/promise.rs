@@ -13,6 +13,14 @@ pub fn survived_by(map: &ClusterMap, scheme: Scheme) -> Option<Domain> {
     widest(&shape(map), scheme.total(), scheme.parity())
 }
 
+/// `rs(4,2)`, if it survives as much on `map` as the three copies that are the default there, as on three machines with two drives each.
+/// It takes half their space, and has no spare shard while a machine is out. The default cannot change, as replicated replies name it.
+pub(super) fn code_instead_of_copies(map: &ClusterMap) -> Option<Scheme> {
+    let code = Scheme::ReedSolomon { k: 4, m: 2 };
+    let copies = Scheme::Replicas { n: 3 };
+    (default_scheme(map).0 == copies && survived_by(map, code) >= survived_by(map, copies)).then_some(code)
+}
+
 /// A promise as `--survives` takes it.
 pub fn survives_word(survives: Option<Domain>) -> String {
     survives.map_or("nothing".into(), |domain| domain.to_string())
@@ -88,7 +96,7 @@ impl LiveMap {
     }
 
     /// The `class set` command for the most that these drives can survive, the Waiting ones included. It keeps the scheme if that is as
-    /// good as another. `None` if no such command would be accepted.
+    /// good as another, except for two copies where `rs(4,2)` fits. `None` if no such command would be accepted.
     pub fn class_command(&self) -> Option<String> {
         Some(self.command_for(&self.advised(true)?))
     }
@@ -110,7 +118,9 @@ impl LiveMap {
             WIDE_SCHEME if !mirrors && shape(&shards).widest() == Domain::Drive => Scheme::ReedSolomon { k: 4, m: 2 },
             scheme => scheme,
         };
-        let fitting = [advised, present].into_iter().filter(|scheme| scheme.total() <= shape(&shards).drives());
+        // It comes last, and so wins a tie with a present scheme that has less parity.
+        let code = code_instead_of_copies(&shards).filter(|code| mirrors && present.parity() < code.parity());
+        let fitting = [advised, present].into_iter().chain(code).filter(|scheme| scheme.total() <= shape(&shards).drives());
         let scheme = fitting.max_by_key(|scheme| survived_by(&shards, *scheme).min(useful))?;
         best.head.class.scheme = scheme;
         best.head.class.survives = best.survives();

@@ -131,3 +131,17 @@ fn the_bytes_of_classes_and_uses_stay_as_documented() {
     assert_eq!(wire::encode(&VolumeUse { class: Glacier, retired: Some(Retirement::Empty) }), [1, 6, 1, 2]);
     assert_eq!(wire::encode(&UseSummary { changed: 9, generation: 8, emptying: 7 }), [1, 9, 8, 7]);
 }
+
+#[test]
+fn three_machines_of_two_drives_are_advised_a_code_before_and_after_their_drives_are_taken_in() {
+    let mut model = seeded(1, 2, "replicas(2)");
+    model.add_machine(1, "b", 2);
+    model.add_machine(2, "c", 2);
+    let advice = model.live().waiting_advice().unwrap();
+    assert!(advice.contains("`keepstone class set STANDARD --survives zone --scheme 'rs(4,2)'`"), "{advice}");
+    model.must(class("replicas(2)", Domain::Zone));
+    assert_eq!(model.live().suggested_scheme(), "rs(4,2)".parse().ok());
+    model.must(class("rs(4,2)", Domain::Zone));
+    model.add_drive(NodeId(1), 7);
+    assert_eq!(model.live().suggested_scheme(), None, "a further drive is no reason to go back to copies");
+}
