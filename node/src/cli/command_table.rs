@@ -170,7 +170,7 @@ const ROWS: &[CommandRow] = &[
     row("sign-on list", VIEW, Audit::Never),
     row("sign-on remove", ADMIN, Audit::UnlessPreview),
     // Watch and check
-    row("usage", VIEW, Audit::Never),
+    row("usage", VIEW, Audit::Never).except(&[("prefix", ADMIN)]),
     row("trace", ADMIN, Audit::Never),
     row("health", THIS_MACHINE, Audit::Never),
     row("scrub", ADMIN, Audit::UnlessPreview),

@@ -79,6 +79,40 @@ fn every_write_obeys_the_quota_to_the_byte_and_usage_shows_it() {
 }
 
 #[test]
+fn usage_breaks_the_bucket_of_a_tenant_down_by_folder_over_several_pages() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let (up, commands) = (Up::start(&data), Commands(&data));
+    commands.ok("account create shop");
+    let shop = up.client().with_credentials(printed(&commands.ok("access-key create --account shop --root")));
+    commands.ok("bucket create one --account shop --versioning");
+    becomes(&shop, &Request::object("PUT", "one", "top").source("x"), 200);
+    block_on(async {
+        for (key, bytes) in [("a/x", 10), ("a/x", 20), ("a/y/z", 5), ("b\u{1b}/x", 100)] {
+            shop.put("one", key, body(bytes)).await.unwrap();
+        }
+        // The first page ends among the markers of this key.
+        let markers = format!("<Delete>{}</Delete>", "<Object><Key>a/gone</Key></Object>".repeat(600));
+        for _ in 0..2 {
+            shop.call_whole(&Request::bucket("POST", "one").query("delete", "").source(markers.clone())).await.unwrap();
+        }
+    });
+    let usage = |flags: &str| serde_json::from_str::<Value>(&commands.ok(&format!("usage --bucket one {flags}"))).unwrap();
+    let top = usage("--json --prefix=");
+    let a = json!({"prefix": "a/", "bytes": 35, "objects": 3, "noncurrent_objects": 1, "noncurrent_bytes": 10, "delete_markers": 1200});
+    assert_eq!((&top["folders"][0]["bytes"], &top["folders"][1], &top["in_no_folder"]["bytes"]), (&json!(100), &a, &json!(1)), "{top}");
+    let counted = usage("--json");
+    for (name, figure) in top["total"].as_object().unwrap() {
+        assert_eq!(figure, &counted["buckets"][0]["usage"][name], "{name}");
+    }
+    let inner = usage("--json --prefix a/");
+    assert_eq!((&inner["folders"][0]["prefix"], &inner["total"]["bytes"]), (&json!("a/y/"), &json!(35)));
+    assert!(commands.ok("usage --bucket one --prefix=").contains("b?/\n"));
+    commands.fails("usage --bucket two --prefix=", "no such bucket");
+    commands.fails("usage --prefix a/", "--bucket");
+}
+
+#[test]
 fn the_quota_of_a_bucket_counts_uploads_outlasts_a_kill_and_ends_with_the_bucket() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");

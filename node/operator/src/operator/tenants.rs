@@ -103,7 +103,7 @@ fn checked(limit: RateLimit) -> Result<RateLimit, Error> {
     Ok(limit)
 }
 
-fn of_lookup(error: control::Error) -> Error {
+pub(super) fn of_lookup(error: control::Error) -> Error {
     match error {
         control::Error::NoSuchBucket => Error::NotFound("there is no such bucket: see `keepstone bucket list`".to_owned()),
         other => other.into(),

@@ -7,9 +7,14 @@ use crate::cli::{ANSWER_WAIT, Failure};
 use clap::Args;
 use metadata::usage::Amount;
 use node_health::usage::{Usage, UsageReport, UsageScope};
+use node_local::plural::count;
 use node_local::units::size;
-use runtime::time::now;
+use node_operator::operator::{PrefixUsage, VersionCounts};
+use runtime::time::{now, since};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 pub(crate) struct Flags {
@@ -21,12 +26,18 @@ pub(crate) struct Flags {
     /// Only this bucket
     #[arg(long)]
     bucket: Option<String>,
+    /// With --bucket: break it down by the folders under this prefix, or '' for the top ones. This lists every version there
+    #[arg(long, requires = "bucket", conflicts_with = "account")]
+    prefix: Option<String>,
     /// Print JSON, with exact bytes
     #[arg(long)]
     json: bool,
 }
 
-pub(crate) async fn run(Flags { store, account, bucket, json }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { store, account, bucket, prefix, json }: Flags) -> Result<(), Failure> {
+    if let (Some(bucket), Some(prefix)) = (&bucket, &prefix) {
+        return by_folder(&store, bucket, prefix, json).await;
+    }
     let (operator, id) = store.connect_to_account(account.as_deref()).await?;
     let scope = bucket.map(UsageScope::Bucket).or(account.map(|_| UsageScope::Account(id))).unwrap_or(UsageScope::All);
     let report = operator.usage(&scope, now() + ANSWER_WAIT).await?;
@@ -42,6 +53,34 @@ pub(crate) async fn run(Flags { store, account, bucket, json }: Flags) -> Result
         Some(silent) => Err(format!("some figures are unknown, because partition {silent} does not answer: see `keepstone status`").into()),
         None => Ok(()),
     }
+}
+
+async fn by_folder(store: &StoreFlags, bucket: &str, prefix: &str, json: bool) -> Result<(), Failure> {
+    let mut told = now();
+    let mut progress = move |total: VersionCounts| {
+        if since(told) >= PROGRESS_EVERY {
+            told = now();
+            errln!("so far: {} in {}", size(total.bytes), count(total.objects, "object"));
+        }
+    };
+    let usage = store.connect()?.prefix_usage(bucket, prefix, &mut progress).await?;
+    outln!("{}", if json { serde_json::to_string(&usage)? } else { folder_table(&usage) });
+    Ok(())
+}
+
+/// Only the name of a folder ends with a slash, so none can pass for one of the sums.
+fn folder_table(usage: &PrefixUsage) -> String {
+    let row = |name: String, counts: VersionCounts| {
+        let old = count_with_size(counts.noncurrent_objects, counts.noncurrent_bytes);
+        vec![size(counts.bytes), counts.objects.to_string(), old, counts.delete_markers.to_string(), name]
+    };
+    let mut rows = Vec::from_iter(usage.folders.iter().map(|folder| row(folder.prefix.clone(), folder.counts)));
+    if usage.other_folders > 0 {
+        rows.push(row(format!("({})", count(usage.other_folders, "other folder")), usage.in_other_folders));
+    }
+    rows.push(row("(in no folder)".to_owned(), usage.in_no_folder));
+    rows.push(row("(total)".to_owned(), usage.total));
+    list::aligned(&["SIZE", "OBJECTS", "OLD VERSIONS", "MARKERS", "FOLDER"], rows).join("\n")
 }
 
 fn text(report: &UsageReport) -> String {
@@ -77,9 +116,13 @@ fn totals(report: &UsageReport, part: fn(&Usage) -> &BTreeMap<&'static str, Amou
 
 fn figures(usage: Option<&Usage>) -> String {
     let Some(usage) = usage else { return ["unknown"; 6].join("\t") };
-    let part = |count: u64, bytes: u64| if count == 0 { "0".to_owned() } else { format!("{count} ({})", size(bytes)) };
-    let (old, unfinished) = (part(usage.noncurrent_objects, usage.noncurrent_bytes), part(usage.uploads, usage.part_bytes));
+    let old = count_with_size(usage.noncurrent_objects, usage.noncurrent_bytes);
+    let unfinished = count_with_size(usage.uploads, usage.part_bytes);
     format!("{}\t{}\t{old}\t{}\t{unfinished}\t{}", size(usage.bytes), usage.objects, usage.delete_markers, size(usage.metadata_bytes))
+}
+
+fn count_with_size(number: u64, bytes: u64) -> String {
+    if number == 0 { "0".to_owned() } else { format!("{number} ({})", size(bytes)) }
 }
 
 /// Aligns lines whose cells are separated by tabs. `None` without rows.
