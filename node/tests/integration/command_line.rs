@@ -37,6 +37,28 @@ fn every_preview_takes_dry_run_but_never_beside_a_flag_that_acts() {
     }
 }
 
+#[test]
+fn a_key_that_is_created_with_an_expiry_works_until_then() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let (up, commands) = (Up::start(&data), Commands(&data));
+    let before_ms = runtime::time::wall_ms();
+    let [lasting, expired] =
+        ["1d", "1ms"].map(|time| crate::identities::printed(&commands.ok(&format!("access-key create --expires {time}"))));
+    let listed = json(&commands, "access-key list");
+    let row = listed["access_keys"].as_array().unwrap().iter().find(|row| row["access_key"] == lasting.access_key).unwrap();
+    let created_ms = row["expires_ms"].as_u64().unwrap() - 86_400_000;
+    assert!((before_ms..=runtime::time::wall_ms()).contains(&created_ms), "{row}");
+    becomes(&up.client().with_credentials(lasting), &Request::bucket("PUT", "bucket"), 200);
+    // A key that the gateway does not know yet is refused too, so the message counts.
+    let client = up.client().with_credentials(expired);
+    crate::machines::eventually(|| {
+        let answer = format!("{:?}", runtime::process::block_on(client.call_whole(&Request::bucket("GET", "bucket"))).map(drop));
+        if answer.contains("has expired") { Ok(()) } else { Err(answer) }
+    });
+    commands.fails("access-key create --expires 7", "expected a whole number");
+}
+
 mod slow {
     use super::*;
 

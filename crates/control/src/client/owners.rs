@@ -4,7 +4,7 @@
 use super::Client;
 use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
-use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile, UserGroup};
+use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, KeyExpiry, Profile, UserGroup};
 use crate::directory::imported_keys::ImportedKey;
 use crate::directory::key_description::KeyDescription;
 use crate::directory::restriction::Restriction;
@@ -86,20 +86,22 @@ impl Client {
         holder: &Holder,
         deadline: Instant,
     ) -> Result<Identity, Error> {
-        self.issue_described_key(access_key, name, &KeyDescription::default(), salt, holder, deadline).await
+        self.issue_described_key(access_key, name, (&KeyDescription::default(), KeyExpiry::default()), salt, holder, deadline).await
     }
 
-    /// As [`issue_key`](Self::issue_key), with a description in the same command. One that is not empty requires level 10.
+    /// As [`issue_key`](Self::issue_key), with a description and an expiry in the same command, so that the key never exists without
+    /// them. A description that is not empty requires level 10.
     #[runtime::boxed]
     pub async fn issue_described_key(
         &self,
         access_key: &str,
         name: &str,
-        description: &KeyDescription,
+        details: (&KeyDescription, KeyExpiry),
         salt: [u8; SALT_BYTES],
         holder: &Holder,
         deadline: Instant,
     ) -> Result<Identity, Error> {
+        let (description, expiry) = details;
         if !description.text().is_empty() {
             self.require_level_of(feature::KEY_DESCRIPTIONS, deadline).await?;
         }
@@ -107,6 +109,7 @@ impl Client {
         let command = |writes| Command::IssueKey { access_key: access_key.to_owned(), name: name.to_owned(), salt, writes };
         let give = |directory: &Directory, edit: &mut Edit| {
             description.put(directory, edit, access_key)?;
+            edit.put_unless_default(directory, access_key, &expiry);
             give_key(directory, edit, access_key, holder)
         };
         match self.edit_by(command, deadline, give).await? {

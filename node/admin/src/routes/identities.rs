@@ -54,7 +54,8 @@ pub(super) async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> 
 pub(super) async fn create_identity(call: &Call) -> Outcome<KeyPair> {
     let [account, user] = ["account", "user"].map(|name| call.optional(name).map(str::to_owned));
     let owner = RequestedOwner { account, root: call.flag("root"), user, policies: call.texts("policies") };
-    Ok(KeyPair::from(&call.operator().create_described_identity(call.text("name"), call.text("description"), owner, ANSWER_WAIT).await?))
+    let (name, description) = (call.text("name"), call.text("description"));
+    Ok(KeyPair::from(&call.operator().create_described_identity(name, description, Default::default(), owner, ANSWER_WAIT).await?))
 }
 
 pub(super) async fn change_identity(call: &Call) -> Outcome<Done> {

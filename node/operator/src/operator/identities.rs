@@ -2,6 +2,7 @@
 //! that the operator could not compute.
 
 use super::Operator;
+use control::directory::iam::KeyExpiry;
 use control::{Error, Holder, Identity, KeyDescription, SALT_BYTES, feature};
 use gateway::gate::signing::format_iso;
 use keys::secret_keys;
@@ -49,10 +50,11 @@ impl Operator {
         &self,
         name: &str,
         description: &str,
+        expiry: KeyExpiry,
         owner: RequestedOwner,
         wait: Duration,
     ) -> Result<IssuedKeys, super::Error> {
-        let is_plain = owner == RequestedOwner::default() && description.is_empty();
+        let is_plain = owner == RequestedOwner::default() && description.is_empty() && expiry.at_ms.is_none();
         let description = KeyDescription::new(description).map_err(super::Error::Invalid)?;
         if is_plain && self.control.require_level_of(feature::ACCOUNTS, now() + LEVEL_WAIT).await.is_err() {
             return Ok(self.create_identity(name, now() + wait).await?);
@@ -68,7 +70,7 @@ impl Operator {
             true => Holder::Root(account),
             false => Holder::User { account, name: user.unwrap_or_else(|| access_key.clone()), policies },
         };
-        Ok(self.issued(self.control.issue_described_key(&access_key, name, &description, salt, &holder, now() + wait).await?))
+        Ok(self.issued(self.control.issue_described_key(&access_key, name, (&description, expiry), salt, &holder, now() + wait).await?))
     }
 
     /// Says what a key is for, in one line of at most 256 bytes. An empty text removes the description. Requires level 10.

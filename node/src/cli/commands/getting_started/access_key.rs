@@ -5,6 +5,7 @@ mod listing;
 
 use crate::cli::commands::permissions::user;
 use crate::cli::endpoint::served;
+use crate::cli::flags::duration;
 use crate::cli::flags::list::ListFlags;
 use crate::cli::flags::ready_made::warn_of_missing_buckets;
 use crate::cli::flags::store_flags::StoreFlags;
@@ -12,12 +13,15 @@ use crate::cli::output::json;
 use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files};
 use clap::{Args, Subcommand};
 use control::Error;
+use control::directory::iam::KeyExpiry;
+use gateway::gate::signing::format_iso;
 use node_operator::answers::KeyPair;
 use node_operator::import::{IamExport, IamOutcome};
 use node_operator::operator::{self, IssuedKeys, Operator, RequestedOwner};
 use runtime::time::now;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 #[derive(Subcommand)]
 pub(crate) enum AccessKeyCommand {
@@ -34,6 +38,9 @@ pub(crate) enum AccessKeyCommand {
         /// What the key is for, at most 256 bytes. `access-key describe` changes it
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
+        /// How long the key and its sessions work, such as 12h or 90d. Default: until it is removed
+        #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+        expires: Option<Duration>,
         #[command(flatten)]
         owner: OwnerFlags,
         /// Print JSON
@@ -154,8 +161,8 @@ impl From<OwnerFlags> for RequestedOwner {
 
 pub(crate) async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
     match command {
-        AccessKeyCommand::Create { store, name, description, owner, json } => {
-            create(&store.connect()?, &name, &description.unwrap_or_default(), owner, json).await?
+        AccessKeyCommand::Create { store, name, description, expires, owner, json } => {
+            create(&store.connect()?, &name, &description.unwrap_or_default(), expires, owner, json).await?
         }
         AccessKeyCommand::Describe { store, access_key, text } => {
             connect_to_change(&store, &access_key)?.describe_identity(&access_key, &text, now() + ANSWER_WAIT).await?;
@@ -216,15 +223,27 @@ async fn warn_if_expired(operator: &Operator, access_key: &str) {
     }
 }
 
-async fn create(operator: &Operator, label: &str, description: &str, owner: OwnerFlags, json: bool) -> Result<(), Failure> {
+async fn create(
+    operator: &Operator,
+    label: &str,
+    description: &str,
+    lifetime: Option<Duration>,
+    owner: OwnerFlags,
+    json: bool,
+) -> Result<(), Failure> {
+    let expiry = KeyExpiry { at_ms: lifetime.map(|lifetime| runtime::time::wall_ms() + lifetime.as_millis() as u64) };
     let keyless = if owner.user.is_some() { user::without_keys(operator).await? } else { Vec::new() };
-    let issued = operator.create_described_identity(label, description, owner.into(), ANSWER_WAIT).await.map_err(|error| match error {
-        operator::Error::Store(Error::Unknown(_)) => {
-            format!("{error}. Check `keepstone access-key list`: if the key was created, remove it and try again")
-        }
-        other => other.to_string(),
-    })?;
+    let issued =
+        operator.create_described_identity(label, description, expiry, owner.into(), ANSWER_WAIT).await.map_err(|error| match error {
+            operator::Error::Store(Error::Unknown(_)) => {
+                format!("{error}. Check `keepstone access-key list`: if the key was created, remove it and try again")
+            }
+            other => other.to_string(),
+        })?;
     show(&issued, "", json);
+    if let Some(at_ms) = expiry.at_ms {
+        errln!("It expires at {}. A key with rights on IAM, such as a root's, can remove its own expiry.", format_iso(at_ms));
+    }
     // The key exists, whether or not this remark can be made.
     if let Ok(Some(rights)) = operator.key_rights(&issued.identity.access_key, now() + ANSWER_WAIT).await {
         let full = if rights.is_full() { " It may read, write and delete everything there." } else { "" };
