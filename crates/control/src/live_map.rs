@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 pub use classes::ClassDefinition;
 pub(crate) use edit::MapLimits;
 pub use edit::{DRIVES_MAX, DriveFacts, Invitation, MapEdit, NODES_MAX, Newcomer, check_name};
-pub use promise::{survived_by, survives_word};
+pub use promise::{code_instead_of_copies, survived_by, survives_word};
 pub use voters::Resizing;
 
 /// The first ordinal of a drive that is added or replaces another. Bootstrap drives count from 0.

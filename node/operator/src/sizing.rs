@@ -12,6 +12,7 @@ pub use hardware::{Hardware, SurvivedLosses};
 pub use speeds::{DriveKind, Speeds};
 
 use control::default_scheme;
+use control::live_map::code_instead_of_copies;
 use control::partitions::{PARTITIONS_MAX, SPLIT_BYTES};
 use control::root::buckets::PARTITIONS_PER_BUCKET;
 use node_local::settings::REBUILD_AFTER;
@@ -134,7 +135,7 @@ impl ClusterPlan {
         require(speeds.link_bits_per_s.is_none_or(|bits| bits >= 1_000_000), "--link-rate must be at least 1Mbit")?;
         assumptions.check()?;
         let map = hardware.sample_map();
-        let advised = default_scheme(&map).0;
+        let advised = code_instead_of_copies(&map).unwrap_or_else(|| default_scheme(&map).0);
         let init = default_scheme(&hardware::uniform_map([1, 1, 1, hardware.drives_per_node])).0;
         let estimate = |scheme| SurvivedLosses::of(&map, scheme).map(|survived| assumptions.estimate(&hardware, speeds, scheme, survived));
         let selected = scheme.unwrap_or(advised);

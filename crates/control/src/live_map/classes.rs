@@ -2,8 +2,7 @@
 //!
 //! Always holds: each of S3's names is a class. One without a definition of its own shares the volumes of STANDARD.
 
-use super::promise::code_instead_of_copies;
-use super::{LiveMap, MapDrive, StorageClass, survived_by};
+use super::{LiveMap, MapDrive, StorageClass, code_instead_of_copies, survived_by};
 use crate::policy::durability::{Domain, cheaper, default_scheme, durability};
 use protocol::{ClassName, ClusterMap, Scheme};
 use serde::{Deserialize, Serialize};

@@ -15,7 +15,7 @@ pub fn survived_by(map: &ClusterMap, scheme: Scheme) -> Option<Domain> {
 
 /// `rs(4,2)`, if it survives as much on `map` as the three copies that are the default there, as on three machines with two drives each.
 /// It takes half their space, and has no spare shard while a machine is out. The default cannot change, as replicated replies name it.
-pub(super) fn code_instead_of_copies(map: &ClusterMap) -> Option<Scheme> {
+pub fn code_instead_of_copies(map: &ClusterMap) -> Option<Scheme> {
     let code = Scheme::ReedSolomon { k: 4, m: 2 };
     let copies = Scheme::Replicas { n: 3 };
     (default_scheme(map).0 == copies && survived_by(map, code) >= survived_by(map, copies)).then_some(code)

@@ -70,6 +70,12 @@ fn a_wide_node_rebuilds_onto_many_disks_if_its_link_allows() {
 }
 
 #[test]
+fn three_machines_get_the_advice_of_the_status() {
+    let advised = [2, 3].map(|drives| Sizing::new(machines(3, 1, drives, TB), ASSUMED, None).unwrap().advised_scheme);
+    assert_eq!(advised, ["rs(4,2)", "rs(3,3)"]);
+}
+
+#[test]
 fn three_single_drives_wait_for_a_replacement_and_write_two_copies_meanwhile() {
     let plan = estimate(machines(3, 1, 1, TB), ASSUMED, "replicas(3)");
     assert!(plan.rebuild_needs_replacement && plan.rebuild_s > 86_400 && !plan.survived.needs_best_effort);
