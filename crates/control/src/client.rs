@@ -42,6 +42,7 @@ mod replication;
 mod roles;
 mod roster;
 mod session;
+mod settings;
 pub mod takeover;
 mod tenants;
 mod trust;
@@ -125,6 +126,7 @@ struct Inner {
     deferrals: Mutex<Vec<std::sync::Weak<Instant>>>,
     maps: runtime::sync::watch::Sender<Option<Arc<crate::LiveMap>>>,
     tables: runtime::sync::watch::Sender<Option<Arc<crate::PartitionTable>>>,
+    directories: runtime::sync::watch::Sender<Option<Arc<crate::Directory>>>,
     reports: Sender<LeaderRequest>,
     /// Sends the queued `reports`. It ends when this handle is dropped.
     _reporter: Task<()>,
@@ -161,6 +163,7 @@ impl Client {
             deferrals,
             maps,
             tables,
+            directories: runtime::sync::watch::channel(None).0,
             reports,
             _reporter,
         };

@@ -18,6 +18,7 @@ pub(crate) mod key_ring;
 pub(crate) mod missed_restores;
 pub(crate) mod restriction;
 pub mod roles;
+pub mod settings;
 pub mod tenants;
 pub(crate) mod transit;
 pub(crate) mod unreadable;

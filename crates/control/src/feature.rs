@@ -149,3 +149,5 @@ pub const KEY_DESCRIPTIONS: u32 = LEVEL_10;
 pub const KEY_USES: u32 = LEVEL_10;
 /// Master keys that the Transit engine of Vault wraps. An older release would take their facts for a part of their names.
 pub const TRANSIT_KEYS: u32 = LEVEL_10;
+/// The row `settings` of the directory, which all nodes obey.
+pub const CLUSTER_SETTINGS: u32 = crate::commands::LEVEL_11;

@@ -36,6 +36,7 @@ pub use directory::doubts::Doubt;
 pub use directory::key_description::KeyDescription;
 pub use directory::key_ring::RingKey;
 pub use directory::missed_restores::MissedRestoreRow;
+pub use directory::settings;
 pub use directory::transit::TransitEngine;
 pub use directory::unreadable::{AcknowledgedLoss, KeyObstacle};
 pub use directory::upload_expiry::UploadExpiry;

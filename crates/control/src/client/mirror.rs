@@ -64,6 +64,10 @@ impl Client {
             if let Some((revision, directory)) = Box::pin(self.load(&mut loading, deadline)).await? {
                 self.caches().directory.keep(DIRECTORY, directory.clone(), 0, revision, asked);
                 loading.last = Some((asked, directory.clone()));
+                let is_news = self.inner.directories.borrow().as_ref().is_none_or(|known| known.standing != directory.standing);
+                if is_news {
+                    self.inner.directories.send_replace(Some(directory.clone()));
+                }
                 return Ok(directory);
             }
             pause(deadline, Error::Busy).await?;

@@ -14,9 +14,10 @@ use protocol::wire;
 
 pub use crate::error::WRITES_PAUSED;
 
-/// The tables of the directory that backups, the console's login and reports of losses need.
-const OPEN_TABLES: [&str; 7] =
-    ["backup/", "first-login/", "sign-out/", "diverged-replica/", "missed-restore/", "doubt/", "counted-orphans/"];
+/// The tables of the directory that backups, the console's login and reports of losses need. The settings are among them, because
+/// a paused mirror must accept `single_copy_writes` and a new root key. Nodes note those, so the other drive cannot lose them.
+const OPEN_TABLES: [&str; 9] =
+    ["backup/", "first-login/", "sign-out/", "diverged-replica/", "missed-restore/", "doubt/", "counted-orphans/", "settings/", "stated/"];
 
 /// Whether reads, backups or the way back to two drives need `command`. One that is not listed here waits for the end of the pause.
 pub fn passes_pause(command: &[u8]) -> bool {

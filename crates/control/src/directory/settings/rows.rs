@@ -1,0 +1,167 @@
+//! The rows of the tables `settings` and `stated`. Both are disk formats.
+
+use super::behaviour::Behaviour;
+use super::key::{SettingKey, SettingValue};
+use super::root_key::StoredRootKey;
+use crate::directory::{Directory, Row};
+use protocol::NodeId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The name of the one row of the table `settings`.
+pub const ROW_NAME: &str = "cluster";
+/// The [`StoredSetting::changed`] of a value on which the statements agreed. A restored root group may settle a key again, and that
+/// must not outrank a change which only the nodes still remember.
+pub const SETTLED: u64 = 0;
+
+/// The values of the cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct SettingsRow {
+    /// Rises with every write of the row. Nodes confirm it.
+    pub revision: u64,
+    /// A missing key is unsettled.
+    pub values: BTreeMap<SettingKey, StoredSetting>,
+    pub slash_check: SlashCheck,
+    /// `None` while it is unsettled.
+    pub root_key: Option<StoredRootKey>,
+}
+
+/// The value of one key, and where it came from.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StoredSetting {
+    pub value: SettingValue,
+    pub source: SettingSource,
+    /// Orders the changes of this key, also across a restore. It stays as it is when a node brings the value back.
+    pub changed: u64,
+}
+
+/// What set a value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum SettingSource {
+    Default,
+    /// All nodes stated it when the key was settled.
+    Agreed,
+    /// An edit of this node's file, flags or variables.
+    File(NodeId),
+    Command,
+}
+
+/// The result of the scan that [`Behaviour::drop_leading_slash`] needs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum SlashCheck {
+    #[default]
+    Checking,
+    Passed,
+    /// What has a leading slash.
+    Found(String),
+}
+
+/// What a node's file, flags and variables said at its last start. The row's name is the node's id.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Statement {
+    /// Orders the statements of this node, also across a restore.
+    pub revision: u64,
+    /// Only the keys for which it has a line.
+    pub values: BTreeMap<SettingKey, SettingValue>,
+    pub has_certificate: bool,
+    /// Whether it has `[s3] plain = true`.
+    pub is_plain: bool,
+    /// A keyed fingerprint of its root key.
+    pub root_key: Option<[u8; 32]>,
+}
+
+impl Row for SettingsRow {
+    const TABLE: &'static str = "settings";
+    const ROWS_MAX: usize = 1;
+}
+
+impl Row for Statement {
+    const TABLE: &'static str = "stated";
+    const ROWS_MAX: usize = crate::live_map::NODES_MAX;
+}
+
+impl SettingsRow {
+    /// The stored row, or one in which all keys are unsettled.
+    pub fn of(directory: &Directory) -> SettingsRow {
+        directory.get::<SettingsRow>(ROW_NAME).as_deref().cloned().unwrap_or_default()
+    }
+
+    /// The values of the cluster, and a node's `own` for the unsettled keys.
+    pub fn over(&self, own: &Behaviour) -> Behaviour {
+        let mut behaviour = own.clone();
+        self.values.iter().for_each(|(key, stored)| behaviour.set(*key, &stored.value));
+        behaviour
+    }
+
+    /// Takes each key that has changed later in `noted`. Keys are compared one by one, because a restored root group may take a change of
+    /// one key before a node brings back that of another. The scan's result is not taken: it says nothing about restored objects.
+    pub fn take_newer(&mut self, noted: &SettingsRow) {
+        for (key, offered) in &noted.values {
+            if self.values.get(key).is_none_or(|stored| stored.changed < offered.changed) {
+                self.put(*key, offered.clone());
+            }
+        }
+        if self.root_key.as_ref().map(|key| key.changed) < noted.root_key.as_ref().map(|key| key.changed) {
+            self.root_key.clone_from(&noted.root_key);
+        }
+    }
+
+    pub(super) fn put(&mut self, key: SettingKey, setting: StoredSetting) {
+        if key == SettingKey::DropLeadingSlash && self.values.get(&key).is_none_or(|stored| stored.value != setting.value) {
+            self.slash_check = SlashCheck::Checking;
+        }
+        self.values.insert(key, setting);
+    }
+}
+
+impl Statement {
+    /// The value that the node would use by itself.
+    pub fn value(&self, key: SettingKey) -> SettingValue {
+        self.values.get(&key).cloned().unwrap_or_else(|| key.default_value())
+    }
+}
+
+impl fmt::Display for SettingSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SettingSource::Default => f.pad("default"),
+            SettingSource::Agreed => f.pad("all nodes"),
+            SettingSource::File(node) => f.pad(&format!("node {node}")),
+            SettingSource::Command => f.pad("command"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::wire;
+    use std::time::Duration;
+
+    #[test]
+    fn the_bytes_of_the_rows_stay_as_documented() {
+        let stored = |value, source| StoredSetting { value, source, changed: 7 };
+        let values = BTreeMap::from([
+            (SettingKey::Domains, stored(SettingValue::list(&["a"]), SettingSource::File(NodeId(2)))),
+            (SettingKey::StandIns, stored(SettingValue::Word("any".into()), SettingSource::Default)),
+            (SettingKey::CollectAfter, stored(SettingValue::Delay(Some(Duration::from_secs(60))), SettingSource::Agreed)),
+            (SettingKey::AuditDays, stored(SettingValue::Count(90), SettingSource::Command)),
+        ]);
+        let row = SettingsRow { revision: 9, values, slash_check: SlashCheck::Passed, root_key: None };
+        let parts: [&[u8]; 6] =
+            [&[1, 9, 4], &[0, 3, 1, 1, b'a', 2, 2, 7], b"\x08\x04\x03any\0\x07", &[12, 2, 1, 60, 0, 1, 7], &[15, 1, 90, 3, 7], &[1, 0]];
+        assert_eq!(wire::encode(&row), parts.concat());
+        let values = BTreeMap::from([(SettingKey::LikeMinio, SettingValue::Flag(true))]);
+        let statement = Statement { revision: 5, values, has_certificate: true, ..Statement::default() };
+        assert_eq!(wire::encode(&statement), [1, 5, 1, 7, 0, 1, 1, 0, 0]);
+    }
+
+    #[test]
+    fn each_key_keeps_its_number_and_is_found_by_its_name() {
+        for (number, key) in (0u8..).zip(SettingKey::ALL) {
+            assert_eq!(wire::encode(&key), [1, number]);
+            assert_eq!(key.name().parse(), Ok(key));
+        }
+    }
+}
