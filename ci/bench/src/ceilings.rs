@@ -16,7 +16,6 @@ use control::root::buckets::BUCKETS_MAX;
 use control::root::identities::IDENTITIES_MAX;
 use jepsen_like::s3::{Client, Request};
 use metadata::{Partitions, Walks};
-use node_local::config::Encryption;
 use node_local::secrets::Secrets;
 use protocol::{BlobId, Lineages, ROOT, WriterId, wire};
 use runtime::rpc::Secret;
@@ -72,7 +71,7 @@ impl FullStore {
         let file = data.join("cluster.toml");
         let founded = node_local::settings::bootstrap(&node_local::config::parse(&file, &std::fs::read_to_string(&file)?)?)?;
         let secret = Secret(hex::decode(std::fs::read_to_string(data.join("cluster.secret"))?.trim())?.into());
-        let rpc = node_local::discovery::connect_rpc(&founded.map, &Secrets::undivided(secret, Encryption::Require));
+        let rpc = node_local::discovery::connect_rpc(&founded.map, &Secrets::undivided(secret));
         let groups = consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(&founded));
         let control = control::Client::new(rpc, groups.clone());
         Ok(FullStore { binary: binary.to_owned(), folder: folder.to_owned(), endpoint, partitions: founded.partitions, groups, control })

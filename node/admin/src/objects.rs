@@ -9,7 +9,6 @@ use crate::fault::Fault;
 use crate::session::{Attempt, Audience, Claim, Credential, Login, Session};
 use crate::state::{ANSWER_WAIT, State};
 use access::AccountId;
-use control::feature;
 use gateway::admin::{AdminClient, ConsoleCaller, HttpResponse, ObjectAddress};
 use gateway::gate::query::Query;
 use http::uri::Authority;
@@ -108,8 +107,7 @@ pub(crate) struct ObjectLink {
 pub(crate) async fn create_ticket(call: &Call) -> Outcome<ObjectLink> {
     let (_, query) = readable(call).await?;
     let download = Some([call.text("bucket").to_owned(), call.text("key").to_owned(), query]);
-    // An older node would refuse a ticket that names its session.
-    let session = call.session().id.filter(|_| call.operator().control().level() >= feature::CONSOLE_LOGINS);
+    let session = call.session().id;
     let claim = Claim { credential: call.session().credential.clone(), expires_ms: wall_ms() + TICKET_MS, download, session };
     Ok(ObjectLink { url: format!("download?ticket={}", claim.sign(&call.state)), expires_ms: claim.expires_ms })
 }

@@ -4,7 +4,7 @@
 //! end of all sessions that are at least as old. Each realm has its own row, so that can end no session of another account or scope.
 
 use crate::state::ANSWER_WAIT;
-use control::{Directory, Edit, Row, feature};
+use control::{Directory, Edit, Row};
 use runtime::time::{now, wall_ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ pub(crate) struct SessionId {
     pub digest: [u8; 8],
 }
 
-/// Those of one realm, which names the row. A disk format; needs level 8.
+/// Those of one realm, which names the row. A disk format.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct SignOuts {
     /// All sessions that began before have ended.
@@ -41,9 +41,8 @@ pub(crate) fn has_ended(directory: &Directory, realm: &str, session: SessionId) 
     directory.get::<SignOuts>(realm).is_some_and(|row| row.covers(session))
 }
 
-/// Ends a session at all nodes, and forgets the sign-outs of expired ones. Refused below level 8.
+/// Ends a session at all nodes, and forgets the sign-outs of expired ones.
 pub(crate) async fn end(control: &control::Client, realm: &str, session: SessionId) -> Result<(), control::Error> {
-    control.require_level_of(feature::CONSOLE_LOGINS, now() + ANSWER_WAIT).await?;
     let add = |directory: &Directory, edit: &mut Edit| {
         let now_ms = wall_ms();
         for (name, row) in directory.all::<SignOuts>() {

@@ -5,7 +5,6 @@
 use super::upkeep::Heartbeats;
 use super::{BackupClient, BackupRequest, Error, REPLY_TIMEOUT, Store};
 use control::directory::backups::{BackupCatalog, BackupSchedule, shortened};
-use control::feature;
 use keys::remotes::Remote;
 use runtime::time::{Backoff, now, sleep, wall_ms};
 use std::time::Duration;
@@ -26,7 +25,7 @@ impl BackupClient {
     /// After a pause, the cached catalog, if this node leads.
     async fn look(&self, leads_root: &(dyn Fn() -> bool + Sync)) -> Option<BackupCatalog> {
         sleep(POLL_INTERVAL).await;
-        if !leads_root() || self.control.level() < feature::BACKUPS {
+        if !leads_root() {
             return None;
         }
         Some(BackupCatalog::of(&*self.control.directory(now() + REPLY_TIMEOUT).await.ok()?))

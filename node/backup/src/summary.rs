@@ -2,7 +2,6 @@
 
 use super::BackupId;
 use control::directory::backups::{BackupCatalog, BackupState};
-use control::feature;
 use metadata::hold::Holds;
 use metadata::{Partitions, Visit};
 use protocol::{Lineages, ROOT};
@@ -74,19 +73,18 @@ impl BackupList {
     ) -> Result<BackupList, control::Error> {
         let directory = control.directory_now(deadline).await?;
         let partitions = Partitions::new(&metadata::Walks::new(groups.clone()), partitions);
-        Ok(BackupList::fetch_holds(&directory, control, groups, &partitions, deadline).await)
+        Ok(BackupList::fetch_holds(&directory, groups, &partitions, deadline).await)
     }
 
     /// The backups of `directory`, with what the partitions hold for them.
     pub async fn fetch_holds(
         directory: &control::Directory,
-        control: &control::Client,
         groups: &consensus::Client,
         partitions: &Partitions,
         deadline: Instant,
     ) -> BackupList {
         let catalog = BackupCatalog::of(directory);
-        let asks = control.level() >= feature::BACKUPS && may_have_holds(&catalog, groups);
+        let asks = may_have_holds(&catalog, groups);
         let ask = |visit: Visit| async move { visit.walks.holds(visit.partition, deadline).await };
         let answers = if asks { partitions.cover(ask).await } else { Vec::new() };
         let holds: Vec<_> = answers.into_iter().map(|outcome| outcome.result.ok()).collect();

@@ -13,7 +13,6 @@ use super::{Backup, BackupClient, BackupRanges, Error, GroupFile, Manifest, REPL
 use consensus::GroupSpec;
 use consensus::export::Export;
 use control::directory::backups::{BackupCatalog, BackupState, KEEP_MAX};
-use control::feature;
 use keys::object_keys::StoreKey;
 use metadata::hold::{self, HoldChange};
 use metadata::split::SplitState;
@@ -93,7 +92,6 @@ impl BackupClient {
     /// Enters the backup in the catalog, and returns its manifest without groups.
     async fn begin(&self, store: &Store, request: BackupRequest, is_scheduled: bool) -> Result<Manifest, Error> {
         request.check()?;
-        self.control.require_level_of(feature::BACKUPS, now() + REPLY_TIMEOUT).await?;
         self.control.directory_now(now() + REPLY_TIMEOUT).await?.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
         let (bootstrap, map) =
             (self.control.founding(now() + REPLY_TIMEOUT).await?, (*self.control.seeded_map(now() + REPLY_TIMEOUT).await?).clone());
@@ -161,11 +159,9 @@ impl BackupClient {
         manifest.groups.push(self.write_group(store, name, ROOT, None).await.map(|(file, _)| file).inspect(progress)?);
         manifest.map = (*self.control.live_map_now(now() + REPLY_TIMEOUT).await?).clone();
         manifest.level = self.control.standing(now() + REPLY_TIMEOUT).await?.level;
-        if manifest.level >= feature::PARTITION_SPLITS {
-            let table = self.control.partition_table_now(now() + REPLY_TIMEOUT).await?;
-            if table.rows().next().is_some() {
-                ranges.table.merge(&table);
-            }
+        let table = self.control.partition_table_now(now() + REPLY_TIMEOUT).await?;
+        if table.rows().next().is_some() {
+            ranges.table.merge(&table);
         }
         let (store, keys) = (store.clone(), self.keys.clone());
         Backup { store, keys, manifest: Arc::new(manifest.clone()), ranges: Arc::new(ranges.clone()), damaged: Arc::default() }

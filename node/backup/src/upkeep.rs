@@ -5,7 +5,6 @@
 
 use super::{BackupClient, BackupId, Error, REPLY_TIMEOUT};
 use control::directory::backups::{BackupCatalog, BackupState};
-use control::feature;
 use control::trust::{Basis, Distrust, Purpose, Trust};
 use metadata::hold::{HoldChange, Holds};
 use metadata::{ActiveChild, Partitions, Visit, Walks};
@@ -28,7 +27,6 @@ impl BackupClient {
     /// Ends the holds of `chosen`, or all holds, and returns those that there were. [`Error::Refused`] for an unknown id.
     pub async fn release(&self, chosen: Option<&[BackupId]>) -> Result<BTreeSet<BackupId>, Error> {
         let is_chosen = |number: &u64| chosen.is_none_or(|chosen| chosen.contains(&BackupId(*number)));
-        self.control.require_level_of(feature::BACKUPS, now() + REPLY_TIMEOUT).await?;
         let mut answers = self.fetch_holds().await?;
         let held: BTreeSet<u64> = answers.values().flatten().flat_map(Holds::keys).copied().filter(is_chosen).collect();
         let ending = self.control.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
@@ -118,9 +116,6 @@ impl BackupClient {
     /// With the table, so that a partition which has forgotten a split cannot speak for its child.
     pub(crate) async fn fetch_partitions(&self) -> Result<Partitions, Error> {
         let partitions = Partitions::new(&Walks::new(self.groups.clone()), &self.control.founding(now() + REPLY_TIMEOUT).await?.partitions);
-        if self.control.level() < feature::PARTITION_SPLITS {
-            return Ok(partitions);
-        }
         let mut children = Vec::new();
         for row in self.control.partition_table(now() + REPLY_TIMEOUT).await?.active() {
             children.push(ActiveChild::new(row.lineage, row.child, position(&row.low)));

@@ -4,8 +4,8 @@
 //! Always holds: a failover is confirmed only while its group runs here under that very recovery number. Its former replicas are deleted
 //! only once that group has two voters again, or is to have only one, and never if they have committed more than it went on with.
 
-use consensus::{Members, Progress, ReachedEntry, ReplicaPlace, ReplicaStatus};
-use control::feature;
+use consensus::{Members, ReplicaPlace, ReplicaStatus};
+use control::level::LEVEL_9;
 use node_local::map_follower::MapFollower;
 use node_local::notes::failover_notes::{
     FAILOVERS, Failovers, can_vouch, due_confirmations, has_closed_a_drive, is_state_away, keep_recoveries, known_recoveries,
@@ -18,7 +18,7 @@ use protocol::{DriveId, GroupId, ROOT, ReplicaId};
 use runtime::jobs::{Job, JobPace};
 use runtime::note::Reading;
 use runtime::sync::watch;
-use runtime::time::{Instant, now, since, timeout};
+use runtime::time::{now, timeout};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,9 +34,6 @@ const STOPPED_ROUNDS: u64 = 3;
 const FAILOVER_AFTER_S: u64 = 60;
 /// The same if the node has closed the drive, so that waiting cannot help. It only lets a fault that takes both drives show on both.
 const FAILOVER_AFTER_CLOSING_S: u64 = 1;
-/// The least time between two notes of the groups' progress, and the same if only the root group has advanced, which is never idle.
-const PROGRESS_EVERY: Duration = Duration::from_secs(10);
-const ROOT_PROGRESS_EVERY: Duration = Duration::from_mins(10);
 
 const STOPPED: &str = "the metadata is on two drives, and one is out of service, so the store has stopped: bring that drive back, or go \
                        on without it, losing no metadata, by `keepstone recover --apply`";
@@ -97,7 +94,6 @@ struct MirrorWatch {
     /// all groups had it.
     remembered: Option<(Fences, BTreeSet<DriveId>, Option<u8>)>,
     stopped_rounds: u64,
-    progress_noted: Option<Instant>,
 }
 
 /// Never returns.
@@ -121,7 +117,7 @@ impl MirrorWatch {
         }
         let stopped = stopped_groups(follower, &replicas, voters);
         if stopped.is_empty()
-            && let Err(error) = self.keep_note(follower, &mut mirror, &note, &replicas, orders.single_copy).await
+            && let Err(error) = Self::keep_note(follower, &mut mirror, &note, &replicas, orders.single_copy).await
         {
             tracing::warn!(error, "the node cannot write the note `mirror`");
         }
@@ -173,9 +169,8 @@ impl MirrorWatch {
         Some(if self.is_in_doubt && advice != STOPPED { IN_DOUBT } else { advice })
     }
 
-    /// Ends a pause that has served its purpose, or else notes the groups' progress below level 10. No group is stopped.
+    /// Ends a pause that has served its purpose, or else forgets the former replicas that are gone. No group is stopped.
     async fn keep_note(
-        &mut self,
         follower: &MapFollower,
         mirror: &mut MirrorNote,
         note: &MapNote,
@@ -204,23 +199,7 @@ impl MirrorWatch {
         let is_left = |key| replicas.iter().any(|replica| (replica.group, replica.replica) == key && replica.members.is_none());
         // A third drive may have made the mirror whole while the second is still away.
         let sees_all = is_whole && note.map.drives_of(follower.rpc.node()).all(|drive| replicas.iter().any(|one| one.drive == drive.id));
-        mirror.change(note, |record| record.former.retain(|key, _| !sees_all || is_left(*key))).await?;
-        if follower.control.level() >= feature::REACHED_NOTES {
-            return Ok(());
-        }
-        let mut progress = Progress::new();
-        for (replica, members) in replicas.iter().filter_map(|replica| Some((replica, replica.members.as_ref()?))) {
-            // The note never falls: a crash takes the commit index back, and a start without a quorum has not compared the logs with it.
-            let noted = mirror.record().progress.get(&replica.group).copied().unwrap_or_default();
-            let known = progress.entry(replica.group).or_insert(noted);
-            *known = ReachedEntry::new(members.recovery_number(), replica.committed).max(*known);
-        }
-        let has_writes = progress.iter().any(|(group, at)| *group != ROOT && mirror.record().progress.get(group) != Some(at));
-        if self.progress_noted.is_some_and(|at| since(at) < if has_writes { PROGRESS_EVERY } else { ROOT_PROGRESS_EVERY }) {
-            return Ok(());
-        }
-        self.progress_noted = Some(now());
-        mirror.change(note, |record| record.progress = progress).await
+        mirror.change(note, |record| record.former.retain(|key, _| !sees_all || is_left(*key))).await
     }
 
     async fn read_failovers(&mut self, follower: &MapFollower, fences: Fences, working: BTreeSet<DriveId>) {
@@ -311,9 +290,9 @@ pub async fn lock_note(follower: &MapFollower) -> futures::lock::MutexGuard<'_, 
     mirror
 }
 
-/// Whether the node keeps the note `mirror`. Releases before level 9 would ignore a pause.
+/// Whether the node keeps the note `mirror`. A store below level 9 has never had one, so it proves nothing there.
 pub fn keeps_note(follower: &MapFollower) -> bool {
-    follower.state_folder.disk().is_some() && follower.control.level() >= feature::AUTO_FAILOVER
+    follower.state_folder.disk().is_some() && follower.control.level() >= LEVEL_9
 }
 
 /// Whether the store may have gone on without this node's drives, for all that the node can prove. With three voters it cannot.

@@ -117,13 +117,12 @@ pub struct Overview {
 #[derive(Clone, PartialEq, Debug)]
 struct Root {
     health: Health,
-    /// `None`: the root leader's release is too old to tell its clocks.
-    clock: Option<control::clock::ClockStatus>,
+    clock: control::clock::ClockStatus,
     reach: control::Reachability,
     /// The addresses that the nodes agree on, where the map has others.
     unrecorded_addresses: BTreeMap<NodeId, String>,
     standing: ClusterStanding,
-    /// Groups whose recovery is not confirmed. Empty below level 4, where none can be: an upgrade must not wait for that.
+    /// Groups whose recovery is not confirmed.
     recovered: Vec<GroupId>,
     missed_restores: Vec<MissedRestore>,
     /// Those that are not confirmed.
@@ -191,29 +190,21 @@ struct Availability {
 }
 
 impl Availability {
-    fn new(map: &ClusterMap, nodes: &BTreeMap<NodeId, ReportAnswer>, health: &Health, lost: &[DriveId]) -> Availability {
+    fn new(map: &ClusterMap, nodes: &BTreeMap<NodeId, ReportAnswer>) -> Availability {
         let mut present = Availability::default();
         for node in &map.nodes {
-            match nodes.get(&node.id) {
-                Some(ReportAnswer::Said(report, _)) => {
-                    let open = report.drives.iter().filter(|drive| drive.closed.is_none());
-                    present.drives.extend(open.clone().map(|drive| DriveId(drive.drive)));
-                    present.spaces.extend(open.clone().map(|drive| (DriveId(drive.drive), drive.free_bytes, drive.total_bytes)));
-                    present.without_replicas.extend(open.filter(|drive| drive.without_replicas).map(|drive| DriveId(drive.drive)));
-                    for drive in &report.drives {
-                        let id = DriveId(drive.drive);
-                        present.unopenable.extend(drive.unopenable.iter().map(|(volume, slot)| (id, *volume, *slot)));
-                        present.full.extend(drive_checks::is_full(drive).then_some((id, drive.free_bytes)));
-                    }
-                    present.damaged.extend(&report.damaged_slots);
-                    present.stopped.extend(report.stopped_replicas.iter().map(StoppedReplica::id));
+            if let Some(ReportAnswer::Said(report, _)) = nodes.get(&node.id) {
+                let open = report.drives.iter().filter(|drive| drive.closed.is_none());
+                present.drives.extend(open.clone().map(|drive| DriveId(drive.drive)));
+                present.spaces.extend(open.clone().map(|drive| (DriveId(drive.drive), drive.free_bytes, drive.total_bytes)));
+                present.without_replicas.extend(open.filter(|drive| drive.without_replicas).map(|drive| DriveId(drive.drive)));
+                for drive in &report.drives {
+                    let id = DriveId(drive.drive);
+                    present.unopenable.extend(drive.unopenable.iter().map(|(volume, slot)| (id, *volume, *slot)));
+                    present.full.extend(drive_checks::is_full(drive).then_some((id, drive.free_bytes)));
                 }
-                // Fall back on what the root group's leader knows from heartbeats.
-                Some(ReportAnswer::Older) => {
-                    let is_away = |drive: DriveId| lost.contains(&drive) || health.closed_drives.iter().any(|(closed, _)| *closed == drive);
-                    present.drives.extend(node.drives.iter().map(|drive| drive.id).filter(|drive| !is_away(*drive)));
-                }
-                Some(ReportAnswer::Silent(_)) | None => {}
+                present.damaged.extend(&report.damaged_slots);
+                present.stopped.extend(report.stopped_replicas.iter().map(StoppedReplica::id));
             }
         }
         present
@@ -243,19 +234,16 @@ impl Availability {
         };
         let unusable = map.nodes.iter().flat_map(|node| &node.drives).filter_map(|drive| Some((drive.id, exclusion(drive.id)?)));
         let mut layout = Layout::new(map.clone(), class, strictest(nodes.values()), unusable.collect());
+        let reports = Vec::from_iter(nodes.values().filter_map(ReportAnswer::report));
+        layout.single_copy = !reports.is_empty() && reports.iter().all(|report| report.facts.allows_single_copy == Some(true));
         layout.lone_short_drive = lone_short_drive(self.spaces.iter().copied());
         layout
     }
 }
 
-/// The stand-in schemes that all of these nodes allow, if they answer. `None` if one runs a release without them.
+/// The stand-in schemes that all of these nodes allow, if they answer. `None` if none does.
 fn strictest<'a>(nodes: impl Iterator<Item = &'a ReportAnswer>) -> Option<StandIns> {
-    let settings = nodes.filter_map(|heard| match heard {
-        ReportAnswer::Said(report, _) => Some(report.stand_ins),
-        ReportAnswer::Older => Some(None),
-        ReportAnswer::Silent(_) => None,
-    });
-    settings.reduce(|a, b| Some(a?.max(b?))).flatten()
+    nodes.filter_map(|heard| heard.report()?.stand_ins).max()
 }
 
 impl Overview {
@@ -279,7 +267,7 @@ impl Overview {
     fn reports(&self) -> impl Iterator<Item = (NodeId, &NodeReport, i64)> {
         self.nodes.iter().filter_map(|(node, heard)| match heard {
             ReportAnswer::Said(report, ahead) => Some((*node, &**report, *ahead)),
-            ReportAnswer::Older | ReportAnswer::Silent(_) => None,
+            ReportAnswer::Silent(_) => None,
         })
     }
 

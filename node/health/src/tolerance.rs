@@ -131,7 +131,7 @@ pub struct Layout {
     pub other_media: BTreeSet<DriveId>,
     /// The other classes that have volumes of their own, each with its targets.
     others: Vec<(ClassName, Scheme, ClusterMap)>,
-    /// The strictest setting of any node, because any may come to lead. `None` if a node's release has no narrower schemes.
+    /// The strictest setting of any node, because any may come to lead. `None` if no node has told its own.
     pub stand_ins: Option<StandIns>,
     /// All nodes that answer have `single_copy_writes`.
     pub(crate) single_copy: bool,

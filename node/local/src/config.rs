@@ -237,11 +237,10 @@ pub struct ClusterFile {
     pub node: Vec<ClusterNode>,
 }
 
-/// Whether connections between nodes must have TLS.
+/// A value that cluster files may still have. Connections between nodes have TLS with either.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Encryption {
-    /// Older releases may go without, until the node learns that all nodes are upgraded.
     #[default]
     Accept,
     Require,

@@ -253,7 +253,7 @@ mod tests {
     fn few_of_many_nodes_send_their_note_and_the_newest_is_still_found() {
         runtime::process::block_on(async {
             let map = ClusterMap { cluster: protocol::ClusterId(1), version: 1, nodes: Vec::new() };
-            let rpc = connect_rpc(&map, &Secrets::undivided(rpc::Secret(b"secret".as_slice().into()), Default::default()));
+            let rpc = connect_rpc(&map, &Secrets::undivided(rpc::Secret(b"secret".as_slice().into())));
             let founding = Bootstrap {
                 map,
                 partitions: Default::default(),

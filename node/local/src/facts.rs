@@ -9,7 +9,7 @@ use keys::transit::TransitFailure;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// What a drive is stored on: see [`runtime::disk::Backing`].
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
@@ -62,19 +62,7 @@ pub struct StateReport {
     pub failure: Option<String>,
 }
 
-/// What a node's notes show that the groups have lost. The order of the fields is a wire format.
-#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[serde(default)]
-pub struct NotedLosses {
-    /// Each group with the recovery number and the index of a log entry that it lacks.
-    pub entries: BTreeSet<(GroupId, u64, u64)>,
-    /// The root group has lost a change of accounts, keys or policies.
-    pub has_lost_rights: bool,
-    /// Below level 10: when the node last saw the lost state, in milliseconds since 1970.
-    pub noted_ms: u64,
-}
-
-/// What a node reports under the key `facts`. Fields are never removed and never change meaning.
+/// What a node reports under the key `facts`. A field never changes its meaning.
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeFacts {
@@ -157,8 +145,6 @@ pub struct NodeFacts {
     pub are_notes_compared: Option<bool>,
     /// The groups that have lost what it has noted, until it learns of a confirmation.
     pub groups_gone_back: Option<Vec<GroupId>>,
-    /// The details of those losses, for an operator who must accept them below level 10.
-    pub noted_losses: Option<NotedLosses>,
     /// The groups whose replicas it has not started because they were set back, each with advice.
     pub waiting_groups: Option<Vec<(GroupId, String)>>,
     /// The highest level that its release knows. Releases without this field know at most level 9.

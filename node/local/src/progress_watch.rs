@@ -6,21 +6,18 @@
 //! - Deletions are deferred from the moment that a note is read until it is compared, and all its losses have their doubts.
 //! - No note is written below level 10, unless one shows that the store had reached that level.
 
-mod outdated;
-
-pub use outdated::accept_losses;
-
 use crate::drives::drive_watch::SYNC_FREE_BYTES_MIN;
 use crate::drives::{MountedDrive, times};
-use crate::facts::{NodeFacts, NotedLosses};
+use crate::facts::NodeFacts;
 use crate::map_follower::MapFollower;
 use crate::notes::fence_note::Fences;
 use crate::notes::reached_note::{NotedLoss, REACHED, ReachedNote};
 use crate::notes::versioned_writes::VersionedWrites;
 use crate::state_folder::NoteFolder;
 use consensus::{AwaitedSource, MilestoneCheck, Progress, ReachedEntry};
+use control::level::BASE_LEVEL;
 use control::partitions::ChildState;
-use control::{DeletionDeferral, Doubt, PartitionTable, feature};
+use control::{DeletionDeferral, Doubt, PartitionTable};
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt};
 use protocol::{GroupId, ROOT};
@@ -125,9 +122,7 @@ impl ProgressWatch {
             noted: None,
         };
         rounds.publish(&follower);
-        let progress_watch = Arc::new(ProgressWatch { follower, rounds: rounds.into() });
-        progress_watch.follower.groups.annex::<outdated::OwnWatch>().0.get_or_init(|| Arc::downgrade(&progress_watch));
-        progress_watch
+        Arc::new(ProgressWatch { follower, rounds: rounds.into() })
     }
 
     /// Never returns.
@@ -158,7 +153,6 @@ impl ProgressWatch {
         facts.are_notes_compared = Some(evidence.uncompared.is_empty());
         facts.groups_gone_back = Some(evidence.note.losses.iter().map(|loss| loss.group).collect());
         facts.awaits_mirror_sighting = Some(crate::notes::failover_notes::awaits_sighting(&self.follower));
-        facts.noted_losses = Some(NotedLosses::of(&evidence));
         let waiting = self.follower.host.upgrade().map(|host| host.waiting_groups()).unwrap_or_default();
         facts.waiting_groups = Some(waiting.into_iter().filter_map(|(group, source)| Some((group, advice(source)?))).collect());
     }
@@ -196,7 +190,7 @@ impl WatchRounds {
             return Ok(());
         }
         if !self.evidence.note.losses.is_subset(&self.raised) {
-            // A deferral lapses, but a proven loss must not. A root group that went back below level 10 can store no doubt.
+            // A deferral lapses, but a proven loss must not. A root group that went back below level 10 must first rise again.
             self.renew_waits(follower);
         }
         let recoveries = follower.host.upgrade().map(|host| host.fences()).unwrap_or_default();
@@ -237,7 +231,7 @@ impl WatchRounds {
     }
 
     fn keeps_notes(&self, follower: &MapFollower) -> bool {
-        !self.evidence.note.is_empty() || (follower.control.level() >= feature::REACHED_NOTES && !self.evidence.read.is_empty())
+        !self.evidence.note.is_empty() || (follower.control.level() >= BASE_LEVEL && !self.evidence.read.is_empty())
     }
 
     async fn read_new_folders(&mut self, follower: &MapFollower) {
@@ -369,9 +363,7 @@ impl WatchRounds {
         self.version += 1;
         // It rises even if the clock has gone back, so that a start can tell the latest note.
         let next_ms = self.evidence.note.written_ms.saturating_add(1);
-        // An outdated note keeps its date, which tells the operator that the loss is that of an earlier upgrade.
-        let is_outdated = !self.evidence.note.losses.is_empty() && follower.control.level() < feature::DOUBTS;
-        self.evidence.note.written_ms = if is_outdated { next_ms } else { wall_ms().max(next_ms) };
+        self.evidence.note.written_ms = wall_ms().max(next_ms);
         let content = Arc::new((mark, self.evidence.note.clone()));
         let mut due = Vec::new();
         for (folder, disk) in follower.note_folders() {

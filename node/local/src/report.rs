@@ -205,8 +205,6 @@ impl DriveReport {
 pub enum ReportAnswer {
     /// The report, and how many milliseconds the node's clock is ahead of ours.
     Said(Box<NodeReport>, i64),
-    /// The node is proven to run a release without reports.
-    Older,
     /// Why there is no report. The node may also be starting, or have sent one that cannot be read.
     Silent(String),
 }
@@ -216,7 +214,7 @@ impl ReportAnswer {
     pub fn report(&self) -> Option<&NodeReport> {
         match self {
             ReportAnswer::Said(report, _) => Some(&**report),
-            ReportAnswer::Older | ReportAnswer::Silent(_) => None,
+            ReportAnswer::Silent(_) => None,
         }
     }
 }
@@ -356,7 +354,6 @@ impl Reporter {
             are_notes_compared: Some(false),
             awaits_mirror_sighting: Some(false),
             groups_gone_back: Some(Vec::new()),
-            noted_losses: Some(Default::default()),
             waiting_groups: Some(Vec::new()),
             known_level: Some(control::level::LEVEL),
             address_overrides: Some(self.address_overrides.get().cloned().unwrap_or_default()),

@@ -1,7 +1,6 @@
 //! The two secrets of a cluster. The cluster secret admits nodes and operators, and can be changed. The store secret is what S3's secret
 //! keys and the key ring derive from, and stays for good.
 
-use crate::config::Encryption;
 use runtime::rpc::{Rpc, Secret};
 
 /// What a node or an operator's command knows.
@@ -12,13 +11,12 @@ pub struct Secrets {
     /// Another that is accepted while the cluster secret is being changed.
     pub second: Option<Secret>,
     pub store: Secret,
-    pub encryption: Encryption,
 }
 
 impl Secrets {
     /// One secret for both uses.
-    pub fn undivided(secret: Secret, encryption: Encryption) -> Secrets {
-        Secrets { cluster: secret.clone(), second: None, store: secret, encryption }
+    pub fn undivided(secret: Secret) -> Secrets {
+        Secrets { cluster: secret.clone(), second: None, store: secret }
     }
 
     /// Whether the store secret is the only cluster secret, as in releases that had no store secret.
@@ -26,11 +24,8 @@ impl Secrets {
         self.second.is_none() && self.cluster == self.store
     }
 
-    /// Makes `rpc` trust these cluster secrets and no others. Once it requires encryption, it always will.
+    /// Makes `rpc` trust these cluster secrets and no others.
     pub fn apply(&self, rpc: &Rpc) {
         rpc.set_secrets(&std::iter::once(&self.cluster).chain(&self.second).cloned().collect::<Vec<_>>());
-        if self.encryption == Encryption::Require {
-            rpc.refuse_first_handshake();
-        }
     }
 }

@@ -48,15 +48,15 @@ pub struct SettingQuestion {
     pub subresource: String,
     /// The new document and its `Content-MD5`. `None` reads.
     pub replacement: Option<(String, String)>,
-    /// Removes the setting in place of reading it. Only for a node that has answered [`SettingProbe::Removals`].
+    /// Removes the setting in place of reading it.
     #[serde(default)]
     pub removes: bool,
-    /// The bucket's policy does not apply. An older node ignores this.
+    /// The bucket's policy does not apply.
     #[serde(default)]
     pub waives_policy: bool,
 }
 
-/// Asks whether a node knows a field of [`SettingQuestion`]. If it does, the answer is null.
+/// The commands of 0.4.0 and 0.5.0 ask this before they remove a setting. The answer is null.
 #[derive(Serialize, Deserialize)]
 pub enum SettingProbe {
     Removals,
@@ -109,9 +109,7 @@ pub(crate) async fn ask<T: DeserializeOwned>(
     let body = vec![Bytes::from(serde_json::to_vec(question).expect("text and numbers"))];
     match rpc.call(node, class, ASK, 0, Bytes::new(), body, deadline).await {
         Ok(reply) => serde_json::from_slice(&reply.body).map_err(|_| format!("node {node} is stopping, or runs another release")),
-        Err(error) if error.reason() == Some(runtime::rpc::Reason::NoService) => {
-            Err(format!("node {node} is starting, or runs an older release"))
-        }
+        Err(error) if error.reason() == Some(runtime::rpc::Reason::NoService) => Err(format!("node {node} is starting")),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -11,7 +11,6 @@ mod versions;
 pub use rule::RestoreAction;
 
 use crate::operator::{Error, Operator};
-use control::feature;
 use futures::StreamExt;
 use protocol::NodeId;
 use remote::{Client, Entry, Fault, Listing};
@@ -114,7 +113,6 @@ impl BucketRestore {
         }
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
         let port = operator.s3_port(node, now() + REPLY_TIMEOUT).await.map_err(no_port)?;
-        operator.control().require_level_of(feature::BUCKET_RESTORE, now() + REPLY_TIMEOUT).await?;
         operator.check_store_secret(now() + REPLY_TIMEOUT).await?;
         let credentials = gateway::admin::operator_credentials(operator.secret_keys(), view.owner(), SESSION_S);
         let client = Client::pinned(&port.endpoint(credentials)).map_err(|error| no_port(error.to_string()))?.patient();

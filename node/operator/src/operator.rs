@@ -41,7 +41,7 @@ mod undecryptable;
 mod users;
 
 pub use accounts::{AccountChange, KeyRights, ListedAccount};
-pub use bucket_settings::{SettingSupport, SettingsGateway};
+pub use bucket_settings::SettingsGateway;
 pub use buckets::BucketSummary;
 pub use classes::{ClassChange, ClassRequest, ListedClass};
 pub use confirmation::{BucketPermissions, UnconfirmedPermissions};

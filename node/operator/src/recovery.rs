@@ -24,7 +24,6 @@ use crate::operator::{Error, Operator};
 use control::MapEdit;
 use node_backup::Backup;
 use node_health::cause::Cause;
-use node_recovery::outdated_notes;
 use node_recovery::restore::diagnosis::RestoreOutline;
 use plan::Action;
 use protocol::{DriveId, NodeId};
@@ -153,12 +152,6 @@ impl<'a> Recovery<'a> {
                 }
             }
             Action::ConfirmPermissions => operator.confirm_permissions(now() + ANSWER_WAIT).await?,
-            Action::RemoveNotes(notes) => {
-                for (node, accepted) in notes {
-                    let removed = outdated_notes::remove(operator.rpc(), *node, accepted, now() + 3 * ANSWER_WAIT).await;
-                    removed.map_err(|why| Error::Incomplete(format!("node {node} may still have its notes: {why}. Ask again")))?;
-                }
-            }
             Action::ConfirmLosses { review, missed, diverged, follows_restore } => {
                 if *follows_restore {
                     // Once all its groups answer, nothing shows whether a restore has come to its end.

@@ -3,8 +3,7 @@
 //! Always holds: the lease changes hands only between steps, and what the former holder has staged is then discarded.
 
 use super::messages::{
-    ACCEPT_LOSSES, LEASE, LeaseAction, LeaseCall, LeaseReply, MirrorMemory, MirrorStep, MirrorSurvey, NOT_UNDERSTOOD, NodeSurvey, SERVICE,
-    SET_ASIDE, Step,
+    LEASE, LeaseAction, LeaseCall, LeaseReply, MirrorMemory, MirrorStep, MirrorSurvey, NOT_UNDERSTOOD, NodeSurvey, SERVICE, SET_ASIDE, Step,
 };
 use crate::surviving_log::SurvivingLog;
 use consensus::inspect::stored_replicas;
@@ -92,7 +91,6 @@ pub fn serve(host: &Arc<Host>, follower: &Arc<MapFollower>) -> Task<()> {
     let weak = Arc::downgrade(follower);
     let route = move |request: Request| match request.method {
         SET_ASIDE => crate::set_aside::answer(weak.clone(), request).boxed(),
-        ACCEPT_LOSSES => crate::outdated_notes::answer(weak.clone(), request).boxed(),
         _ => answer(served.clone(), sender.clone(), request).boxed(),
     };
     follower.rpc.register(SERVICE, Arc::new(route));

@@ -4,7 +4,6 @@ pub mod agent;
 pub mod export;
 pub mod messages;
 pub mod offline;
-pub mod outdated_notes;
 mod recovery_number;
 pub mod restore;
 pub mod set_aside;

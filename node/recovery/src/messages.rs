@@ -19,8 +19,7 @@ pub const SERVICE: u8 = 12;
 pub const CALL: Method = Method(0x0c01);
 /// It takes no lease, and has [messages of its own](crate::set_aside).
 pub(crate) const SET_ASIDE: Method = Method(0x0c02);
-/// The same, with [these messages](crate::outdated_notes).
-pub(crate) const ACCEPT_LOSSES: Method = Method(0x0c03);
+// Release 0.5.0 uses method 0x0c03, so that number is not free.
 /// After this time without a call, another command may take the node.
 pub const LEASE: Duration = Duration::from_secs(15);
 
@@ -90,12 +89,12 @@ pub enum Step {
     AmendPartition(GroupId, PartitionAmendment),
     Start(GroupId),
     Announce(Members),
-    /// Stop the group's replicas below this recovery number, and store that on all drives. Releases before level 8 lack it.
+    /// Stop the group's replicas below this recovery number, and store that on all drives.
     Fence {
         group: GroupId,
         number: u64,
     },
-    /// [`MirrorSurvey`]. Releases before level 8 lack it, and the next.
+    /// [`MirrorSurvey`].
     SurveyMirror,
     /// Stop, copy, fence and start a group's complete replica.
     FailOver {
@@ -103,7 +102,7 @@ pub enum Step {
         from: ReplicaId,
         failover: Failover,
     },
-    /// The [`PartitionTable`] that it has noted. Releases before level 8 lack it, and all that follow.
+    /// The [`PartitionTable`] that it has noted.
     SurveyTable,
     /// Merge it into the notes of all drives.
     AdoptTable(PartitionTable),

@@ -191,7 +191,7 @@ impl<'a> RestoreRun<'a> {
         let nodes = Vec::from_iter(self.survey.nodes.keys().copied());
         self.survey.learn_needs(&node_local::report::ask(&self.view.rpc, &nodes, now() + PROBE_WAIT).await);
         let (mut intact, mut lost) = self.probe(self.survey.newest_members()).await;
-        if intact.iter().any(|members| members.group == ROOT) && !self.survey.may_be_older() {
+        if intact.iter().any(|members| members.group == ROOT) && !self.survey.predates_splits() {
             let table = self.view.control.partition_table_now(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
             self.learn_table(&table);
             let mut new = self.survey.newest_members();
@@ -327,15 +327,7 @@ impl<'a> RestoreRun<'a> {
     /// Stops the group's former replicas on all nodes, for good. Their files stay.
     async fn fence(&mut self, plan: &GroupPlan) -> Result<(), String> {
         let (group, number) = (plan.group(), plan.members.recovery_number());
-        let may_be_older = self.survey.may_be_older();
-        for (node, outcome) in self.leases.ask_each::<()>(&Step::Fence { group, number }).await {
-            match outcome {
-                Err(why) if may_be_older && lease::is_not_understood(&why) => (self.report)(&format!(
-                    "WARNING: node {node} runs an older release. If this command is interrupted, put no former folder raft/ back there"
-                )),
-                outcome => outcome?,
-            }
-        }
+        self.leases.ask_all::<()>(&Step::Fence { group, number }).await?;
         (self.report)(&format!("group {group} is fenced: its former replicas no longer run"));
         Ok(())
     }

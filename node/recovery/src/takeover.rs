@@ -16,7 +16,7 @@ mod rights;
 mod translation;
 
 use control::client::takeover::{ClusterSettings, ExportedSettings, UnfinishedTakeover};
-use control::{Directory, Edit, feature};
+use control::{Directory, Edit};
 use keys::secret_keys::SecretKeys;
 use node_backup::{Backup, BackupClient, Error};
 use plan::{Planner, Step};
@@ -171,7 +171,7 @@ impl TakeoverRun<'_> {
         let (control, has_rights) = (&self.client.control, self.request.enable.is_empty());
         if !steps.is_empty() {
             // Every node must understand the backup's policies.
-            control.require_level_of(self.saved.directory.level().max(feature::TAKEOVERS), now() + REPLY_TIMEOUT).await?;
+            control.require_level_of(self.saved.directory.level(), now() + REPLY_TIMEOUT).await?;
             if has_rights {
                 control.begin_takeover(takeover, now() + REPLY_TIMEOUT).await?;
                 // Until now, owners could still change their buckets.

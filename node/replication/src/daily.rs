@@ -8,7 +8,7 @@
 use super::inspection::GROUP_WAIT;
 use super::link::{ByteDifferences, LastVerification, LinkReview, ReplicationLink};
 use super::verifier::{LinkVerifier, PassPurpose};
-use control::{Directory, Edit, feature};
+use control::{Directory, Edit};
 use gateway::replication::ResyncMarks;
 use runtime::shrinkable;
 use runtime::time::{now, sleep, wall_ms};
@@ -46,9 +46,7 @@ impl LinkVerifier {
 
     async fn run_rounds(&self) {
         loop {
-            if self.control.level() >= feature::REPLICATION
-                && let Err(error) = self.verify_due_links().await
-            {
+            if let Err(error) = self.verify_due_links().await {
                 tracing::debug!(%error, "replication links were not verified");
             }
             sleep(shrinkable("replication-verify-daily", ROUND_PAUSE, LEADER_CHECK)).await;
@@ -65,7 +63,7 @@ impl LinkVerifier {
                 .last_directory()
                 .map(|directory| directory.all::<LinkReview>().iter().filter(|(_, it)| it.unsent_keys.is_some()).count());
             let changes = self.control.bucket_changes().map(|changes| (changes, reviews));
-            if self.control.level() < feature::REPLICATION || changes.is_none() || changes == changes_seen {
+            if changes.is_none() || changes == changes_seen {
                 continue;
             }
             let searched = self.search_changed_links().await;

@@ -20,7 +20,6 @@ mod tests;
 
 pub(crate) use meter::LoadMeters;
 
-use control::feature;
 use control::partitions::SplitDesk;
 use leader::{LeaderTools, PartitionLeader};
 use node_local::split_figures::SplitFigures;
@@ -63,10 +62,7 @@ impl Splitter {
         let (tools, parts) = (self.tools.clone(), job.clone());
         let round = async move |leaders: &mut Leaders| {
             self.appoint(leaders, &parts);
-            let mut loads = self.meters.read(&self.tools.follower.table());
-            if self.tools.control.level() < feature::SPLITS_BY_LOAD {
-                loads.clear();
-            }
+            let loads = self.meters.read(&self.tools.follower.table());
             self.tools.desk.report_loads(self.tools.led.note_loads(loads));
             self.tools.desk.report(self.tools.led.reports());
             self.tools.led.failure().map_or(Ok(()), |failure| Err(failure.into()))

@@ -7,7 +7,7 @@ pub(super) mod syntax;
 
 use crate::cli::endpoint::served;
 use crate::cli::flags::variables;
-use node_local::config::{self, ClusterFile, Credentials, Encryption, NodeFile};
+use node_local::config::{self, ClusterFile, Credentials, NodeFile};
 use node_local::secrets::Secrets;
 use runtime::rpc::Secret;
 use runtime::text::{self, DecodedText, is_blank};
@@ -96,7 +96,6 @@ pub(crate) struct SecretFiles {
     cluster: PathBuf,
     /// That of the cluster secret, unless `store_secret_file` is set.
     pub store: PathBuf,
-    encryption: Encryption,
 }
 
 impl SecretFiles {
@@ -105,7 +104,6 @@ impl SecretFiles {
             cluster_file: cluster_file.to_path_buf(),
             cluster: beside(cluster_file, &file.secret_file),
             store: beside(cluster_file, file.store_secret_file.as_ref().unwrap_or(&file.secret_file)),
-            encryption: file.encryption,
         }
     }
 
@@ -130,7 +128,7 @@ impl SecretFiles {
                 and name that as `store_secret_file` in the cluster file";
             return Err(Error::Content { path: self.store.clone(), reason: reason.to_string() });
         }
-        Ok(Secrets { cluster, second, store, encryption: self.encryption })
+        Ok(Secrets { cluster, second, store })
     }
 }
 
@@ -251,7 +249,7 @@ pub(super) fn read_node_config_to_watch(path: &Path) -> Result<NodeConfig, Error
             return files.read();
         }
         let (cluster, second) = read_secrets(&files.cluster)?;
-        Ok(Secrets { second, ..Secrets::undivided(cluster, files.encryption) })
+        Ok(Secrets { second, ..Secrets::undivided(cluster) })
     })
 }
 

@@ -224,7 +224,7 @@ mod slow {
     /// Sends a command without effect as a gateway that outlives all restores, and that has finished all commands below `counter`.
     fn propose(machines: &Machines, group: u64, counter: u64) -> Result<(), Error> {
         let note = MapNote::decode(&std::fs::read(machines.path("a1", "disks/1/map")).unwrap()).unwrap();
-        let secrets = Secrets::undivided(read_secret(&machines.path("a1", "etc/keepstone/cluster.secret")), Default::default());
+        let secrets = Secrets::undivided(read_secret(&machines.path("a1", "etc/keepstone/cluster.secret")));
         let session = Session { id: CommandId { writer: WriterId(1 << 20), counter }, lowest_unfinished: counter };
         block_on(async {
             let rpc = Contacts { note: Some(note.clone()), ..Contacts::of(&note.founding, secrets) }.connect();

@@ -26,7 +26,7 @@ pub(crate) fn settings() -> Settings {
         |ordinal| Drive { id: DriveId::at_bootstrap(THIS, ordinal), state: DriveState::In, weight: 100, label: format!("drive {ordinal}") };
     let address = "127.0.0.1:1".parse().unwrap();
     let node = protocol::Node { id: THIS, zone: "here".into(), rack: "here".into(), address, drives: (0..6).map(drive).collect() };
-    let secrets = node_local::secrets::Secrets::undivided(Secret(Arc::from(&b"secret"[..])), Default::default());
+    let secrets = node_local::secrets::Secrets::undivided(Secret(Arc::from(&b"secret"[..])));
     let configured = control::Bootstrap {
         map: ClusterMap { cluster: CLUSTER, version: 1, nodes: vec![node] },
         partitions: (1..=4).map(GroupId).collect(),

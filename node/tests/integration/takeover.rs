@@ -15,7 +15,7 @@ pub(crate) fn read_secret(file: &Path) -> Secret {
 /// An operator in this process, for the cluster of the folder `drive`. Call it within a runtime.
 pub(crate) fn operator(drive: &Path, cluster_secret: &Path, store_secret: &Path) -> Operator {
     let note = MapNote::decode(&fs::read(drive.join("map")).unwrap()).unwrap();
-    let secrets = Secrets { store: read_secret(store_secret), ..Secrets::undivided(read_secret(cluster_secret), Default::default()) };
+    let secrets = Secrets { store: read_secret(store_secret), ..Secrets::undivided(read_secret(cluster_secret)) };
     Operator::at(Contacts { note: Some(note.clone()), ..Contacts::of(&note.founding, secrets) })
 }
 

@@ -1,6 +1,5 @@
 //! The addresses of all simulated nodes.
 
-use node_local::config::Encryption;
 use node_local::secrets::Secrets;
 use runtime::rpc::Secret;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -32,7 +31,7 @@ impl Site {
     pub fn secrets(self) -> Secrets {
         let secret =
             if matches!(self, Site::Peer) { "the secret of the simulated peer cluster" } else { "the secret of a simulated cluster" };
-        Secrets::undivided(Secret(secret.as_bytes().into()), Encryption::Require)
+        Secrets::undivided(Secret(secret.as_bytes().into()))
     }
 
     /// The access key and the secret key in its nodes' configuration.

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use consensus::StateMachine;
 use control::{Client, Holds, MapEdit, Newcomer, Root};
 use futures::future::try_join_all;
-use node_local::config::Encryption;
 use node_local::discovery::{Contacts, connect_rpc};
 use node_local::notes::map_note::MapNote;
 use node_local::secrets::Secrets;
@@ -49,7 +48,7 @@ pub(super) struct LeaderMeter {
 impl RunningCluster {
     pub(super) async fn start(shape: &ClusterShape, mut rows: RootRows, folder: &Path) -> Outcome<RunningCluster> {
         let mut voters = (1..=VOTERS).map(|number| VoterProcess::spawn(shape, number, folder)).collect::<Outcome<Vec<_>>>()?;
-        let (founding, secrets) = (shape.founding(), Secrets::undivided(shape.secret(), Encryption::Require));
+        let (founding, secrets) = (shape.founding(), Secrets::undivided(shape.secret()));
         let rpc = connect_rpc(&founding.map, &secrets);
         let groups = shape.groups(&rpc);
         until(async || require(groups.members(ROOT, soon()).await?.members.machine == Root.version(), "not all voters run")).await?;

@@ -19,7 +19,7 @@ use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, TIME_P
 use crate::copy_folder::{NO_ROOM, is_low};
 use crate::copy_messages::{Work, order};
 use crate::{BackupClient, Error, REPLY_TIMEOUT};
-use control::{LiveMap, feature};
+use control::LiveMap;
 use node_local::report::{self, NodeSurvey, ReportAnswer};
 use placement::{CopyHold, StartCopy};
 use protocol::{DriveId, NodeId};
@@ -70,12 +70,8 @@ impl CopyKeeper {
                 is_early = self.has_garbage().await;
             }
             let is_pressed = rested_at.is_some_and(|at| now() >= at) && self.is_log_passing_a_copy();
-            if !leads_root() || self.client.control.level() < feature::METADATA_COPY {
+            if !leads_root() || self.client.control.is_below_base() {
                 self.note_failure(None);
-                if leads_root() && pause.is_over() {
-                    // This level has no copies.
-                    hold.set(None);
-                }
             } else if pause.is_over() || is_pressed || is_early {
                 let begun = now();
                 let mut report = |line: &str| tracing::debug!("{line}");
@@ -145,7 +141,6 @@ impl CopyKeeper {
 impl BackupClient {
     /// Renews the copies now, and returns them. While they are turned off, it deletes them instead, and returns none.
     pub async fn copy_metadata(&self, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<DriveCopy>, Error> {
-        self.control.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
         Round {
             client: self,
             report,
@@ -161,7 +156,6 @@ impl BackupClient {
 
     /// Turns copies on or off, from the next round on.
     pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), control::Error> {
-        self.control.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
         let setting = self.control.edit(now() + REPLY_TIMEOUT, |directory, edit| {
             edit.put_unless_default(directory, CopySetting::NAME, &CopySetting { is_off: !is_on });
             Ok(())

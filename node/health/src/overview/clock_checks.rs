@@ -19,7 +19,7 @@ impl Overview {
     }
 
     pub(super) fn doubted_time(&self, root: &Root) -> Vec<Finding> {
-        let Some(status) = root.clock else { return Vec::new() };
+        let status = root.clock;
         let Some(clocks_ms) = status.clocks_ms else {
             return vec![Finding::unknown(
                 Subject::Cluster,
@@ -42,7 +42,7 @@ impl Overview {
     }
 
     pub(super) fn hurried_time(&self, root: &Root) -> Vec<Finding> {
-        let advancing = root.clock.filter(|status| status.doubt.is_none() && status.reached_ms > 0);
+        let advancing = Some(root.clock).filter(|status| status.doubt.is_none() && status.reached_ms > 0);
         Finding::of_cluster(advancing.and_then(|status| {
             let clocks_ms = status.clocks_ms?;
             let lag_ms = clocks_ms.checked_sub(status.reached_ms).filter(|lag_ms| *lag_ms > LAG_MS_MAX)?;

@@ -2,7 +2,7 @@
 
 use super::judging::Finding;
 use super::{Overview, Root};
-use control::feature;
+use control::level::LEVEL_9;
 use node_local::facts::DriveCopy;
 use node_local::plural::count;
 use node_local::units::{lasting, size};
@@ -83,7 +83,8 @@ impl Root {
         self.diverged.iter().filter(|row| row.is_copy() && !row.is_confirmed).map(|row| (row.place.drive, row.place.node)).collect()
     }
 
+    /// The status also describes a store that has not risen yet, and below level 9 none had a copy.
     fn wants_copy(&self) -> bool {
-        !self.is_copy_off && self.standing.level >= feature::METADATA_COPY
+        !self.is_copy_off && self.standing.level >= LEVEL_9
     }
 }

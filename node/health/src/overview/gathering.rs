@@ -5,8 +5,8 @@ use super::spares::{self, Spares};
 use super::{Availability, ClusterView, Overview, Root, classes, emptied, growth, reach, starting, stopping};
 use crate::missed_restores::MissedRestore;
 use crate::partition_list::unlisted_owners;
-use control::level::LEVEL;
-use control::{AcknowledgedLoss, Error, KeyObstacle, feature};
+use control::level::{LEVEL, LEVEL_9};
+use control::{AcknowledgedLoss, Error, KeyObstacle};
 use futures::FutureExt;
 use futures::future::try_join_all;
 use gateway::SpaceOutlook;
@@ -141,17 +141,14 @@ impl ClusterView {
         // Before any node is discounted: one that counts as away may still lead groups.
         let mut facts = BTreeMap::from_iter(survey.reports().map(|(node, report)| (node, report.facts.clone())));
         let nodes = &mut survey.answers;
-        // The level tells whether a leader that refuses a question can be an older release.
         let standing = self.control.standing(deadline).await?;
         let mut reach = self.control.reachability(deadline).await?;
         reach::discount_older_nodes(&mut reach, nodes, standing.level);
         reach::discount_one_way_nodes(&mut reach, nodes);
         let lost = self.control.lost_drives(deadline).await?;
         let growth = growth::Growth::new(&live);
-        let present = Availability::new(&map, nodes, &health, &lost);
-        let mut layout = present.layout(&map, live.head.class.scheme, nodes, &lost).writing_to(&live);
-        let allows_single_copy = |node: &NodeId| facts.get(node).is_some_and(|facts| facts.allows_single_copy == Some(true));
-        layout.single_copy = !nodes.is_empty() && nodes.keys().all(allows_single_copy);
+        let present = Availability::new(&map, nodes);
+        let layout = present.layout(&map, live.head.class.scheme, nodes, &lost).writing_to(&live);
         let is_silent = |node: NodeId| !matches!(nodes.get(&node), Some(ReportAnswer::Said(..)));
         let is_given_up = |node: &protocol::Node| {
             is_silent(node.id) && !node.drives.is_empty() && node.drives.iter().all(|drive| lost.contains(&drive.id))
@@ -166,19 +163,14 @@ impl ClusterView {
         let rebuilding = self.control.rebuilds(deadline).await?.len();
         let upgrade = if standing.level < LEVEL { Some(self.control.upgrade_status(standing.level, deadline).await?) } else { None };
         let obstacle = upgrade.as_ref().and_then(|upgrade| upgrade.obstacle);
-        let can_confirm = standing.level >= feature::RECOVERY_CONFIRMATION;
         let directory = self.control.directory_now(deadline).await?;
-        let clock = match self.control.clock_status(deadline).await {
-            Err(Error::Malformed(_)) if standing.level < feature::CLOCK_STATUS => None,
-            status => Some(status?),
-        };
         let mut root = Root {
-            clock,
+            clock: self.control.clock_status(deadline).await?,
             diverged: control::DivergedReplica::all(&directory),
-            followers: self.survey_followers(&groups, &present, nodes, &mut facts, deadline).await,
+            followers: self.survey_followers(&groups, &present, &mut facts, deadline).await,
             doubts: control::Doubt::unconfirmed(&directory),
             missed_restores: MissedRestore::unconfirmed(&directory),
-            recovered: if can_confirm { self.control.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
+            recovered: self.control.unconfirmed_recoveries(deadline).await?,
             standing,
             obstacle,
             upgrade,
@@ -242,7 +234,7 @@ impl ClusterView {
         }
         root.forget_rebuilt_drives(&present);
         let partitions = metadata::Partitions::new(&metadata::Walks::new(self.groups.clone()), &self.partitions);
-        root.backups = BackupList::fetch_holds(&directory, &self.control, &self.groups, &partitions, now() + DELETED_WAIT).await.summary;
+        root.backups = BackupList::fetch_holds(&directory, &self.groups, &partitions, now() + DELETED_WAIT).await.summary;
         Ok((map, root))
     }
 
@@ -264,7 +256,8 @@ impl ClusterView {
 
     /// Asked after the nodes and the root group: a node forgets a loss, and a rebuild ends, only once the partitions know.
     async fn losses(&self, level: u32, deadline: Instant) -> Option<repair::LossSurvey> {
-        let walks = (level >= feature::LOSS_ROWS).then(|| metadata::Walks::new(self.groups.clone()))?;
+        // The partitions of a store below level 9 record no losses, which would look as if there were none.
+        let walks = (level >= LEVEL_9).then(|| metadata::Walks::new(self.groups.clone()))?;
         let mut survey = repair::LossSurvey::fetch(&self.control, &walks, &self.partitions, deadline).await;
         // The survey of the root group has just read it.
         if let Some(directory) = self.control.last_directory() {

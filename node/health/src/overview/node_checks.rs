@@ -8,7 +8,7 @@ use control::level::{BASE_LEVEL, why_base_is_awaited};
 use control::policy::stand_in::StandIns;
 use node_local::report::{NodeReport, ReportAnswer};
 use protocol::NodeId;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 impl Overview {
     pub(super) fn unapplied_declarations(&self) -> Vec<Finding> {
@@ -54,13 +54,6 @@ impl Overview {
         let effect = "so its drives count as away: run the command again, then see its log";
         let members = self.unreported.iter().filter(|(node, _)| self.map.node(**node).is_some());
         members.map(|(node, why)| Finding::unknown(*node, format!("{} {why}, {effect}", self.node_name(*node)))).collect()
-    }
-
-    pub(super) fn older_nodes(&self) -> Vec<Finding> {
-        let older: BTreeSet<NodeId> =
-            self.nodes.iter().filter(|(_, heard)| **heard == ReportAnswer::Older).map(|(node, _)| *node).collect();
-        let text = format!("{}: an older release, which does not report on its drives", named(&older));
-        Finding::of_cluster((!older.is_empty()).then_some(text))
     }
 
     pub(super) fn wrong_store_secret(&self, node: NodeId, report: &NodeReport) -> Option<Finding> {

@@ -17,7 +17,6 @@ pub(super) fn discount_older_nodes(reach: &mut Reachability, answers: &mut BTree
         let is_older = match &*answer {
             ReportAnswer::Said(report, _) => known_level(report) < level,
             ReportAnswer::Silent(why) => CauseKind::of_silence(why) == CauseKind::OlderRelease,
-            ReportAnswer::Older => level > 1,
         };
         if is_older {
             *answer = ReportAnswer::Silent(OLDER_PEER.to_owned());

@@ -6,7 +6,7 @@
 use super::Overview;
 use super::judging::JudgedCheck;
 use crate::check::{CheckResult, Severity};
-use control::feature;
+use control::level::BASE_LEVEL;
 
 /// The critical checks that concern only writes.
 const OF_WRITES: [&str; 3] = ["mirror-takes-writes", "store-writable", "class-writable"];
@@ -15,7 +15,7 @@ const OF_KEYS: [&str; 2] = ["keys-usable", "transit-keys-usable"];
 /// The lesser checks that fail if metadata may have been lost.
 const OF_LOST_METADATA: [&str; 2] = ["recovery-confirmed", "orphans-few"];
 /// While one of these finds something, a slot that was counted may not serve all its shards.
-const OF_SHARDS: [&str; 9] = [
+const OF_SHARDS: [&str; 8] = [
     "objects-whole",
     "drive-writes",
     "drive-scrubbed",
@@ -24,7 +24,6 @@ const OF_SHARDS: [&str; 9] = [
     "slots-sound",
     "drive-sound",
     "moved-node-checked",
-    "release-reports",
 ];
 /// The other evidence that must be complete.
 const OF_EVIDENCE: [&str; 7] =
@@ -64,8 +63,8 @@ impl Readability {
         if worst == Some(CheckResult::Failed) || root.groups.dead() > 0 || seen.do_reads_fail() {
             return Readability::Doubtful;
         }
-        // At lower levels, no record says which objects are lost, or which lack shards and so need more slots than their volumes do.
-        let has_records = seen.losses.is_some() && (root.volumes.lacking == 0 || root.standing.level >= feature::SHORT_ROWS);
+        // Before the rise, no record says which objects are lost, or which lack shards and so need more slots than their volumes do.
+        let has_records = seen.losses.is_some() && (root.volumes.lacking == 0 || root.standing.level >= BASE_LEVEL);
         let has_looked = has_records && worst == Some(CheckResult::Passed) && !finds_any(checks, &OF_EVIDENCE);
         // Nodes try only the current generation of a key, and during a move objects still need former ones.
         let is_checked = has_looked && !may_lack_shards(checks) && root.moving_keys.is_empty();

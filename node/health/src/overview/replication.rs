@@ -4,7 +4,6 @@ use super::judging::Finding;
 use super::metrics::Gauge;
 use super::{ClusterView, Overview};
 use crate::check::{CheckResult, Subject};
-use control::feature;
 use keys::secret_keys::SecretKeys;
 use node_local::plural::count;
 use node_replication::verifier::LinkVerifier;
@@ -20,9 +19,6 @@ impl ClusterView {
 
     /// `None` if the root group does not answer.
     pub(super) async fn links(&self, deadline: Instant) -> Option<Vec<LinkSummary>> {
-        if self.control.level() < feature::REPLICATION {
-            return Some(Vec::new());
-        }
         let (mut links, walks) =
             (ReplicationLink::fetch_all(&self.control, deadline).await.ok()?, metadata::Walks::new(self.groups.clone()));
         links.extend(stranded::fetch_forgotten(&self.control, &walks, &links, deadline).await.ok()?);

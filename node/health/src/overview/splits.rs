@@ -78,7 +78,7 @@ impl ClusterView {
         let mut survey = PartitionSurvey { rows: self.partition_rows(groups, table, deadline).await?, ..PartitionSurvey::default() };
         let may_have_large = |heard: &ReportAnswer| match heard {
             ReportAnswer::Said(report, _) => report.drives.iter().any(|drive| drive.metadata_bytes >= Some(measured_from_bytes())),
-            ReportAnswer::Older | ReportAnswer::Silent(_) => false,
+            ReportAnswer::Silent(_) => false,
         };
         if !table.is_empty() || nodes.values().any(may_have_large) {
             survey.failure = self.add_sizes(&mut survey, deadline.min(now() + SIZES_WAIT)).await.err().map(|error| error.to_string());

@@ -77,9 +77,6 @@ impl Overview {
                 return Ok(StopMargin { spare_drives: drives.map(i64::unsigned_abs), spare_voters: voters.unsigned_abs(), scheme });
             }
             Ok(_) => {}
-            Err(why) if layout.stand_ins.is_none() && reasons.is_empty() => {
-                reasons.push(format!("writes could be refused, as a node that stays runs an older release; reads go on: {why}"));
-            }
             Err(why) => reasons.push(format!("writes could be refused: {why}")),
         }
         reasons.extend(some(

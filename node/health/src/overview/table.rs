@@ -372,9 +372,10 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Nodes])
         .says("no node of a large store is still checking the records after its start", "if drives were restored, run `keepstone scrub`")
         .see("status.md#what-the-status-misses"),
-    Check::new("release-reports", Notice, Whole(Overview::older_nodes))
+    // The handshake refuses that release, so the reports of all nodes are proof enough.
+    Check::new("release-reports", Notice, Whole(|_| Vec::new()))
         .needs(&[Nodes])
-        .says("no node runs the first release, of which only heartbeats are checked", "upgrade the node"),
+        .says("no node runs the first release, which sends no reports", "upgrade the node"),
     Check::new("drive-keeps-pace", Warning, EachOpenDrive(Overview::slow))
         .counts("slow drive")
         .says("no open drive is known to sync ten times slower than the others", "check the disk, and what else uses it")

@@ -52,7 +52,7 @@ fn well(nodes: u64) -> Overview {
     let mut clock = control::clock::ClockStatus::default();
     clock.clocks_ms = Some(1);
     let mut root = Root {
-        clock: Some(clock),
+        clock,
         recovered: Vec::new(),
         reach: Default::default(),
         unrecorded_addresses: BTreeMap::new(),
@@ -85,7 +85,7 @@ fn well(nodes: u64) -> Overview {
         backups: BackupSummary::default(),
         is_copy_off: false,
         splits: Default::default(),
-        layout: Availability::new(&map, &nodes, &health, &[]).layout(&map, "rs(4,2)".parse().unwrap(), &nodes, &[]),
+        layout: Availability::new(&map, &nodes).layout(&map, "rs(4,2)".parse().unwrap(), &nodes, &[]),
         health,
     };
     (0..5).for_each(|_| root.groups.add(3, 2, 3));
@@ -356,7 +356,7 @@ fn a_voter_that_stopped_on_an_open_drive_is_not_counted_on() {
     let stopped = |replica| StoppedReplica { group: 4, replica, reason: "its log is damaged".into() };
     // The second was replaced.
     report.stopped_replicas = vec![stopped(2), stopped(9)];
-    let present = Availability::new(&broken.map, &broken.nodes, &broken.root.as_ref().unwrap().health, &[]);
+    let present = Availability::new(&broken.map, &broken.nodes);
     let voter = |node: u64| ReplicaPlace { replica: ReplicaId(node), node: NodeId(node), drive: DriveId(node * 10) };
     root(&mut broken).add_group(GroupId(4), &[voter(1), voter(2), voter(3)], &present);
     let text = broken.to_string();
@@ -413,8 +413,6 @@ fn clocks_files_and_full_drives_are_told() {
     let text = odd.to_string();
     assert!(text.contains("- the clock of node 2 (n2:7100, zone z1) is 10 minutes behind: synchronize it"), "{text}");
     assert!(text.contains("- drive 21 (/data/1 on node 2 at n2:7100, zone z1) is full (1.0 MiB free)"), "{text}");
-    odd.nodes.insert(NodeId(1), ReportAnswer::Older);
-    assert!(odd.to_string().contains("node 1: an older release"), "{odd}");
 }
 
 #[test]
@@ -424,7 +422,7 @@ fn a_full_store_says_which_objects_still_fit() {
         (1..=6).for_each(|node| report(&mut full, node).drives.iter_mut().for_each(|drive| drive.free_bytes = free_mib << 20));
         let (map, nodes) = (full.map.clone(), full.nodes.clone());
         let root = root(&mut full);
-        root.layout = Availability::new(&map, &nodes, &root.health, &[]).layout(&map, root.layout.class, &nodes, &[]);
+        root.layout = Availability::new(&map, &nodes).layout(&map, root.layout.class, &nodes, &[]);
         let text = full.to_string();
         assert!(text.contains(refusal) && text.contains("writes are refused") == (free_mib == 280), "{text}");
     }
@@ -496,7 +494,6 @@ fn what_is_unknown_counts_against_stopping() {
     };
     refused(|overview| report(overview, 4).drives[0].unread = 1, "could not be read");
     refused(|overview| report(overview, 4).drives[0].damage = 1, "could not be read");
-    refused(|overview| drop(overview.nodes.insert(NodeId(4), ReportAnswer::Older)), "could not be read");
     refused(|overview| root(overview).health.suspected_nodes.push(NodeId(3)), "would have no majority");
     refused(|overview| report(overview, 4).drives[1].unread = 1, "not opened");
     refused(|overview| report(overview, 3).applied = vec![(GroupId(1), ReplicaId(1), 5000), (GroupId(1), ReplicaId(2), 7)], "catching up");
@@ -617,12 +614,23 @@ fn drives_on_one_file_system_share_its_room() {
 }
 
 #[test]
-fn the_last_node_of_an_older_release_may_stop() {
-    let mut mixed = well(6);
-    root(&mut mixed).layout.class = "replicas(12)".parse().unwrap();
-    (2..=6).for_each(|node| report(&mut mixed, node).stand_ins = Some(StandIns::Any));
-    assert!(without(&mixed, &[1]).contains("new objects are stored as"), "{}", without(&mixed, &[1]));
-    assert!(without(&mixed, &[2]).contains("older release; reads go on"), "{}", without(&mixed, &[2]));
+fn writes_on_one_drive_depend_on_the_nodes_that_answer() {
+    let has_single_copy = |allowed: [Option<bool>; 2]| {
+        let mut seen = well(2);
+        for (node, allows) in (1..).zip(allowed) {
+            report(&mut seen, node).facts.allows_single_copy = allows;
+            if allows.is_none() {
+                seen.nodes.insert(NodeId(node), ReportAnswer::Silent("no answer".into()));
+            }
+        }
+        let layout = Availability::new(&seen.map, &seen.nodes).layout(&seen.map, "replicas(2)".parse().unwrap(), &seen.nodes, &[]);
+        layout.single_copy
+    };
+    assert!(has_single_copy([Some(true), None]), "the setting is for the time when the other node is silent");
+    assert_eq!(
+        [[Some(true); 2], [Some(true), Some(false)], [Some(false), None], [None; 2]].map(has_single_copy),
+        [true, false, false, false]
+    );
 }
 
 #[test]

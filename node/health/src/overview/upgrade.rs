@@ -1,18 +1,17 @@
 //! What an overview says about the level, and about going back to the earlier release. A store whose level waits is well.
 
 use super::Root;
-use control::feature;
-use control::level::HOLD_VARIABLE;
+use control::level::{HOLD_VARIABLE, LEVEL_9, LEVEL_10};
 use std::fmt;
 
 /// What guards data only from a level on.
 const PROTECTIONS: [(u32, &str); 6] = [
-    (feature::METADATA_COPY, "the metadata copy"),
-    (feature::LOSS_ROWS, "lasting records of lost objects"),
-    (feature::DOUBTS, "stopping deletions on evidence of lost writes"),
-    (feature::SHORT_ROWS, "repair of objects that lack shards"),
-    (feature::ID_JUMPS, "ids that differ after a snapshot"),
-    (feature::CLOCK_JUMPS, "locks that outlast a jump of all clocks"),
+    (LEVEL_9, "the metadata copy"),
+    (LEVEL_9, "lasting records of lost objects"),
+    (LEVEL_10, "stopping deletions on evidence of lost writes"),
+    (LEVEL_10, "repair of objects that lack shards"),
+    (LEVEL_10, "ids that differ after a snapshot"),
+    (LEVEL_10, "locks that outlast a jump of all clocks"),
 ];
 
 impl Root {
@@ -41,9 +40,7 @@ impl Root {
 
     pub(super) fn write_level(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let level = self.standing.level;
-        let lack =
-            if level < feature::ACCOUNTS { "permissions, encryption and locks cannot be set" } else { "the upgrade is not complete" };
-        let waits = self.level_waits_for().map(|why| format!(", so {lack}: {why}"));
+        let waits = self.level_waits_for().map(|why| format!(", so the upgrade is not complete: {why}"));
         writeln!(f, "level {level}{}", waits.unwrap_or_default())?;
         let Some(upgrade) = &self.upgrade else { return Ok(()) };
         let verdict = match upgrade.can_go_back {

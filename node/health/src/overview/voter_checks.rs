@@ -1,15 +1,14 @@
 //! Voters that run but do not follow their leaders, and replicas that have diverged.
 //!
-//! Always holds: a group's leader says which voters follow. If none reports, that is unknown. But a leader of an older release cannot: where
-//! there may be one, a voter follows once it has applied what any had applied at the first question.
+//! Always holds: a group's leader says which voters follow. If none reports, that is unknown.
 
 use super::judging::Finding;
 use super::{Availability, ClusterView, Overview, Root};
 use consensus::ReplicaPlace;
 use control::{DivergedReplica, Group};
 use node_local::facts::NodeFacts;
-use node_local::report::{self, ReportAnswer};
-use protocol::{GroupId, NodeId, ReplicaId};
+use node_local::report;
+use protocol::{GroupId, NodeId};
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,18 +16,6 @@ use std::time::Duration;
 /// The longest wait for an election, or for a voter to catch up; and the pause between questions.
 const FOLLOWER_WAIT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// For each replica, the applied index that it reported first, and the latest.
-type AppliedIndexes = BTreeMap<(GroupId, ReplicaId), (u64, u64)>;
-
-fn note_applied(applied: &mut AppliedIndexes, answers: &BTreeMap<NodeId, ReportAnswer>) {
-    for answer in answers.values() {
-        let ReportAnswer::Said(report, _) = answer else { continue };
-        for &(group, replica, index) in &report.applied {
-            applied.entry((group, replica)).or_insert((index, index)).1 = index;
-        }
-    }
-}
 
 /// What the leaders say of the running voters.
 #[derive(Clone, PartialEq, Default, Debug)]
@@ -39,25 +26,19 @@ pub(super) struct FollowerSurvey {
 }
 
 impl FollowerSurvey {
-    fn new(groups: &[Group], present: &Availability, facts: &BTreeMap<NodeId, NodeFacts>, applied: &AppliedIndexes) -> FollowerSurvey {
+    fn new(groups: &[Group], present: &Availability, facts: &BTreeMap<NodeId, NodeFacts>) -> FollowerSurvey {
         let mut reports: Vec<_> = facts.values().flat_map(|facts| facts.lagging_voters.iter().flatten()).collect();
         // The leader of the latest term counts.
         reports.sort_unstable();
         let led: BTreeMap<_, _> = reports.into_iter().map(|(group, _, lagging)| (*group, lagging)).collect();
-        let would_report = |voter: &ReplicaPlace| facts.get(&voter.node).is_some_and(|facts| facts.lagging_voters.is_some());
         let mut survey = FollowerSurvey::default();
         for row in groups {
             let mut running = present.running(row.group, &row.voters);
-            if let Some(lagging) = led.get(&row.group) {
-                running.retain(|voter| lagging.contains(&voter.replica));
-            } else if running.iter().all(would_report) {
+            let Some(lagging) = led.get(&row.group) else {
                 survey.leaderless.extend((running.len() > row.voters.len() / 2).then_some(row.group));
                 continue;
-            } else {
-                let indexes = |voter: &ReplicaPlace| applied.get(&(row.group, voter.replica)).copied();
-                let due = running.iter().filter_map(indexes).map(|(first, _)| first).max().unwrap_or(0);
-                running.retain(|voter| indexes(voter).is_some_and(|(_, latest)| latest < due));
-            }
+            };
+            running.retain(|voter| lagging.contains(&voter.replica));
             survey.lagging.extend((!running.is_empty()).then_some((row.group, running)));
         }
         survey
@@ -77,24 +58,19 @@ impl ClusterView {
         &self,
         groups: &[Group],
         present: &Availability,
-        answers: &BTreeMap<NodeId, ReportAnswer>,
         facts: &mut BTreeMap<NodeId, NodeFacts>,
         deadline: Instant,
     ) -> FollowerSurvey {
         let end = now() + FOLLOWER_WAIT.min(deadline.saturating_duration_since(now()) / 3);
-        let mut applied = AppliedIndexes::new();
-        note_applied(&mut applied, answers);
         loop {
-            let survey = FollowerSurvey::new(groups, present, facts, &applied);
+            let survey = FollowerSurvey::new(groups, present, facts);
             let awaited = survey.awaited(groups, present);
             if awaited.is_empty() || now() + PAUSE >= end {
                 return survey;
             }
             sleep(PAUSE).await;
             let newer = report::survey(&self.rpc, &awaited, end).await;
-            note_applied(&mut applied, &newer.answers);
-            let told = newer.reports().filter(|(_, report)| report.facts.lagging_voters.is_some());
-            facts.extend(told.map(|(node, report)| (node, report.facts.clone())));
+            facts.extend(newer.reports().map(|(node, report)| (node, report.facts.clone())));
         }
     }
 }
@@ -132,10 +108,10 @@ impl Overview {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::{DriveId, ROOT};
+    use protocol::{DriveId, ROOT, ReplicaId};
 
     #[test]
-    fn the_latest_leader_says_which_voters_follow_and_under_an_older_one_their_indexes_do() {
+    fn the_latest_leader_says_which_voters_follow() {
         let voters = [1, 2, 3].map(|id| ReplicaPlace { replica: ReplicaId(id), node: NodeId(id), drive: DriveId(id) });
         let groups = [Group {
             group: ROOT,
@@ -149,13 +125,11 @@ mod tests {
             former: Vec::new(),
         }];
         let present = Availability { drives: voters.map(|voter| voter.drive).into(), ..Availability::default() };
-        let applied: AppliedIndexes = voters.iter().map(|voter| (ROOT, voter.replica)).zip([(218, 230), (217, 218), (21, 21)]).collect();
-        let survey = |facts: [NodeFacts; 3]| FollowerSurvey::new(&groups, &present, &(1..).map(NodeId).zip(facts).collect(), &applied);
+        let survey = |facts: [NodeFacts; 3]| FollowerSurvey::new(&groups, &present, &(1..).map(NodeId).zip(facts).collect());
         let reports = |lagging| NodeFacts { lagging_voters: Some(lagging), ..NodeFacts::default() };
         let follows = || reports(Vec::new());
         let leads = |term, lags| reports(vec![(ROOT, term, vec![ReplicaId(lags)])]);
         assert_eq!(survey([leads(8, 3), leads(7, 1), follows()]).lagging[&ROOT], [voters[2]]);
         assert!(survey([follows(), follows(), follows()]).leaderless.contains(&ROOT));
-        assert_eq!(survey([follows(), follows(), NodeFacts::default()]).lagging[&ROOT], [voters[2]]);
     }
 }

@@ -29,7 +29,7 @@ use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk, Open};
 use runtime::note::{self, Note, Reading};
 use runtime::rpc::Rpc;
-use runtime::time::{Instant, now, sleep, timeout};
+use runtime::time::{now, sleep, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
@@ -92,14 +92,8 @@ enum ReplacementFailure {
     Refused(String),
 }
 
-/// What this process knows of the rebuilds onto its drives.
-#[derive(Default)]
-struct Rebuilds {
-    /// When each folder, by its label, last held an open drive with nothing to rebuild. A rebuild may begin long before its request.
-    whole_at: BTreeMap<String, Instant>,
-    /// By the former drives.
-    ended: BTreeMap<Vec<DriveId>, RebuildEnd>,
-}
+/// The rebuilds onto this process's drives of which nothing is left, by the former drives.
+type Rebuilds = BTreeMap<Vec<DriveId>, RebuildEnd>;
 
 /// New drives that wait for space, each with its cause, by their folders' positions.
 type FullDrives = BTreeMap<usize, (Intake, String)>;
@@ -241,7 +235,6 @@ impl DriveReplacer {
     async fn say_what_is_left_of(&self, id: DriveId, disk: &Arc<dyn Disk>, rebuilds: &mut Rebuilds) {
         let Ok(said) = PROGRESS.try_read(disk).await else { return };
         if said == Reading::Absent || matches!(&said, Reading::Present(left) if left.starts_with(LOST)) {
-            rebuilds.whole_at.extend(disk.closed().is_none().then(|| (disk.label().to_owned(), now())));
             return;
         }
         // The request was carried out; a crash may have left the file behind.
@@ -263,10 +256,9 @@ impl DriveReplacer {
         }
         let left = match (volumes, replicas) {
             (0, 0) => {
-                let Ok(map) = self.control.live_map_now(until).await else { return };
-                let end = rebuilds.ended.entry(former).or_insert_with(|| RebuildEnd::new(rebuilds.whole_at.get(disk.label()).copied()));
+                let end = rebuilds.entry(former).or_insert_with(RebuildEnd::new);
                 let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
-                end.note(&map, &report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await, &self.repairer).await
+                end.note(&report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await, &self.repairer).await
             }
             _ => Some(format!("{volumes} volumes, {replicas} replicas\n{warning}")),
         };

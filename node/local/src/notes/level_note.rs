@@ -4,13 +4,12 @@
 //! those moments, and that gateway would grant what the level denies.
 
 use crate::drives::{DriveTable, MountedDrive, times};
-use control::feature;
 use control::level::{BASE_LEVEL, HOLD_VARIABLE, LEVEL, LEVEL_2, LevelGate};
 use runtime::disk::{self, Disk};
 use runtime::note::{Note, Reading};
 use runtime::time::sleep;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// From level 2 on.
@@ -74,16 +73,6 @@ pub async fn allow_versions(control: control::Client, gate: LevelGate) {
         sleep(POLL_INTERVAL).await;
     }
     gate.learn_level(LEVEL);
-}
-
-/// Allows large slots at level 7. Until then an older node may have to rebuild any slot.
-pub async fn allow_large_slots(control: control::Client, storage: Weak<storage::Server>) {
-    while control.level() < feature::LARGE_SLOTS {
-        sleep(POLL_INTERVAL).await;
-    }
-    if let Some(storage) = storage.upgrade() {
-        storage.allow_large_slots();
-    }
 }
 
 fn exists(disk: &Arc<dyn Disk>, level: u32) -> bool {

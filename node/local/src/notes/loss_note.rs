@@ -1,7 +1,7 @@
 //! The note `objects-lost`: an empty file on each drive of a node that knows of lost objects, or is searching for them.
 //!
 //! Their names are in memory only, and sound drives show no trace of them. Without the note, all would look well after a restart.
-//! From level 9 on, it stands only for what no partition has recorded yet, and goes once all of them owe a search.
+//! It stands only for what no partition has recorded yet, and goes once all of them owe a search.
 //!
 //! Always holds: a node that starts with a note is searching before it answers a request for its report, and before it removes a note.
 

@@ -31,8 +31,8 @@ const WAIT: Duration = Duration::from_secs(10);
 /// The order of the fields is a disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct MirrorRecord {
-    /// A recent recovery number and commit index of each group. A drive whose log ends before that is an old copy. From level 10
-    /// on, the note [`reached`](super::reached_note) takes its place.
+    /// A recent recovery number and commit index of each group. A drive whose log ends before that is an old copy. Only releases
+    /// below level 10 wrote it, and it counts until there is a note [`reached`](super::reached_note).
     pub progress: Progress,
     /// The replicas that failovers have left behind, each with the last index that their group is sure to have of them.
     pub former: BTreeMap<(GroupId, ReplicaId), u64>,

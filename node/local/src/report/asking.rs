@@ -1,6 +1,6 @@
 //! Asks nodes for their reports.
 //!
-//! Always holds: a node counts as an older release only on proof. Any other node without a usable report is silent.
+//! Always holds: a node without a usable report is silent.
 
 use super::{NodeReport, REPORT, ReportAnswer, SCRUB, SEEK_LOSSES};
 use bytes::Bytes;
@@ -91,12 +91,12 @@ pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId
     survey(rpc, nodes, until).await.answers
 }
 
-/// Has `nodes` start a full scrub of `drive`, or of all their drives. A release without such scrubs just reports.
+/// Has `nodes` start a full scrub of `drive`, or of all their drives.
 pub async fn start_scrubs(rpc: &Rpc, nodes: &[NodeId], drive: Option<DriveId>) -> BTreeMap<NodeId, ReportAnswer> {
     call(rpc, nodes, SCRUB, serde_json::to_vec(&drive).expect("a number").into(), time::now() + 2 * ATTEMPT).await.answers
 }
 
-/// Asks one node after the other to search for lost objects, until one does. A release without that method just reports.
+/// Asks one node after the other to search for lost objects, until one does.
 pub async fn start_loss_search(rpc: &Rpc, until: Instant) -> bool {
     // The admin API asks from within a node, which may have no peers.
     let own = Some(rpc.node()).filter(|node| node.0 < OPERATOR_ID_MIN);
@@ -116,11 +116,7 @@ async fn call(rpc: &Rpc, nodes: &[NodeId], method: Method, meta: Bytes, until: I
         match rpc.call(node, Class::Control, method, 0, meta.clone(), Vec::new(), until).await {
             // Its clock was read about half-way.
             Ok(received) => NodeSurvey::decode(node, &received.meta, asked.midpoint(time::wall_ms())),
-            // The only release without reports is also the only one without levels.
-            Err(error) if error.reason() == Some(Reason::NoService) => match control::level::predates_levels(rpc, node, until).await {
-                true => NodeSurvey::of(node, ReportAnswer::Older),
-                false => NodeSurvey::without_report(node, NoReport::Starting),
-            },
+            Err(error) if error.reason() == Some(Reason::NoService) => NodeSurvey::without_report(node, NoReport::Starting),
             Err(error) => NodeSurvey::of(node, ReportAnswer::Silent(error.to_string())),
         }
     };
@@ -159,13 +155,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_that_shows_that_it_knows_no_levels_is_an_older_release() {
-        let (control, reports) = (3, crate::report::SERVICE);
+    fn a_node_without_a_usable_report_is_silent_and_the_survey_says_why() {
+        let reports = crate::report::SERVICE;
         runtime::process::block_on(async {
             assert!(matches!(heard(&[]).await, (ReportAnswer::Silent(_), Some(NoReport::Starting))));
             assert!(matches!(heard(&[(reports, "[")]).await, (ReportAnswer::Silent(_), Some(NoReport::Unreadable))));
             assert!(matches!(heard(&[(reports, r#"{"version":"0.1.0"}"#)]).await, (ReportAnswer::Said(..), None)));
-            assert_eq!(heard(&[(control, "no such method")]).await, (ReportAnswer::Older, None));
         });
     }
 }

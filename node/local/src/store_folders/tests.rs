@@ -2,7 +2,6 @@
 
 use super::layout::{IDENTITY_COPY, LIST};
 use super::*;
-use crate::config::Encryption;
 use runtime::rpc::Secret;
 use std::fs;
 use std::net::SocketAddr;
@@ -10,7 +9,7 @@ use std::sync::Arc;
 
 fn read(path: &Path) -> Result<StoreIdentity, String> {
     let id = fs::read_to_string(path).ok().and_then(|text| text.parse().ok()).ok_or("damaged")?;
-    Ok((ClusterId(id), Secrets::undivided(Secret(Arc::from(&[0; 32][..])), Encryption::Accept)))
+    Ok((ClusterId(id), Secrets::undivided(Secret(Arc::from(&[0; 32][..])))))
 }
 
 struct Disks(tempfile::TempDir);

@@ -6,7 +6,7 @@ use super::obstacle::{Attempt, ImportObstacle, retry};
 use crate::operator::{Error, Operator};
 use access::AccountId;
 use control::rows::replication::{EXPORT_LABEL_END, SenderKind};
-use control::{BucketView, Holder, feature};
+use control::{BucketView, Holder};
 use futures::TryFutureExt;
 use gateway::replication_setting::{accept, finish_import, withdraw};
 use http::Method;
@@ -43,10 +43,6 @@ impl<'a> ImportDestination<'a> {
     pub(super) async fn open(operator: &'a Operator, node: NodeId, account: Option<&str>) -> Result<Self, Error> {
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
         let port = operator.s3_port(node, now() + REPLY_TIMEOUT).await.map_err(no_port)?;
-        operator.control().require_level_of(feature::IMPORTS, now() + REPLY_TIMEOUT).await?;
-        if let Err(error) = operator.control().require_level_of(feature::FOREIGN_VERSION_IDS, now() + REPLY_TIMEOUT).await {
-            tracing::warn!(%error, "the cluster is below level 8, so the copies will not show the version ids of the source");
-        }
         let (account, metadata) =
             (operator.account_id(account, now() + REPLY_TIMEOUT).await?, operator.metadata_writer(now() + REPLY_TIMEOUT).await?);
         let endpoint = port.endpoint(Credentials { access_key: "unused".into(), secret_key: "unused".into(), session_token: None });

@@ -5,7 +5,7 @@
 
 use super::keys::STEP_WAIT;
 use super::{Error, Operator};
-use control::{AcknowledgedLoss, Bucket, Directory, Edit, RingKey, feature};
+use control::{AcknowledgedLoss, Bucket, Directory, Edit, RingKey};
 use keys::masters::MasterKeys;
 use keys::object_keys::ObjectName;
 use keys::transit;
@@ -31,7 +31,6 @@ impl Operator {
     /// [`Error::Invalid`] if the version is not locked, or not known to be unreadable. Safe to repeat.
     #[runtime::boxed]
     pub async fn acknowledge_loss(&self, bucket: &str, key: &str, version_id: &str) -> Result<AcknowledgedLoss, Error> {
-        self.control.require_level_of(feature::LOSS_ROWS, now() + STEP_WAIT).await?;
         self.learn_groups(now() + STEP_WAIT).await?;
         let view = self.control.bucket_view(bucket, now() + STEP_WAIT).await?;
         let (version, extra) = self.fetch_locked_version(&view.bucket, key, version_id).await?;

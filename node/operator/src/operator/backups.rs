@@ -1,4 +1,4 @@
-//! The operator's commands for [metadata backups](node_backup). They need level 6. Each step has a time limit of its own.
+//! The operator's commands for [metadata backups](node_backup). Each step has a time limit of its own.
 
 use super::Operator;
 use control::directory::backups::BackupSchedule;
@@ -65,7 +65,7 @@ impl Operator {
 
     /// [Takes over](node_recovery::takeover) the settings in another cluster's backup. `report` gets the plan, and then the progress. Fails with
     /// nothing changed on conflicts that the request does not skip, and for this cluster's own backup. Any other error says whether to repeat
-    /// the call. Rights need level 8, and suspend all permissions until [`Operator::confirm_permissions`].
+    /// the call. Rights suspend all permissions until [`Operator::confirm_permissions`].
     pub async fn take_over(
         &self,
         backup: &Backup,
@@ -100,13 +100,13 @@ impl Operator {
     }
 
     /// Renews the metadata copies on the data drives now, and returns them. While they are [off](Self::set_metadata_copy), it deletes those
-    /// on the nodes that answer, and returns none. Fails below level 9, if a group is silent or a recovery unconfirmed, and if fewer drives
+    /// on the nodes that answer, and returns none. Fails if a group is silent or a recovery unconfirmed, and if fewer drives
     /// than possible have got a copy. `report` gets the progress.
     pub async fn copy_metadata(&self, mut report: impl FnMut(&str) + Send) -> Result<Vec<DriveCopy>, Error> {
         self.backup_client().await?.copy_metadata(&mut report).await
     }
 
-    /// Turns the metadata copy on or off for the whole cluster. It needs level 9.
+    /// Turns the metadata copy on or off for the whole cluster.
     #[runtime::boxed]
     pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), control::Error> {
         self.backup_client().await?.set_metadata_copy(is_on).await

@@ -71,7 +71,7 @@ pub struct ClassChange {
 }
 
 impl Operator {
-    /// All classes, STANDARD first. It reads all volumes, and needs level 5.
+    /// All classes, STANDARD first. It reads all volumes.
     #[runtime::boxed]
     pub async fn classes(&self, deadline: Instant) -> Result<Vec<ListedClass>, Error> {
         let map = self.control.seeded_map(deadline).await?;
@@ -113,7 +113,7 @@ impl Operator {
         traced_shared_disks(&survey.answers)
     }
 
-    /// What is left to re-encode, in all classes. It needs level 5.
+    /// What is left to re-encode, in all classes.
     #[runtime::boxed]
     pub async fn reencoding(&self, deadline: Instant) -> Result<Reencoding, Error> {
         Ok(self.control.reencoding(deadline).await?)

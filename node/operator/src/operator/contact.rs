@@ -1,7 +1,7 @@
 //! How an operator finds a cluster whose nodes change, and invites more.
 
 use super::Operator;
-use control::{Error, Invitation, feature};
+use control::{Error, Invitation};
 use node_local::discovery::{self, Contacts};
 use node_server::start::founding::{self, FoundingAnswer, FoundingState};
 use node_server::start::joining::Token;
@@ -71,10 +71,9 @@ impl Operator {
     }
 
     /// Lets one machine with the drives of `node` fetch the secrets within `lifetime`, while that node is silent. No machine can join with
-    /// the token. It needs level 9. [`Error::Refused`] unless the node is a member with drives.
+    /// the token. [`Error::Refused`] unless the node is a member with drives.
     #[runtime::boxed]
     pub async fn invite_to_adopt(&self, node: NodeId, lifetime: Duration, deadline: Instant) -> Result<Token, Error> {
-        self.control.require_level_of(feature::NODE_ADOPTION, deadline).await?;
         if self.control.live_map_now(deadline).await?.drives_of(node).next().is_none() {
             return Err(Error::Refused(format!("the cluster has no node {node} with drives: see `keepstone node list`")));
         }

@@ -2,15 +2,12 @@
 //! that the operator could not compute.
 
 use super::Operator;
-use control::{Error, Holder, Identity, KeyDescription, SALT_BYTES, feature};
+use control::{Error, Holder, Identity, KeyDescription, SALT_BYTES};
 use gateway::gate::signing::format_iso;
 use keys::secret_keys;
 use runtime::time::{Instant, now};
 use std::fmt;
 use std::time::Duration;
-
-/// How long a new cluster may take to reach level 2.
-const LEVEL_WAIT: Duration = Duration::from_secs(5);
 
 /// The owner of a new key. The default is a new user of the first account, with all rights there.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -41,8 +38,8 @@ impl fmt::Debug for IssuedKeys {
 pub struct IdentityList(pub Vec<Identity>);
 
 impl Operator {
-    /// Creates an identity with the label `name` for `owner`. Each call to the root group may take `wait`. During an upgrade to level 2,
-    /// only the default owner is accepted. After [`Error::Unknown`] the identity may exist, though its secret key was not returned.
+    /// Creates an identity with the label `name` for `owner`. Each call to the root group may take `wait`.
+    /// After [`Error::Unknown`] the identity may exist, though its secret key was not returned.
     /// If the [description](Self::describe_identity) is refused, no key is created.
     #[runtime::boxed]
     pub async fn create_described_identity(
@@ -52,11 +49,7 @@ impl Operator {
         owner: RequestedOwner,
         wait: Duration,
     ) -> Result<IssuedKeys, super::Error> {
-        let is_plain = owner == RequestedOwner::default() && description.is_empty();
         let description = KeyDescription::new(description).map_err(super::Error::Invalid)?;
-        if is_plain && self.control.require_level_of(feature::ACCOUNTS, now() + LEVEL_WAIT).await.is_err() {
-            return Ok(self.create_identity(name, now() + wait).await?);
-        }
         let RequestedOwner { account, root, user, policies } = owner;
         if root && (user.is_some() || policies.is_some()) {
             return Err(super::Error::Invalid("a root's key cannot have a user or policies".to_owned()));
@@ -71,7 +64,7 @@ impl Operator {
         Ok(self.issued(self.control.issue_described_key(&access_key, name, &description, salt, &holder, now() + wait).await?))
     }
 
-    /// Says what a key is for, in one line of at most 256 bytes. An empty text removes the description. Requires level 10.
+    /// Says what a key is for, in one line of at most 256 bytes. An empty text removes the description.
     #[runtime::boxed]
     pub async fn describe_identity(&self, access_key: &str, description: &str, deadline: Instant) -> Result<(), super::Error> {
         let description = KeyDescription::new(description).map_err(super::Error::Invalid)?;
@@ -128,7 +121,7 @@ impl Operator {
         self.control.end_key_sessions(access_key, is_node_key, deadline).await
     }
 
-    /// Removes an identity for good, and ends its sessions. From level 3 on its user stays, unless it is named after the key.
+    /// Removes an identity for good, and ends its sessions. Its user stays, unless it is named after the key.
     #[runtime::boxed]
     pub async fn remove_identity(&self, access_key: &str, deadline: Instant) -> Result<(), Error> {
         self.control.remove_identity(access_key, deadline).await

@@ -26,7 +26,7 @@ impl Operator {
         row.and_then(|row| imported_keys::decrypt(&self.secret_keys, access_key, &row)).as_deref() == Some(secret_key)
     }
 
-    /// Creates an identity with these keys, at level 6. Returns false, and changes nothing, if the account has them already.
+    /// Creates an identity with these keys. Returns false, and changes nothing, if the account has them already.
     /// [`Error::Invalid`] if the keys break a rule, the access key is taken, or their rights were not stated.
     #[runtime::boxed]
     pub async fn import_identity(&self, keys: &ExistingKeys, deadline: Instant) -> Result<bool, Error> {

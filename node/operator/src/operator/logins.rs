@@ -1,8 +1,8 @@
-//! The operator's commands for the names and passwords by which operators sign in. All changes need level 8.
+//! The operator's commands for the names and passwords by which operators sign in.
 
 use super::{Error, Operator};
 use control::directory::accounts::KeyOwner;
-use control::{Directory, Edit, Row, feature};
+use control::{Directory, Edit, Row};
 use keys::admin_token::AdminScope;
 use keys::operators::{OperatorLogin, PasswordHash, is_vouched};
 use runtime::time::Instant;
@@ -108,7 +108,6 @@ impl Operator {
         if !access::is_valid_name(name) {
             return Err(Error::Invalid("an operator's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
         }
-        self.control.require_level_of(feature::CONSOLE_LOGINS, deadline).await?;
         self.check_store_secret(deadline).await?;
         let (keys, password) = (self.secret_keys.clone(), password.to_owned());
         let hash = runtime::task::compute(move || PasswordHash::new(&keys, &password)).await;

@@ -1,7 +1,8 @@
 //! The operator's commands after a loss: listing unreadable objects, and confirming what is lost.
 
 use super::{Error, Operator};
-use control::{Directory, DivergedReplica, Doubt, Edit, feature};
+use control::level::{BASE_LEVEL, why_base_is_awaited};
+use control::{Directory, DivergedReplica, Doubt, Edit};
 use repair::{Inventory, LossReview};
 use runtime::time::{Instant, now};
 
@@ -54,8 +55,8 @@ impl Operator {
     }
 
     /// [Reattaches](Inventory::reattach) moved data, then gives up for good the rest of what `review` has counted, and confirms its doubts.
-    /// From level 10 on, audits may delete only the orphans that it has counted. Each step has as long as is left until `deadline` at the
-    /// call. It fails if a doubt was raised after the review, and that doubt then keeps the data.
+    /// Audits may delete only the orphans that it has counted. Each step has as long as is left until `deadline` at the call.
+    /// It fails if a doubt was raised after the review, and that doubt then keeps the data.
     #[runtime::boxed]
     pub async fn confirm_losses(&self, review: &LossReview, deadline: Instant) -> Result<(), Error> {
         let wait = deadline.saturating_duration_since(now());
@@ -63,17 +64,19 @@ impl Operator {
             Some(new) => Err(control::Error::Refused(format!("more is lost than was counted, so repeat the command: {new}"))),
             None => Ok(()),
         };
+        // Below the base, the recoveries could be confirmed without the row that limits which orphans go.
+        self.control.require_level_of(BASE_LEVEL, deadline).await?;
         let directory = self.control.directory_now(deadline).await?;
-        check_current(&directory)?;
-        let can_name_orphans = directory.level() >= feature::DOUBTS;
-        let unnamed = if can_name_orphans { 0 } else { review.orphans };
-        self.confirm_recoveries(review, unnamed, now() + wait).await?;
-        if can_name_orphans {
-            // Only now: moved data was among the orphans until it was reattached.
-            let store =
-                |directory: &Directory, edit: &mut Edit| check_current(directory).map(|()| review.counted_orphans.store(directory, edit));
-            self.control.edit(now() + wait, store).await?;
+        // The cached level does not fall with a root group that was set back.
+        if directory.level() < BASE_LEVEL {
+            return Err(control::Error::Unavailable(why_base_is_awaited(directory.level())).into());
         }
+        check_current(&directory)?;
+        self.confirm_recoveries(review, now() + wait).await?;
+        // Only now: moved data was among the orphans until it was reattached.
+        let store =
+            |directory: &Directory, edit: &mut Edit| check_current(directory).map(|()| review.counted_orphans.store(directory, edit));
+        self.control.edit(now() + wait, store).await?;
         for volume in &review.open_volumes {
             self.control.seal_volume(volume.id, volume.epoch, now() + wait).await?;
         }
@@ -87,10 +90,10 @@ impl Operator {
         Ok(())
     }
 
-    /// Reattaches moved data, then confirms the recoveries and lets audits delete `unnamed` orphans. `deadline` is extended by the time of
-    /// the first step. [`Error::Incomplete`] if that fails, or some drive could not be checked.
+    /// Reattaches moved data, then confirms the recoveries. `deadline` is extended by the time of the first step.
+    /// [`Error::Incomplete`] if that fails, or some drive could not be checked.
     #[runtime::boxed]
-    async fn confirm_recoveries(&self, review: &LossReview, unnamed: u64, deadline: Instant) -> Result<(), Error> {
+    async fn confirm_recoveries(&self, review: &LossReview, deadline: Instant) -> Result<(), Error> {
         let begun = runtime::time::now();
         let found = self.inventory(deadline).await?.reattach(true).await;
         let found = found.map_err(|error| Error::Incomplete(format!("nothing was confirmed; repeat the command: {error}")))?;
@@ -102,7 +105,7 @@ impl Operator {
         }
         let confirmed = self.confirm_restores(&review.unconfirmed).await;
         confirmed.map_err(|error| Error::Incomplete(format!("not all restores were confirmed; repeat the command: {error}")))?;
-        let (orphans, deadline) = (unnamed.saturating_sub(found.blobs), deadline + runtime::time::since(begun));
-        Ok(self.control.confirm_recoveries(review.unconfirmed.clone(), orphans, deadline).await?)
+        let deadline = deadline + runtime::time::since(begun);
+        Ok(self.control.confirm_recoveries(review.unconfirmed.clone(), 0, deadline).await?)
     }
 }

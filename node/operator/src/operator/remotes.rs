@@ -5,7 +5,7 @@
 use super::{Error, Operator};
 use access::AccountId;
 use control::Error::Refused;
-use control::{Directory, Edit, feature};
+use control::{Directory, Edit};
 use keys::remotes::{Remote, RemoteKind, RemoteOptions};
 use node_replication::ReplicationLink;
 use remote::replica::ProbeAnswer;
@@ -100,7 +100,6 @@ impl RemoteOwner {
 impl Operator {
     /// Probes a bucket, stores it as a remote, and returns its kind. [`Error::Invalid`] if the bucket cannot be reached or used. Refused
     /// if the name is taken, unless by the very same remote.
-    /// Any options but the default need level 8.
     #[runtime::boxed]
     pub async fn add_remote(
         &self,
@@ -113,12 +112,10 @@ impl Operator {
         if !access::is_valid_name(name) {
             return Err(invalid("a remote's name has 1 to 64 letters, digits and characters of +=,.@_-"));
         }
-        self.control.require_level_of(feature::REMOTES, deadline).await?;
         let (row, bytes_per_second) = (owner.row_name(name), checked_rate(owner, settings.bytes_per_second.flatten())?);
         let mut remote = self.probe_remote(owner, settings, deadline).await?;
         remote.bytes_per_second = bytes_per_second;
         let options = options.applied(RemoteOptions::default(), owner, remote.kind)?;
-        self.require_level_for(&options, deadline).await?;
         let plain = |it: &Remote| (it.endpoint(&self.secret_keys).ok(), it.bucket.clone(), it.kind, it.peer, it.bytes_per_second);
         let put = |directory: &Directory, edit: &mut Edit| {
             if matches!(owner, RemoteOwner::Account(account) if directory.account(account).is_none()) {
@@ -136,7 +133,6 @@ impl Operator {
     }
 
     /// Changes a remote, also one in use. Unless only the rate changes, it is probed first. [`Error::Invalid`] if it is another bucket now.
-    /// Any options but the default need level 8.
     #[runtime::boxed]
     pub async fn change_remote(
         &self,
@@ -149,7 +145,6 @@ impl Operator {
         let (row, directory) = (owner.row_name(name), self.control.directory_now(deadline).await?);
         let (old, old_options) = (directory.get::<Remote>(&row).ok_or_else(|| no_remote(name))?, RemoteOptions::of(&directory, &row));
         let options = options.applied(old_options.clone(), owner, old.kind)?;
-        self.require_level_for(&options, deadline).await?;
         let bytes_per_second = checked_rate(owner, change.bytes_per_second.unwrap_or(old.bytes_per_second))?;
         let mut new = match change {
             RemoteSettings { url: None, credentials: None, region: None, trusted: None, .. } => Remote::clone(&old),
@@ -224,11 +219,6 @@ impl Operator {
             Ok(())
         };
         Ok(self.control.edit(deadline, remove).await?)
-    }
-
-    /// An older node's worker would ignore the options.
-    async fn require_level_for(&self, options: &RemoteOptions, deadline: Instant) -> Result<(), control::Error> {
-        if *options == RemoteOptions::default() { Ok(()) } else { self.control.require_level_of(feature::REMOTE_OPTIONS, deadline).await }
     }
 
     /// `change`, with the values of `old` where it has none.

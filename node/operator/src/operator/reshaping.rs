@@ -7,7 +7,7 @@ use super::{Error, Operator};
 use control::live_map::{Resizing, survived_by, survives_word};
 use control::messages::movement::{DriveLoad, Movement};
 use control::policy::durability::Domain;
-use control::{ClassDefinition, LiveMap, MapDrive, MapEdit, Membership, feature};
+use control::{ClassDefinition, LiveMap, MapDrive, MapEdit, Membership};
 use node_health::survival::Survival;
 use node_local::discovery::is_loopback;
 use node_local::plural::count;
@@ -117,7 +117,6 @@ impl Operator {
             let (after, resizing) = planned(&before, edit)?;
             let after = Arc::new(after);
             if resizing.is_some() {
-                self.control.require_level_of(feature::VOTER_RESIZING, deadline).await?;
                 self.check_no_outage(&after, deadline).await?;
             }
             check_names(&before, &after).map_err(refused)?;

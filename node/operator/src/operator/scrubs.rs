@@ -49,11 +49,10 @@ fn nodes(scrubs: &[DriveScrub]) -> Vec<NodeId> {
     scrubs.iter().map(|scrub| scrub.node).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// A scrub that has read all runs on until the comparison has ended, or is stuck. An older release makes none.
+/// A scrub that has read all runs on until the comparison has ended, or is stuck.
 fn with_comparison(mut status: ScrubStatus, comparison: Option<&DriveComparison>) -> ScrubStatus {
     let Some(comparison) = comparison else {
-        let obstacle =
-            (!status.running).then(|| "all was read, but its node runs a release that does not look for missing shards".to_owned());
+        let obstacle = (!status.running).then(|| "all was read, but its node reports no search for missing shards".to_owned());
         return ScrubStatus { obstacle: status.obstacle.or(obstacle), ..status };
     };
     status.damaged_slots = status.damaged_slots.max(comparison.lacking_slots);
@@ -75,14 +74,13 @@ impl DriveScrub {
     }
 
     fn status_in(&self, heard: &ReportAnswer) -> Result<ScrubStatus, String> {
-        const OLDER: &str = "its node runs a release without this command";
         let report = match heard {
             ReportAnswer::Said(report, _) => report,
-            ReportAnswer::Older => return Err(OLDER.to_owned()),
             ReportAnswer::Silent(_) => return Err("its node does not answer".to_owned()),
         };
         let drive = report.drives.iter().find(|drive| drive.drive == self.drive.0).ok_or("its node does not have it open")?;
-        let status = drive.closed.clone().map_or_else(|| drive.scrub.clone().ok_or_else(|| OLDER.to_owned()), Err)?;
+        let status =
+            drive.closed.clone().map_or_else(|| drive.scrub.clone().ok_or_else(|| "its node reports no scrub of it".to_owned()), Err)?;
         if self.status.running && !status.running && status.ended_ms <= self.status.ended_ms {
             return Err("its node restarted, and has not taken the scrub up again".to_owned());
         }

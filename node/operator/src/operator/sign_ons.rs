@@ -2,7 +2,7 @@
 
 use super::{Error, Operator};
 use access::AccountId;
-use control::{Directory, Edit, feature};
+use control::{Directory, Edit};
 use keys::oidc::{OperatorRule, Provider, ProviderEndpoints, SessionNames, SignOn};
 use runtime::fetch::Url;
 use runtime::time::Instant;
@@ -27,7 +27,7 @@ pub struct SignOnSettings {
     /// OAuth scopes besides `openid`.
     pub scopes: Vec<String>,
     pub operators: Vec<OperatorRule>,
-    /// `None`: an existing sign-on keeps its rule, and a new one gets [`SessionNames::Sub`] from level 9 on, which that rule needs.
+    /// `None`: an existing sign-on keeps its rule, and a new one gets [`SessionNames::Sub`].
     pub session_names: Option<SessionNames>,
 }
 
@@ -50,7 +50,7 @@ pub struct ListedSignOn {
 
 impl Operator {
     /// Creates or replaces a sign-on, with the endpoints that its provider's discovery document names now. Replacing one ends its sessions.
-    /// [`Error::Invalid`] for bad settings, or if that document cannot be used. Needs level 8.
+    /// [`Error::Invalid`] for bad settings, or if that document cannot be used.
     #[runtime::boxed]
     pub async fn put_sign_on(
         &self,
@@ -61,8 +61,6 @@ impl Operator {
     ) -> Result<ListedSignOn, Error> {
         settings.check(name).map_err(Error::Invalid)?;
         let SignOnSettings { issuer, client_id, client_secret, consoles, scopes, operators, session_names } = settings;
-        let level = if session_names == Some(SessionNames::Sub) { feature::SESSION_NAMES_FROM_SUB } else { feature::CONSOLE_LOGINS };
-        self.control.require_level_of(level, deadline).await?;
         let provider = self.control.directory_now(deadline).await?.get::<Provider>(&Provider::row_name(account, &issuer));
         let Some(provider) = provider.filter(|provider| provider.issuer == issuer && provider.audiences.contains(&client_id)) else {
             let first = format!("keepstone oidc put {issuer} --account {account} --audience {client_id}");
@@ -77,7 +75,7 @@ impl Operator {
         }
         let put = |directory: &Directory, edit: &mut Edit| {
             edit.put(name, &sign_on);
-            let is_new = directory.get::<SignOn>(name).is_none() && directory.level() >= feature::SESSION_NAMES_FROM_SUB;
+            let is_new = directory.get::<SignOn>(name).is_none();
             let session_names = session_names.unwrap_or(if is_new { SessionNames::Sub } else { SessionNames::of(directory, name) });
             edit.put_unless_default(directory, name, &session_names);
             Ok(ListedSignOn { session_names, ..ListedSignOn::of(name, &sign_on, directory) })

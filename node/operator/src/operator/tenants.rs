@@ -1,9 +1,9 @@
-//! The operator's commands for usage, quotas and rate limits. Setting either needs level 5: older gateways would ignore it.
+//! The operator's commands for usage, quotas and rate limits.
 
 use super::{Error, Operator};
 use access::AccountId;
 use control::directory::tenants::{Quota, RateLimit};
-use control::{Directory, Edit, Row, feature};
+use control::{Directory, Edit, Row};
 use node_health::usage::{UsageReport, UsageScope};
 use protocol::BucketId;
 use runtime::time::Instant;
@@ -42,7 +42,6 @@ impl Operator {
             QuotaTarget::Account(account) => return self.change_row(*account, |quota| Ok(change(quota)), deadline).await,
             QuotaTarget::Bucket(name) => name,
         };
-        self.control.require_level_of(feature::QUOTAS, deadline).await?;
         // Rows first: the bucket of each one is then listed, unless it was deleted.
         let mut stale = self.control.directory_now(deadline).await?.all::<Quota>();
         let buckets = self.control.all_buckets(deadline).await?;
@@ -80,7 +79,6 @@ impl Operator {
     where
         R: Row + Copy + Default + PartialEq,
     {
-        self.control.require_level_of(feature::QUOTAS, deadline).await?;
         let put = |directory: &Directory, edit: &mut Edit| {
             directory.account(account).ok_or_else(|| Error::NotFound(format!("there is no account {account}")))?;
             let row = change(directory.get::<R>(&account.to_string()).map(|row| *row).unwrap_or_default())?;

@@ -1,14 +1,14 @@
 //! The operator's commands for the tokens of the admin API.
 
 use super::{Error, Operator};
-use control::{Directory, Edit, feature};
+use control::{Directory, Edit};
 use keys::admin_token::{AdminScope, AdminToken};
 use runtime::time::{Instant, wall_ms};
 use std::time::Duration;
 
 impl Operator {
     /// Stores the hash of a new token and returns the token. Without `lifetime` it lasts until it is removed. [`Error::Invalid`] for a bad
-    /// name; refused if the name is taken, or below level 5.
+    /// name; refused if the name is taken.
     #[runtime::boxed]
     pub async fn create_token(
         &self,
@@ -20,7 +20,6 @@ impl Operator {
         if !access::is_valid_name(name) {
             return Err(Error::Invalid("a token's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
         }
-        self.control.require_level_of(feature::STORED_TOKENS, deadline).await?;
         let mut random = [0; 32];
         runtime::entropy::fill(&mut random);
         let (secret, created_ms) = (format!("{}{}", AdminToken::PREFIX, hex::encode(random)), wall_ms());

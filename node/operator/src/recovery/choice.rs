@@ -304,8 +304,6 @@ fn replace_or_give_up(found: &Findings, plan: &mut RecoveryPlan) {
 fn finish(found: &Findings, plan: &mut RecoveryPlan) {
     if found.fails("permissions-confirmed") {
         plan.causes.push("the permissions are not confirmed, so only the access keys in the nodes' own files work".to_owned());
-    } else if !found.outdated_notes.is_empty() {
-        plan.causes.push("the drives were set back to before an earlier upgrade, so deletions wait until you confirm that".to_owned());
     } else if found.awaits_finish() {
         plan.causes.push("metadata may have been lost, so deleted data keeps its space until you confirm that".to_owned());
     }

@@ -7,7 +7,6 @@ use node_health::cause::{Cause, CauseKind};
 use node_health::check::{CheckResult, Subject};
 use node_health::overview::{DriveCondition, Overview};
 use node_local::drives::replacement::is_pending;
-use node_local::facts::NotedLosses;
 use node_local::store_folders::layout::is_drive;
 use node_recovery::restore::diagnosis::{self, GroupTrouble};
 use protocol::{ClusterId, DriveId, NodeId};
@@ -46,8 +45,6 @@ pub(super) struct Findings {
     pub away: Vec<AwayDrive>,
     /// The drives whose metadata copies have changes that the groups have lost.
     pub ahead: Vec<MapDrive>,
-    /// The losses that nodes have noted, and that the cluster's level is too low to record.
-    pub outdated_notes: BTreeMap<NodeId, NotedLosses>,
     /// Empty unless a drive of this node is away.
     pub folders: Vec<(String, FolderState)>,
     /// The folders here that can take the place of a drive that is away.
@@ -93,7 +90,6 @@ impl Findings {
             source: SourceFindings::default(),
             away: Vec::new(),
             ahead: Vec::new(),
-            outdated_notes: BTreeMap::new(),
             folders: Vec::new(),
             pairs: Vec::new(),
             expendable: Vec::new(),
@@ -106,7 +102,7 @@ impl Findings {
     }
 
     pub(super) fn awaits_finish(&self) -> bool {
-        OF_CONFIRMATIONS.iter().any(|code| self.fails(code)) || !self.outdated_notes.is_empty()
+        OF_CONFIRMATIONS.iter().any(|code| self.fails(code))
     }
 
     pub(super) fn node_runs(&self) -> bool {
@@ -128,7 +124,6 @@ impl Findings {
         if !overview.has_answered(self.node) {
             self.diagnosis.extend_from_slice(obstacles);
         }
-        self.outdated_notes = overview.outdated_notes();
         let mut rows = overview.checks();
         rows.retain(|row| row.severity.is_required() && row.result != CheckResult::Passed && row.waits_for.is_none());
         rows.dedup_by_key(|row| row.code);

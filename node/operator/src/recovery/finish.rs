@@ -30,9 +30,6 @@ impl Recovery<'_> {
         } else if found.fails("permissions-confirmed") {
             report("reading all permissions");
             self.plan_permissions(found, &mut plan).await
-        } else if !found.outdated_notes.is_empty() {
-            plan_outdated_notes(found, &mut plan);
-            Ok(())
         } else if found.awaits_finish() {
             report("comparing all stored data with the metadata");
             self.plan_losses(found, &mut plan).await
@@ -122,10 +119,6 @@ impl Recovery<'_> {
         offer_back(&set_aside, plan);
         let save = "See what is lost, and save the data that has no name any more. Set lost object ACLs, locks and lifecycle rules again.";
         plan.advise(StepKind::Review, save, &["lost-objects list", "lost-objects salvage DIR"]);
-        if !diverged.is_empty() && operator.control().level() < control::feature::SHORT_ROWS {
-            let text = "See which objects lack shards because their deletion was undone. Upload them again, or delete them.";
-            plan.advise(StepKind::Review, text, &["metadata-group confirm"]);
-        }
 
         let marks = operator.restore_marks(&review.unconfirmed).await?;
         let has_deleted_buckets = marks.values().any(|mark| !mark.deleted.is_empty());
@@ -180,34 +173,6 @@ impl Recovery<'_> {
         plan.action = Some(Action::ConfirmLosses { review: Box::new(review), missed, diverged, follows_restore: !marks.is_empty() });
         Ok(())
     }
-}
-
-/// Offers to remove the notes of an upgrade that snapshots have undone. Nothing else can be confirmed beside them.
-fn plan_outdated_notes(found: &Findings, plan: &mut RecoveryPlan) {
-    let notes = &found.outdated_notes;
-    let date = |ms: u64| remote::format_time(ms / 1000 * 1000);
-    plan.causes.push("the store was upgraded before, and its drives were then set back to an earlier level, as by snapshots".to_owned());
-    for (node, noted) in notes.iter().take(CAUSES_MAX) {
-        plan.causes.push(format!("node {node} has a note of {}, and the store lacks changes that it shows", date(noted.noted_ms)));
-    }
-    let text = "If the drives were set back by mistake and their newer state still exists, confirm nothing: stop the nodes, and start them \
-                on that state. The writes since the drives were set back are then lost instead.";
-    plan.advise(StepKind::Review, text, &[]);
-    let last_ms = notes.values().map(|noted| noted.noted_ms).max().unwrap_or_default();
-    let remains = format!("all that is left of the changes between the snapshot and {}", date(last_ms));
-    let later = "newer versions at remotes and in backups, once replication and backups go on".to_owned();
-    let mut losses = vec![Loss::Other { text: remains }, Loss::Other { text: later }];
-    if notes.values().any(|noted| noted.has_lost_rights) {
-        plan.causes.push("a change of accounts, access keys or policies is among them, and the former RIGHTS are in force".to_owned());
-        let text = "Read the accounts, keys and policies, and repeat the changes that were lost.";
-        plan.advise(StepKind::Review, text, &["account list", "access-key list", "user list"]);
-        losses.push(Loss::Withdrawals);
-    }
-    // The date is no term: it rises by a millisecond whenever the note is written.
-    let terms = Vec::from_iter(notes.iter().map(|(node, noted)| (node, &noted.entries, noted.has_lost_rights)));
-    let text = "If you went back on purpose, accept the loss. The nodes then remove those notes, and the level stays as it is.";
-    plan.offer(StepKind::ConfirmLosses, text, [], losses, (found.cluster, &terms));
-    plan.action = Some(Action::RemoveNotes(notes.clone()));
 }
 
 /// Offers to record new addresses once all is confirmed. That loses nothing, so the command that confirms goes on with it.

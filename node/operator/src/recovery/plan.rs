@@ -6,7 +6,6 @@
 use control::DivergedReplica;
 use node_health::cause::Cause;
 use node_health::missed_restores::MissedRestore;
-use node_local::facts::NotedLosses;
 use node_local::plural::{count, numbered};
 use node_local::units::size;
 use node_recovery::restore::diagnosis::RestoreOutline;
@@ -14,7 +13,6 @@ use protocol::{ClusterId, DriveId, GroupId, NodeId, ROOT};
 use repair::LossReview;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
 use std::fmt;
 
 /// It guards against mistakes, not against attackers.
@@ -149,7 +147,6 @@ pub(super) enum Action {
     GiveUp(Vec<DriveId>),
     SetAddresses(Vec<(NodeId, String)>),
     ConfirmPermissions,
-    RemoveNotes(BTreeMap<NodeId, NotedLosses>),
     ConfirmLosses { review: Box<LossReview>, missed: Vec<MissedRestore>, diverged: Vec<DivergedReplica>, follows_restore: bool },
 }
 

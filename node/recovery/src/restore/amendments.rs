@@ -33,7 +33,7 @@ type RunningPartitions = BTreeMap<GroupId, (GroupId, Range)>;
 impl RestoreRun<'_> {
     /// The table of the root group, staged or running.
     pub(super) async fn fetch_table(&mut self) -> Result<PartitionTable, String> {
-        let (mut table, mut next) = (PartitionTable::default(), (!self.survey.may_be_older()).then(TableCursor::default));
+        let (mut table, mut next) = (PartitionTable::default(), (!self.survey.predates_splits()).then(TableCursor::default));
         while let Some(after) = next
             && let Reply::Partitions(page) = self.query_root(Query::Partitions { after }).await?
         {

@@ -93,12 +93,8 @@ impl Leases {
     }
 
     pub(super) async fn ask_all<T: DeserializeOwned>(&self, step: &Step) -> Result<BTreeMap<NodeId, T>, String> {
-        self.ask_each(step).await.into_iter().map(|(node, result)| Ok((node, result?))).collect()
-    }
-
-    pub(super) async fn ask_each<T: DeserializeOwned>(&self, step: &Step) -> Vec<(NodeId, Result<T, String>)> {
-        let results = join_all(self.nodes.iter().map(|node| self.ask(*node, step))).await;
-        self.nodes.iter().copied().zip(results).collect()
+        let results = join_all(self.nodes.iter().map(|node| self.ask::<T>(*node, step))).await;
+        self.nodes.iter().zip(results).map(|(node, result)| Ok((*node, result?))).collect()
     }
 
     /// The result of `step`. It waits as long as the node reports that the step runs.
@@ -106,10 +102,10 @@ impl Leases {
         self.ask_encoded(node, wire::encode(step)).await
     }
 
-    /// The results of all nodes whose release knows `step`.
+    /// As [`Self::ask_all`], for a step about mirrors.
     pub(super) async fn ask_mirrors<T: DeserializeOwned>(&self, step: &MirrorStep) -> Result<Vec<T>, String> {
         let results = join_all(self.nodes.iter().map(|node| self.ask_encoded::<T>(*node, step.encode()))).await;
-        results.into_iter().filter(|result| !result.as_ref().is_err_and(|why| is_not_understood(why))).collect()
+        results.into_iter().collect()
     }
 
     pub(super) async fn ask_encoded<T: DeserializeOwned>(&self, node: NodeId, step: Vec<u8>) -> Result<T, String> {

@@ -8,7 +8,7 @@ use crate::surviving_log::{LogSurvey, SurvivingLog};
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
 use control::partitions::ChildState;
-use control::{MapDrive, Membership, PartitionTable, feature};
+use control::{MapDrive, Membership, PartitionTable};
 use metadata::staging::SurvivingRange;
 use node_health::cause::ReplicaNeed;
 use node_local::notes::map_note::MapNote;
@@ -169,8 +169,8 @@ impl ClusterSurvey {
             }
         };
         let saved = usable.iter().find(|copy| copy.group == group && copy.place.is_none()).map_or(lost, |file| &file.members);
-        // The source may predate the cluster's level, and the chosen node may have lost its notes of it. Amendments need that of backups.
-        let level = self.nodes.values().map(|node| node.level).fold(feature::BACKUPS, u32::max);
+        // The source may predate the cluster's level, and the chosen node may have lost its notes of it. Amendments need level 6.
+        let level = self.nodes.values().map(|node| node.level).fold(control::level::LEVEL_6, u32::max);
         let needed = control::level::command_version(group, level);
         let machine = best.map_or(0, |best| best.members.machine).max(lost.machine).max(saved.machine).max(needed);
         let newest = Members { last: lost.last.max(saved.last), machine, ..lost.clone() };
@@ -415,12 +415,12 @@ impl ClusterSurvey {
     /// Whether the restored `partition` must claim its range from the root group before it serves. An absent drive may be the only one
     /// that knows of a child, which must not take over keys that were written since.
     pub(super) fn needs_range(&self, partition: GroupId) -> bool {
-        splits::may_have_split(&self.table, partition) || (!self.may_be_older() && self.absent().is_some())
+        splits::may_have_split(&self.table, partition) || (!self.predates_splits() && self.absent().is_some())
     }
 
-    /// Whether some nodes may run a release that knows neither fences nor splits.
-    pub(super) fn may_be_older(&self) -> bool {
-        self.table.is_empty() && self.nodes.values().all(|node| node.level < feature::PARTITION_SPLITS)
+    /// Whether the store has not reached level 8, so that nothing can have split.
+    pub(super) fn predates_splits(&self) -> bool {
+        self.table.is_empty() && self.nodes.values().all(|node| node.level < control::level::LEVEL_8)
     }
 
     fn is_founding(&self, group: GroupId) -> bool {

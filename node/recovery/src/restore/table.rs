@@ -29,11 +29,8 @@ pub(super) struct Settlement {
 impl RestoreRun<'_> {
     /// Takes in the tables that the nodes have noted.
     pub(super) async fn survey_tables(&mut self) -> Result<(), String> {
-        for (_, table) in self.leases.ask_each::<PartitionTable>(&Step::SurveyTable).await {
-            match table {
-                Err(why) if self.survey.may_be_older() && super::lease::is_not_understood(&why) => {}
-                table => self.learn_table(&table?),
-            }
+        for table in self.leases.ask_all::<PartitionTable>(&Step::SurveyTable).await?.into_values() {
+            self.learn_table(&table);
         }
         Ok(())
     }

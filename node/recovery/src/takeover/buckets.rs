@@ -11,7 +11,7 @@ use protocol::{Versioning, wire};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Marks the bucket of the row's name as standing for its namesake in the cluster with this id. A disk format; needs level 8.
+/// Marks the bucket of the row's name as standing for its namesake in the cluster with this id. A disk format.
 #[derive(Serialize, Deserialize)]
 struct TakenBucket([u8; 16]);
 

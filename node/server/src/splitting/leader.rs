@@ -7,8 +7,8 @@ use super::copying::{CopyProgress, LearnerWatch, has_no_quorum};
 use super::findings::{LeaderFindings, LedPartitions};
 use super::step::{PartitionFacts, SplitStep, UrgentStep, concerning, freeze_time, next_step, urgent_step, was_activated};
 use consensus::GroupSpec;
+use control::PartitionTable;
 use control::partitions::{ChildRow, ChildState, SplitDesk, SplitEvidence, SplitObstacle};
-use control::{PartitionTable, feature};
 use metadata::split::{Child, Median, Ownership, SplitOutcome, SplitPhase, SplitState};
 use metadata::{Partitions, Visit, Walks};
 use node_local::split_figures::SplitFigures;
@@ -88,11 +88,7 @@ impl PartitionLeader {
 
     async fn take_round(&mut self) -> Result<NextRound, RoundFailure> {
         let (tools, partition) = (self.tools.clone(), self.partition);
-        let (state, recovery_number) = match self.walks.split_state(partition, now() + REPLY_TIMEOUT).await {
-            // A replica of an older release has answered.
-            Err(metadata::Error::Malformed(_)) if tools.follower.table().is_empty() => (SplitState::default(), 0),
-            read => read?,
-        };
+        let (state, recovery_number) = self.walks.split_state(partition, now() + REPLY_TIMEOUT).await?;
         match urgent_step(&state, &tools.follower.table()) {
             Some(UrgentStep::Abandon(child)) => return self.abandon(child, "its handover was interrupted").await,
             Some(UrgentStep::Activate(child)) if self.activated != Some(child.group) => {
@@ -139,11 +135,8 @@ impl PartitionLeader {
                 self.walks.activate_by_table(partition, now() + REPLY_TIMEOUT).await?;
             }
             SplitStep::ClaimRange(ownership) => {
-                // Below this level nothing has split, and the root group takes no claim.
-                if self.tools.control.standing(now() + REPLY_TIMEOUT).await?.level >= feature::PARTITION_SPLITS {
-                    let high = ownership.range.high.as_ref().map(border);
-                    self.tools.control.claim_range(partition, facts.recovery_number, high, now() + REPLY_TIMEOUT).await?;
-                }
+                let high = ownership.range.high.as_ref().map(border);
+                self.tools.control.claim_range(partition, facts.recovery_number, high, now() + REPLY_TIMEOUT).await?;
                 self.set_range(facts.recovery_number, ownership).await?;
             }
             SplitStep::Narrow(ownership) => {

@@ -87,7 +87,7 @@ fn middle() -> Position {
 }
 
 impl OnlyNode {
-    /// At level 8. The job does not run yet.
+    /// At the base level. The job does not run yet.
     async fn start() -> OnlyNode {
         let (listen, peers) = ("127.0.0.1:0".parse().unwrap(), BTreeMap::new());
         let rpc = Rpc::new(runtime::rpc::Settings { node: NODE, cluster: CLUSTER, secret: secret(), listen, peers });
@@ -118,7 +118,7 @@ impl OnlyNode {
             let drives = vec![DriveHealth { drive, closed: None, without_replicas: false, free_bytes: 1 << 40, total_bytes: 1 << 41 }];
             Heartbeat { node: NODE, incarnation: 1, drives, clock_ms: wall_ms(), to_be_replaced: Vec::new(), refounded: Vec::new() }
         });
-        until("the level rises", async || control.require_level_of(control::level::LEVEL_8, soon()).await.is_ok()).await;
+        until("the level rises", async || control.require_level_of(control::level::BASE_LEVEL, soon()).await.is_ok()).await;
         control.seeded_map(soon()).await.unwrap();
         until("it leads the partition", async || host.leads(PARENT).is_some()).await;
         OnlyNode { rpc, host, control, walks, drive, service, _tasks: [listening, heartbeats], _folder: folder }

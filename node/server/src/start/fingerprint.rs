@@ -54,7 +54,6 @@ impl FingerprintCheck {
             if let Some(directory) = self.control.last_directory() {
                 self.compare(&directory, "encrypted objects and access keys are not served", &mut logged);
                 if directory.fingerprint().is_none()
-                    && self.control.level() >= 2
                     && let Err(error) = self.record().await
                 {
                     tracing::debug!(%error, "the store secret's fingerprint is not recorded yet");

@@ -57,8 +57,6 @@ enum DialOutcome {
     Same,
     Another,
     Nobody(String),
-    /// The dialler runs a release without this service. It is never sent.
-    Older,
 }
 
 /// How far a process has come.
@@ -123,7 +121,7 @@ impl IdentityCheck {
             let wanted = if self.rpc.stands_aside() { DIALLERS } else { 1 };
             let challenge = Challenge { number: runtime::entropy::u64(), has_diverged: has_served && proofs > 0 };
             let mut found = self.ask(&follower, diallers(&self.rpc, first, wanted), challenge, proofs == 0).await;
-            let is_reached = found.iter().any(|outcome| matches!(outcome, DialOutcome::Same | DialOutcome::Older));
+            let is_reached = found.contains(&DialOutcome::Same);
             is_presumed &= !is_reached;
             is_denied = !is_reached && (is_denied || !found.is_empty());
             if !is_reached && (is_presumed || self.rpc.stands_aside()) && self.is_quorum(&follower) {
@@ -150,7 +148,7 @@ impl IdentityCheck {
             } else {
                 first = if is_reached { (first + 1) % DIALLERS } else { first.wrapping_add(wanted) };
                 // The other process may have ended since, after it had taken shards.
-                if found.iter().any(|outcome| matches!(outcome, DialOutcome::Same | DialOutcome::Older)) {
+                if found.contains(&DialOutcome::Same) {
                     may_lack_shards |= std::mem::take(&mut proofs) > 0;
                     self.set_serving(true);
                 }
@@ -246,12 +244,9 @@ fn diallers(rpc: &Rpc, first: usize, count: usize) -> Vec<NodeId> {
 
 /// `None` if the dialler does not answer. Also if it has no drives and reaches no process: a gateway's bad link must not stop a store.
 async fn ask_dialler(rpc: &Rpc, dialler: NodeId, has_drives: bool, challenge: Challenge) -> Option<DialOutcome> {
-    match rpc.call(dialler, Class::Control, CALL_BACK, 0, wire::encode(&challenge).into(), Vec::new(), now() + 2 * CALL_WAIT).await {
-        Ok(received) => {
-            wire::decode::<DialOutcome>(&received.meta).ok().filter(|found| has_drives || !matches!(found, DialOutcome::Nobody(_)))
-        }
-        Err(error) => lacks_the_service(&error).then_some(DialOutcome::Older),
-    }
+    let received =
+        rpc.call(dialler, Class::Control, CALL_BACK, 0, wire::encode(&challenge).into(), Vec::new(), now() + 2 * CALL_WAIT).await.ok()?;
+    wire::decode::<DialOutcome>(&received.meta).ok().filter(|found| has_drives || !matches!(found, DialOutcome::Nobody(_)))
 }
 
 async fn answer(check: Option<Arc<IdentityCheck>>, request: Request) -> Reply {
@@ -278,13 +273,9 @@ async fn call_back(rpc: &Rpc, node: NodeId, challenge: Bytes, deadline: Instant)
             Err(error) => DialOutcome::Nobody(error.to_string()),
         },
         // The asking process has it.
-        Err(error) if lacks_the_service(&error) => DialOutcome::Another,
+        Err(error) if error.reason() == Some(rpc::Reason::NoService) => DialOutcome::Another,
         Err(error) => DialOutcome::Nobody(error.to_string().chars().take(REASON_CHARS_MAX).collect()),
     }
-}
-
-fn lacks_the_service(error: &rpc::Error) -> bool {
-    error.reason() == Some(rpc::Reason::NoService)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ pub(crate) use admission::Admissions;
 pub use token::Token;
 
 use control::policy::stand_in::StandIns;
-use node_local::config::{Credentials, Encryption, Repair};
+use node_local::config::{Credentials, Repair};
 use node_local::notes::map_note::MapNote;
 use node_local::secrets::Secrets;
 use protocol::{DriveId, NodeId, wire};
@@ -103,7 +103,7 @@ impl Welcome {
     pub fn secrets(&self) -> Secrets {
         let secret = |bytes: &[u8]| Secret(Arc::from(bytes));
         let second = self.second_secret.as_deref().map(secret);
-        Secrets { cluster: secret(&self.cluster_secret), second, store: secret(&self.store_secret), encryption: Encryption::Require }
+        Secrets { cluster: secret(&self.cluster_secret), second, store: secret(&self.store_secret) }
     }
 }
 

@@ -81,7 +81,6 @@ impl<'a> Launch<'a> {
         let mut tasks = vec![
             job("follow-level").spawn_vital(level_note::keep(control.clone(), drive_table.clone())),
             job("follow-level").spawn_vital(level_note::allow_versions(control.clone(), stores.level_gate.clone())),
-            job("follow-level").spawn_vital(level_note::allow_large_slots(control.clone(), Arc::downgrade(storage))),
         ];
         // The first heartbeat must know the free space.
         stores.spaces.iter().for_each(|(drive, space)| drive_table.note_space(*drive, *space));

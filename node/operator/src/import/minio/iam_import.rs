@@ -12,7 +12,7 @@ use crate::operator::{Error, ExistingKeys, Operator, RequestedOwner};
 use access::{AccountId, Kind, Policy};
 use control::directory::accounts::KeyOwner;
 use control::directory::iam::{Attachment, Entity, EntityKind, KeyExpiry, Profile};
-use control::{Directory, Edit, KeyDescription, feature};
+use control::{Directory, Edit, KeyDescription};
 use runtime::time::now;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,7 +66,7 @@ struct IamImport<'a> {
 impl IamExport {
     /// Imports into `account`, by default the first, and tells `observer` of each item. `minio_root` is MinIO's root user, which the
     /// export does not name. `node_key` is an access key that the directory does not have, but that is taken.
-    /// Fails below level 8, and with [`Error::Incomplete`] if the store stops answering.
+    /// Fails with [`Error::Incomplete`] if the store stops answering.
     #[runtime::boxed]
     pub async fn import(
         &self,
@@ -76,7 +76,6 @@ impl IamExport {
         node_key: Option<&str>,
         observer: &(dyn Fn(IamOutcome) + Sync),
     ) -> Result<(), Error> {
-        operator.control().require_level_of(feature::IAM_API, now() + REPLY_TIMEOUT).await?;
         let account = operator.account_id(account, now() + REPLY_TIMEOUT).await?;
         let identities = operator.control().identities(now() + REPLY_TIMEOUT).await?;
         let earlier_keys = identities.into_iter().map(|identity| (identity.access_key, identity.enabled)).collect();
@@ -286,7 +285,7 @@ impl IamImport<'_> {
         Ok(self.operator.control().edit(now() + REPLY_TIMEOUT, create).await?)
     }
 
-    /// A description that the key has here stays. Returns false if `text` is too long, or the level too low: neither keeps a key out.
+    /// A description that the key has here stays. Returns false if `text` is too long, which keeps no key out.
     async fn describe_key(&self, access_key: &str, text: &str) -> Result<bool, Error> {
         if text.is_empty() {
             return Ok(true);
@@ -294,11 +293,10 @@ impl IamImport<'_> {
         let Ok(description) = KeyDescription::new(&text.replace(char::is_control, " ")) else { return Ok(false) };
         let control = self.operator.control();
         let directory = control.directory_now(now() + REPLY_TIMEOUT).await?;
-        let has_level = directory.level() >= feature::KEY_DESCRIPTIONS;
-        if has_level && directory.get::<KeyDescription>(access_key).is_none() {
+        if directory.get::<KeyDescription>(access_key).is_none() {
             control.describe_key(access_key, &description, now() + REPLY_TIMEOUT).await?;
         }
-        Ok(has_level)
+        Ok(true)
     }
 
     async fn create_key(&self, keys: ExistingKeys, expiry_ms: Option<u64>) -> Result<(), Error> {

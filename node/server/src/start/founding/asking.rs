@@ -7,7 +7,7 @@ use node_local::drives::{MountedDrive, RefusedDrive};
 use node_local::notes::founding_note;
 use protocol::{NodeId, wire};
 use runtime::probe::waypoint;
-use runtime::rpc::{Class, Method, Reason, Reply, Request, Rpc};
+use runtime::rpc::{Class, Method, Reply, Request, Rpc};
 use runtime::time::{self, Backoff, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ pub enum FoundingAnswer {
     Silent(String),
 }
 
-/// Asks `nodes` for their state. A release without this service counts as silent: see [`settle`].
+/// Asks `nodes` for their state.
 pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, FoundingAnswer> {
     let ask = async |node: NodeId| {
         let until = until.min(time::now() + ATTEMPT);
@@ -101,10 +101,7 @@ pub async fn settle(
             return Ok(founding);
         }
         let others: Vec<NodeId> = own.founding().map.nodes.iter().map(|node| node.id).filter(|node| *node != rpc.node()).collect();
-        let mut heard = ask(rpc, &others, time::now() + ATTEMPT).await;
-        if let Some(founding) = by_root_group(rpc, own.founding(), &heard).await {
-            heard.insert(rpc.node(), FoundingAnswer::Said(FoundingState::Founded(founding)));
-        }
+        let heard = ask(rpc, &others, time::now() + ATTEMPT).await;
         let next = match (step(rpc.node(), &own, &heard), &own) {
             (Step::Note(founding), FoundingState::New(_) | FoundingState::Noting(_)) => {
                 match absent(rpc.node(), &founding, drives, refused) {
@@ -156,31 +153,17 @@ fn absent(node: NodeId, founding: &Bootstrap, drives: &[MountedDrive], refused: 
 pub async fn permit(rpc: &Rpc, node: NodeId, file: &Bootstrap) -> Result<(), String> {
     let others: Vec<NodeId> = file.map.nodes.iter().map(|node| node.id).filter(|other| *other != node).collect();
     let heard = ask(rpc, &others, time::now() + ATTEMPT).await;
-    let by_nodes = heard.iter().find_map(|(other, heard)| match heard {
-        FoundingAnswer::Said(FoundingState::Founded(founding)) => Some((format!("node {other} says"), founding.clone())),
+    let founded = heard.iter().find_map(|(other, heard)| match heard {
+        FoundingAnswer::Said(FoundingState::Founded(founding)) => Some((other, founding)),
         _ => None,
     });
-    let founded = match by_nodes {
-        Some(founded) => Some(founded),
-        None => by_root_group(rpc, file, &heard).await.map(|founding| ("the root group says".to_owned(), founding)),
-    };
-    let Some((who, founding)) = founded else { return Ok(()) };
+    let Some((other, founding)) = founded else { return Ok(()) };
     let why = match founding.map.node(node) {
         // The drives have not been looked at yet.
         Some(_) => format!("If the drives of this node are intact, it needs no bootstrap. Otherwise, {}", super::lost(node)),
         None => format!("However, {}", super::stranger(node)),
     };
-    Err(format!("nothing was formatted: {who} that the cluster is already running. {why}"))
-}
-
-/// Asks the root group for the record, if some node runs a release without this service.
-async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, FoundingAnswer>) -> Option<Bootstrap> {
-    let older = |heard: &FoundingAnswer| matches!(heard, FoundingAnswer::Silent(why) if Reason::decode(why) == Some(Reason::NoService));
-    if !heard.values().any(older) {
-        return None;
-    }
-    let groups = consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(file));
-    control::Client::new(rpc.clone(), groups).founding(time::now() + ATTEMPT).await.ok()
+    Err(format!("nothing was formatted: node {other} says that the cluster is already running. {why}"))
 }
 
 /// Overwrites records that differ from the root group's. That happens if the cluster file was edited before an upgrade from a release that

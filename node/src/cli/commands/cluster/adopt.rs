@@ -10,7 +10,7 @@ use crate::cli::flags::admin_flags::AdminFlags;
 use crate::cli::output::json;
 use crate::cli::startup::node_folders::name_apart;
 use crate::cli::{Failure, files};
-use node_local::config::{self, Encryption, MetricsAddress};
+use node_local::config::{self, MetricsAddress};
 use node_local::discovery::AddressBook;
 use node_local::plural::count;
 use node_local::secrets::Secrets;
@@ -188,7 +188,7 @@ impl AdoptionRun<'_> {
     async fn ask_peers(&mut self, secrets: &Secrets, addresses: AddressBook) -> Result<(), Failure> {
         if !self.found.is_alone() {
             errln!("asking the other nodes");
-            let silence = self.found.ask_peers(Secrets { encryption: Encryption::Require, ..secrets.clone() }, addresses).await?;
+            let silence = self.found.ask_peers(secrets.clone(), addresses).await?;
             self.notes.extend(silence.map(|why| format!("WARNING: no other node answers, so the cluster secret is unchecked: {why}")));
         }
         Ok(())

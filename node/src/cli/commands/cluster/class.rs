@@ -227,7 +227,7 @@ fn remarks(classes: &[ListedClass], map: &LiveMap, cold_tiers: &[&str], shared_d
     } else if cold_tiers.is_empty() {
         format!("{tiered} moves nothing until STANDARD_IA or GLACIER_IR has another scheme or other drives than STANDARD")
     } else {
-        format!("{tiered} stores unread versions like {}, once the cluster has level 8", cold_tiers.join(", and later like "))
+        format!("{tiered} stores unread versions like {}", cold_tiers.join(", and later like "))
     });
     lines.push(once_well(map));
     lines.extend(shared_disks);

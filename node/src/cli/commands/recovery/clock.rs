@@ -5,7 +5,6 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::Subcommand;
 use control::clock::ClockDoubt;
-use control::feature;
 use control::root::time::MARK_EVERY;
 use control::root::time::STEP_MS_MAX;
 use node_local::units::lasting;
@@ -31,7 +30,6 @@ pub(crate) enum ClockCommand {
 pub(crate) async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(), Failure> {
     let apply = mode.apply;
     let operator = store.connect()?;
-    operator.control().require_level_of(feature::CLOCK_ACCEPTANCE, now() + ANSWER_WAIT).await?;
     let status = operator.control().clock_status(now() + ANSWER_WAIT).await?;
     let clocks_ms =
         status.clocks_ms.ok_or("no majority of the root voters' clocks agrees: synchronize them, and see `keepstone status`")?;

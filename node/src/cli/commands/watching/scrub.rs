@@ -106,12 +106,10 @@ async fn check_records(operator: &Operator) -> RecordCheck {
     if records.unreadable > 0 && !operator.request_loss_search(now() + ANSWER_WAIT).await {
         errln!("No node took note of the unreadable objects, so `keepstone status` may not show them yet.");
     }
-    if inventory.control.level() >= control::feature::SHORT_ROWS {
-        // The comparisons of the drives have waited for these rows.
-        let survey = LossSurvey::fetch(&inventory.control, &inventory.walks, &inventory.partitions, now() + ANSWER_WAIT).await;
-        records.short = survey.short.iter().map(|short| short.objects).sum();
-        records.not_checked.extend(survey.unanswered.iter().map(|(group, why)| format!("metadata group {group}: {why}")));
-    }
+    // The comparisons of the drives have waited for these rows.
+    let survey = LossSurvey::fetch(&inventory.control, &inventory.walks, &inventory.partitions, now() + ANSWER_WAIT).await;
+    records.short = survey.short.iter().map(|short| short.objects).sum();
+    records.not_checked.extend(survey.unanswered.iter().map(|(group, why)| format!("metadata group {group}: {why}")));
     records
 }
 

@@ -5,7 +5,7 @@ use crate::cli::startup::data_folder::{self, Identity, THIS};
 use crate::cli::startup::node_folders::name_apart;
 use crate::cli::startup::setup::CREDENTIALS;
 use crate::cli::{Failure, files};
-use node_local::config::{AdminSection, Encryption};
+use node_local::config::AdminSection;
 use node_local::discovery::AddressBook;
 use node_local::secrets::Secrets;
 use node_local::store_folders::layout::{self, IDENTITY, IDENTITY_COPY};
@@ -35,7 +35,7 @@ impl AdoptionRun<'_> {
             Some((token, _)) => SecretSource::Invitation(token),
             None => {
                 let secret = self.store_secret(self.copied_secret())?;
-                self.ask_peers(&Secrets::undivided(secret.clone(), Encryption::Require), AddressBook::default()).await?;
+                self.ask_peers(&Secrets::undivided(secret.clone()), AddressBook::default()).await?;
                 SecretSource::Files(secret)
             }
         };

@@ -4,7 +4,6 @@ use super::{AdoptionRun, INVITED_WAIT, SecretSource, new_secret};
 use crate::cli::startup::node_folders::{NodeFolders, name_apart};
 use crate::cli::startup::setup::{self, CLUSTER_FILE, CLUSTER_SECRET, CREDENTIALS, STORE_SECRET, SetupFlags, quoted};
 use crate::cli::{Failure, files};
-use node_local::config::Encryption;
 use node_local::discovery::{AddressBook, default_listen};
 use node_local::notes::map_note::MAP;
 use node_local::secrets::Secrets;
@@ -79,7 +78,7 @@ impl AdoptionRun<'_> {
             None if self.found.is_alone() => (new_secret(), None),
             None => return Err(self.lacks_secrets().into()),
         };
-        let secrets = Secrets { cluster, second, store, encryption: Encryption::Require };
+        let secrets = Secrets { cluster, second, store };
         check_same(setup, &secrets)?;
         self.ask_peers(&secrets, AddressBook { hints: self.addresses(Addresses::new())?, ..AddressBook::default() }).await?;
         Ok(secrets)

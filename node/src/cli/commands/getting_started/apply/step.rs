@@ -7,7 +7,7 @@ use super::events::{self, DeclaredEventRule, DeclaredWebhook};
 use crate::cli::endpoint::served;
 use crate::cli::{ANSWER_WAIT, Failure};
 use control::{Directory, Edit, KeyChange};
-use node_operator::operator::{AccountChange, ExistingKeys, Operator, QuotaTarget, RequestedOwner, SettingSupport, SettingsGateway};
+use node_operator::operator::{AccountChange, ExistingKeys, Operator, QuotaTarget, RequestedOwner, SettingsGateway};
 use runtime::time::now;
 
 pub(super) enum Step<'a> {
@@ -53,19 +53,17 @@ impl<'a> ChosenGateway<'a> {
         ChosenGateway { operator, chosen: None }
     }
 
-    /// Fails if no node can do what is `needed`.
-    pub(super) async fn get(&mut self, needed: SettingSupport) -> Result<&SettingsGateway<'a>, Failure> {
+    /// Fails if no node serves S3.
+    pub(super) async fn get(&mut self) -> Result<&SettingsGateway<'a>, Failure> {
         if self.chosen.is_none() {
             self.chosen = Some(self.operator.settings_gateway(ANSWER_WAIT).await?);
         }
-        let chosen = self.chosen.as_ref().expect("it was just chosen");
-        chosen.require(needed)?;
-        Ok(chosen)
+        Ok(self.chosen.as_ref().expect("it was just chosen"))
     }
 
     /// A policy that the file itself declares does not bind the file: a new bucket would get the same settings before that policy.
     async fn change(&mut self, bucket: &DeclaredBucket, subresource: &str, document: Option<&str>) -> Result<(), Failure> {
-        Ok(self.get(SettingSupport::Replacing).await?.change(&bucket.name, subresource, document, bucket.policy.is_some()).await?)
+        Ok(self.get().await?.change(&bucket.name, subresource, document, bucket.policy.is_some()).await?)
     }
 }
 

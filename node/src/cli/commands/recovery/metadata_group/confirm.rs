@@ -4,9 +4,8 @@ use crate::cli::commands::recovery::lost_objects::BucketNames;
 use crate::cli::flags::preview::{PreviewFlags, apply_help, preview_help};
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
-use control::feature;
 use node_local::plural::count;
-use repair::{Inventory, LossReview};
+use repair::LossReview;
 use runtime::time::now;
 
 const PREVIEW_HELP: &str =
@@ -25,7 +24,6 @@ pub(crate) struct Flags {
 pub(super) async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     let apply = mode.apply;
     let operator = store.connect()?;
-    operator.control().require_level_of(feature::RECOVERY_CONFIRMATION, now() + ANSWER_WAIT).await?;
     operator.await_copy_comparisons().await;
     // Before the review, so that it counts the orphan blobs of these nodes.
     let missed = operator.missed_restores(now() + ANSWER_WAIT).await?;
@@ -41,9 +39,6 @@ pub(super) async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     }
     review.doubts.iter().for_each(|doubt| outln!("{doubt}"));
     let buckets = BucketNames::fetch(&operator).await?;
-    if operator.control().level() < feature::SHORT_ROWS {
-        print_missing_shards(&operator.inventory(now() + ANSWER_WAIT).await?, &buckets).await?;
-    }
     missed.iter().for_each(|missed| outln!("{missed}"));
     diverged.iter().for_each(|diverged| outln!("{diverged}"));
     if diverged.iter().any(|diverged| diverged.group == protocol::ROOT) {
@@ -102,25 +97,6 @@ pub(super) async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
             outln!("{} of existing objects had moved: --apply first reattaches them, so keep those objects", count(moved, "blob"));
         }
         outln!("nothing was deleted. Check `keepstone lost-objects list`, and set lost locks and lifecycle rules again; then add --apply");
-    }
-    Ok(())
-}
-
-async fn print_missing_shards(inventory: &Inventory, buckets: &BucketNames) -> Result<(), Failure> {
-    let mut last = None;
-    let search = inventory.find_missing_shards(|entry| {
-        let line = format!("LACKS SHARDS: {:?} in {}", entry.key, buckets.of(entry.bucket));
-        if last.as_ref() != Some(&line) {
-            outln!("{}", last.insert(line));
-        }
-    });
-    let silent = search
-        .await
-        .map_err(|error| format!("nothing was confirmed, as the objects could not be checked; see `keepstone status`: {error}"))?;
-    silent.iter().for_each(|drive| outln!("drive {drive} does not answer, so its shards were not counted"));
-    if last.is_some() {
-        outln!("shards that an undone deletion has freed are not rebuilt. Repeat this command after any confirmation, once");
-        outln!("  `keepstone status` is well. Upload the objects that it still names again, or delete them");
     }
     Ok(())
 }

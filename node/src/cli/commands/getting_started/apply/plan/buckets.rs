@@ -9,7 +9,7 @@ use crate::cli::commands::getting_started::apply::step::Step;
 use crate::cli::{ANSWER_WAIT, Failure};
 use control::BucketView;
 use keys::event_target::Target;
-use node_operator::operator::{BucketSummary, SettingSupport};
+use node_operator::operator::BucketSummary;
 use runtime::time::now;
 use std::collections::BTreeSet;
 
@@ -73,7 +73,7 @@ impl<'a> Plan<'a> {
             self.steps.push((format!("{verb} versioning of {subject}"), Step::SetVersioning { bucket, enabled }));
         }
         if bucket.object_lock == Some(true) && !is_locked {
-            self.gateway.get(SettingSupport::Replacing).await?;
+            self.gateway.get().await?;
             let document = element("ObjectLockConfiguration", &leaves("ObjectLockEnabled", ["Enabled"]));
             let step = Step::PutSetting { bucket, subresource: "object-lock", document, protects: true };
             self.steps.push((format!("enable Object Lock of {subject}, for good"), step));
@@ -83,7 +83,7 @@ impl<'a> Plan<'a> {
             self.add_events(bucket, rules, view).await?;
         }
         for setting in bucket.settings() {
-            let gateway = self.gateway.get(SettingSupport::Replacing).await?;
+            let gateway = self.gateway.get().await?;
             let old = if view.is_some() { gateway.fetch(&bucket.name, setting.subresource).await? } else { None };
             self.add_setting(bucket, setting, old);
         }
@@ -131,7 +131,7 @@ impl<'a> Plan<'a> {
     }
 
     pub(super) async fn remove_setting(&mut self, bucket: &'a DeclaredBucket, subresource: &'static str) -> Result<(), Failure> {
-        self.gateway.get(SettingSupport::Full).await?;
+        self.gateway.get().await?;
         self.steps.push((format!("remove {subresource} of bucket {}", bucket.name), Step::RemoveSetting { bucket, subresource }));
         Ok(())
     }
@@ -155,7 +155,7 @@ impl<'a> Plan<'a> {
             None => rules.is_empty(),
         };
         if !is_in_force {
-            self.gateway.get(SettingSupport::Full).await?;
+            self.gateway.get().await?;
             let webhooks = Vec::from_iter(rules.iter().map(|rule| rule.webhook.as_str())).join(", ");
             let effect = if rules.is_empty() { "none".to_owned() } else { format!("posted to {webhooks}") };
             self.steps.push((format!("set events of bucket {name} ({effect})"), Step::PutEvents(bucket, rules)));

@@ -25,7 +25,7 @@ impl Plan<'_> {
     }
 
     fn check_limit<R: Row>(&mut self, things: &str, added: usize) {
-        let limit = if self.directory.level() >= control::feature::MANY_ACCESS_KEYS { R::ROWS_MAX } else { R::LEVEL_8_ROWS_MAX };
+        let limit = R::ROWS_MAX;
         let present = self.directory.all::<R>().len();
         if added > 0 && present + added > limit {
             self.conflicts.push(format!(
