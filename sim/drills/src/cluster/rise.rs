@@ -238,12 +238,14 @@ impl RiseTrial {
             let trusting = async move { asking.trust(Purpose::Garbage(GroupId(1)), Basis::default(), now() + PAUSE).await.is_ok() };
             let may_delete = self.machines()[0].spawn(trusting).await;
             let has_changed = operator.create_identity("early", now() + PAUSE).await.is_ok();
+            let has_confirmed = operator.confirm_losses(&repair::LossReview::default(), now() + PAUSE).await.is_ok();
             // It is read last, so it was no higher before. It rises if the first node comes to lead the root group.
             level = self.fetch_level().await?;
             if level >= BASE_LEVEL {
                 break;
             }
             same("serving, deleting and changing a setting below the base", [is_served, may_delete, has_changed], [false; 3])?;
+            demand(!has_confirmed, || "losses were confirmed below the base".to_owned())?;
         }
         if level < BASE_LEVEL {
             let status = operator.overview(now() + SETTLE).await.to_string();
