@@ -1,8 +1,6 @@
-//! Dials a peer: finds a secret and a handshake version that both ends accept.
+//! Dials a peer: finds a secret that both ends accept.
 //!
-//! Invariants:
-//! - Version 1 is tried only while it is allowed, and only after the peer hung up on TLS, as older releases do.
-//! - A silent peer costs one timeout, however many secrets there are.
+//! Invariant: a silent peer costs one timeout, however many secrets there are.
 
 use protocol::NodeId;
 use std::io::ErrorKind;
@@ -27,31 +25,34 @@ pub(crate) struct Dial<'a> {
 }
 
 impl Dial<'_> {
-    /// Makes at most one attempt for each secret, and one more for an older peer.
+    /// Makes at most one attempt for each secret.
     pub(super) async fn connect(&self) -> Result<(Box<dyn Duplex>, Session), Error> {
         let trust = self.own.trust();
-        let (mut index, mut plain) = (0, false);
+        let mut index = 0;
         loop {
-            match self.attempt(&trust, index, plain).await {
-                Err(Error::NoTls(_)) if trust.plain && !plain => plain = true,
+            match self.attempt(&trust, index).await {
                 Err(Error::Key(_) | Error::Refused(Verdict::Secret)) if index + 1 < trust.secrets.len() => index += 1,
                 outcome => return outcome,
             }
         }
     }
 
-    async fn attempt(&self, trust: &Trust, index: usize, plain: bool) -> Result<(Box<dyn Duplex>, Session), Error> {
+    /// See [`Rpc::runs_first_release`](super::Rpc::runs_first_release).
+    pub(super) async fn finds_first_release(&self) -> bool {
+        if !matches!(self.connect().await, Err(Error::NoTls(_))) {
+            return false;
+        }
+        let Ok(mut socket) = TcpStream::dial(self.address, STEP_WAIT).await else { return false };
+        matches!(step("answer", handshake::answers_as_first_release(&mut socket)).await, Ok(Ok(true)))
+    }
+
+    async fn attempt(&self, trust: &Trust, index: usize) -> Result<(Box<dyn Duplex>, Session), Error> {
         let socket = TcpStream::dial(self.address, STEP_WAIT).await.map_err(|error| match error.kind() {
             ErrorKind::TimedOut => Error::Silent { awaited: "answer", wait: STEP_WAIT },
             _ => Error::Io(error),
         })?;
         socket.keep_queue_short();
-        let (mut stream, binding): (Box<dyn Duplex>, _) = if plain {
-            (Box::new(socket), None)
-        } else {
-            let (stream, binding) = step("handshake", trust.tls.connect(socket, index)).await?.map_err(Error::of_tls)?;
-            (stream, Some(binding))
-        };
+        let (mut stream, binding) = step("handshake", trust.tls.connect(socket, index)).await?.map_err(Error::of_tls)?;
         let greeting = handshake::dial(&mut stream, binding, self.own, &trust.secrets[index], self.to, self.class);
         let session = step("handshake", greeting).await??;
         Ok((stream, session))

@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - The listening end sends its proof only after it has verified that of the dialling end.
-//! - Version 2 is spoken inside TLS only, and version 1 outside of it only.
+//! - No proof is sent or accepted outside of TLS.
 //! - Every proof and key covers both nonces, both node ids, the cluster, the class and TLS's exporter value. So none can be reused or
 //!   relayed.
 
@@ -26,12 +26,15 @@ const LEVEL_AT: usize = 6;
 const MARKED_AT: usize = 7;
 const MARK_BYTES: usize = 16;
 const MAGIC: [u8; 4] = *b"KSHK";
+const VERSION: u8 = 2;
+/// The version of the first release, which has no TLS. It is only recognised, so that an operator learns what to upgrade.
+const PLAIN_VERSION: u8 = 1;
 const HELLO_BYTES: usize = 72;
 const ANSWER_BYTES: usize = 40;
 const NONCE_BYTES: usize = 32;
 
-/// TLS's exporter value; `None` on a plain connection.
-type Binding = Option<[u8; 32]>;
+/// TLS's exporter value.
+type Binding = [u8; 32];
 
 /// An authenticated connection.
 pub(crate) struct Session {
@@ -156,33 +159,42 @@ pub(crate) async fn dial(
     peer: NodeId,
     class: Class,
 ) -> Result<Session, Error> {
-    let version = version(binding);
     let mut transcript = vec![0; HELLO_BYTES + ANSWER_BYTES];
-    encode_hello(&mut transcript[..HELLO_BYTES], version, own, peer, class);
+    encode_hello(&mut transcript[..HELLO_BYTES], own, peer, class);
     send(stream, &transcript[..HELLO_BYTES]).await?;
     stream.read_exact(&mut transcript[HELLO_BYTES..]).await?;
-    check_answer(&transcript[HELLO_BYTES..], version)?;
+    check_answer(&transcript[HELLO_BYTES..])?;
     let level = transcript[HELLO_BYTES + LEVEL_AT];
     if level < own.trust().level_min {
         return Err(Error::Level);
     }
     let mark = decode_mark(&transcript[HELLO_BYTES..]);
     check_member(&own.trust(), peer, mark).map_err(Error::Refused)?;
-    transcript.extend(binding.iter().flatten());
+    transcript.extend(binding);
 
     send(stream, &prove(secret, b"keepstone rpc 1 dialling", &transcript).finalize().into_bytes()).await?;
     let mut answer = [0; ANSWER_BYTES];
     stream.read_exact(&mut answer).await?;
-    check_answer(&answer, version)?;
+    check_answer(&answer)?;
     prove(secret, b"keepstone rpc 1 listening", &transcript).verify_slice(&answer[8..]).map_err(|_| Error::Secret)?;
 
     let (to_listener, to_dialler) = keys(secret, &transcript);
-    let admission = Admission { secret: secret.clone(), plain: binding.is_none(), level, peer, mark };
+    let admission = Admission { secret: secret.clone(), level, peer, mark };
     Ok(Session { peer, class, admission, send: to_listener, receive: to_dialler })
 }
 
-/// The listening side: TLS if the `first` byte, which the caller has read, asks for it, and then the handshake.
-/// Calls `greeted` after a valid hello.
+/// Whether the listener answers a hello without TLS, and announces no level. The hello names no cluster and no node, and nothing follows it.
+pub(super) async fn answers_as_first_release(socket: &mut impl Duplex) -> io::Result<bool> {
+    let mut hello = [0; HELLO_BYTES];
+    hello[0..4].copy_from_slice(&MAGIC);
+    hello[4] = PLAIN_VERSION;
+    send(socket, &hello).await?;
+    let mut answer = [0; ANSWER_BYTES];
+    socket.read_exact(&mut answer).await?;
+    Ok(answer[0..4] == MAGIC && answer[LEVEL_AT] == 0)
+}
+
+/// The listening side: TLS, and then the handshake. The caller has read the `first` byte. Calls `greeted` after a valid hello.
 pub(crate) async fn accept(
     mut socket: impl Duplex + 'static,
     first: u8,
@@ -190,16 +202,18 @@ pub(crate) async fn accept(
     greeted: impl FnOnce(),
 ) -> Result<(Box<dyn Duplex>, Session), Error> {
     let mut hello = [0; HELLO_BYTES];
-    hello[0] = first;
-    let trust = own.trust();
-    let (mut stream, binding): (Box<dyn Duplex>, _) = if hello[0] == FIRST_BYTE {
-        let (mut stream, binding) = trust.tls.accept(socket).await.map_err(Error::of_tls)?;
-        stream.read_exact(&mut hello).await?;
-        (stream, Some(binding))
-    } else {
+    if first != FIRST_BYTE {
+        hello[0] = first;
         socket.read_exact(&mut hello[1..]).await?;
-        (Box::new(socket), None)
-    };
+        if hello[0..4] != MAGIC {
+            return Err(Error::Magic);
+        }
+        send(&mut socket, &encode_answer(Verdict::Version, &[0; 32])).await?;
+        return Err(Error::Plain);
+    }
+    let trust = own.trust();
+    let (mut stream, binding) = trust.tls.accept(socket).await.map_err(Error::of_tls)?;
+    stream.read_exact(&mut hello).await?;
     let session = answer_hello(&mut stream, binding, own, &trust, &hello, greeted).await?;
     Ok((stream, session))
 }
@@ -213,41 +227,36 @@ async fn answer_hello(
     hello: &[u8; HELLO_BYTES],
     greeted: impl FnOnce(),
 ) -> Result<Session, Error> {
-    let version = version(binding);
     let mark = decode_mark(hello);
-    let judged = decode_hello(hello, version, own)?.and_then(|(peer, class)| check_member(trust, peer, mark).map(|()| (peer, class)));
+    let judged = decode_hello(hello, own)?.and_then(|(peer, class)| check_member(trust, peer, mark).map(|()| (peer, class)));
     let level = hello[LEVEL_AT];
-    if (binding.is_none() && !trust.plain) || level < trust.level_min {
-        send(stream, &encode_answer(version, Verdict::Version, &[0; 32])).await?;
-        return Err(if binding.is_none() { Error::Plain } else { Error::Level });
+    if level < trust.level_min {
+        send(stream, &encode_answer(Verdict::Version, &[0; 32])).await?;
+        return Err(Error::Level);
     }
     let mut nonce = [0; NONCE_BYTES];
     crate::entropy::fill(&mut nonce);
-    let mut challenge = encode_answer(version, judged.err().unwrap_or(Verdict::Welcome), &nonce);
+    let mut challenge = encode_answer(judged.err().unwrap_or(Verdict::Welcome), &nonce);
     encode_mark(&mut challenge, trust.mark);
     send(stream, &challenge).await?;
     let (peer, class) = judged.map_err(Error::Refused)?;
     greeted();
     let mut transcript = [&hello[..], &challenge].concat();
-    transcript.extend(binding.iter().flatten());
+    transcript.extend(binding);
 
     let mut proof = [0; 32];
     stream.read_exact(&mut proof).await?;
     let proved = trust.secrets.iter().find(|secret| prove(secret, b"keepstone rpc 1 dialling", &transcript).verify_slice(&proof).is_ok());
     let Some(secret) = proved else {
-        send(stream, &encode_answer(version, Verdict::Secret, &[0; 32])).await?;
+        send(stream, &encode_answer(Verdict::Secret, &[0; 32])).await?;
         return Err(Error::Secret);
     };
     let own_proof = prove(secret, b"keepstone rpc 1 listening", &transcript).finalize().into_bytes();
-    send(stream, &encode_answer(version, Verdict::Welcome, &own_proof)).await?;
+    send(stream, &encode_answer(Verdict::Welcome, &own_proof)).await?;
 
     let (to_listener, to_dialler) = keys(secret, &transcript);
-    let admission = Admission { secret: secret.clone(), plain: binding.is_none(), level, peer, mark };
+    let admission = Admission { secret: secret.clone(), level, peer, mark };
     Ok(Session { peer, class, admission, send: to_dialler, receive: to_listener })
-}
-
-fn version(binding: Binding) -> u8 {
-    if binding.is_some() { 2 } else { 1 }
 }
 
 async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result<()> {
@@ -255,9 +264,9 @@ async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result
     stream.flush().await
 }
 
-fn encode_hello(target: &mut [u8], version: u8, own: &Identity, peer: NodeId, class: Class) {
+fn encode_hello(target: &mut [u8], own: &Identity, peer: NodeId, class: Class) {
     target[0..4].copy_from_slice(&MAGIC);
-    target[4] = version;
+    target[4] = VERSION;
     target[5] = class as u8;
     target[LEVEL_AT] = ANNOUNCED_LEVEL;
     target[8..24].copy_from_slice(&own.cluster.0.to_le_bytes());
@@ -292,7 +301,7 @@ fn check_member(trust: &Trust, peer: NodeId, mark: Option<u128>) -> Result<(), V
 }
 
 /// The node and connection class in a hello, or the reason to refuse it.
-fn decode_hello(hello: &[u8], version: u8, own: &Identity) -> Result<Result<(NodeId, Class), Verdict>, Error> {
+fn decode_hello(hello: &[u8], own: &Identity) -> Result<Result<(NodeId, Class), Verdict>, Error> {
     if hello[0..4] != MAGIC {
         return Err(Error::Magic);
     }
@@ -304,7 +313,7 @@ fn decode_hello(hello: &[u8], version: u8, own: &Identity) -> Result<Result<(Nod
     let number = |at: usize| u64::from_le_bytes(hello[at..at + 8].try_into().expect("8 bytes"));
     let cluster = u128::from_le_bytes(hello[8..24].try_into().expect("16 bytes"));
     let peer = NodeId(number(24));
-    Ok(if hello[4] != version {
+    Ok(if hello[4] != VERSION {
         Err(Verdict::Version)
     } else if cluster != own.cluster.0 {
         Err(Verdict::Cluster)
@@ -317,22 +326,22 @@ fn decode_hello(hello: &[u8], version: u8, own: &Identity) -> Result<Result<(Nod
     })
 }
 
-fn encode_answer(version: u8, verdict: Verdict, content: &[u8]) -> [u8; ANSWER_BYTES] {
+fn encode_answer(verdict: Verdict, content: &[u8]) -> [u8; ANSWER_BYTES] {
     let mut target = [0; ANSWER_BYTES];
     target[0..4].copy_from_slice(&MAGIC);
-    target[4] = version;
+    target[4] = VERSION;
     target[5] = verdict as u8;
     target[LEVEL_AT] = ANNOUNCED_LEVEL;
     target[8..].copy_from_slice(content);
     target
 }
 
-fn check_answer(answer: &[u8], version: u8) -> Result<(), Error> {
+fn check_answer(answer: &[u8]) -> Result<(), Error> {
     if answer[0..4] != MAGIC {
         return Err(Error::Magic);
     }
     match Verdict::from_byte(answer[5]) {
-        Verdict::Welcome if answer[4] == version => Ok(()),
+        Verdict::Welcome if answer[4] == VERSION => Ok(()),
         Verdict::Welcome => Err(Error::Version { got: answer[4] }),
         verdict => Err(Error::Refused(verdict)),
     }
@@ -387,17 +396,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_proof_holds_only_on_the_connection_that_it_was_made_for() {
-        let (one, other) = (Some([1; 32]), Some([2; 32]));
+        let (one, other) = ([1; 32], [2; 32]);
         assert!(meet(one, one, &end(2)).await.is_ok());
         assert!(matches!(meet(one, other, &end(2)).await, Err(Error::Secret)));
-        assert!(matches!(meet(one, None, &end(2)).await, Err(Error::Refused(Verdict::Version))));
-        assert!(matches!(meet(None, one, &end(2)).await, Err(Error::Refused(Verdict::Version))));
     }
 
     #[tokio::test]
     async fn a_peer_below_the_level_loses_its_connections_and_gets_no_new_one() {
-        let (listener, binding) = (end(2), Some([1; 32]));
-        listener.refuse_below(ANNOUNCED_LEVEL);
+        let (listener, binding) = (end(2), [1; 32]);
         let admission = meet(binding, binding, &listener).await.unwrap().admission;
         assert!(listener.revoked(admission.clone()).now_or_never().is_none());
         listener.refuse_below(ANNOUNCED_LEVEL + 1);
@@ -406,14 +412,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refusing_version_1_revokes_its_connections_and_no_others() {
-        let listener = end(2);
-        let plain = meet(None, None, &listener).await.unwrap().admission;
-        let encrypted = meet(Some([1; 32]), Some([1; 32]), &listener).await.unwrap().admission;
-        assert!(listener.revoked(plain.clone()).now_or_never().is_none());
-        listener.refuse_plain();
-        assert!(listener.revoked(plain).now_or_never().is_some());
-        assert!(listener.revoked(encrypted).now_or_never().is_none());
-        assert!(matches!(meet(None, None, &listener).await, Err(Error::Plain)));
+    async fn a_new_end_refuses_a_peer_of_level_9() {
+        let (listener, (mut near, mut far)) = (end(2), crate::io::duplex(1024));
+        let mut hello = [0; HELLO_BYTES];
+        encode_hello(&mut hello, &end(1), listener.node, Class::Bulk);
+        hello[LEVEL_AT] = 9;
+        // Without a proof to read, a listener that has admitted the hello fails with another error.
+        near.shutdown().await.unwrap();
+        let outcome = answer_hello(&mut far, [1; 32], &listener, &listener.trust(), &hello, || ()).await;
+        assert!(matches!(outcome, Err(Error::Level)));
+    }
+
+    #[tokio::test]
+    async fn a_hello_without_tls_is_refused_and_not_as_the_first_release_would() {
+        let (listener, (mut near, mut far)) = (end(2), crate::io::duplex(1024));
+        let accepting = async {
+            let first = far.read_u8().await?;
+            accept(far, first, &listener, || ()).await
+        };
+        let (is_first_release, accepted) = futures::join!(answers_as_first_release(&mut near), accepting);
+        assert!(!is_first_release.unwrap());
+        assert!(matches!(accepted, Err(Error::Plain)));
     }
 }

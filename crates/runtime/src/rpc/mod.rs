@@ -240,14 +240,15 @@ impl Rpc {
         }
     }
 
-    /// Refuse handshake version 1 in both directions, and close its connections. That shuts out older releases, and leaves no connection
-    /// without TLS. It holds for as long as this `Rpc` lives.
-    pub fn refuse_first_handshake(&self) {
-        self.inner.own.refuse_plain();
+    /// Whether the first release answers at the address of `peer`. That release hangs up on TLS, but so does a proxy in front of a stopped
+    /// node, so the error of a call cannot tell. This takes a few seconds at most.
+    pub async fn runs_first_release(&self, peer: NodeId) -> bool {
+        let Some(address) = self.peer_addresses().remove(&peer) else { return false };
+        dial::Dial { own: &self.inner.own, to: peer, class: Class::Control, address: &address }.finds_first_release().await
     }
 
     /// Refuse peers that [announce](ANNOUNCED_LEVEL) less than `level`, in both directions, and close their connections. It holds for as
-    /// long as this `Rpc` lives.
+    /// long as this `Rpc` lives. Peers below level 10 are refused from the start.
     pub fn refuse_below(&self, level: u8) {
         self.inner.own.refuse_below(level);
     }

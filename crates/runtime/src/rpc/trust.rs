@@ -1,5 +1,4 @@
-//! Whom one end of the connections trusts: the cluster secrets, levels, nodes and founding mark that it accepts, and whether it still
-//! speaks handshake version 1.
+//! Whom one end of the connections trusts: the cluster secrets, levels, nodes and founding mark that it accepts.
 //!
 //! Invariant: a connection ends as soon as it could not be made again. But one without a mark stays when a mark becomes required: its
 //! peer was there before the cluster grew.
@@ -13,6 +12,9 @@ use std::sync::Arc;
 use super::Secret;
 use crate::side::peer_tls::PeerTls;
 use crate::sync::watch;
+
+/// Every end refuses a peer that announces less. Release 0.4.0 was the first to announce this level.
+const PEER_LEVEL_MIN: u8 = 10;
 
 /// The identity of one end of a connection.
 pub(crate) struct Identity {
@@ -28,8 +30,6 @@ pub(crate) struct Trust {
     pub secrets: Vec<Secret>,
     /// One key for each of `secrets`.
     pub tls: Arc<PeerTls>,
-    /// Handshake version 1, which has no TLS, is still spoken.
-    pub plain: bool,
     /// A peer must announce at least this level.
     pub level_min: u8,
     /// The founding mark, once it is known.
@@ -51,7 +51,6 @@ impl Trust {
 #[derive(Clone)]
 pub(crate) struct Admission {
     pub secret: Secret,
-    pub plain: bool,
     /// The level that the peer announced.
     pub level: u8,
     pub peer: NodeId,
@@ -63,7 +62,7 @@ impl Identity {
     pub(super) fn new(node: NodeId, cluster: ClusterId, secret: Secret) -> Identity {
         let secrets = vec![secret];
         let tls = tls(cluster, &secrets);
-        let trust = Trust { tls, secrets, plain: true, level_min: 0, mark: None, mark_required: false, expelled: Arc::default() };
+        let trust = Trust { tls, secrets, level_min: PEER_LEVEL_MIN, mark: None, mark_required: false, expelled: Arc::default() };
         Identity { node, cluster, trust: watch::channel(trust).0 }
     }
 
@@ -99,10 +98,6 @@ impl Identity {
         })
     }
 
-    pub(super) fn refuse_plain(&self) {
-        self.trust.send_if_modified(|trust| std::mem::take(&mut trust.plain));
-    }
-
     pub(super) fn refuse_below(&self, level: u8) {
         self.trust.send_modify(|trust| trust.level_min = trust.level_min.max(level));
     }
@@ -110,7 +105,7 @@ impl Identity {
     /// Waits until a connection with this admission must end, and returns the reason.
     pub(super) async fn revoked(&self, admission: Admission) -> String {
         let mut trust = self.trust.subscribe();
-        let is_older = |trust: &Trust| (admission.plain && !trust.plain) || admission.level < trust.level_min;
+        let is_older = |trust: &Trust| admission.level < trust.level_min;
         let is_foreign = |trust: &Trust| trust.expelled.contains(&admission.peer) || trust.contradicts(admission.mark);
         // The sender lives as long as `self`.
         let _ = trust.wait_for(|trust| is_older(trust) || is_foreign(trust) || !trust.secrets.contains(&admission.secret)).await;

@@ -344,18 +344,14 @@ async fn relay(target: SocketAddr, older: bool) -> (SocketAddr, Arc<std::sync::M
 }
 
 #[tokio::test]
-async fn only_older_peers_get_plain_text_and_only_until_either_end_refuses_it() {
-    for (older, at_listener) in [(false, false), (false, true), (true, false), (true, true)] {
+async fn no_call_travels_in_plain_text_even_if_the_peer_hangs_up_on_tls() {
+    for older in [false, true] {
         let server = server(2, "secret").await;
         let (address, sent, _relay) = relay(server.address, older).await;
         let client = client(1, "secret", 2, address);
-        call(&client, 2, ECHO, vec![Bytes::from_static(b"readable")], 9000).await.unwrap();
-        assert_eq!(sent.lock().unwrap().windows(8).any(|bytes| bytes == b"readable"), older);
-        (if at_listener { &server.rpc } else { &client }).refuse_first_handshake();
-        // On the connection that was open, and on a new one.
-        for _ in 0..2 {
-            assert_eq!(call(&client, 2, ECHO, vec![], 9000).await.is_err(), older);
-        }
+        assert_eq!(call(&client, 2, ECHO, vec![Bytes::from_static(b"readable")], 9000).await.is_err(), older);
+        assert!(!sent.lock().unwrap().windows(4).any(|bytes| bytes == b"read" || bytes == b"KSHK"));
+        assert!(!older || !client.runs_first_release(NodeId(2)).await, "this release answers behind the relay");
     }
 }
 
