@@ -156,11 +156,6 @@ impl Drive {
         Drive { files_left, ..self }
     }
 
-    /// Let all slots grow to [`large_slot_bytes`](protocol::limits::large_slot_bytes). The cluster must have reached level 7.
-    pub fn allow_large_slots(&self) {
-        self.admission.allows_large_slots.store(true, Ordering::Relaxed);
-    }
-
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }

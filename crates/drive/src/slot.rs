@@ -55,7 +55,6 @@ pub(crate) struct Admission {
     accepted: Arc<Semaphore>,
     /// One step of background work at a time: two would make a hard disk seek between them.
     streaming: Arc<Semaphore>,
-    pub allows_large_slots: Arc<AtomicBool>,
     pub claims: Arc<SpaceClaims>,
 }
 
@@ -67,7 +66,6 @@ impl Admission {
             reading: semaphore(READING_BYTES_MAX),
             accepted: semaphore(ACCEPTED_BYTES_MAX),
             streaming: Arc::new(Semaphore::new(1)),
-            allows_large_slots: Arc::default(),
             claims: Arc::default(),
         })
     }
@@ -133,7 +131,7 @@ struct QueuedOperation {
 
 impl Slot {
     pub(crate) fn new(disk: Arc<dyn Disk>, file: SlotFile, admission: Arc<Admission>) -> Arc<Slot> {
-        let file = file.large_if(admission.allows_large_slots.clone()).sharing(admission.claims.clone());
+        let file = file.sharing(admission.claims.clone());
         let prefetched = PrefetchCredit::default();
         Arc::new(Slot { disk, file: Arc::new(file), admission, queue: Mutex::default(), is_stray: AtomicBool::default(), prefetched })
     }

@@ -46,7 +46,6 @@ use runs::Round;
 use runtime::disk::{self, Disk, DiskFile, Open};
 use runtime::probe::blocking_waypoint;
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Shards up to this size are gathered into one write with their neighbours; larger ones are written from where
@@ -63,9 +62,8 @@ pub struct SlotFile {
     file: Arc<dyn DiskFile>,
     name: String,
     frame: Frame,
-    /// The file size at which it takes no more shards, unless it may be large.
+    /// The file size at which it takes no more shards, unless it grows into a large slot.
     limit: u64,
-    may_be_large: Arc<AtomicBool>,
     /// Shared by the slots of a drive.
     claims: Arc<SpaceClaims>,
     /// The size of its drive when it was opened.
@@ -256,10 +254,9 @@ impl SlotFile {
         let writing = Mutex::default();
         let walking = Mutex::default();
         let state = Mutex::new(state);
-        let may_be_large = Arc::default();
         let claims = Arc::default();
         let close = size::DeferredClose::default();
-        Ok(SlotFile { disk, file, name, frame, limit, may_be_large, claims, drive_bytes, catalog, writing, walking, state, close })
+        Ok(SlotFile { disk, file, name, frame, limit, claims, drive_bytes, catalog, writing, walking, state, close })
     }
 
     /// Give a slot that was begun under `suffix` its name, durably. A file that has it is replaced.

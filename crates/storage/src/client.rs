@@ -170,11 +170,7 @@ impl Client {
         count: u32,
         deadline: Instant,
     ) -> Result<Blocks, Error> {
-        match self.read_by(messages::READ_TO_REPAIR, false, place, shard, first, count, deadline).await {
-            // An older build answers so to a method that it does not know.
-            Err(Error::Invalid { .. }) => self.read(place, shard, first, count, deadline).await,
-            read => read.map(|(blocks, _)| blocks),
-        }
+        self.read_by(messages::READ_TO_REPAIR, false, place, shard, first, count, deadline).await.map(|(blocks, _)| blocks)
     }
 
     async fn read_by(
@@ -260,7 +256,7 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
-    /// As [`Client::fence_page`], but the slot reads only its catalog. An older build answers [`Error::Invalid`].
+    /// As [`Client::fence_page`], but the slot reads only its catalog.
     #[runtime::boxed]
     pub async fn positions(
         &self,
@@ -276,7 +272,7 @@ impl Client {
     }
 
     /// The list entries of at most [`messages::SOUGHT_MAX`] blobs, from a slot that is fenced at `epoch`. With `prefetch`, its node reads
-    /// their shards into its cache. An older build answers [`Error::Invalid`].
+    /// their shards into its cache.
     #[runtime::boxed]
     pub async fn headers(
         &self,
@@ -292,8 +288,7 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
-    /// Delete at most [`messages::DELETED_MAX`] blobs permanently, whether or not the slot has their shards. Durable on return. An older
-    /// build answers [`Error::Invalid`].
+    /// Delete at most [`messages::DELETED_MAX`] blobs permanently, whether or not the slot has their shards. Durable on return.
     #[runtime::boxed]
     pub async fn delete(&self, place: SlotPlace, at: SlotAddress, blobs: Vec<BlobId>, deadline: Instant) -> Result<(), Error> {
         let message = Delete { drive: place.drive, at, blobs };
@@ -301,7 +296,7 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
-    /// A summary of the slot's content. An older build answers [`Error::Invalid`].
+    /// A summary of the slot's content.
     #[runtime::boxed]
     pub async fn digest(&self, place: SlotPlace, at: SlotAddress, deadline: Instant) -> Result<Digest, Error> {
         let message = SlotQuery { drive: place.drive, at, after: None };
@@ -309,7 +304,7 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
-    /// About the bytes that a copy of the slot takes: its live shards with their headers. An older build answers [`Error::Invalid`].
+    /// About the bytes that a copy of the slot takes: its live shards with their headers.
     #[runtime::boxed]
     pub async fn size(&self, place: SlotPlace, at: SlotAddress, deadline: Instant) -> Result<u64, Error> {
         let message = SlotQuery { drive: place.drive, at, after: None };
@@ -334,7 +329,7 @@ impl Client {
     }
 
     /// Ask which of at most [`messages::SOUGHT_MAX`] blobs the slot has. `must_be` says that they are referenced and that other slots have
-    /// them, so the slot needs a rebuild if it lacks one. An older build answers [`Error::Invalid`].
+    /// them, so the slot needs a rebuild if it lacks one.
     #[runtime::boxed]
     pub async fn held(
         &self,
@@ -377,8 +372,7 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
-    /// A page of a drive's readable slots after `after`; empty at the end. [`Error::NotReady`] until the drive has read them all. An older
-    /// build answers [`Error::Invalid`].
+    /// A page of a drive's readable slots after `after`; empty at the end. [`Error::NotReady`] until the drive has read them all.
     #[runtime::boxed]
     pub async fn slots(
         &self,

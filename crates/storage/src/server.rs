@@ -28,7 +28,6 @@ use runtime::rpc::{Reply, Request, Rpc};
 use runtime::task::{self, Task};
 use runtime::time;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
@@ -40,7 +39,6 @@ pub struct Server {
     drives: Arc<Drives>,
     pace: Arc<Pace>,
     full_scrubs: Arc<FullScrubs>,
-    allows_large_slots: AtomicBool,
     pub(crate) jobs: Jobs,
     _watch: Task<()>,
 }
@@ -95,7 +93,6 @@ impl Server {
             drives: Arc::default(),
             pace: pace.clone(),
             full_scrubs: Arc::default(),
-            allows_large_slots: false.into(),
             jobs: rpc.jobs().clone(),
             // A placeholder: `add_drive` needs a server, and the watch starts once the drives are added.
             _watch: task::spawn(std::future::ready(())),
@@ -142,20 +139,10 @@ impl Server {
             futures::future::join3(drive.clone().recover_slots(), drive.clone().keep_indexes(), drive.expire_partial_files()).map(drop)
         }));
         let former = self.drives.write().insert(id, DriveEntry::Open { drive, pace: DrivePace::default(), _reading });
-        // Read the flag after the insertion: a concurrent `allow_large_slots` then either sees this drive, or is seen here.
-        if self.allows_large_slots.load(Ordering::SeqCst) {
-            self.allow_large_slots();
-        }
         if let Some(DriveEntry::Open { drive: former, .. }) = former {
             former.disk().close("another folder took its place");
         }
         Ok(())
-    }
-
-    /// [`Drive::allow_large_slots`] for all drives, and for those that are added later.
-    pub fn allow_large_slots(&self) {
-        self.allows_large_slots.store(true, Ordering::SeqCst);
-        self.drives.open().iter().for_each(|(_, drive)| drive.allow_large_slots());
     }
 
     /// Record that a configured drive was refused. Requests for it fail with its name and the reason.

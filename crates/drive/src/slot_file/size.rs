@@ -1,8 +1,6 @@
 //! How long a slot file may get, and what a long one needs.
 //!
-//! Invariants:
-//! - Appends take a file beyond [`SLOT_BYTES_MAX`] only once large slots are allowed. An older node could not rebuild such a slot.
-//! - Both copies of the header have [`LARGE_VERSION`] before a shard ends beyond 4 GiB. An older build refuses the file from then on.
+//! Invariant: both copies of the header have [`LARGE_VERSION`] before a shard ends beyond 4 GiB. An older build refuses the file from then on.
 
 use super::{Batch, SlotFile, WriteResult};
 use crate::slot_header::LARGE_VERSION;
@@ -10,7 +8,6 @@ use crate::waste::length_max;
 use protocol::limits::{BLOB_BYTES_MAX, LARGE_SLOT_BLOBS_MAX, LARGE_SLOT_BYTES_MAX, SLOT_BYTES_MAX, large_slot_bytes};
 use runtime::disk::{Disk, DiskFile, Lane};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The longest file of a fill. It does not depend on the drive, because the slot may come from a larger one.
 pub(super) const FILLED_BYTES_MAX: u64 = 2 * LARGE_SLOT_BYTES_MAX;
@@ -23,17 +20,10 @@ pub(super) fn ordinary_bytes_max() -> u64 {
 }
 
 impl SlotFile {
-    /// It may become a large slot once `allowed` is set.
-    pub(crate) fn large_if(mut self, allowed: Arc<AtomicBool>) -> SlotFile {
-        self.may_be_large = allowed;
-        self
-    }
-
     /// The file size at which it takes no more shards, given those that it has.
     pub(super) fn present_limit(&self) -> u64 {
         let (shards, bytes) = self.usage();
-        let is_large = self.limit == grows_from() && self.may_be_large.load(Ordering::Relaxed);
-        let limit = if is_large { large_limit(shards, bytes, self.drive_bytes) } else { self.limit };
+        let limit = if self.limit == grows_from() { large_limit(shards, bytes, self.drive_bytes) } else { self.limit };
         limit.min(length_max(shards, bytes, self.drive_bytes))
     }
 

@@ -24,11 +24,11 @@ impl Interceptor for LargeDrive {
     }
 }
 
-fn new_slot(may_be_large: bool) -> (TempDir, SlotFile) {
+fn new_slot() -> (TempDir, SlotFile) {
     let folder = TempDir::new().unwrap();
     let disk = wrap(open_folder(folder.path()).unwrap(), Arc::new(LargeDrive));
     disk.create_folder("slots").unwrap();
-    (folder, SlotFile::create(&disk, AT, Epoch(1), SCHEME).unwrap().large_if(Arc::new(may_be_large.into())))
+    (folder, SlotFile::create(&disk, AT, Epoch(1), SCHEME).unwrap())
 }
 
 fn blob(counter: u8) -> BlobId {
@@ -70,11 +70,9 @@ fn assert_recovers(slot: &SlotFile, counters: &[u8]) {
 }
 
 #[test]
-fn a_slot_grows_only_when_allowed_and_changes_its_version_before_4_gib() {
-    let (_folder, slot) = new_slot(false);
+fn a_slot_grows_beyond_3_gib_and_changes_its_version_before_4_gib() {
+    let (_folder, slot) = new_slot();
     skip_to(&slot, 3 * GIB);
-    assert_eq!((append(&slot, 1), slot.is_roomy()), (Err(Refusal::Full), false));
-    slot.may_be_large.store(true, Ordering::Relaxed);
     assert_eq!((append(&slot, 1), slot.is_roomy()), (Ok(()), true));
     assert_eq!(versions(&slot), [[1, 0, 0, 0]; 2]);
     skip_to(&slot, 4 * GIB - 4096);
@@ -88,7 +86,7 @@ fn a_slot_grows_only_when_allowed_and_changes_its_version_before_4_gib() {
 
 #[test]
 fn a_fill_exceeds_the_limit_of_appends_and_4_gib() {
-    let (_folder, slot) = new_slot(false);
+    let (_folder, slot) = new_slot();
     skip_to(&slot, 200 * GIB);
     slot.fill(vec![shard(1)], false, crate::slot_file::Syncing::Now).unwrap();
     assert_eq!(versions(&slot), [[3, 0, 0, 0]; 2]);
@@ -97,7 +95,7 @@ fn a_fill_exceeds_the_limit_of_appends_and_4_gib() {
 
 #[test]
 fn runs_of_over_4_gib_are_reclaimed_around_live_shards() {
-    let (_folder, slot) = new_slot(true);
+    let (_folder, slot) = new_slot();
     for counter in 1..=9 {
         skip_to(&slot, u64::from(counter) * 10 * GIB);
         append(&slot, counter).unwrap();
@@ -111,7 +109,7 @@ fn runs_of_over_4_gib_are_reclaimed_around_live_shards() {
 
 #[test]
 fn a_long_tail_is_indexed_and_a_torn_shard_behind_it_is_cut() {
-    let (_folder, slot) = new_slot(true);
+    let (_folder, slot) = new_slot();
     skip_to(&slot, 9 * GIB);
     append(&slot, 1).unwrap();
     assert!(slot.lacks_index());
@@ -123,7 +121,7 @@ fn a_long_tail_is_indexed_and_a_torn_shard_behind_it_is_cut() {
 
 #[test]
 fn the_append_that_makes_a_tail_long_has_it_indexed() {
-    let (_folder, file) = new_slot(false);
+    let (_folder, file) = new_slot();
     skip_to(&file, 255 << 20);
     let slot = crate::Slot::new(file.disk.clone(), file, crate::slot::Admission::new());
     runtime::process::block_on(async {
