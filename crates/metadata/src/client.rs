@@ -54,7 +54,6 @@ use crate::client::replies::reply_of;
 use crate::client::router::{Router, Served};
 use crate::client::routes::Target;
 use crate::client::session::Sessions;
-use crate::error::Reason;
 use crate::format::answers::{self, WithExtra};
 use crate::format::commands::{Command, Page, Query};
 use crate::format::extra::Naming;
@@ -148,7 +147,7 @@ impl Client {
         self.counters.sessions.base
     }
 
-    /// The same client, whose commands bring `terms`. Unless those are the default, a partition with a replica of an older release refuses
+    /// The same client, whose commands bring `terms`. Unless those are the default, a partition that has not risen yet refuses
     /// the commands: [`Error::OlderRelease`].
     pub fn with(&self, terms: Terms) -> Client {
         Client { terms: (terms != Terms::default()).then(|| Arc::new(terms)), ..self.clone() }
@@ -291,13 +290,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<(FoundVersion, Revision), Error> {
         let owner = owner_of(bucket, key)?;
-        let get = |version| Query::Get { bucket: bucket.id, key: key.to_string(), version };
-        let older = match (self.ask_seen(owner, &get(version), deadline).await, version) {
-            // A replica of an older release cannot decode this kind of version id. Ask again in a form that it knows.
-            (Err(error), Some(id)) if error.reason() == Some(Reason::UnknownQuery) => ranks::for_older_release(id)?,
-            (found, _) => return found,
-        };
-        self.ask_seen(owner, &get(Some(older)), deadline).await
+        self.ask_seen(owner, &Query::Get { bucket: bucket.id, key: key.to_string(), version }, deadline).await
     }
 
     /// Where the version of that name stands among those of its key; `None`: there is no such null version.

@@ -358,50 +358,23 @@ fn listings_that_their_callers_gave_up_leave_calls_for_single_keys() {
     });
 }
 
-/// Answers as a release of level 5 does.
-struct OlderPartition;
-
-impl StateMachine for OlderPartition {
-    fn version(&self) -> u32 {
-        4
-    }
-
-    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
-        Partition.apply(rows, command)
-    }
-
-    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
-        Partition.after_recovery(rows);
-    }
-
-    fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
-        match wire::decode(query).unwrap() {
-            Query::ListVersionsAfter { .. } | Query::Get { version: Some(VersionId::Ranked(_) | VersionId::Alias(_)), .. } => {
-                Partition.query(rows, &[])
-            }
-            _ => Partition.query(rows, query),
-        }
-    }
-}
-
 #[test]
-fn ids_from_other_buckets_get_the_same_answers_before_and_after_an_upgrade() {
+fn ids_from_other_buckets_name_no_version() {
     runtime::process::block_on(async {
-        for node in [start_with(Arc::new(OlderPartition)).await, start().await] {
-            let (bucket, client) = (&node.bucket, Client::new(node.host.client(), WriterId(1)));
-            client.open_bucket(bucket, 1, soon()).await.unwrap();
-            client.set_versioning(bucket, 1, Versioning::Enabled, soon()).await.unwrap();
-            for _ in 0..2 {
-                client.put(bucket, "k", record("e", inline()), Preconditions::default(), soon()).await.result.unwrap();
-            }
-            let former = VersionId::Ranked(RankedId::of_revision(BucketId(6), Revision(2)));
-            for (version, is_found) in [(Some(former), Ok(false)), (Some(VersionId::Alias(1)), Err(Error::InvalidVersionId))] {
-                assert_eq!(client.get_seen(bucket, "k", version, soon()).await.map(|(found, _)| found.version.is_some()), is_found);
-                let deleted = client.delete(bucket, "k", Deletion { version, ..Deletion::default() }, soon()).await;
-                assert_eq!(deleted.result.map(|applied| applied.replaced), is_found);
-                let query = VersionQuery { after_key: Some("k".into()), max: 9, ..VersionQuery::default() };
-                assert_eq!(client.list_versions_after(bucket, query, version, soon()).await.map(|page| !page.entries.is_empty()), is_found);
-            }
+        let node = start().await;
+        let (bucket, client) = (&node.bucket, Client::new(node.host.client(), WriterId(1)));
+        client.open_bucket(bucket, 1, soon()).await.unwrap();
+        client.set_versioning(bucket, 1, Versioning::Enabled, soon()).await.unwrap();
+        for _ in 0..2 {
+            client.put(bucket, "k", record("e", inline()), Preconditions::default(), soon()).await.result.unwrap();
+        }
+        let former = VersionId::Ranked(RankedId::of_revision(BucketId(6), Revision(2)));
+        for (version, is_found) in [(Some(former), Ok(false)), (Some(VersionId::Alias(1)), Err(Error::InvalidVersionId))] {
+            assert_eq!(client.get_seen(bucket, "k", version, soon()).await.map(|(found, _)| found.version.is_some()), is_found);
+            let deleted = client.delete(bucket, "k", Deletion { version, ..Deletion::default() }, soon()).await;
+            assert_eq!(deleted.result.map(|applied| applied.replaced), is_found);
+            let query = VersionQuery { after_key: Some("k".into()), max: 9, ..VersionQuery::default() };
+            assert_eq!(client.list_versions_after(bucket, query, version, soon()).await.map(|page| !page.entries.is_empty()), is_found);
         }
     });
 }

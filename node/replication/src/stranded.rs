@@ -70,7 +70,7 @@ pub async fn fetch_problem(
     let shown = own(gateway::replication::rules_of(&view.access).map_err(|error| Error::Malformed(error.to_string()))?);
     let ask = |visit: Visit| async move { visit.walks.replication_rules(visit.partition, link.bucket.id, deadline).await };
     let answers = Partitions::of_bucket(walks, &link.partitions()).cover(ask).await;
-    let Some(obeyed) = answers.into_iter().flat_map(|outcome| outcome.result).flatten().map(own).find(|obeyed| *obeyed != shown) else {
+    let Some(obeyed) = answers.into_iter().flat_map(|outcome| outcome.result).map(own).find(|obeyed| *obeyed != shown) else {
         return Ok(None);
     };
     if view.access.spreading || control.bucket_now(&link.bucket.name, deadline).await?.attempt != view.bucket.attempt {

@@ -17,7 +17,7 @@ impl Client {
         Ok(())
     }
 
-    /// How many events wait in a partition. [`Error::Malformed`]: a replica of an older release answered.
+    /// How many events wait in a partition.
     #[runtime::boxed]
     pub async fn backlog(&self, partition: GroupId, deadline: Instant) -> Result<Backlog, Error> {
         self.ask(partition.into(), &Query::Backlog, deadline).await

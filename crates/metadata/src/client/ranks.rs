@@ -1,7 +1,4 @@
 //! The client's methods for ranked buckets, and for version ids that only they have.
-//!
-//! A gateway does not know whether a bucket is ranked when it passes on a client's version id. A partition that does not understand the id
-//! has no ranked bucket, so the request is repeated as [`for_older_release`] says.
 
 use protocol::{RankedId, Revision, VersionId};
 use runtime::time::Instant;
@@ -9,7 +6,6 @@ use runtime::time::Instant;
 use super::{Client, CommandOutcome, capped, check_partitions, enough};
 use crate::client::borders::ListedKeys;
 use crate::client::merge;
-use crate::error::Reason;
 use crate::format::commands::{Command, Page, Query};
 use crate::{BucketRef, Error, ListedVersion, Lock, Partitions, Range, TaggedVersion, VersionPage, VersionQuery, Visit};
 
@@ -88,26 +84,14 @@ impl Client {
     ) -> Result<(Page<ListedVersion>, Range), Error> {
         let after_version = match after {
             Some(VersionId::Ranked(after)) => {
-                let ranked = Query::ListVersionsAfter { bucket: bucket.id, query: query.clone(), after };
-                match self.fetch_lines(bucket, index, first.clone(), ranked, deadline).await {
-                    Err(error) if error.reason() == Some(Reason::UnknownQuery) => Some(Revision(0)),
-                    page => return page,
-                }
+                let ranked = Query::ListVersionsAfter { bucket: bucket.id, query, after };
+                return self.fetch_lines(bucket, index, first, ranked, deadline).await;
             }
             Some(VersionId::Numbered(revision)) => Some(revision),
             Some(VersionId::Null | VersionId::Alias(_)) | None => None,
         };
         let query = Query::ListVersions { bucket: bucket.id, query: VersionQuery { after_version, ..query } };
         self.fetch_lines(bucket, index, first, query, deadline).await
-    }
-}
-
-/// What `id` means in a partition without ranked buckets. Revisions start at 1, so 0 matches no version.
-pub(super) fn for_older_release(id: VersionId) -> Result<VersionId, Error> {
-    match id {
-        VersionId::Null | VersionId::Numbered(_) => Ok(id),
-        VersionId::Ranked(_) => Ok(VersionId::Numbered(Revision(0))),
-        VersionId::Alias(_) => Err(Error::InvalidVersionId),
     }
 }
 

@@ -123,14 +123,9 @@ impl Walks {
         Ok(queued)
     }
 
-    /// The rules that writes to `bucket` obey in one partition. `None` if the release of its leader cannot say.
-    pub async fn replication_rules(
-        &self,
-        partition: GroupId,
-        bucket: BucketId,
-        deadline: Instant,
-    ) -> Result<Option<ReplicationRules>, Error> {
-        if_known(self.ask_links(partition, ReplicationQuery::Rules { bucket }, deadline).await)
+    /// The rules that writes to `bucket` obey in one partition.
+    pub async fn replication_rules(&self, partition: GroupId, bucket: BucketId, deadline: Instant) -> Result<ReplicationRules, Error> {
+        self.ask_links(partition, ReplicationQuery::Rules { bucket }, deadline).await
     }
 
     /// The newest 8 of the removed versions that lay directly above `version`. Removals below level 8 are not known.
@@ -143,8 +138,7 @@ impl Walks {
         deadline: Instant,
     ) -> Result<Vec<RemovedVersion>, Error> {
         let query = ReplicationQuery::Removed { bucket: bucket.id, remote: remote.to_owned(), key: key.to_owned(), version };
-        let answer = self.ask_owner(owner_of(bucket, key)?, &Query::Replication(query), deadline).await;
-        Ok(if_known(answer)?.map(|(removed, _)| removed).unwrap_or_default())
+        Ok(self.ask_owner(owner_of(bucket, key)?, &Query::Replication(query), deadline).await?.0)
     }
 
     /// Whether the version that a plain remote has as `id` was removed here, with all older ones of its key. A link knows the last million
@@ -159,8 +153,7 @@ impl Walks {
     ) -> Result<bool, Error> {
         let (remote, remote_version) = (remote.to_owned(), id.map(str::to_owned));
         let query = ReplicationQuery::WasRemoved { bucket: bucket.id, remote, key: key.to_owned(), remote_version };
-        let answer = self.ask_owner(owner_of(bucket, key)?, &Query::Replication(query), deadline).await;
-        Ok(if_known(answer)?.is_some_and(|(was_removed, _)| was_removed))
+        Ok(self.ask_owner(owner_of(bucket, key)?, &Query::Replication(query), deadline).await?.0)
     }
 
     /// The state of each of these versions on the link to `remote`, in their order.
@@ -253,12 +246,5 @@ impl Walks {
         deadline: Instant,
     ) -> Result<T, Error> {
         self.command(partition, &Command::Replication(command), deadline).await
-    }
-}
-
-fn if_known<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
-    match answer {
-        Err(error) if error.reason() == Some(Reason::UnknownQuery) => Ok(None),
-        answer => answer.map(Some),
     }
 }

@@ -6,7 +6,7 @@ use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
-use super::{Client, CommandOutcome, Wait, ranks};
+use super::{Client, CommandOutcome, Wait};
 use crate::client::replies::{answer_of, reply_of};
 use crate::client::router::{ASK_PAUSE, Delivery, Served};
 use crate::client::routes::Target;
@@ -40,10 +40,7 @@ impl Client {
         command: &Command,
         wait: Wait,
     ) -> Result<(Reply<T>, Extent), Error> {
-        let encode = |command: &Command| {
-            Bytes::from(commands::encode_named(self.terms.as_deref().unwrap_or(&Terms::default()), &self.naming, command))
-        };
-        let mut encoded = encode(command);
+        let encoded = Bytes::from(commands::encode_named(self.terms.as_deref().unwrap_or(&Terms::default()), &self.naming, command));
         if encoded.len() > protocol::limits::COMMAND_BYTES_MAX {
             return Err(Error::Malformed("the command is larger than 2 MiB".into()));
         }
@@ -55,13 +52,6 @@ impl Client {
             match self.send(target, &encoded, wait).await? {
                 (Reply { result: Err(error), .. }, _) if error.reason() == Some(Reason::UnknownCommand) => {}
                 reply => return Ok(reply),
-            }
-            let mut older = command.clone();
-            if let Some(id) = older.version_id_mut() {
-                *id = ranks::for_older_release(*id)?;
-            }
-            if std::mem::replace(&mut encoded, encode(&older)) != encoded {
-                continue;
             }
             if runtime::time::now() + 2 * ASK_PAUSE >= until {
                 return Err(Error::OlderRelease);

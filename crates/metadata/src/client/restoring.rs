@@ -23,13 +23,10 @@ impl Walks {
         }
     }
 
-    /// A bucket's name and owner. `None` if the partition was not told, or a replica of an older release answers.
+    /// A bucket's name and owner. `None` if the partition was not told.
     #[runtime::boxed]
     pub async fn bucket_name(&self, partition: GroupId, bucket: BucketId, deadline: Instant) -> Result<Option<BucketName>, Error> {
-        let page: Vec<CatalogEntry> = match self.ask(partition, &Query::Catalog { from: bucket }, deadline).await {
-            Err(Error::Malformed(_)) => return Ok(None),
-            answer => answer?.0,
-        };
+        let page: Vec<CatalogEntry> = self.ask(partition, &Query::Catalog { from: bucket }, deadline).await?.0;
         Ok(page.into_iter().find(|entry| entry.id == bucket).and_then(|entry| entry.name))
     }
 
@@ -39,13 +36,10 @@ impl Walks {
         self.command(partition, &Command::NameBucket { bucket, name }, deadline).await
     }
 
-    /// The partition's unconfirmed restore. `None` also if a replica of an older release answers.
+    /// The partition's unconfirmed restore.
     #[runtime::boxed]
     pub async fn restore_mark(&self, partition: GroupId, deadline: Instant) -> Result<Option<RestoreMark>, Error> {
-        match self.ask(partition, &Query::RestoreMark, deadline).await {
-            Err(Error::Malformed(_)) => Ok(None),
-            answer => Ok(answer?.0),
-        }
+        Ok(self.ask(partition, &Query::RestoreMark, deadline).await?.0)
     }
 
     /// One step of confirming a restore; true after the last. [`Error::StaleAttempt`] if its recovery number is higher than this one.

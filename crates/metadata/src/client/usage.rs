@@ -9,7 +9,7 @@ use std::ops::AddAssign;
 use crate::format::commands::{Command, Query};
 use crate::machine::tiers::ColdAmounts;
 use crate::machine::usage::weight::{ExcessWeight, WeighedUsage};
-use crate::machine::usage::{Amount, BUCKETS_MAX, UsageCounts};
+use crate::machine::usage::{BUCKETS_MAX, UsageCounts};
 use crate::{BucketRef, Error, Partitions, Range, Visit, Walks};
 
 impl Walks {
@@ -36,36 +36,15 @@ impl Walks {
     }
 
     async fn cold_amounts_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<ColdAmounts>, Error> {
-        let count = buckets.len();
-        match self.ask(partition, &Query::ColdAmounts { buckets }, deadline).await {
-            // An older release answered, so nothing is cold yet.
-            Err(Error::Malformed(_)) => Ok(vec![ColdAmounts::default(); count]),
-            answer => Ok(answer?.0),
-        }
+        Ok(self.ask(partition, &Query::ColdAmounts { buckets }, deadline).await?.0)
     }
 
     async fn weights_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<ExcessWeight>, Error> {
-        let count = buckets.len();
-        match self.ask(partition, &Query::Weights { buckets }, deadline).await {
-            // An older release answered, so the partition weighs nothing yet.
-            Err(Error::Malformed(_)) => Ok(vec![ExcessWeight { bytes: 0, is_partial: true }; count]),
-            answer => Ok(answer?.0),
-        }
+        Ok(self.ask(partition, &Query::Weights { buckets }, deadline).await?.0)
     }
 
     async fn usage_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<UsageCounts>, Error> {
-        match self.ask(partition, &Query::UsageCounts { buckets: buckets.clone() }, deadline).await {
-            // An older release answered. It has the totals.
-            Err(Error::Malformed(_)) => {}
-            answer => return Ok(answer?.0),
-        }
-        let mut all = Vec::with_capacity(buckets.len());
-        for bucket in buckets {
-            let totals = self.usage(partition, bucket, deadline).await?;
-            let (objects, bytes, uploads) = totals.map_or((0, 0, 0), |totals| (totals.objects, totals.bytes, totals.uploads));
-            all.push(UsageCounts { versions: Amount { objects, bytes }, uploads, is_partial: true, ..UsageCounts::default() });
-        }
-        Ok(all)
+        Ok(self.ask(partition, &Query::UsageCounts { buckets }, deadline).await?.0)
     }
 
     /// Take one step in counting the buckets of an upgraded partition, from `from` on. Returns the `from` of the next step, or `None` if

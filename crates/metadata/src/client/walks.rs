@@ -226,10 +226,7 @@ impl Walks {
     /// Whether the last election of `partition` has jumped over `revision`. Then only a branch that was lost can have shown it.
     #[runtime::boxed]
     pub async fn has_skipped(&self, partition: GroupId, revision: Revision, deadline: Instant) -> Result<bool, Error> {
-        match self.partition_query(partition, PartitionQuery::HasSkipped(revision), deadline).await {
-            Err(Error::Malformed(_)) => Ok(false),
-            reply => Ok(reply? == PartitionReply::HasSkipped(true)),
-        }
+        Ok(self.partition_query(partition, PartitionQuery::HasSkipped(revision), deadline).await? == PartitionReply::HasSkipped(true))
     }
 
     /// The last writer that had blobs in `partition` at its recovery `number`. `None` if an older release has recovered it.
@@ -246,12 +243,11 @@ impl Walks {
         let Some((_, revision)) = crate::format::keys::version_of(row).filter(|_| row[0] == crate::format::keys::OBJECTS) else {
             return Ok(None);
         };
-        match self.ask(partition, &Query::VersionIdAt { row: row.clone() }, deadline).await {
-            Ok((Some(id), _)) => return Ok(Some(id)),
-            // The version was just deleted, or an older release answers.
-            Ok((None, _)) | Err(Error::Malformed(_)) => {}
-            Err(error) => return Err(error),
+        let (id, _): (Option<VersionId>, _) = self.ask(partition, &Query::VersionIdAt { row: row.clone() }, deadline).await?;
+        if id.is_some() {
+            return Ok(id);
         }
+        // The version was just deleted.
         let query = Query::Place { bucket: stored.bucket, key: stored.key.clone(), version: VersionId::Null };
         let (null, _): (Option<Revision>, _) = self.ask(partition, &query, deadline).await?;
         Ok(Some(if null == Some(revision) { VersionId::Null } else { VersionId::Numbered(revision) }))
@@ -276,7 +272,7 @@ impl Walks {
         self.command(partition, &Command::Collect { entry, through }, deadline).await
     }
 
-    /// What is stored in a partition from `from` on, with `blobs_max` blobs or hardly more. [`Error::Malformed`]: a replica of an older program answered.
+    /// What is stored in a partition from `from` on, with `blobs_max` blobs or hardly more.
     #[runtime::boxed]
     pub async fn stored(&self, partition: GroupId, from: StoredPosition, blobs_max: u32, deadline: Instant) -> Result<StoredPage, Error> {
         Ok(self.ask(partition, &Query::Stored { from, blobs_max }, deadline).await?.0)

@@ -166,18 +166,6 @@ impl Command {
             _ => 1,
         }
     }
-
-    /// The id of the version that it names, if any.
-    pub(crate) fn version_id_mut(&mut self) -> Option<&mut VersionId> {
-        match self {
-            Command::Delete { version, .. }
-            | Command::SetTags { version, .. }
-            | Command::SetAcl { version, .. }
-            | Command::SetLock { version, .. }
-            | Command::Restore { version, .. } => version.as_mut(),
-            _ => None,
-        }
-    }
 }
 
 /// A command with its terms, as the log holds it.
