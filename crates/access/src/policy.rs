@@ -168,11 +168,6 @@ impl Policy {
         (1..).zip(&self.statements).find_map(|(statement, own)| Some(OpenTrust { statement, provider: own.open_provider()?.to_owned() }))
     }
 
-    /// Whether any statement tests a claim of an OIDC token other than `sub` and `aud`.
-    pub fn reads_claims(&self) -> bool {
-        self.statements.iter().any(Statement::reads_claims)
-    }
-
     /// Whether any statement uses `s3:ExistingObjectTag`.
     pub fn reads_object_tags(&self) -> bool {
         self.statements.iter().any(Statement::reads_object_tags)

@@ -237,10 +237,6 @@ impl Statement {
         providers(&self.principals).into_iter().find(|&provider| admits && is_open(provider))
     }
 
-    pub(crate) fn reads_claims(&self) -> bool {
-        self.conditions.iter().flat_map(Condition::keys).any(|key| matches!(key, Key::Claim { .. }))
-    }
-
     pub(crate) fn reads_object_tags(&self) -> bool {
         self.keys().any(|key| matches!(key, Key::ExistingTag(_)))
     }

@@ -22,8 +22,8 @@
 //! - Hurried marks advance cluster time in whole steps, so the lifecycle walk never takes it for current.
 
 use crate::clock::{AHEAD_MS_MAX, BEHIND_MS_MAX, ClockStatus, FLOOR_MS, STEP_MS_MAX};
+use crate::commands::LEVEL_10;
 use crate::directory::{ClusterStanding, EncodedRow, Row, key};
-use crate::feature;
 use protocol::lifecycle::DAY_MS;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -179,7 +179,7 @@ impl CatchUp {
 
     /// Below level 10 no jump is stored, so a restart would pass one off as downtime.
     fn follows_clocks(&self) -> bool {
-        self.standing.level >= feature::CLOCK_JUMPS && self.status.reached_ms >= FLOOR_MS && !self.has_jump
+        self.standing.level >= LEVEL_10 && self.status.reached_ms >= FLOOR_MS && !self.has_jump
     }
 
     /// The noted readings that are still of use. Clocks that show less than a reading have refuted it.

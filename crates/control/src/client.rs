@@ -50,7 +50,7 @@ mod watching;
 use crate::commands::{Answer, Command, Query, Reply, applied, applied_somehow, decoded, unexpected};
 use crate::messages::leader::{HEARTBEAT, LeaderClient, LeaderReply, LeaderRequest, error_of};
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
-use crate::{Bootstrap, Bucket, BucketState, Error, Health, Heartbeat, feature};
+use crate::{Bootstrap, Bucket, BucketState, Error, Health, Heartbeat};
 use bytes::Bytes;
 use cache::CacheLookup;
 use caches::{Caches, OfferedVolumes, is_later};
@@ -235,14 +235,9 @@ impl Client {
     /// [`Error::Unavailable`] if it is not by `deadline`.
     #[runtime::boxed]
     pub async fn founding(&self, deadline: Instant) -> Result<Bootstrap, Error> {
-        self.founded(deadline).await.map(|(_, bootstrap)| bootstrap)
-    }
-
-    /// The same, with the revision at which it was read.
-    async fn founded(&self, deadline: Instant) -> Result<(u64, Bootstrap), Error> {
         loop {
             match self.query(Query::Bootstrap, deadline).await? {
-                (revision, Reply::Bootstrap(Some(bootstrap))) => return Ok((revision, bootstrap)),
+                (_, Reply::Bootstrap(Some(bootstrap))) => return Ok(bootstrap),
                 (_, Reply::Bootstrap(None)) => pause(deadline, Error::Unavailable("the cluster is not founded yet".into())).await?,
                 (_, other) => return Err(unexpected(&other)),
             }
@@ -541,14 +536,11 @@ impl Client {
         }
     }
 
-    /// The connections between nodes that fail in one direction. Empty if the root leader runs a release that does not check them.
+    /// The connections between nodes that fail in one direction.
     pub async fn reachability(&self, deadline: Instant) -> Result<crate::Reachability, Error> {
-        match self.inner.leader.ask(&LeaderRequest::Reachability, deadline).await {
-            Ok(LeaderReply::Reachability(found)) => Ok(found),
-            Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-            // Only below that level can the leader be too old to know the request.
-            Err(Error::Malformed(_)) if self.level() < feature::REACHABILITY => Ok(crate::Reachability::default()),
-            Err(error) => Err(error),
+        match self.inner.leader.ask(&LeaderRequest::Reachability, deadline).await? {
+            LeaderReply::Reachability(found) => Ok(found),
+            other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
@@ -600,7 +592,7 @@ impl Client {
     /// applied is proposed again, as another command, until `deadline`.
     async fn command(&self, command: Command, deadline: Instant) -> Result<(u64, Reply), Error> {
         // A bound client names the id too, so that its command cannot change a later bucket of the same name.
-        let command = match self.bound.filter(|_| command.named_bucket().is_some() && self.level() >= 2) {
+        let command = match self.bound.filter(|_| command.named_bucket().is_some()) {
             Some(id) => Command::InBucket { id, command: wire::encode(&command) },
             None => command,
         };
@@ -642,25 +634,12 @@ impl Client {
 
     /// A linearizable query. Returns the revision that it saw, and the reply.
     async fn query(&self, query: Query, deadline: Instant) -> Result<(u64, Reply), Error> {
-        let Answer { revision, result } = self.answer(query, deadline).await?;
+        let answer = self.read(wire::encode(&query).into(), deadline).await?;
+        let Answer { revision, result } = wire::decode(&answer).map_err(|error| Error::Malformed(error.to_string()))?;
         Ok((revision, result?))
     }
 
-    /// A query that came with level 2. No reply means that an older release answered, so the cluster was at level 1 at that revision.
-    async fn query_if_known(&self, query: Query, deadline: Instant) -> Result<(u64, Option<Reply>), Error> {
-        // Read before the query: the level may rise while an older release's answer is on its way.
-        let may_be_older = self.level() < 2;
-        match self.answer(query, deadline).await? {
-            Answer { revision, result: Err(Error::Malformed(_)) } if may_be_older => Ok((revision, None)),
-            Answer { revision, result } => Ok((revision, Some(result?))),
-        }
-    }
-
-    async fn answer(&self, query: Query, deadline: Instant) -> Result<Answer, Error> {
-        wire::decode(&self.read(wire::encode(&query).into(), deadline).await?).map_err(|error| Error::Malformed(error.to_string()))
-    }
-
-    /// A linearizable query of level 9 or later. An older release answers [`Error::Malformed`].
+    /// The same as [`query`](Self::query), for a [`RootQuery`].
     async fn root_query(&self, query: RootQuery, deadline: Instant) -> Result<(u64, RootReply), Error> {
         decoded(&self.read(query.encode().into(), deadline).await?)
     }

@@ -48,16 +48,6 @@ pub enum Obstacle {
     Group(GroupId),
 }
 
-/// Make `rpc` refuse the releases that do not know `level`.
-pub fn refuse_older(rpc: &Rpc, level: u32) {
-    if level >= LEVEL_2 {
-        rpc.refuse_first_handshake();
-    }
-    if level >= LEVEL_3 {
-        rpc.refuse_below(u8::try_from(level).unwrap_or(u8::MAX));
-    }
-}
-
 /// Ask all nodes and groups what stands in the way of `level`. The nodes in `away` need not answer.
 pub async fn obstacle(
     rpc: &Rpc,
@@ -104,11 +94,6 @@ pub(crate) async fn fetch_hold(rpc: &Rpc, node: NodeId, until: Instant) -> Optio
         Ok(Ok(LeaderReply::KnownLevel(held))) if held < LEVEL => Some(held),
         _ => None,
     }
-}
-
-/// Whether `node` answers, and shows that its release knows no levels.
-pub async fn predates_levels(rpc: &Rpc, node: NodeId, until: Instant) -> bool {
-    of_node(rpc, node, LEVEL_2, until).await == Some(Obstacle::Older(node))
 }
 
 async fn of_node(rpc: &Rpc, node: NodeId, level: u32, until: Instant) -> Option<Obstacle> {

@@ -21,6 +21,7 @@ pub mod pause;
 mod recoveries;
 pub mod restoring;
 mod rights;
+mod rule_levels;
 mod tables;
 pub mod time;
 pub mod volumes;

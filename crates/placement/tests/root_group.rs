@@ -493,9 +493,7 @@ fn the_level_waits_for_a_silent_node_and_then_edits_of_any_size_reach_every_node
         let (first, second) = (start(1).await, start(2).await);
         let (one, other) = (&first.client, &second.client);
         assert_eq!(one.level_obstacle(soon()).await, Ok(Some(control::level::Obstacle::Silent(NodeId(3)))));
-        let key = one.create_identity("KSAAAAAAAAAAAAAAAA", "", [1; 16], soon()).await.unwrap().access_key;
-        assert!(other.caller(&key, soon()).await.unwrap().unwrap().is_root_of(access::AccountId::FIRST));
-        assert_eq!(other.level(), 1);
+        assert_eq!(other.directory(soon()).await.unwrap().level(), 1);
         create(one, "photos").await;
         let id = other.bucket_view("photos", soon()).await.unwrap().bucket.id;
 
@@ -511,62 +509,17 @@ fn the_level_waits_for_a_silent_node_and_then_edits_of_any_size_reach_every_node
         put(7..8).await.unwrap();
         assert!(matches!(put(7..9).await, Err(Error::Refused(_))));
         one.set_bucket_access("photos", id, control::AccessPart::Cors(Some(vec![1])), soon()).await.unwrap();
+        let key = one.create_identity("KSAAAAAAAAAAAAAAAA", "", [1; 16], soon()).await.unwrap().access_key;
         one.restrict_key(&key, None, &["read-only".to_owned()], soon()).await.unwrap();
-        until(|| other.last_directory().unwrap().caller(&key).unwrap().policies.len() == 1).await;
+        let user = control::directory::accounts::User::row_name(access::AccountId::FIRST, &key);
+        let seen = || other.last_directory()?.get::<control::directory::accounts::User>(&user);
+        until(|| seen().is_some_and(|user| user.policies == ["read-only"])).await;
         assert_eq!((other.level(), other.last_directory().unwrap().all::<Page>().len()), (control::level::LEVEL, 8));
         let end = soon();
         while other.bucket_view("photos", end).await.unwrap().access.cors.is_none() {
             assert!(now() < end, "the cached view is never renewed");
             sleep(Duration::from_millis(10)).await;
         }
-    });
-}
-
-/// The root's machine as the releases without levels have it.
-struct OlderRoot;
-
-impl StateMachine for OlderRoot {
-    fn version(&self) -> u32 {
-        control::commands::VERSION_3
-    }
-
-    fn apply(&self, rows: &mut consensus::RowsMut<'_>, command: &[u8]) -> Vec<u8> {
-        Root.apply(rows, command)
-    }
-
-    fn after_recovery(&self, _: &mut consensus::RowsMut<'_>) {}
-
-    fn query(&self, rows: &consensus::Rows<'_>, query: &[u8]) -> Vec<u8> {
-        let last_known = protocol::wire::encode(&control::commands::Query::NewDrives)[1];
-        Root.query(rows, if query[1] <= last_known { query } else { &[] })
-    }
-}
-
-#[test]
-fn under_an_older_release_buckets_and_identities_go_on_and_what_is_new_names_the_older_node() {
-    runtime::process::block_on(async {
-        let (folder, bootstrap) = (tempfile::tempdir().unwrap(), bootstrap(&ports(3), 2));
-        let start = async |node| start_with(NodeId(node), &bootstrap, folder.path(), &[ROOT], Arc::new(OlderRoot)).await;
-        let (first, _second) = (start(1).await, start(2).await);
-        let (client, owner) = (&first.client, access::AccountId::FIRST);
-        let begun = client.begin_bucket("photos", owner, 7, Default::default(), soon()).await.unwrap();
-        client.finish_create_bucket("photos", begun.attempt, soon()).await.unwrap();
-        client.bound_to(begun.id).set_bucket_tags("photos", Vec::new(), soon()).await.unwrap();
-        let view = client.bucket_view("photos", soon()).await.unwrap();
-        assert_eq!((view.owner(), view.outdated, &*view.access), (owner, false, &Default::default()));
-        assert_eq!(client.bucket_view("none", soon()).await.unwrap_err(), Error::NoSuchBucket);
-        let key = client.create_identity("KSAAAAAAAAAAAAAAAA", "", [1; 16], soon()).await.unwrap().access_key;
-        assert!(client.caller(&key, soon()).await.unwrap().unwrap().is_root_of(owner));
-        assert!(client.caller("KSBBBBBBBBBBBBBBBB", soon()).await.unwrap().is_none());
-
-        // The third node answers as an older release does a method that it lacks: refused, failed, malformed.
-        let peers: BTreeMap<_, _> = bootstrap.map.nodes.iter().map(|node| (node.id, node.address)).collect();
-        let (node, secret) = (NodeId(3), Secret(Arc::from(&b"secret"[..])));
-        let older = Rpc::new(Settings { node, cluster: bootstrap.map.cluster, secret, listen: peers[&node], peers });
-        let refusal = || protocol::wire::encode(&(1u8, 1u8, Error::Malformed("no method".into())));
-        older.register(3, Arc::new(move |_| Box::pin(async move { runtime::rpc::Reply { meta: refusal().into(), body: Vec::new() } })));
-        let _listening = older.listen().await.unwrap();
-        assert_eq!(client.create_account("shop", None, soon()).await, Err(Error::Refused("node 3 runs an older release".into())));
     });
 }
 
@@ -578,8 +531,6 @@ fn the_volumes_of_a_drive_are_found_with_and_without_the_index() {
             let process = start_with(NodeId(1), &bootstrap, folder.path(), groups, Arc::new(Root)).await;
             let (client, is_indexed) = (&process.client, groups.len() > 1);
             let volume = client.volume_for_writing(&[], soon()).await.unwrap();
-            // As with a root group that has reached the level and not yet filled the index.
-            client.learn_level(control::level::LEVEL_5);
             assert!(!is_indexed || client.seeded_map(soon()).await.unwrap().head.indexed);
             for drive in bootstrap.map.nodes[0].drives.iter().map(|drive| drive.id) {
                 let is_on = volume.slots.iter().any(|place| place.drive == drive);
@@ -623,7 +574,7 @@ fn a_client_follows_the_map_by_its_changes_and_learns_what_they_seal() {
         let (folder, bootstrap, node) = (tempfile::tempdir().unwrap(), bootstrap(&ports(1), 6), NodeId(1));
         let process = start_with(node, &bootstrap, folder.path(), &[ROOT, GroupId(1), GroupId(2)], Arc::new(Root)).await;
         let client = &process.client;
-        client.require_level_of(control::level::LEVEL_7, soon()).await.unwrap();
+        client.require_level_of(control::level::LEVEL, soon()).await.unwrap();
         client.seeded_map(soon()).await.unwrap();
         let volume = client.volume_built(client.volume_for_writing(&[], soon()).await.unwrap().id, soon()).await.unwrap();
         client.announce(node, Some("h:1".into()), Vec::new(), soon()).await.unwrap();

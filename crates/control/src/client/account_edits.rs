@@ -4,10 +4,10 @@
 //! it, or a key that has gone to another user, cannot be missed.
 
 use super::{Client, pause};
+use crate::Error;
 use crate::commands::{Command, Reply};
 use crate::directory::{Directory, Edit};
 use crate::rows::{Identity, SALT_BYTES};
-use crate::{Error, feature};
 use access::AccountId;
 use runtime::time::Instant;
 
@@ -31,7 +31,7 @@ pub enum KeyChange {
 }
 
 impl Client {
-    /// As [`edit`](Self::edit), within the limits of `account`; over one of them it is [`Error::Refused`]. Requires level 8, and a
+    /// As [`edit`](Self::edit), within the limits of `account`; over one of them it is [`Error::Refused`]. Requires a
     /// [trusted](Directory::trusted) directory. The inner result is that of `change`, with the identity that was issued or switched.
     pub async fn edit_account<T, E>(
         &self,
@@ -39,7 +39,6 @@ impl Client {
         deadline: Instant,
         mut change: impl FnMut(&Directory, &mut Edit) -> Result<(T, Option<KeyChange>), E>,
     ) -> Result<Result<(T, Option<Identity>), E>, Error> {
-        self.require_level_of(feature::IAM_API, deadline).await?;
         loop {
             let (directory, mut edit) = (self.directory_now(deadline).await?, Edit::default());
             directory.trusted()?;

@@ -2,17 +2,16 @@
 
 use super::Client;
 use crate::directory::backups::{BackupCatalog, NAME};
-use crate::{Directory, Edit, Error, feature};
+use crate::{Directory, Edit, Error};
 use runtime::time::Instant;
 
 impl Client {
-    /// Changes the catalog atomically. `change` may be called again, as by [`Client::edit`]. Needs level 6.
+    /// Changes the catalog atomically. `change` may be called again, as by [`Client::edit`].
     pub async fn edit_backups<T>(
         &self,
         deadline: Instant,
         mut change: impl FnMut(&mut BackupCatalog, &Directory) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.require_level_of(feature::BACKUPS, deadline).await?;
         let edit = |directory: &Directory, edit: &mut Edit| {
             let mut catalog = BackupCatalog::of(directory);
             let value = change(&mut catalog, directory)?;

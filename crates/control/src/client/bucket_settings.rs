@@ -16,7 +16,7 @@ impl Client {
         }
     }
 
-    /// Atomically remove the keys `removed` from the tags of the live bucket `id`, and add or replace `added`. Needs level 3.
+    /// Atomically remove the keys `removed` from the tags of the live bucket `id`, and add or replace `added`.
     /// Refused with [`TOO_MANY_TAGS`](crate::refusals::TOO_MANY_TAGS) if more than 50 would result.
     #[runtime::boxed]
     pub async fn change_bucket_tags(

@@ -6,7 +6,7 @@ use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::directory::ClusterStanding;
 use crate::directory::accounts::Account;
 use crate::rows::bucket_access::{AccessPart, BucketAccess, BucketView, bound_text};
-use crate::{Bucket, BucketState, Error, feature};
+use crate::{Bucket, BucketState, Error};
 use access::{AccountId, Kind, NamedPrincipal, Policy};
 use protocol::{BucketId, wire};
 use runtime::time::{Instant, now};
@@ -39,23 +39,18 @@ impl Client {
     #[runtime::boxed]
     pub async fn bucket_view_now(&self, name: &str, deadline: Instant) -> Result<BucketView, Error> {
         let asked = now();
-        let answer = self.query_if_known(Query::BucketAccess { name: name.to_owned() }, deadline).await;
+        let answer = self.query(Query::BucketAccess { name: name.to_owned() }, deadline).await;
         if answer == Err(Error::NoSuchBucket) {
             self.forget_bucket(name);
         }
         match answer? {
-            (revision, Some(Reply::BucketAccess(found))) => Ok(self.keep_view(*found, None, revision, asked)),
-            (revision, Some(Reply::BucketWithWebsite(found, website))) => Ok(self.keep_view(*found, Some(website), revision, asked)),
-            (revision, Some(Reply::BucketWithReplication(mut found, website, replication))) => {
+            (revision, Reply::BucketAccess(found)) => Ok(self.keep_view(*found, None, revision, asked)),
+            (revision, Reply::BucketWithWebsite(found, website)) => Ok(self.keep_view(*found, Some(website), revision, asked)),
+            (revision, Reply::BucketWithReplication(mut found, website, replication)) => {
                 found.1.replication = Some(*replication);
                 Ok(self.keep_view(*found, website, revision, asked))
             }
-            (_, Some(other)) => Err(unexpected(&other)),
-            // Nothing was set at that revision. If something is by now, the view is older than the change, and is fetched again.
-            (revision, None) => {
-                let bucket = Bucket::clone(&*self.bucket_now(name, deadline).await?);
-                Ok(self.keep_view((bucket, BucketAccess::default(), ClusterStanding::default()), None, revision, asked))
-            }
+            (_, other) => Err(unexpected(&other)),
         }
     }
 
@@ -65,8 +60,7 @@ impl Client {
     }
 
     /// Like [`begin_create_bucket`](Self::begin_create_bucket), for a bucket that has `settings` from its first moment. With a lock its
-    /// versioning is enabled, and the caller gives both to the partitions before it finishes. Anything but a default bucket of the first
-    /// account [requires level 2](Self::require_level_of).
+    /// versioning is enabled, and the caller gives both to the partitions before it finishes.
     ///
     /// An unfinished creation by another account is [`Error::BucketExists`]; one with another lock is [`Error::Refused`].
     #[runtime::boxed]
@@ -81,7 +75,6 @@ impl Client {
         if owner == AccountId::FIRST && settings == BucketAccess::default() {
             return self.begin_create_bucket(name, &Account::first().name, created_ms, deadline).await;
         }
-        self.require_level_of(feature::BUCKET_ACCESS, deadline).await?;
         if let Some(text) = &mut settings.policy {
             self.bind_policy(name, text, deadline).await?;
         }
@@ -91,13 +84,12 @@ impl Client {
         Ok(begun)
     }
 
-    /// Replace one setting of the live bucket `id`. [Requires level 2](Self::require_level_of); see also [`refusals`](crate::refusals).
+    /// Replace one setting of the live bucket `id`. See also [`refusals`](crate::refusals).
     ///
     /// Lock, encryption, notification and replication take a new attempt. The caller gives them all to every partition under it, then calls
     /// [`finish_spreading`](Self::finish_spreading). Until then the bucket is [unfinished](Self::unfinished_buckets).
     #[runtime::boxed]
     pub async fn set_bucket_access(&self, name: &str, id: BucketId, mut part: AccessPart, deadline: Instant) -> Result<BucketView, Error> {
-        self.require_level_of(feature::BUCKET_ACCESS, deadline).await?;
         if let AccessPart::Policy(Some(text)) = &mut part {
             self.bind_policy(name, text, deadline).await?;
         }
@@ -122,7 +114,7 @@ impl Client {
     }
 
     /// A client that deletes only the bucket `id`, and sets versioning, tags and lifecycle only for it. For a later bucket of the same
-    /// name, which may have another owner, these fail with [`Error::NoSuchBucket`]. Without effect below level 2.
+    /// name, which may have another owner, these fail with [`Error::NoSuchBucket`].
     pub fn bound_to(&self, id: BucketId) -> Client {
         Client { inner: self.inner.clone(), bound: Some(id) }
     }
@@ -141,6 +133,8 @@ impl Client {
     /// Check the principals of a policy, and turn its text into what is stored. A text that does not parse denies everything anyway.
     async fn bind_policy(&self, bucket: &str, text: &mut String, deadline: Instant) -> Result<(), Error> {
         let Ok(policy) = Policy::parse(Kind::Bucket(bucket), text) else { return Ok(()) };
+        // The stored form depends on the level, so this cannot leave the wait to the proposal.
+        self.require_level_of(self.base_level(), deadline).await?;
         *text = self.policy_to_store(&policy, text, deadline).await?;
         let has_names = policy.named_principals().next().is_some();
         if has_names && let Some(bound) = self.directory_now(deadline).await?.bind(&policy)? {

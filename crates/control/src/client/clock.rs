@@ -1,23 +1,22 @@
 //! Client calls about [cluster time and the clocks](crate::clock).
 
 use super::Client;
+use crate::Error;
 use crate::clock::ClockStatus;
 use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
-use crate::{Error, feature};
 use protocol::limits::HEARTBEAT;
 use runtime::time::{Instant, now, sleep, wall_ms};
 
 impl Client {
-    /// Cluster time beside the clocks as the root leader last heard them. A leader below level 6 answers [`Error::Malformed`].
+    /// Cluster time beside the clocks as the root leader last heard them.
     #[runtime::boxed]
     pub async fn clock_status(&self, deadline: Instant) -> Result<ClockStatus, Error> {
         let heard_by = deadline.min(now() + 2 * HEARTBEAT);
         loop {
-            let clocks_ms = match self.inner.leader.ask(&LeaderRequest::AgreedClock, deadline).await {
-                Ok(LeaderReply::MajorityClock(clocks_ms)) => clocks_ms,
-                Ok(_) | Err(Error::Malformed(_)) => self.majority_clock_ms(deadline).await?,
-                Err(error) => return Err(error),
+            let clocks_ms = match self.inner.leader.ask(&LeaderRequest::AgreedClock, deadline).await? {
+                LeaderReply::MajorityClock(clocks_ms) => clocks_ms,
+                other => return Err(Error::Malformed(format!("unexpected answer {other:?}"))),
             };
             // A leader that has just started has not heard the clocks yet.
             if clocks_ms > 0 || now() + HEARTBEAT / 2 >= heard_by {
@@ -37,39 +36,29 @@ impl Client {
     /// `None` below level 10, and while the clocks disagree or are in doubt.
     #[runtime::boxed]
     pub async fn time_ms_max(&self, deadline: Instant) -> Result<Option<u64>, Error> {
-        if self.level() < feature::CLOCK_JUMPS {
-            return Ok(None);
-        }
         let status = self.clock_status(deadline).await?;
         let Some(shown_ms) = status.clocks_ms.filter(|_| status.doubt.is_none()) else { return Ok(None) };
         match self.root_query(RootQuery::CatchUp, deadline).await {
             // A leader that was paused may answer with a reading from before the pause. This node's clock is then far ahead of it.
             Ok((_, RootReply::CatchUp(catch_up))) => Ok(catch_up.time_ms_max(shown_ms).filter(|time_ms| *time_ms >= wall_ms())),
             Ok((_, other)) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-            // An older release notes no readings.
+            // Release 0.4.0 notes no readings.
             Err(Error::Malformed(_)) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Accept the gap that `status` shows. Needs level 9. [`Error::Refused`] if it shows none that can be accepted, or is outdated.
+    /// Accept the gap that `status` shows. [`Error::Refused`] if it shows none that can be accepted, or is outdated.
     #[runtime::boxed]
     pub async fn accept_clock(&self, status: &ClockStatus, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::CLOCK_ACCEPTANCE, deadline).await?;
         let command = RootCommand::AcceptClock { cluster_ms: status.cluster_ms, clocks_ms: status.clocks_ms.unwrap_or(0) };
         self.root_command(command, deadline).await.map(drop)
     }
 
     async fn fetch_clock_status(&self, clocks_ms: Option<u64>, deadline: Instant) -> Result<ClockStatus, Error> {
-        match self.root_query(RootQuery::Clock { clocks_ms }, deadline).await {
-            Ok((_, RootReply::Clock(status))) => Ok(status),
-            Ok((_, other)) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-            // An older release has accepted nothing, and catches up across any gap.
-            Err(Error::Malformed(_)) => {
-                let cluster_ms = self.cluster_time_ms(deadline).await?;
-                Ok(ClockStatus { cluster_ms, reached_ms: cluster_ms, clocks_ms, ..ClockStatus::default() }.judged(None, || false))
-            }
-            Err(error) => Err(error),
+        match self.root_query(RootQuery::Clock { clocks_ms }, deadline).await? {
+            (_, RootReply::Clock(status)) => Ok(status),
+            (_, other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 }

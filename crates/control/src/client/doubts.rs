@@ -2,7 +2,8 @@
 
 use super::Client;
 use crate::commands::Command;
-use crate::{CountedOrphans, Directory, Doubt, Edit, Error, feature};
+use crate::level::BASE_LEVEL;
+use crate::{CountedOrphans, Directory, Doubt, Edit, Error};
 use runtime::time::{Instant, now, since};
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
@@ -19,12 +20,12 @@ pub struct DeletionDeferral {
 
 impl Client {
     /// Stores `doubt`, unless it has a row already, confirmed or not. Repeat the call until it succeeds. Below
-    /// [its level](feature::DOUBTS) it stores nothing, and fails at once with [`Error::Refused`].
+    /// the [base level](BASE_LEVEL) it stores nothing, and fails at once with [`Error::Refused`].
     #[runtime::boxed]
     pub async fn raise_doubt(&self, doubt: Doubt, deadline: Instant) -> Result<(), Error> {
         let directory = self.directory_now(deadline).await?;
-        if directory.level() < feature::DOUBTS {
-            return Err(Error::Refused(format!("a loss can be recorded only from cluster level {} on", feature::DOUBTS)));
+        if directory.level() < BASE_LEVEL {
+            return Err(Error::Refused(format!("a loss can be recorded only from cluster level {BASE_LEVEL} on")));
         }
         let stored = doubt.stored_in(&directory);
         if stored.is_none() {

@@ -4,23 +4,20 @@
 //! meanwhile may be missed. A volume's absence from an answer is no reason to delete anything.
 
 use super::Client;
-use crate::{Error, feature};
+use crate::Error;
 use protocol::{DriveId, SlotPlace, Volume, VolumeId};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 impl Client {
-    /// As [`volumes_on`](Self::volumes_on), at every level. Until the index is complete, the page also has the volumes of other drives.
+    /// As [`volumes_on`](Self::volumes_on). But until the index is complete, the page also has the volumes of other drives.
     #[runtime::boxed]
     pub async fn volumes_covering(&self, drive: DriveId, after: VolumeId, deadline: Instant) -> Result<Vec<Volume>, Error> {
-        if self.level() >= feature::DRIVE_INDEX {
-            match self.volumes_on(drive, after, deadline).await {
-                Err(Error::Unavailable(_)) => {}
-                answer => return answer,
-            }
+        match self.volumes_on(drive, after, deadline).await {
+            Err(Error::Unavailable(_)) => self.volumes(after, deadline).await,
+            answer => answer,
         }
-        self.volumes(after, deadline).await
     }
 
     /// The volumes with a slot on a drive that `is_wanted`. A drive that the [cached map](Self::live_map) lacks may be missed.
@@ -34,8 +31,8 @@ impl Client {
             found.extend(page.into_iter().map(|volume| (volume.id, volume)));
             Some(last)
         };
-        let map = if self.level() >= feature::DRIVE_INDEX { Some(self.live_map(now() + wait).await?) } else { None };
-        if let Some(map) = map.filter(|map| map.head.indexed) {
+        let map = self.live_map(now() + wait).await?;
+        if map.head.indexed {
             for drive in map.drives.values() {
                 let mut next = is_wanted(SlotPlace { node: drive.node, drive: drive.id }).then_some(VolumeId(0));
                 while let Some(after) = next {

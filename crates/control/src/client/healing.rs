@@ -1,13 +1,13 @@
 //! Client calls for repair: fetching work, reporting its outcome, and replacing drives.
 
 use super::Client;
+use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
 use crate::messages::garbage_holds::{GarbageHolds, ReadAges, ReadReport};
 use crate::messages::leader::{DEFERRING, DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
 use crate::messages::tally::{TallyRequest, VolumeTally};
 use crate::root::volumes::{FIRST, PAGE_MAX};
 use crate::rows::{NewDrive, Work};
-use crate::{Error, feature};
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::Instant;
@@ -34,8 +34,7 @@ impl Client {
         }
     }
 
-    /// Report which slots on this node have room, so that sealed volumes can be reopened. A leader running an older build answers
-    /// [`Error::Malformed`].
+    /// Report which slots on this node have room, so that sealed volumes can be reopened.
     #[runtime::boxed]
     pub async fn tell_room(&self, drives: Vec<DriveRoom>, deadline: Instant) -> Result<(), Error> {
         match self.inner.leader.ask(&LeaderRequest::Room { drives }, deadline).await? {
@@ -44,15 +43,13 @@ impl Client {
         }
     }
 
-    /// Report this node's slots that need a vacuum. A report counts for 10 s. A leader running an older build answers
-    /// [`Error::Malformed`].
+    /// Report this node's slots that need a vacuum. A report counts for 10 s.
     #[runtime::boxed]
     pub async fn tell_waste(&self, slots: Vec<crate::WastefulSlot>, deadline: Instant) -> Result<(), Error> {
         self.inner.leader.ask(&LeaderRequest::Waste { slots }, deadline).await.map(drop)
     }
 
-    /// Report this node's stray slots that hold last copies, replacing the previous report. A leader running an older build answers
-    /// [`Error::Malformed`].
+    /// Report this node's stray slots that hold last copies, replacing the previous report.
     #[runtime::boxed]
     pub async fn tell_last_copies(&self, slots: Vec<LastCopy>, deadline: Instant) -> Result<(), Error> {
         match self.inner.leader.ask(&LeaderRequest::LastCopies { slots }, deadline).await? {
@@ -81,13 +78,13 @@ impl Client {
         }
     }
 
-    /// Report this node's reads. A report counts for 15 s. A leader running an older build answers [`Error::Malformed`].
+    /// Report this node's reads. A report counts for 15 s. A leader that runs 0.4.0 or 0.5.0 answers [`Error::Malformed`].
     #[runtime::boxed]
     pub async fn tell_reads(&self, report: ReadReport, deadline: Instant) -> Result<(), Error> {
         self.inner.leader.ask(&LeaderRequest::Reads(report), deadline).await.map(drop)
     }
 
-    /// The parts of [`reading`](Self::reading). A leader running an older build knows only the longest, which then holds all garbage.
+    /// The parts of [`reading`](Self::reading). A leader that runs 0.4.0 or 0.5.0 knows only the longest, which then holds all garbage.
     #[runtime::boxed]
     pub async fn garbage_holds(&self, deadline: Instant) -> Result<GarbageHolds, Error> {
         match self.inner.leader.ask(&LeaderRequest::GarbageHolds, deadline).await {
@@ -128,13 +125,9 @@ impl Client {
         Ok(VolumeId(lacking.map(|volume| volume.id.0).min().map_or(unsealed.created, |first| first - 1)))
     }
 
-    /// Give no new volume an id up to `horizon`, the removal horizon of a drive. Safe to repeat. Does nothing below level 10, where ids
-    /// are consecutive, and soon pass it.
+    /// Give no new volume an id up to `horizon`, the removal horizon of a drive. Safe to repeat.
     #[runtime::boxed]
     pub async fn skip_volumes(&self, horizon: VolumeId, deadline: Instant) -> Result<(), Error> {
-        if self.level() < crate::feature::ID_JUMPS {
-            return Ok(());
-        }
         self.root_command(crate::root_messages::RootCommand::SkipVolumes { horizon }, deadline).await.map(drop)
     }
 
@@ -147,7 +140,7 @@ impl Client {
         }
     }
 
-    /// The root leader's count of all volumes, no older than this call. `None` if its release cannot count, or the request exceeds a frame.
+    /// The root leader's count of all volumes, no older than this call. `None` if the request exceeds a frame.
     /// The caller must then read the [`volumes`](Self::volumes).
     #[runtime::boxed]
     pub async fn tally(&self, request: TallyRequest, deadline: Instant) -> Result<Option<VolumeTally>, Error> {
@@ -155,11 +148,9 @@ impl Client {
         if protocol::wire::encode(&request).len() > protocol::limits::FRAME_META_BYTES_MAX {
             return Ok(None);
         }
-        match self.inner.leader.ask(&request, deadline).await {
-            Ok(LeaderReply::Tally(tally)) => Ok(Some(tally)),
-            Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-            Err(Error::Malformed(_)) => Ok(None),
-            Err(error) => Err(error),
+        match self.inner.leader.ask(&request, deadline).await? {
+            LeaderReply::Tally(tally) => Ok(Some(tally)),
+            other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
@@ -219,12 +210,9 @@ impl Client {
     /// Volumes whose rebuild is blocked, each with the reason. Some may have been rebuilt since.
     #[runtime::boxed]
     pub async fn waits(&self, deadline: Instant) -> Result<BTreeMap<VolumeId, String>, Error> {
-        match self.inner.leader.ask(&LeaderRequest::Waits, deadline).await {
-            Ok(LeaderReply::Waits(waits)) => Ok(waits.into_iter().collect()),
-            Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-            // A leader of an older program does not tell.
-            Err(Error::Malformed(_)) if self.level() < feature::REBUILD_WAITS => Ok(BTreeMap::new()),
-            Err(error) => Err(error),
+        match self.inner.leader.ask(&LeaderRequest::Waits, deadline).await? {
+            LeaderReply::Waits(waits) => Ok(waits.into_iter().collect()),
+            other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
@@ -240,12 +228,9 @@ impl Client {
     /// Drives that were added after bootstrap.
     #[runtime::boxed]
     pub async fn new_drives(&self, deadline: Instant) -> Result<Vec<NewDrive>, Error> {
-        match self.query(Query::NewDrives, deadline).await {
-            Ok((_, Reply::NewDrives(new))) => Ok(new),
-            Ok((_, other)) => Err(unexpected(&other)),
-            // A replica of an older program answered: there are none yet.
-            Err(Error::Malformed(_)) => Ok(Vec::new()),
-            Err(error) => Err(error),
+        match self.query(Query::NewDrives, deadline).await? {
+            (_, Reply::NewDrives(new)) => Ok(new),
+            (_, other) => Err(unexpected(&other)),
         }
     }
 }

@@ -5,7 +5,6 @@ use crate::Error;
 use crate::client::cache::CacheLookup;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::directory::accounts::{Holder, KeyOwner};
-use crate::reason::Reason;
 use crate::rows::{Identity, SALT_BYTES};
 use access::AccountId;
 use runtime::sync::Mutex;
@@ -15,7 +14,7 @@ use runtime::time::{Instant, now, timeout_at};
 pub(super) type Loads = Mutex<Option<(Instant, Result<(), Error>)>>;
 
 impl Client {
-    /// Create an identity that may do everything in the first account, at any level.
+    /// Create an identity that may do everything in the first account.
     /// The caller draws `access_key` and `salt` at random. Idempotent.
     #[runtime::boxed]
     pub async fn create_identity(
@@ -25,13 +24,6 @@ impl Client {
         salt: [u8; SALT_BYTES],
         deadline: Instant,
     ) -> Result<Identity, Error> {
-        if self.level() < 2 {
-            let command = Command::CreateIdentity { access_key: access_key.to_owned(), name: name.to_owned(), salt };
-            match self.command(command, deadline).await {
-                Err(error) if error.reason() == Some(Reason::NeedsAnOwner) => {}
-                answer => return identity_of(answer?.1),
-            }
-        }
         let holder = Holder::User { account: AccountId::FIRST, name: access_key.to_owned(), policies: None };
         self.issue_key(access_key, name, salt, &holder, deadline).await
     }

@@ -1,15 +1,16 @@
 //! The last use of access keys. A write for each request would cost too much, so a node collects uses in memory, and writes them to the
 //! root group in one command an hour. A key in use must not look idle for that hour, so a reader also asks every node.
 //!
-//! Always holds: a node forgets a use only after the root group has it, or by a crash. Nothing is sent below level 10.
+//! Always holds: a node forgets a use only after the root group has it, or by a crash.
 
 use super::Client;
+use crate::Error;
 use crate::commands::decoded;
+use crate::level::BASE_LEVEL;
 use crate::messages::leader::error_of;
 use crate::root::identities::IDENTITIES_MAX;
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
 use crate::rows::key_use::KeyUse;
-use crate::{Error, feature};
 use futures::FutureExt;
 use futures::future::join_all;
 use protocol::{NodeId, ROOT, wire};
@@ -74,7 +75,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn write_key_uses(&self, deadline: Instant) -> Result<(), Error> {
         let written = self.inner.key_uses.select(None);
-        if written.is_empty() || self.level() < feature::KEY_USES {
+        if written.is_empty() {
             return Ok(());
         }
         // It can be repeated, so it needs no session, whose writer id would take a second write.
@@ -88,7 +89,8 @@ impl Client {
     /// The last use of one key, or of all. `None` below level 10, which records none. Fails if the root group does not answer.
     #[runtime::boxed]
     pub async fn last_key_uses(&self, access_key: Option<&str>, deadline: Instant) -> Result<Option<LastUses>, Error> {
-        if self.level() < feature::KEY_USES && self.standing(deadline).await?.level < feature::KEY_USES {
+        // Queries are answered before the rise. An empty answer would then pass every key off as unused.
+        if self.level() < BASE_LEVEL && self.standing(deadline).await?.level < BASE_LEVEL {
             return Ok(None);
         }
         let nodes = Vec::from_iter(self.live_map(deadline).await?.members().map(|node| node.id));

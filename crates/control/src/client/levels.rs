@@ -1,10 +1,10 @@
 //! Client calls for the cluster's [level](crate::level).
 
 use super::{Client, pause};
+use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::directory::ClusterStanding;
-use crate::level::{BASE_LEVEL, HOLD_VARIABLE, LEVEL, Obstacle, UpgradeStatus, all_groups, fetch_hold, obstacle, refuse_older};
-use crate::{Error, feature};
+use crate::level::{BASE_LEVEL, HOLD_VARIABLE, LEVEL, Obstacle, UpgradeStatus, all_groups, fetch_hold, obstacle};
 use runtime::time::{Instant, now, sleep_until};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,10 +18,10 @@ impl Client {
         self.inner.level.load(Ordering::SeqCst)
     }
 
-    /// The cluster has reached `level`. From level 2 on, this node refuses older releases.
+    /// The cluster has reached `level`. From now on this node refuses the releases that do not know it.
     pub fn learn_level(&self, level: u32) {
         if level > self.level() {
-            refuse_older(self.inner.leader.rpc(), level);
+            self.inner.leader.rpc().refuse_below(u8::try_from(level).unwrap_or(u8::MAX));
             self.inner.level.fetch_max(level, Ordering::SeqCst);
         }
     }
@@ -89,17 +89,15 @@ impl Client {
     /// How the cluster stands now, linearizable.
     #[runtime::boxed]
     pub async fn standing(&self, deadline: Instant) -> Result<ClusterStanding, Error> {
-        match self.query_if_known(Query::Standing, deadline).await? {
-            (_, Some(Reply::Standing(standing))) => Ok(self.learn(standing)),
-            (_, Some(other)) => Err(unexpected(&other)),
-            (_, None) => Ok(ClusterStanding::default()),
+        match self.query(Query::Standing, deadline).await? {
+            (_, Reply::Standing(standing)) => Ok(self.learn(standing)),
+            (_, other) => Err(unexpected(&other)),
         }
     }
 
     /// Declare that the permissions of a recovered root group are right. Idempotent.
     #[runtime::boxed]
     pub async fn confirm_permissions(&self, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::ACCOUNTS, deadline).await?;
         self.command(Command::ConfirmPermissions, deadline).await.map(drop)
     }
 

@@ -1,12 +1,16 @@
 //! Client calls for the [live map](crate::live_map).
+//!
+//! Recoveries edit the map, so its commands [do not wait for the base level](crate::root::pause::passes_pause). They wait only for the level
+//! below which the root group would refuse them.
 
 use super::caches::FetchedMap;
 use super::{Client, pause};
+use crate::Error;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
+use crate::level::{LEVEL_5, LEVEL_7, LEVEL_8};
 use crate::live_map::{DriveFacts, Invitation, LiveMap, MapEdit, Newcomer, Resizing};
 use crate::root::volumes::PAGE_MAX;
 use crate::root_messages::RootCommand;
-use crate::{Error, feature};
 use protocol::{ClusterMap, DriveId, NodeId, Volume, VolumeId};
 use runtime::sync::watch;
 use runtime::time::Instant;
@@ -36,10 +40,9 @@ impl Client {
         self.inner.maps.subscribe()
     }
 
-    /// The map, once it can be edited. Fails as [`require_level_of`](Self::require_level_of) does.
+    /// The map, once it can be edited. [`Error::Unavailable`] if it cannot by `deadline`.
     #[runtime::boxed]
     pub async fn seeded_map(&self, deadline: Instant) -> Result<Arc<LiveMap>, Error> {
-        self.require_level_of(feature::LIVE_MAP, deadline).await?;
         loop {
             let map = self.live_map_now(deadline).await?;
             if map.head.mark.is_some() {
@@ -59,16 +62,13 @@ impl Client {
     /// As [`edit_map`](Self::edit_map), together with what [`LiveMap::resizing_for`] found. Needs level 8.
     #[runtime::boxed]
     pub async fn resize_map(&self, version: u64, resizing: Resizing, edit: MapEdit, deadline: Instant) -> Result<Arc<LiveMap>, Error> {
-        self.require_level_of(feature::VOTER_RESIZING, deadline).await?;
+        self.require_level_of(LEVEL_8, deadline).await?;
         self.map_command(Command::ResizeMap { version, resizing, edit: Some(edit) }, deadline).await
     }
 
-    /// Apply [`MapEdit::Announce`], at a cost that does not grow with the map from level 7 on.
+    /// Apply [`MapEdit::Announce`], at a cost that does not grow with the map.
     #[runtime::boxed]
     pub async fn announce(&self, node: NodeId, address: Option<String>, drives: Vec<DriveFacts>, deadline: Instant) -> Result<(), Error> {
-        if self.level() < feature::LARGE_MAPS {
-            return self.edit_map(None, MapEdit::Announce { node, address, drives }, deadline).await.map(drop);
-        }
         self.command(Command::Announce { node, address, drives }, deadline).await?;
         self.fetch_map(deadline).await.map(drop)
     }
@@ -76,7 +76,7 @@ impl Client {
     /// Store an invitation under the hash of its secret.
     #[runtime::boxed]
     pub async fn invite(&self, hash: [u8; 32], invitation: Invitation, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::LIVE_MAP, deadline).await?;
+        self.require_level_of(LEVEL_5, deadline).await?;
         self.command(Command::Invite { hash, invitation }, deadline).await.map(drop)
     }
 
@@ -119,7 +119,7 @@ impl Client {
     }
 
     async fn map_command(&self, command: Command, deadline: Instant) -> Result<Arc<LiveMap>, Error> {
-        self.require_level_of(feature::LIVE_MAP, deadline).await?;
+        self.require_level_of(LEVEL_5, deadline).await?;
         match self.command(command, deadline).await? {
             (_, Reply::Map(map)) => {
                 // Not cached: a repeated command may be answered with an old reply.
@@ -137,7 +137,8 @@ impl Client {
     }
 
     pub(super) async fn fetch_map(&self, deadline: Instant) -> Result<(Arc<LiveMap>, Arc<ClusterMap>), Error> {
-        let last = self.caches().fetched_map.clone().filter(|last| last.live.head.mark.is_some() && self.level() >= feature::LARGE_MAPS);
+        // The map is read before the rise too, and the root group lists its changes only from level 7 on.
+        let last = self.caches().fetched_map.clone().filter(|last| last.live.head.mark.is_some() && self.level() >= LEVEL_7);
         let query = last.as_ref().map_or(Query::Map, |last| Query::MapSince { revision: last.revision });
         let (revision, live) = loop {
             match self.query(query.clone(), deadline).await {
@@ -148,11 +149,6 @@ impl Client {
                 },
                 Ok((revision, Reply::Map(map))) => break (revision, *map),
                 Ok((_, other)) => return Err(unexpected(&other)),
-                // An older release answered, so no map was stored. The query after this one has the earliest revision.
-                Err(Error::Malformed(_)) if last.is_none() => {
-                    let (revision, founding) = self.founded(deadline).await?;
-                    break (revision, LiveMap::founded(&founding, &self.new_drives(deadline).await?, &self.lost_drives(deadline).await?));
-                }
                 Err(error @ Error::Unavailable(_)) => pause(deadline, error).await?,
                 Err(error) => return Err(error),
             }

@@ -4,11 +4,14 @@
 
 use super::caches::DIRECTORY;
 use super::{Client, pause};
+use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::directory::accounts::KeyOwner;
 use crate::directory::{ClusterStanding, Directory, Edit, EncodedRow, LoadedRow, StoredRow, Writes, key};
-use crate::{Error, feature};
+use crate::level::LEVEL_2;
+use crate::root::pause::passes_pause;
 use access::Caller;
+use protocol::wire;
 use runtime::time::{Instant, now, timeout_at};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -87,7 +90,7 @@ impl Client {
     }
 
     /// Change the directory. `change` reads it and notes its writes, which take effect only if nothing changed in between. Otherwise it is
-    /// called again. [Requires level 2](Self::require_level_of).
+    /// called again.
     pub async fn edit<T>(&self, deadline: Instant, change: impl FnMut(&Directory, &mut Edit) -> Result<T, Error>) -> Result<T, Error> {
         self.edit_by(Command::Edit, deadline, change).await.map(|(value, _)| value)
     }
@@ -99,7 +102,8 @@ impl Client {
         deadline: Instant,
         mut change: impl FnMut(&Directory, &mut Edit) -> Result<T, Error>,
     ) -> Result<(T, Reply), Error> {
-        self.require_level_of(feature::ACCOUNTS, deadline).await?;
+        // Recoveries edit some tables before the rise, and a store of level 1 has no directory.
+        self.require_level_of(LEVEL_2, deadline).await?;
         loop {
             let (directory, mut edit) = (self.directory_now(deadline).await?, Edit::default());
             let value = change(&directory, &mut edit)?;
@@ -107,7 +111,14 @@ impl Client {
             if writes.rows.is_empty() {
                 return Ok((value, Reply::Done));
             }
-            match self.command(command(writes), deadline).await {
+            let command = command(writes);
+            // `change` has followed the rules of the directory's level. If only the proposal waited for the rise, they would outlast it.
+            if directory.level() < self.base_level() && !passes_pause(&wire::encode(&command)) {
+                self.require_level_of(self.base_level(), deadline).await?;
+                pause(deadline, Error::Unavailable("the cluster level is being raised: try again shortly".into())).await?;
+                continue;
+            }
+            match self.command(command, deadline).await {
                 Ok((revision, reply)) => {
                     self.caches().directory.all_changed(revision);
                     return Ok((value, reply));
@@ -126,10 +137,10 @@ impl Client {
             None => self.founding(deadline).await?.map.cluster.0.to_be_bytes(),
         };
         let known = last.as_ref().map(|last| last.standing.edited);
-        let (revision, standing, index) = match self.query_if_known(Query::DirectoryIndex { known }, deadline).await? {
-            (revision, Some(Reply::DirectoryIndex(standing, index))) if standing.level >= 2 => (revision, self.learn(standing), index),
-            (_, Some(Reply::DirectoryIndex(..)) | None) => return self.load_at_first_level(cluster, deadline).await,
-            (_, Some(other)) => return Err(unexpected(&other)),
+        let (revision, standing, index) = match self.query(Query::DirectoryIndex { known }, deadline).await? {
+            (revision, Reply::DirectoryIndex(standing, index)) if standing.level >= 2 => (revision, self.learn(standing), index),
+            (_, Reply::DirectoryIndex(..)) => return self.load_at_first_level(cluster, deadline).await,
+            (_, other) => return Err(unexpected(&other)),
         };
         let rows = match (index, last) {
             (None, Some(last)) if last.standing == standing => return Ok(Some((revision, last))),

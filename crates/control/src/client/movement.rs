@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Client {
-    /// What each drive holds, and how far drains and balance are. A leader of an older release answers [`Error::Malformed`].
+    /// What each drive holds, and how far drains and balance are.
     #[runtime::boxed]
     pub async fn movement(&self, deadline: Instant) -> Result<Movement, Error> {
         match self.inner.leader.ask(&LeaderRequest::Movement, deadline).await? {

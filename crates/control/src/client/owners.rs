@@ -1,7 +1,7 @@
-//! Client calls that change accounts, users and policies. All [require level 2](Client::require_level_of), and explain a broken rule in an
-//! [`Error::Refused`].
+//! Client calls that change accounts, users and policies. All explain a broken rule in an [`Error::Refused`].
 
 use super::Client;
+use crate::Error;
 use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
 use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile, UserGroup};
@@ -12,7 +12,6 @@ use crate::directory::roles::{KeyMark, SessionMark};
 use crate::directory::tenants::{Quota, RateLimit};
 use crate::directory::{Directory, Edit, Row};
 use crate::rows::{Identity, SALT_BYTES};
-use crate::{Error, feature};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
 
@@ -89,7 +88,7 @@ impl Client {
         self.issue_described_key(access_key, name, &KeyDescription::default(), salt, holder, deadline).await
     }
 
-    /// As [`issue_key`](Self::issue_key), with a description in the same command. One that is not empty requires level 10.
+    /// As [`issue_key`](Self::issue_key), with a description in the same command.
     #[runtime::boxed]
     pub async fn issue_described_key(
         &self,
@@ -100,13 +99,9 @@ impl Client {
         holder: &Holder,
         deadline: Instant,
     ) -> Result<Identity, Error> {
-        if !description.text().is_empty() {
-            self.require_level_of(feature::KEY_DESCRIPTIONS, deadline).await?;
-        }
-        self.require_level_for(policies_of(holder), deadline).await?;
         let command = |writes| Command::IssueKey { access_key: access_key.to_owned(), name: name.to_owned(), salt, writes };
         let give = |directory: &Directory, edit: &mut Edit| {
-            description.put(directory, edit, access_key)?;
+            description.put(directory, edit, access_key);
             give_key(directory, edit, access_key, holder)
         };
         match self.edit_by(command, deadline, give).await? {
@@ -115,22 +110,20 @@ impl Client {
         }
     }
 
-    /// Replace the description of a key. Requires level 10. [`Error::NoSuchIdentity`] if the root group has no such key.
+    /// Replace the description of a key. [`Error::NoSuchIdentity`] if the root group has no such key.
     #[runtime::boxed]
     pub async fn describe_key(&self, access_key: &str, description: &KeyDescription, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::KEY_DESCRIPTIONS, deadline).await?;
         self.edit(deadline, |directory, edit| {
             directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
-            description.put(directory, edit, access_key)
+            description.put(directory, edit, access_key);
+            Ok(())
         })
         .await
     }
 
-    /// Create an identity with the keys that it had in another store. Requires level 6. Refused if the access key is taken.
+    /// Create an identity with the keys that it had in another store. Refused if the access key is taken.
     #[runtime::boxed]
     pub async fn import_key(&self, key: &ImportedKey, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::IMPORTS, deadline).await?;
-        self.require_level_for(policies_of(&key.holder), deadline).await?;
         let (access_key, salt, enabled) = (&key.access_key, key.secret.salt, key.enabled);
         let command = |writes| Command::ImportKey { access_key: access_key.clone(), name: key.label.clone(), salt, enabled, writes };
         let change = |directory: &Directory, edit: &mut Edit| {
@@ -150,7 +143,6 @@ impl Client {
             Error::Refused(why) => Error::Refused(format!("{why}. The key keeps all its rights: `keepstone access-key disable` stops it")),
             other => other,
         };
-        self.require_level_for(policies, deadline).await.map_err(warn)?;
         self.edit(deadline, |directory, edit| {
             let owner = directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
             let name = user.or(owner.user.as_deref()).unwrap_or(access_key);
@@ -177,12 +169,10 @@ impl Client {
         .map_err(warn)
     }
 
-    /// Create a user without a key, and return whether it is new. Refused if it exists with other policies. Requires level 3.
+    /// Create a user without a key, and return whether it is new. Refused if it exists with other policies.
     #[runtime::boxed]
     pub async fn create_user(&self, account: AccountId, name: &str, policies: &[String], deadline: Instant) -> Result<bool, Error> {
         check_name(name)?;
-        self.require_level_of(feature::USER_IDS, deadline).await?;
-        self.require_level_for(policies, deadline).await?;
         self.edit(deadline, |directory, edit| {
             existing(directory, account)?;
             let row = User::row_name(account, name);
@@ -213,9 +203,6 @@ impl Client {
     /// Attach a policy to a user, or detach one that the user has. `group:NAME` in place of a user is that group.
     #[runtime::boxed]
     pub async fn set_attached(&self, account: AccountId, user: &str, policy: &str, attached: bool, deadline: Instant) -> Result<(), Error> {
-        if attached {
-            self.require_level_for(&[policy.to_owned()], deadline).await?;
-        }
         self.edit(deadline, |directory, edit| {
             let holder = match Attachment::parse(user) {
                 Attachment::Group(name) => Entity::new(account, EntityKind::Group, name),
@@ -293,26 +280,6 @@ impl Client {
             Ok(())
         })
         .await
-    }
-
-    /// `bucket:NAME:read-write` and [`access::iam_ready_made`] require their level: an older gateway would deny their holders everything.
-    pub(super) async fn require_level_for(&self, policies: &[String], deadline: Instant) -> Result<(), Error> {
-        let is_new = |name: &String| matches!(name.split(':').collect::<Vec<_>>()[..], ["bucket", _, "read-write"]);
-        for name in policies {
-            if let Some(level) = access::level_of_ready_made(name).filter(|level| self.level() < *level)
-                && self.directory_now(deadline).await?.get::<StoredPolicy>(name).is_none()
-            {
-                self.require_level_of(level, deadline).await?;
-            }
-        }
-        if policies.iter().any(is_new) { self.require_level_of(feature::READ_WRITE_POLICY, deadline).await } else { Ok(()) }
-    }
-}
-
-fn policies_of(holder: &Holder) -> &[String] {
-    match holder {
-        Holder::User { policies: Some(policies), .. } => policies,
-        _ => &[],
     }
 }
 

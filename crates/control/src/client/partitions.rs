@@ -4,11 +4,11 @@
 
 use super::cache::CacheLookup;
 use super::{Client, or_stale, refresh_deadline};
+use crate::Error;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::partitions::{Border, ChildRow, ChildState, FollowedTable, PartitionStatus, PartitionTable, SplitEvidence};
 use crate::root::partitions::ENTRIES_MAX;
-use crate::{Error, feature};
 use protocol::GroupId;
 use runtime::sync::watch;
 use runtime::time::Instant;
@@ -32,7 +32,7 @@ impl Client {
         self.inner.tables.borrow().clone()
     }
 
-    /// Each other table that this client sees. From level 8 on, [`watch`](Self::watch) makes it see them promptly. After a recovery of the
+    /// Each other table that this client sees. [`watch`](Self::watch) makes it see them promptly. After a recovery of the
     /// root group, a table may lack what an earlier one had.
     pub fn partition_table_updates(&self) -> watch::Receiver<Option<Arc<PartitionTable>>> {
         self.inner.tables.subscribe()
@@ -94,19 +94,17 @@ impl Client {
         self.table_command(Command::ClaimRange { partition, recovery_number, high }, deadline).await.map(drop)
     }
 
-    /// All partitions, by id. Empty if the root leader runs an older release.
+    /// All partitions, by id.
     #[runtime::boxed]
     pub async fn partition_statuses(&self, deadline: Instant) -> Result<Vec<PartitionStatus>, Error> {
-        match self.inner.leader.ask(&LeaderRequest::PartitionStatuses, deadline).await {
-            Ok(LeaderReply::PartitionStatuses(statuses)) => Ok(statuses),
-            Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-            Err(Error::Malformed(_)) if self.level() < feature::PARTITION_SPLITS => Ok(Vec::new()),
-            Err(error) => Err(error),
+        match self.inner.leader.ask(&LeaderRequest::PartitionStatuses, deadline).await? {
+            LeaderReply::PartitionStatuses(statuses) => Ok(statuses),
+            other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
     /// Have `partition` split at any size, unless its [last active child](PartitionTable::last_active_child) is no longer `last_child`.
-    /// Only the present root leader keeps the request, for 10 minutes, so repeat it while waiting. Needs level 8.
+    /// Only the present root leader keeps the request, for 10 minutes, so repeat it while waiting.
     #[runtime::boxed]
     pub async fn request_split(
         &self,
@@ -114,7 +112,6 @@ impl Client {
         last_child: Option<GroupId>,
         deadline: Instant,
     ) -> Result<PartitionStatus, Error> {
-        self.require_level_of(feature::PARTITION_SPLITS, deadline).await?;
         match self.inner.leader.ask(&LeaderRequest::RequestSplit { partition, last_child }, deadline).await? {
             LeaderReply::PartitionStatus(status) => Ok(status),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
@@ -123,9 +120,6 @@ impl Client {
 
     /// The watch's part: fetch the table if it has changed, and give the root group what it lacks.
     pub(super) async fn follow_table(&self, deadline: Instant) -> Result<(), Error> {
-        if self.level() < feature::PARTITION_SPLITS && self.caches().remembered.is_empty() {
-            return Ok(());
-        }
         let stored = self.followed_table(deadline).await?;
         let lacking = self.caches().remembered.lacking_in(&stored.table, ENTRIES_MAX);
         // The cached table may be older than what is remembered. So the root group's is read again before anything is given.
@@ -159,17 +153,13 @@ impl Client {
     async fn fetch_table(&self, deadline: Instant) -> Result<FollowedTable, Error> {
         let mut followed = self.caches().last_table().unwrap_or_default();
         let revision = loop {
-            let answer = self.answer(Query::Partitions { after: followed.cursor }, deadline).await?;
-            match answer.result {
-                Ok(Reply::Partitions(page)) => {
+            match self.query(Query::Partitions { after: followed.cursor }, deadline).await? {
+                (revision, Reply::Partitions(page)) => {
                     if !followed.take(page) {
-                        break answer.revision;
+                        break revision;
                     }
                 }
-                Ok(other) => return Err(unexpected(&other)),
-                // An older release has answered, so no partition has split.
-                Err(Error::Malformed(_)) if self.level() < feature::PARTITION_SPLITS => break answer.revision,
-                Err(error) => return Err(error),
+                (_, other) => return Err(unexpected(&other)),
             }
         };
         followed.introduce_to(&self.inner.groups);

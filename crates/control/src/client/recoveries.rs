@@ -1,12 +1,13 @@
 //! Client calls for what follows a loss: [group recoveries](crate::rows::recoveries), forgotten volumes, and volumes beyond repair.
 
 use super::Client;
+use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
+use crate::level::LEVEL_4;
 use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::policy::move_map::excess;
 use crate::root_messages::{RootQuery, RootReply};
 use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
-use crate::{Error, feature};
 use protocol::{GroupId, Volume};
 use runtime::time::Instant;
 
@@ -20,14 +21,12 @@ impl Client {
         }
     }
 
-    /// What operators have confirmed, linearizable. Nothing, if a replica of an older release answers.
+    /// What operators have confirmed, linearizable.
     #[runtime::boxed]
     pub async fn confirmed_recoveries(&self, deadline: Instant) -> Result<ConfirmedRecoveries, Error> {
-        match self.query(Query::Recoveries, deadline).await {
-            Ok((_, Reply::Recoveries(confirmed))) => Ok(confirmed),
-            Ok((_, other)) => Err(unexpected(&other)),
-            Err(Error::Malformed(_)) => Ok(ConfirmedRecoveries::default()),
-            Err(error) => Err(error),
+        match self.query(Query::Recoveries, deadline).await? {
+            (_, Reply::Recoveries(confirmed)) => Ok(confirmed),
+            (_, other) => Err(unexpected(&other)),
         }
     }
 
@@ -42,8 +41,7 @@ impl Client {
         Ok(recoveries.is_empty() || self.confirmed_recoveries(deadline).await?.unconfirmed(recoveries).is_empty())
     }
 
-    /// The groups whose recovery is not confirmed, as far as the root leader has heard. A leader of an older release answers
-    /// [`Error::Malformed`].
+    /// The groups whose recovery is not confirmed, as far as the root leader has heard.
     #[runtime::boxed]
     pub async fn unconfirmed_recoveries(&self, deadline: Instant) -> Result<Vec<GroupId>, Error> {
         match self.inner.leader.ask(&LeaderRequest::UnconfirmedRecoveries, deadline).await? {
@@ -56,14 +54,14 @@ impl Client {
     /// each number is the last that was recorded for its group.
     #[runtime::boxed]
     pub async fn confirm_recoveries(&self, numbers: RecoveryNumbers, orphans: u64, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::RECOVERY_CONFIRMATION, deadline).await?;
+        // This command does not wait for the base level, because a recovery needs it.
+        self.require_level_of(LEVEL_4, deadline).await?;
         self.command(Command::ConfirmRecoveries { numbers, orphans }, deadline).await.map(drop)
     }
 
-    /// Enter a volume as its slot files show it, and seal it above their epoch. A known volume keeps its layout. Idempotent; needs level 4.
+    /// Enter a volume as its slot files show it, and seal it above their epoch. A known volume keeps its layout. Idempotent.
     #[runtime::boxed]
     pub async fn adopt_volume(&self, found: Volume, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::RECOVERY_CONFIRMATION, deadline).await?;
         let at_risk = excess(&*self.map(deadline).await?, found.scheme, &found.slots) > 0;
         self.command(Command::AdoptVolume(Volume { at_risk, ..found }), deadline).await.map(drop)
     }

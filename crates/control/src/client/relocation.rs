@@ -1,4 +1,4 @@
-//! Client calls about the classes of volumes, their retirement and their removal. They need level 5.
+//! Client calls about the classes of volumes, their retirement and their removal.
 
 use super::Client;
 use crate::Error;

@@ -16,16 +16,16 @@ impl Client {
         let mut all: Vec<(Bucket, BucketReplication)> = Vec::new();
         loop {
             let after = all.last().map(|(bucket, _)| bucket.name.clone()).unwrap_or_default();
-            match self.query_if_known(Query::ReplicatedBuckets { after }, deadline).await?.1 {
-                Some(Reply::ReplicatedBuckets(page)) if !page.is_empty() => all.extend(page),
-                Some(Reply::ReplicatedBuckets(_)) | None => return Ok(all),
-                Some(other) => return Err(unexpected(&other)),
+            match self.query(Query::ReplicatedBuckets { after }, deadline).await?.1 {
+                Reply::ReplicatedBuckets(page) if !page.is_empty() => all.extend(page),
+                Reply::ReplicatedBuckets(_) => return Ok(all),
+                other => return Err(unexpected(&other)),
             }
         }
     }
 
     /// The part of `link_rate` that `partition` may use on the `link` of a bucket to a remote, for the next 4 s, and at most `wanted`. All are
-    /// in bytes a second. [`Error::Malformed`] if the root leader runs an older release.
+    /// in bytes a second.
     #[runtime::boxed]
     pub async fn claim_link_rate(
         &self,
@@ -48,7 +48,7 @@ impl Client {
     }
 
     /// A time that the clocks of most root voters have reached, in milliseconds since 1970; 0 unless most were heard lately. Unlike cluster
-    /// time it does not lag after an outage, and it may go back. Needs level 6.
+    /// time it does not lag after an outage, and it may go back.
     #[runtime::boxed]
     pub async fn majority_clock_ms(&self, deadline: Instant) -> Result<u64, Error> {
         match self.inner.leader.ask(&LeaderRequest::MajorityClock, deadline).await? {

@@ -1,19 +1,18 @@
-//! Client calls that change roles and end sessions. All [require level 2](Client::require_level_of), and explain a broken rule in an
-//! [`Error::Refused`].
+//! Client calls that change roles and end sessions. All explain a broken rule in an [`Error::Refused`].
 
 use super::Client;
 use super::owners::{check_name, existing, refuse, sorted};
+use crate::Error;
 use crate::directory::Directory;
 use crate::directory::accounts::KeyOwner;
 use crate::directory::iam::{Entity, EntityKind};
 use crate::directory::roles::{KeyMark, ROLE_DURATIONS_S, Role, SessionMark};
-use crate::{Error, feature};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
 
 impl Client {
     /// Create or replace a role. A role that exists keeps its mark, and so its sessions. The principals that it trusts must exist.
-    /// A new trust policy must not be [open](Policy::open_trust). One that [reads claims](Policy::reads_claims) needs level 3.
+    /// A new trust policy must not be [open](Policy::open_trust).
     #[runtime::boxed]
     pub async fn put_role(&self, account: AccountId, name: &str, role: &Role, deadline: Instant) -> Result<(), Error> {
         check_name(name)?;
@@ -26,10 +25,6 @@ impl Client {
                 ROLE_DURATIONS_S.end()
             ));
         }
-        if trust.reads_claims() {
-            self.require_level_of(feature::OIDC_EXTENSIONS, deadline).await?;
-        }
-        self.require_level_for(&role.policies, deadline).await?;
         let (row, policies) = (Role::row_name(account, name), sorted(role.policies.clone()));
         let holder = Entity::new(account, EntityKind::Role, name);
         self.edit(deadline, |directory, edit| {

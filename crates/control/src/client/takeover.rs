@@ -9,7 +9,7 @@ use crate::commands::{Command, Query, Reply, decoded, unexpected};
 use crate::directory::binding::TrustBinding;
 use crate::directory::{Directory, Edit, LoadedRow, Row, key};
 use crate::rows::bucket_access::bound_text;
-use crate::{AccessPart, BucketState, BucketView, Error, Identity, Root, Tags, feature};
+use crate::{AccessPart, BucketState, BucketView, Error, Identity, Root, Tags};
 use access::Incarnation;
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
@@ -46,7 +46,7 @@ pub struct BucketSettings {
 #[derive(Default)]
 pub struct ExportedSettings(MemoryRows);
 
-/// Exists from a takeover's first write to its last. A disk format; needs level 8.
+/// Exists from a takeover's first write to its last. A disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UnfinishedTakeover {
     /// The revision at which its users and roles begin, and its policies are bound.
@@ -171,10 +171,9 @@ impl Client {
         })
     }
 
-    /// Suspends all permissions until they are [confirmed](Self::confirm_permissions), and records the takeover. Needs level 8. Safe to repeat.
+    /// Suspends all permissions until they are [confirmed](Self::confirm_permissions), and records the takeover. Safe to repeat.
     #[runtime::boxed]
     pub async fn begin_takeover(&self, takeover: &UnfinishedTakeover, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::TAKEOVERS, deadline).await?;
         self.command(Command::SuspendPermissions, deadline).await?;
         let put = |_: &Directory, edit: &mut Edit| {
             edit.put(UNFINISHED, takeover);

@@ -3,7 +3,7 @@
 use super::Client;
 use crate::root::buckets::LIST_BUCKETS_MAX;
 use crate::root_messages::{RootQuery, RootReply};
-use crate::{Bucket, Directory, Error, feature};
+use crate::{Bucket, Directory, Error};
 use access::AccountId;
 use runtime::time::{Instant, now};
 use std::sync::Arc;
@@ -14,12 +14,9 @@ const WAIT: Duration = Duration::from_secs(1);
 
 impl Client {
     /// The directory to take quotas and rate limits from. They grant nothing, so without the root the last copy serves at once, however
-    /// old. `None` below level 5, or if none could ever be loaded.
+    /// old. `None` if none could ever be loaded.
     #[runtime::boxed]
     pub async fn directory_for_limits(&self) -> Option<Arc<Directory>> {
-        if self.level() < feature::QUOTAS {
-            return None;
-        }
         let known = self.caches().directory();
         match known {
             Some(known) if !known.is_due || !self.caches().is_live(now()) => Some(known.value),
@@ -33,12 +30,9 @@ impl Client {
     pub async fn buckets_of(&self, account: AccountId, after: &str, max: usize, deadline: Instant) -> Result<Vec<Bucket>, Error> {
         let (mut owned, mut next) = (Vec::new(), Some(after.to_owned()));
         while let Some(after) = next.filter(|_| owned.len() < max) {
-            let page = match self.root_query(RootQuery::BucketsOf { account, after: after.clone() }, deadline).await {
-                Ok((_, RootReply::Buckets(page))) => page,
-                Ok((_, other)) => return Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-                // An older release lists only the buckets of all accounts.
-                Err(Error::Malformed(_)) => self.list_buckets(&after, u32::MAX, deadline).await?,
-                Err(error) => return Err(error),
+            let page = match self.root_query(RootQuery::BucketsOf { account, after }, deadline).await? {
+                (_, RootReply::Buckets(page)) => page,
+                (_, other) => return Err(Error::Malformed(format!("unexpected answer {other:?}"))),
             };
             next = page.get(LIST_BUCKETS_MAX - 1).map(|last| last.name.clone());
             owned.extend(page.into_iter().filter(|bucket| AccountId::of_bucket_owner(&bucket.owner) == account));

@@ -3,7 +3,7 @@
 use super::doubts::DEFERRAL_MAX;
 use super::{Client, or_stale, refresh_deadline};
 use crate::trust::{Basis, Distrust, Purpose, Trust, judge};
-use crate::{DivergedReplica, Doubt, Error, MissedRestoreRow, feature};
+use crate::{DivergedReplica, Doubt, Error, MissedRestoreRow};
 use protocol::{GroupId, ROOT};
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +58,6 @@ impl Client {
         }
         let mut relatives = Vec::new();
         if let Some(partition) = purpose.partition()
-            && directory.level() >= feature::PARTITION_SPLITS
             && !(Doubt::unconfirmed(&directory).is_empty()
                 && DivergedReplica::unconfirmed(&directory).is_empty()
                 && directory.all::<MissedRestoreRow>().iter().all(|(_, row)| row.is_confirmed))

@@ -3,9 +3,10 @@
 //! Always holds: what is missing grants nothing. A key without an owner is nobody's, and a policy that is missing or unreadable denies
 //! everything.
 
+use crate::Error;
+use crate::commands::LEVEL_3;
 use crate::directory::iam::{Entity, EntityKind};
 use crate::directory::{Directory, Row, key};
-use crate::{Error, feature};
 use access::{AccountId, Caller, CanonicalId, Kind, Ownership, Policy, Principal, PublicAccessBlock};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -113,7 +114,7 @@ impl KeyOwner {
     /// The row of the user, if that goes with its last key `access_key`. A user that is named after its key was never asked for.
     /// The root group applies this rule, so it never changes.
     pub(crate) fn row_ending_with(&self, access_key: &str, level: u32) -> Option<String> {
-        self.user_row().filter(|_| level < feature::USER_IDS || self.user.as_deref() == Some(access_key))
+        self.user_row().filter(|_| level < LEVEL_3 || self.user.as_deref() == Some(access_key))
     }
 }
 

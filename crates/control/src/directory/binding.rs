@@ -4,12 +4,12 @@
 //! the revision of the directory in which its principals were found. A namesake begins after that revision. So it inherits nothing, however
 //! old a gateway's copy of the policy is. What is older than level 3 has revision 0 on both sides, and so keeps its meaning.
 
+use crate::Error;
 use crate::directory::accounts::User;
 use crate::directory::iam::{Entity, EntityKind, Profile};
 use crate::directory::roles::Role;
 use crate::directory::{Directory, Edit, Row, key};
 use crate::rows::bucket_access::refusals::INVALID_PRINCIPAL;
-use crate::{Error, feature};
 use access::{AccountId, Incarnation, NamedPrincipal, Policy};
 use serde::{Deserialize, Serialize};
 
@@ -31,9 +31,6 @@ impl Row for TrustBinding {
 impl Directory {
     /// The revision to store with `policy`; `None` if it needs none. [`Error::Refused`] if one of its principals does not exist.
     pub(crate) fn bind(&self, policy: &Policy) -> Result<Option<u64>, Error> {
-        if self.standing.level < feature::USER_IDS {
-            return Ok(None);
-        }
         if let Some(missing) = policy.named_principals().find(|named| self.since(*named).is_none()) {
             return Err(Error::Refused(format!("{INVALID_PRINCIPAL}: {missing} does not exist. Create it first, or leave it out")));
         }
@@ -83,7 +80,7 @@ impl Directory {
 impl Edit {
     /// Create or replace a user or role. A new one gets an incarnation.
     pub(crate) fn put_principal<R: Row>(&mut self, directory: &Directory, row: &str, value: &R) {
-        if directory.standing.level >= feature::USER_IDS && directory.get::<R>(row).is_none() {
+        if directory.get::<R>(row).is_none() {
             self.put(&key::<R>(row), &Incarnation { since: directory.standing.edited + 1, id: runtime::entropy::u64().to_be_bytes() });
         }
         self.put(row, value);

@@ -15,7 +15,7 @@ const NAME: &str = "last";
 /// So many fit into a row. The orphans of older writers are left to the next confirmation.
 const WRITERS_MAX: usize = 4000;
 
-/// A row of [level 10](crate::feature::DOUBTS). The order of its fields is a disk format.
+/// A row of level 10. The order of its fields is a disk format.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CountedOrphans {
     blobs: u64,

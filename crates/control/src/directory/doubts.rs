@@ -14,7 +14,7 @@ use protocol::{GroupId, NodeId, ROOT, VolumeId, WriterId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A row of [level 10](crate::feature::DOUBTS). The order of its fields is a disk format. Displayed as one sentence without a full stop.
+/// A row of level 10. The order of its fields is a disk format. Displayed as one sentence without a full stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Doubt {
     /// The group whose metadata is in doubt.

@@ -1,7 +1,6 @@
 //! [`KeyDescription`]: what an access key is for, in its owner's words. It decides no right.
 
 use super::{Directory, Edit, Row};
-use crate::{Error, feature};
 use serde::{Deserialize, Serialize};
 
 /// As in MinIO, whose descriptions are imported.
@@ -34,30 +33,20 @@ impl KeyDescription {
         &self.0
     }
 
-    /// Gives it to `access_key`, which must exist after `edit`. Below level 10, all but an empty one are [`Error::Refused`].
-    pub fn put(&self, directory: &Directory, edit: &mut Edit, access_key: &str) -> Result<(), Error> {
-        if !self.0.is_empty() && directory.level() < feature::KEY_DESCRIPTIONS {
-            return Err(Error::Refused("the description of a key needs cluster level 10: leave it out, or finish the upgrade".into()));
-        }
+    /// Gives it to `access_key`, which must exist after `edit`.
+    pub fn put(&self, directory: &Directory, edit: &mut Edit, access_key: &str) {
         edit.put_unless_default(directory, access_key, self);
-        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::directory::{ClusterStanding, EncodedRow};
+    use crate::directory::EncodedRow;
 
     #[test]
-    fn a_description_is_one_short_line_that_waits_for_its_level() {
+    fn a_description_is_one_short_line() {
         assert_eq!(["é".repeat(128), "x".repeat(257), "a\nb".into()].map(|text| KeyDescription::new(&text).is_ok()), [true, false, false]);
         assert_eq!(EncodedRow::of(&KeyDescription::new("d").unwrap()).0, [1, 1, b'd']);
-        for (level, text, written) in [(9, "", Some(0)), (9, "d", None), (10, "d", Some(1))] {
-            let directory = Directory::new([0; 16], ClusterStanding { level, ..ClusterStanding::default() }, [].into());
-            let mut edit = Edit::default();
-            let outcome = KeyDescription::new(text).unwrap().put(&directory, &mut edit, "key");
-            assert_eq!(outcome.ok().map(|()| edit.rows.len()), written);
-        }
     }
 }

@@ -3,9 +3,9 @@
 //! Always holds: no other Allow stays. Deny statements are copied into inline policies, since a group or a policy that stayed attached
 //! could gain an Allow later. If a Deny cannot be kept, the restriction is refused.
 
+use crate::Error;
 use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile};
 use crate::directory::{Directory, Edit};
-use crate::{Error, feature};
 use access::{Policy, only_denials};
 use std::collections::BTreeSet;
 
@@ -112,9 +112,6 @@ impl<'a> Restriction<'a> {
 
     /// If another document has the name, a number is added to it.
     fn add_inline(&mut self, name: &str, text: String) -> Result<(), String> {
-        if self.directory.standing.level < feature::IAM_API {
-            return Err("an inline policy needs cluster level 8".to_owned());
-        }
         // The copy keeps the reading of its original: a new mark could lift a Deny.
         Policy::parse_with_iam(&text)
             .and_then(|policy| policy.text_to_store(&text, self.directory.level()))

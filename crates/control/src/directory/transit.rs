@@ -7,7 +7,7 @@
 //! - No row holds a token.
 
 use super::key_ring::{RingKey, record};
-use crate::{Client, Directory, Edit, Error, Row, feature};
+use crate::{Client, Directory, Edit, Error, Row};
 use protocol::encryption::{DEFAULT_KEY, Fingerprint, MasterKey};
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
@@ -71,10 +71,9 @@ impl Directory {
 }
 
 impl Client {
-    /// Records the Transit engine, in the place of any other. Refused below level 10.
+    /// Records the Transit engine, in the place of any other.
     #[runtime::boxed]
     pub async fn set_transit_engine(&self, engine: &TransitEngine, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::TRANSIT_KEYS, deadline).await?;
         let set = |_: &Directory, edit: &mut Edit| {
             edit.put(ENGINE, engine);
             Ok(())

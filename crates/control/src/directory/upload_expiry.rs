@@ -3,7 +3,7 @@
 //! Always holds: without the row no upload ends. Only an operator or a node that has just bootstrapped the cluster writes it, so an upgrade
 //! deletes nothing.
 
-use crate::{Client, Directory, Edit, Error, Row, feature};
+use crate::{Client, Directory, Edit, Error, Row};
 use protocol::lifecycle::DAY_MS;
 use runtime::time::{Instant, now, sleep};
 use serde::{Deserialize, Serialize};
@@ -37,9 +37,8 @@ impl Client {
         Ok(self.directory_now(deadline).await?.get::<UploadExpiry>(NAME).map(|row| *row).unwrap_or_default())
     }
 
-    /// Replace the setting. It also applies to uploads that have already begun. Needs level 5.
+    /// Replace the setting. It also applies to uploads that have already begun.
     pub async fn set_upload_expiry(&self, expiry: UploadExpiry, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::UPLOAD_EXPIRY, deadline).await?;
         let put = |_: &Directory, edit: &mut Edit| {
             edit.put(NAME, &expiry);
             Ok(())
@@ -55,7 +54,7 @@ impl Client {
             }
             Ok(())
         };
-        while self.level() < feature::UPLOAD_EXPIRY || self.edit(now() + WAIT, put).await.is_err() {
+        while self.edit(now() + WAIT, put).await.is_err() {
             sleep(PAUSE).await;
         }
     }

@@ -7,8 +7,7 @@
 //! back. The rise needs only a quorum of the root group, which serving needs anyway.
 //!
 //! # What code may assume
-//! - **From a node's start:** its own `Rpc` reaches only nodes of 0.4.0 or later, which know all messages and formats of the base.
-//!   That does not hold for an `Rpc` under an operator's id, which commands and the first steps of a start use.
+//! - **Every `Rpc`** reaches only nodes of 0.4.0 or later, which know all messages and formats of the base.
 //! - **A command that a leader of this release takes** is applied at the base version of its group, or a later one.
 //! - **The root group has been at the base level** once any of these has happened:
 //!   - `serve_s3` has begun, and with it the gateway and its jobs;
@@ -29,7 +28,7 @@
 use super::{LEVEL_10, Obstacle, ask_node, command_version, fetch_hold};
 use protocol::{GroupId, NodeId};
 use runtime::rpc::{HandshakeReason, Rpc};
-use runtime::time::Instant;
+use runtime::time::{Instant, timeout_at};
 
 /// The lowest level at which this release serves.
 pub const BASE_LEVEL: u32 = LEVEL_10;
@@ -48,13 +47,14 @@ pub fn base_version(group: GroupId) -> u32 {
     command_version(group, BASE_LEVEL)
 }
 
-/// `None` also if `node` does not answer by `until`. `rpc` must [refuse](Rpc::refuse_below) the releases below the base.
+/// `None` also if `node` does not answer by `until`.
 pub async fn fetch_base_objection(rpc: &Rpc, node: NodeId, until: Instant) -> Option<BaseObjection> {
     match ask_node(rpc, node, BASE_LEVEL, until).await {
         // A node of 0.4.0 or 0.5.0 announces level 10 in the handshake even if it holds level 9.
         Ok(Some(Obstacle::Older(_))) => Some(fetch_hold(rpc, node, until).await.map_or(BaseObjection::Older, |_| BaseObjection::Holds)),
         Err(error) if HandshakeReason::decode(&error.to_string()) == Some(HandshakeReason::OlderPeer) => Some(BaseObjection::Older),
-        Ok(_) | Err(_) => None,
+        Err(_) => timeout_at(until, rpc.runs_first_release(node)).await.is_ok_and(|is_first| is_first).then_some(BaseObjection::Older),
+        Ok(_) => None,
     }
 }
 

@@ -9,10 +9,10 @@ pub(super) mod reconciliation;
 pub(crate) mod replication_row;
 pub mod settings;
 
-use super::{Counters, Verdict, decode_row, map, map_rows, tables};
+use super::{Counters, Verdict, decode_row, map, map_rows, rule_levels, tables};
 use crate::commands::Reply;
 use crate::policy::allocator::mix;
-use crate::{Bootstrap, Bucket, BucketAccess, BucketState, Error, feature, refusals};
+use crate::{Bootstrap, Bucket, BucketAccess, BucketState, Error, refusals};
 use consensus::{Rows, RowsMut};
 use protocol::{BucketId, Lineages, Versioning, wire};
 
@@ -54,7 +54,7 @@ pub(super) fn begin_create(
     let Some(bootstrap) = decode_row::<Bootstrap>(rows.get(map::BOOTSTRAP)) else {
         return Err(Error::Unavailable("the cluster is not founded yet".into()));
     };
-    let is_ninth_level = tables::standing(rows).level >= feature::MANY_BUCKETS;
+    let is_ninth_level = tables::standing(rows).level >= rule_levels::MANY_BUCKETS;
     let limit = if is_ninth_level { BUCKETS_MAX } else { LEVEL_8_BUCKETS_MAX };
     let bucket = match find_mut(rows, &name) {
         // Until a deletion ends the bucket is there: a second creation must not win without it.

@@ -4,12 +4,12 @@
 
 use super::buckets::{access_row, settings};
 use super::time::{self, ClockRow};
-use super::{Counters, Verdict, invitations, recoveries, tables};
+use super::{Counters, Verdict, invitations, recoveries, rule_levels, tables};
+use crate::Error;
 use crate::catch_up::{CatchUp, NotedReadings};
 use crate::clock::{ClockAcceptance, ClockDoubt, ClockStatus};
 use crate::directory::backups::{self, BackupCatalog};
 use crate::root_messages::RootReply;
-use crate::{Error, feature};
 use consensus::{Rows, RowsMut};
 
 /// Accept the gap between cluster time, which must still be `cluster_ms`, and clocks that show `clocks_ms`.
@@ -39,8 +39,8 @@ pub(super) fn query(rows: &Rows<'_>, clocks_ms: Option<u64>) -> ClockStatus {
     let has_deadlines = || find_deadline(tables::find_in(rows, backups::NAME), |from, to, visit| rows.scan(from, to, visit));
     let level = tables::query_standing(rows).level;
     let status = time::status(|key| rows.get(key), clocks_ms);
-    let measured = if level >= feature::CLOCK_JUMPS { status } else { status.by_cluster_time() };
-    let judged = measured.judged(time::jumped_from_ms(|key| rows.get(key)), || level >= feature::CLOCK_ACCEPTANCE && has_deadlines());
+    let measured = if level >= rule_levels::CLOCK_JUMPS { status } else { status.by_cluster_time() };
+    let judged = measured.judged(time::jumped_from_ms(|key| rows.get(key)), || level >= rule_levels::CLOCK_ACCEPTANCE && has_deadlines());
     ClockStatus { doubt: judged.doubt, ..status }
 }
 
@@ -57,7 +57,7 @@ pub(super) fn query_catch_up(rows: &Rows<'_>) -> CatchUp {
 /// Whether the store has a bucket with object lock, a lifecycle, or a backup with a hold. Below level 9 none counts, as
 /// nothing can be accepted.
 pub(super) fn has_deadlines(rows: &RowsMut<'_>) -> bool {
-    tables::standing(rows).level >= feature::CLOCK_ACCEPTANCE
+    tables::standing(rows).level >= rule_levels::CLOCK_ACCEPTANCE
         && find_deadline(tables::find(rows, backups::NAME), |from, to, visit| rows.scan(from, to, visit))
 }
 

@@ -9,10 +9,10 @@
 //! - A replica id is never reused, even if its replica never joined.
 //! - No two replicas of a group share a drive, unless one replaces the other. A lost drive gets none.
 
-use super::{Counters, Verdict, decode_row, drives, map, numbered, tables};
+use super::{Counters, Verdict, decode_row, drives, map, numbered, rule_levels, tables};
 use crate::commands::{Reply, VERSION_6};
 use crate::rows::{Group, Replacement};
-use crate::{Bootstrap, Error, MapDrive, feature, place_replicas};
+use crate::{Bootstrap, Error, MapDrive, place_replicas};
 use consensus::members::ID_STEP_MAX;
 use consensus::{GroupSpec, Members, ReplicaPlace, Rows, RowsMut};
 use protocol::{DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId, wire};
@@ -106,7 +106,7 @@ pub(super) fn begin_dismiss(rows: &mut RowsMut<'_>, counters: &mut Counters, gro
         return Ok(Verdict::Unchanged(Reply::Group(row)));
     }
     let may_shrink =
-        row.is_oversized() && row.replacing.is_none() && !row.doubtful && tables::standing(rows).level >= feature::VOTER_RESIZING;
+        row.is_oversized() && row.replacing.is_none() && !row.doubtful && tables::standing(rows).level >= rule_levels::VOTER_RESIZING;
     let Some(enters) = row.voters.iter().copied().find(|voter| may_shrink && voter.replica == leaves) else {
         return Err(Error::Refused(format!("group {group} cannot do without replica {leaves} now")));
     };

@@ -4,11 +4,11 @@
 //! (`keys::secret_keys`). Rows, logs and snapshots alone reveal nothing about it. The proposer draws all random values; replicas draw
 //! none. Each generation has its own salt. [Imported](crate::directory::imported_keys) secret keys are in the directory, encrypted.
 
-use super::{Verdict, decode_row, tables, time};
+use super::{Verdict, decode_row, rule_levels, tables, time};
+use crate::Error;
 use crate::commands::Reply;
 use crate::directory::imported_keys;
 use crate::rows::{Identity, SALT_BYTES};
-use crate::{Error, feature};
 use consensus::{Rows, RowsMut};
 use protocol::wire;
 
@@ -65,7 +65,7 @@ pub(super) fn insert(rows: &mut RowsMut<'_>, identity: Identity) -> Result<Verdi
         let same = Identity { created_ms: known.created_ms, ..identity } == known;
         return if same { Ok(Verdict::Unchanged(Reply::Identity(known))) } else { Err(Error::Refused("the access key is taken".into())) };
     }
-    let limit = if tables::standing(rows).level >= feature::MANY_ACCESS_KEYS { IDENTITIES_MAX } else { LEVEL_8_IDENTITIES_MAX };
+    let limit = if tables::standing(rows).level >= rule_levels::MANY_ACCESS_KEYS { IDENTITIES_MAX } else { LEVEL_8_IDENTITIES_MAX };
     if access_keys(rows).len() >= limit {
         return Err(Error::TooManyIdentities { limit: limit as u64 });
     }

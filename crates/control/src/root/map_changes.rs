@@ -3,8 +3,7 @@
 //! Always holds: every change after the log's base revision is listed. A recovery of the root group ends the log, because nodes may know
 //! changes that the group forgot. The next log has a base above all their revisions.
 
-use super::{counters, decode_row, numbered, tables};
-use crate::feature;
+use super::{counters, decode_row, numbered, rule_levels, tables};
 use consensus::{Rows, RowsMut};
 use protocol::{DriveId, NodeId, wire};
 use serde::{Deserialize, Serialize};
@@ -31,7 +30,7 @@ pub(super) struct ChangedMapRows {
 
 /// List what the command that is being applied has changed. At most once a command.
 pub(super) fn record(rows: &mut RowsMut<'_>, changed: &ChangedMapRows) {
-    if tables::standing(rows).level < feature::LARGE_MAPS {
+    if tables::standing(rows).level < rule_levels::LARGE_MAPS {
         return;
     }
     let revision = counters(rows).revision + 1;

@@ -5,10 +5,10 @@
 
 use super::map_rows::{Scan, excerpt, head, limits, load, not_seeded, query_delta, query_head, store, stored, update};
 use super::volumes::{self, index, uses, works};
-use super::{Counters, SKIPPED, Verdict, decode_row, drives, groups, map, tables};
+use super::{Counters, SKIPPED, Verdict, decode_row, drives, groups, map, rule_levels, tables};
+use crate::Error;
 use crate::commands::Reply;
 use crate::live_map::{DriveFacts, LiveMap, MapDrive, MapEdit, MapHead, Membership, Resizing};
-use crate::{Error, feature};
 use consensus::{Rows, RowsMut};
 use protocol::NodeId;
 
@@ -17,7 +17,7 @@ pub(super) fn seed(rows: &mut RowsMut<'_>, counters: &Counters, mark: u128) -> R
     if let Ok(map) = stored(rows) {
         return Ok(Verdict::Unchanged(Reply::Map(Box::new(map))));
     }
-    if tables::standing(rows).level < feature::LIVE_MAP {
+    if tables::standing(rows).level < rule_levels::LIVE_MAP {
         return Err(not_seeded());
     }
     let scan: Scan = &|from, to, visit| rows.scan(from, to, visit);
@@ -60,7 +60,7 @@ pub(super) fn resize(
     edit: Option<&MapEdit>,
 ) -> Result<Verdict, Error> {
     // An older replica of a partition could not read the dismissal of a voter.
-    if tables::standing(rows).level < feature::VOTER_RESIZING {
+    if tables::standing(rows).level < rule_levels::VOTER_RESIZING {
         return Err(Error::Unavailable("the number of voters cannot be set before level 8".into()));
     }
     let before = stored(rows)?;

@@ -1,10 +1,10 @@
 //! How the root group stores the [live map](crate::live_map): a head, and a row for each node and drive.
 
 use super::map_changes::{self, ChangedMapRows};
-use super::{Verdict, decode_row, numbered, tables};
+use super::{Verdict, decode_row, numbered, rule_levels, tables};
+use crate::Error;
 use crate::commands::Reply;
 use crate::live_map::{LiveMap, MapDelta, MapDrive, MapHead, MapLimits, MapNode};
-use crate::{Error, feature};
 use consensus::{Rows, RowsMut};
 use protocol::{DriveId, NodeId, wire};
 use serde::de::DeserializeOwned;
@@ -60,13 +60,13 @@ pub(super) fn store(rows: &mut RowsMut<'_>, before: &LiveMap, after: LiveMap) ->
 }
 
 fn reply(rows: &RowsMut<'_>, map: LiveMap) -> Reply {
-    let is_left_out = tables::standing(rows).level >= feature::LARGE_MAPS
+    let is_left_out = tables::standing(rows).level >= rule_levels::LARGE_MAPS
         && wire::encode(&map).len() > runtime::shrinkable("map-reply", REPLY_BYTES_MAX, 0);
     if is_left_out { Reply::Done } else { Reply::Map(Box::new(map)) }
 }
 
 pub(super) fn limits(rows: &RowsMut<'_>) -> MapLimits {
-    if tables::standing(rows).level >= feature::LARGE_MAPS { MapLimits::FROM_LEVEL_7 } else { MapLimits::BELOW_LEVEL_7 }
+    if tables::standing(rows).level >= rule_levels::LARGE_MAPS { MapLimits::FROM_LEVEL_7 } else { MapLimits::BELOW_LEVEL_7 }
 }
 
 /// What changed after `revision`, if that is known.

@@ -2,7 +2,8 @@
 //!
 //! Always holds at level 2: an identity and its owner come and go in one command, and the account of every bucket exists.
 
-use super::{Counters, Verdict, buckets, identities, key_uses, tables};
+use super::{Counters, Verdict, buckets, identities, key_uses, rule_levels, tables};
+use crate::Error;
 use crate::commands::{LEVEL_2, LEVEL_3, Reply};
 use crate::directory::accounts::{Account, KeyOwner, User};
 use crate::directory::iam::{KeyExpiry, Profile};
@@ -11,7 +12,6 @@ use crate::directory::key_description::KeyDescription;
 use crate::directory::roles::KeyMark;
 use crate::directory::{EncodedRow, KEY_BYTES_MAX, ROW_BYTES_MAX, Row, Writes, key};
 use crate::rows::{Identity, SALT_BYTES};
-use crate::{Error, feature};
 use access::Incarnation;
 use consensus::RowsMut;
 
@@ -29,7 +29,7 @@ pub(super) fn enter_second_level(rows: &mut RowsMut<'_>, counters: &Counters) ->
 
 /// Enter level 3. It counts as an edit, so that no edit that was made by the rules of level 2 is applied afterwards.
 pub(super) fn enter_third_level(rows: &mut RowsMut<'_>, counters: &Counters) -> Verdict {
-    if tables::standing(rows).level >= feature::USER_IDS {
+    if tables::standing(rows).level >= rule_levels::USER_IDS {
         return Verdict::Unchanged(Reply::Done);
     }
     enter_second_level(rows, counters);

@@ -7,10 +7,10 @@
 //!   abandons a split only on the word of the parent's log.
 
 use super::map_rows::Scan;
-use super::{Verdict, decode_row, groups, map, numbered, tables, time};
+use super::{Verdict, decode_row, groups, map, numbered, rule_levels, tables, time};
+use crate::Error;
 use crate::commands::Reply;
 use crate::partitions::{Border, ChildRow, ChildState, PartitionTable, RangeClaim, SplitEvidence, TableCursor, TablePage, partitions_max};
-use crate::{Error, feature};
 use consensus::{Members, Rows, RowsMut};
 use protocol::{DriveId, GroupId, Lineages, wire};
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ pub(super) fn begin(
     drives: &[DriveId],
 ) -> Result<Verdict, Error> {
     let level = tables::standing(rows).level;
-    if level < feature::PARTITION_SPLITS {
+    if level < rule_levels::PARTITION_SPLITS {
         return Err(Error::Refused("no partition splits before level 8".into()));
     }
     let (head, before) = (gathered_head(rows)?, stored(rows));

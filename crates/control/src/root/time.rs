@@ -11,11 +11,11 @@
 //!
 //! Delayed readings do no harm, because cluster time is a lower bound.
 
-use super::{Verdict, counters, decode_row, tables};
+use super::{Verdict, counters, decode_row, rule_levels, tables};
+use crate::Error;
 use crate::clock::{BEHIND_MS_MAX, ClockAcceptance, ClockDoubt, ClockStatus};
 use crate::commands::{Reply, VERSION_11, VERSION_12};
 use crate::root_messages::RootReply;
-use crate::{Error, feature};
 use bytes::Bytes;
 use consensus::RowsMut;
 use protocol::limits::SUSPECT_AFTER;
@@ -135,7 +135,10 @@ fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64, has_d
     let mut row = ClockRow { clocks_ms, acceptance: status.acceptance };
     // From this step on, a new lifecycle stops no time and brings no acceptance. It must not find the ages of clocks that were slow.
     let ends_long_gap = (BEHIND_MS_MAX + 1..=BEHIND_MS_MAX + STEP_MS_MAX).contains(&shown.saturating_sub(status.cluster_ms));
-    if ends_long_gap && status.doubt.is_none() && status.accepted_ms.is_none() && tables::standing(rows).level >= feature::CLOCK_ACCEPTANCE
+    if ends_long_gap
+        && status.doubt.is_none()
+        && status.accepted_ms.is_none()
+        && tables::standing(rows).level >= rule_levels::CLOCK_ACCEPTANCE
     {
         row.acceptance = Some(ClockAcceptance::new(counters(rows).revision + 1, row.acceptance, 0));
     }

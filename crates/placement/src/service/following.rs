@@ -133,11 +133,10 @@ impl RootLeader {
 
     /// The map, unless it is still that of `known`.
     async fn read_map(&self, known: &StoredCluster, lost: &[DriveId], deadline: Instant) -> Result<Option<LiveMap>, Error> {
-        let query = match self.read(Query::MapVersion, deadline).await {
-            // An older replica does not know the query, and then no map is stored either.
-            Ok((_, Reply::MapVersion(0))) | Err(Error::Malformed(_)) => Query::NewDrives,
-            Ok((_, Reply::MapVersion(version))) if known.is_seeded() && version == known.live.head.version => return Ok(None),
-            answer => answer.map(|_| Query::Map)?,
+        let query = match self.read(Query::MapVersion, deadline).await? {
+            (_, Reply::MapVersion(0)) => Query::NewDrives,
+            (_, Reply::MapVersion(version)) if known.is_seeded() && version == known.live.head.version => return Ok(None),
+            _ => Query::Map,
         };
         let live = match self.read(query, deadline).await? {
             (_, Reply::NewDrives(new)) => LiveMap::founded(&known.founding, &new, lost),

@@ -3,11 +3,9 @@
 
 use super::{RootLeader, WORK};
 use control::commands::{Command, Query, Reply, unexpected};
-use control::level::{
-    AWAY, BASE_LEVEL, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, obstacle, of_nodes, send_permits,
-};
+use control::level::{AWAY, BASE_LEVEL, LEVEL, LEVEL_5, LEVEL_9, obstacle, of_nodes, send_permits};
 use control::root_messages::RootCommand;
-use control::{Bootstrap, Error, PartitionTable, feature};
+use control::{Bootstrap, Error, PartitionTable};
 use protocol::NodeId;
 use runtime::rpc::Rpc;
 use runtime::time::{Instant, now, sleep};
@@ -32,7 +30,7 @@ pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
         pause = (pause + pause / 16).min(PAUSE_MAX);
         let Some(term) = root_leader.term().filter(|term| Some(*term) != reached_in) else { continue };
         let raised = root_leader.try_to_raise(&rpc).await;
-        // A cluster that cannot rise beyond level 5 needs its map too.
+        // A cluster that is held below the highest level needs its map too.
         match raised.and(root_leader.seed_map(&rpc).await) {
             Ok(()) => reached_in = Some(term),
             Err(error) => tracing::debug!(%error, "the cluster's level is not raised yet"),
@@ -60,8 +58,7 @@ impl RootLeader {
 
     /// Store the map, and index the volumes that are older.
     async fn seed_map(&self, rpc: &Rpc) -> Result<(), Error> {
-        if !matches!(self.read(Query::Standing, now() + WORK).await?, (_, Reply::Standing(standing)) if standing.level >= feature::LIVE_MAP)
-        {
+        if !matches!(self.read(Query::Standing, now() + WORK).await?, (_, Reply::Standing(standing)) if standing.level >= LEVEL_5) {
             return Ok(());
         }
         // A recovered root group may have forgotten the mark that the nodes have.
@@ -79,17 +76,11 @@ impl RootLeader {
 
     async fn enter(&self, level: u32) -> Result<(), Error> {
         let command = match level {
-            LEVEL_2 => Command::EnterSecondLevel,
-            LEVEL_3 => Command::EnterThirdLevel,
-            LEVEL_4 => Command::EnterFourthLevel,
-            LEVEL_5 => Command::EnterFifthLevel,
-            LEVEL_6 => Command::EnterSixthLevel,
-            LEVEL_7 => Command::EnterSeventhLevel,
-            LEVEL_8 => Command::EnterEighthLevel,
-            LEVEL_9 => return self.propose_root(RootCommand::EnterNinthLevel, now() + WORK).await.map(drop),
-            _ => return self.propose_root(RootCommand::EnterTenthLevel, now() + WORK).await.map(drop),
+            ..LEVEL_9 => return Err(Error::Unavailable("some group has not raised its command version yet".into())),
+            LEVEL_9 => RootCommand::EnterNinthLevel,
+            _ => RootCommand::EnterTenthLevel,
         };
-        self.propose(command, now() + WORK).await.map(drop)
+        self.propose_root(command, now() + WORK).await.map(drop)
     }
 
     /// Let the groups take the command versions of the highest level above `present` that all nodes agree to.

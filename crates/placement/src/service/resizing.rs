@@ -9,8 +9,9 @@ use super::healing::STEP;
 use consensus::ReplicaPlace;
 use consensus::members::Change;
 use control::commands::{Command, Query, Reply};
+use control::level::LEVEL_8;
 use control::messages::leader;
-use control::{Error, Group, Membership, Replacement, feature};
+use control::{Error, Group, Membership, Replacement};
 use protocol::ReplicaId;
 use runtime::time::{now, sleep};
 use std::time::Duration;
@@ -28,8 +29,9 @@ impl RootLeader {
         if working.due_rise().is_none_or(|possible| possible.voters != voters) {
             return Ok(false);
         }
+        // Replicas are replaced before the rise too, and a refusal of this command would end the pass.
         let (_, reply) = self.read(Query::Standing, now() + STEP).await?;
-        if !matches!(reply, Reply::Standing(standing) if standing.level >= feature::VOTER_RESIZING) {
+        if !matches!(reply, Reply::Standing(standing) if standing.level >= LEVEL_8) {
             return Ok(false);
         }
         match self.propose(Command::ResizeMap { version: cluster.live.head.version, resizing, edit: None }, now() + STEP).await {
@@ -49,7 +51,7 @@ impl RootLeader {
             return Ok(false);
         }
         let (_, reply) = self.read(Query::Standing, now() + STEP).await?;
-        Ok(matches!(reply, Reply::Standing(standing) if standing.level >= feature::VOTER_RESIZING && !standing.unconfirmed))
+        Ok(matches!(reply, Reply::Standing(standing) if standing.level >= LEVEL_8 && !standing.unconfirmed))
     }
 
     /// The voter that an oversized group can best do without now: one that does not run, or else one from its fullest domain.

@@ -147,12 +147,9 @@ impl RootLeader {
     }
 
     pub(super) async fn read_uses(&self, after: VolumeId, max: u32, deadline: Instant) -> Result<UsePage, Error> {
-        match self.read(Query::VolumeUses { after, max }, deadline).await {
-            Ok((_, Reply::VolumeUses(page))) => Ok(page),
-            Ok((_, other)) => Err(unexpected(&other)),
-            // An older replica does not know the query, and then there are no such rows.
-            Err(Error::Malformed(_)) => Ok(UsePage::default()),
-            Err(error) => Err(error),
+        match self.read(Query::VolumeUses { after, max }, deadline).await? {
+            (_, Reply::VolumeUses(page)) => Ok(page),
+            (_, other) => Err(unexpected(&other)),
         }
     }
 

@@ -9,6 +9,7 @@ use crate::policy::load_balance::LoadMap;
 use crate::policy::splits::{SplitCandidate, SplitPlanner, SplitVerdict, pause_after};
 use crate::soft_state::loads::LoadBook;
 use control::commands::{Command, Query, Reply, VERSION_10, unexpected};
+use control::level::LEVEL_8;
 use control::messages::leader::{LeaderClient, LeaderReply, LeaderRequest, PARTITION_REPORTS, Refusal};
 use control::partitions::{Border, ChildRow, FollowedTable, PartitionReport, PartitionStatus, PartitionTable};
 use control::partitions::{
@@ -16,7 +17,7 @@ use control::partitions::{
 };
 use control::policy::replicas::locations;
 use control::root::partitions::CHILDREN_MAX;
-use control::{Error, Group, feature};
+use control::{Error, Group};
 use futures::future::join_all;
 use protocol::{DriveState, GroupId, NodeId, ROOT, wire};
 use runtime::jobs::{Job, JobPace};
@@ -81,8 +82,7 @@ pub(super) async fn report_partitions(leader: LeaderClient, desk: SplitDesk, job
         match leader.ask(&request, now() + WORK).await {
             Ok(LeaderReply::LoadOrders(orders, due)) => desk.receive(SplitOrders { for_load: due.into_iter().collect(), ..orders }),
             Ok(LeaderReply::SplitOrders(orders)) => desk.receive(orders),
-            // A leader of an older release orders nothing.
-            Ok(_) | Err(Error::Malformed(_)) => desk.receive(SplitOrders::default()),
+            Ok(_) => desk.receive(SplitOrders::default()),
             Err(error) => return Err(error.into()),
         }
         Ok(())
@@ -167,16 +167,13 @@ impl RootLeader {
     pub(super) async fn read_table(&self, deadline: Instant) -> Result<FollowedTable, Error> {
         let mut followed = self.state().splits.followed.clone();
         let revision = loop {
-            match self.read(Query::Partitions { after: followed.cursor }, deadline).await {
-                Ok((revision, Reply::Partitions(page))) => {
+            match self.read(Query::Partitions { after: followed.cursor }, deadline).await? {
+                (revision, Reply::Partitions(page)) => {
                     if !followed.take(page) {
                         break revision;
                     }
                 }
-                Ok((_, other)) => return Err(unexpected(&other)),
-                // A replica of an older release has answered, so no partition has split.
-                Err(Error::Malformed(_)) if followed.table.is_empty() => return Ok(followed),
-                Err(error) => return Err(error),
+                (_, other) => return Err(unexpected(&other)),
             }
         };
         followed.introduce_to(&self.groups);
@@ -379,7 +376,8 @@ impl RootLeader {
         count: usize,
         deadline: Instant,
     ) -> Result<Option<SplitWait>, Error> {
-        Ok(if level < feature::PARTITION_SPLITS {
+        // `status` asks for the plan before the rise too.
+        Ok(if level < LEVEL_8 {
             Some(SplitWait::Level)
         } else if followed.table.rows().count() >= CHILDREN_MAX {
             Some(SplitWait::Limit { partitions: u32::try_from(count).unwrap_or(u32::MAX) })

@@ -6,14 +6,15 @@
 use super::{RootLeader, State, WORK};
 use crate::soft_state::clock_watch::Uptime;
 use consensus::ReplicaPlace;
+use control::Error;
 use control::catch_up::{CatchUp, HurriedMarks, WatchedClocks};
 use control::clock::{AHEAD_MS_MAX, FLOOR_MS};
 use control::commands::{Command, Query, Reply, VERSION_12, decoded};
 use control::directory::Writes;
+use control::level::BASE_LEVEL;
 use control::messages::leader::error_of;
 use control::root::time::{AGREE_MS, MARK_EVERY, agreed_ms};
 use control::root_messages::{RootCommand, RootQuery, RootReply};
-use control::{Error, feature};
 use protocol::{NodeId, ROOT, ReplicaId};
 use runtime::time::{Instant, is_wall_clock_synchronised, now, wall_ms};
 use std::time::Duration;
@@ -99,12 +100,12 @@ impl RootLeader {
     /// If the clocks have come to their last reading by a jump, store that.
     async fn note_clock_jump(&self) -> Result<(), Error> {
         let Some(from_ms) = self.state().clock_watch.jumped_from_ms() else { return Ok(()) };
-        // Such a group is below the level that stores jumps, and need not be asked at each tick.
+        // The tick runs before the rise too. Such a group is below the level that stores jumps, and need not be asked at each tick.
         if self.version().is_some_and(|version| version < VERSION_12) {
             return Ok(());
         }
         let (_, standing) = self.read(Query::Standing, now() + WORK).await?;
-        if matches!(standing, Reply::Standing(standing) if standing.level >= feature::CLOCK_JUMPS) {
+        if matches!(standing, Reply::Standing(standing) if standing.level >= BASE_LEVEL) {
             self.propose_root(RootCommand::NoteClockJump { from_ms }, now() + WORK).await?;
             self.state().clock_watch.restart();
         }

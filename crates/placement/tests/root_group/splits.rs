@@ -47,7 +47,7 @@ async fn at_eighth_level(folder: &Path, nodes: u16, drives: u16, root: Arc<Recov
     let (bootstrap, groups) = (bootstrap(&ports(nodes), drives), [ROOT, PARENT, GroupId(2)]);
     let starts = bootstrap.map.nodes.iter().map(|node| start_with(node.id, &bootstrap, folder, &groups, root.clone()));
     let processes = join_all(starts).await;
-    eventually(async || processes[0].client.require_level_of(control::level::LEVEL_8, soon()).await.is_ok()).await;
+    eventually(async || processes[0].client.require_level_of(control::level::LEVEL, soon()).await.is_ok()).await;
     processes[0].client.seeded_map(soon()).await.unwrap();
     processes
 }

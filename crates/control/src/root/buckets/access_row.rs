@@ -7,10 +7,11 @@ use super::replication_row;
 use crate::commands::Reply;
 use crate::directory::ClusterStanding;
 use crate::directory::accounts::Account;
+use crate::root::rule_levels;
 use crate::root::{Counters, Verdict, buckets, decode_row, tables};
 use crate::rows::bucket_access::{AccessPart, BucketAccess, refusals};
 use crate::rows::replication::BucketReplication;
-use crate::{Bucket, BucketState, Error, feature};
+use crate::{Bucket, BucketState, Error};
 use access::AccountId;
 use consensus::{Rows, RowsMut};
 use protocol::{BucketId, Versioning, wire};
@@ -53,7 +54,7 @@ pub(super) fn check_takeover(rows: &RowsMut<'_>, creating: &Bucket, owner: &str,
 /// Replace one part, so that two settings at once lose nothing. A part that partitions keep takes a new attempt.
 pub(crate) fn set(rows: &mut RowsMut<'_>, counters: &mut Counters, name: &str, id: BucketId, part: AccessPart) -> Result<Verdict, Error> {
     tables::check_level(rows)?;
-    if matches!(part, AccessPart::Website(_)) && tables::standing(rows).level < feature::WEBSITES {
+    if matches!(part, AccessPart::Website(_)) && tables::standing(rows).level < rule_levels::WEBSITES {
         return Err(Error::Refused("a website needs level 4: upgrade every node first".into()));
     }
     let mut bucket = buckets::of_incarnation(rows, name, id)?;

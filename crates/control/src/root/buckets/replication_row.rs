@@ -3,9 +3,10 @@
 //! Always holds: the seed never changes. Rules and accepted replicas imply enabled versioning. Every remote that rules name exists.
 
 use crate::commands::Reply;
+use crate::root::rule_levels;
 use crate::root::{buckets, decode_row, identities, tables};
 use crate::rows::replication::{AcceptedSender, BucketReplication, EXPORT_LABEL_END, ReplicationChange, SENDERS_MAX, SenderKind};
-use crate::{Error, feature, refusals};
+use crate::{Error, refusals};
 use bytes::Bytes;
 use consensus::{Rows, RowsMut};
 use protocol::wire;
@@ -25,7 +26,7 @@ pub(super) fn changed(
     change: ReplicationChange,
     is_versioned: bool,
 ) -> Result<BucketReplication, Error> {
-    if tables::standing(rows).level < feature::REPLICATION {
+    if tables::standing(rows).level < rule_levels::REPLICATION {
         return Err(Error::Refused("replication needs level 6: upgrade every node first".into()));
     }
     match change {
@@ -54,7 +55,7 @@ fn accept(rows: &RowsMut<'_>, known: &mut BucketReplication, sender: AcceptedSen
     if !(1..=ACCESS_KEY_BYTES_MAX).contains(&sender.access_key.len()) {
         return Err(Error::Refused("an access key has 1 to 128 bytes".into()));
     }
-    let brings_export = tables::standing(rows).level >= feature::EXPORTS_INTO_FINISHED_IMPORTS
+    let brings_export = tables::standing(rows).level >= rule_levels::EXPORTS_INTO_FINISHED_IMPORTS
         && identities::find(rows, &sender.access_key).is_some_and(|identity| identity.name.ends_with(EXPORT_LABEL_END));
     if sender.kind == SenderKind::Import && known.import_finished && !brings_export {
         return Err(Error::Refused("the import into this bucket was finished, and another would bring deleted keys back".into()));

@@ -4,7 +4,7 @@
 use super::stage::{Stage, done, soon, wait};
 use crate::{Verdict, demand, same};
 use access::{AccountId, CanonicalId, Principal};
-use control::commands::Command;
+use control::commands::{Command, Reply};
 use control::directory::accounts::{KeyOwner, StoredPolicy, User};
 use control::directory::roles::{KeyMark, Role, SessionMark};
 use control::{Account, BucketAccess, Client, Error, Holder, Identity};
@@ -29,7 +29,6 @@ struct DirectoryModel {
     marks: BTreeMap<String, KeyMark>,
     /// The owner of the only bucket.
     bucket: Option<AccountId>,
-    is_at_third_level: bool,
 }
 
 /// The arguments of a command, most of them sound.
@@ -52,19 +51,17 @@ pub(super) async fn run(stage: &mut Stage) -> Verdict {
     let (mut model, gateway) = (DirectoryModel::default(), stage.watcher.clone());
     // An identity from before level 2 is a root of the first account.
     model.accounts.insert(AccountId::FIRST, Account::first());
-    model.identities.insert(KEYS[0].to_owned(), done(stage.control.create_identity(KEYS[0], "old", [0; 16], soon()).await)?);
+    let created = stage.propose(Command::CreateIdentity { access_key: KEYS[0].to_owned(), name: "old".to_owned(), salt: [0; 16] }).await?;
+    let Reply::Identity(old) = created else { return Err(format!("a new identity gets {created:?}")) };
+    model.identities.insert(KEYS[0].to_owned(), old);
     model.owners.insert(KEYS[0].to_owned(), KeyOwner::FIRST_ROOT);
     model.is_seen_by(&gateway).await.map_err(|text| format!("at level 1, {text}"))?;
     let early = stage.control.create_account("early", None, soon()).await;
     demand(matches!(early, Err(Error::Unavailable(_))), || {
         format!("while silent nodes keep the level down, a new account gets {early:?}")
     })?;
-    stage.propose(Command::EnterSecondLevel).await?;
-    for nth in 0..COMMANDS {
-        if nth == COMMANDS / 3 {
-            stage.propose(Command::EnterThirdLevel).await?;
-            model.is_at_third_level = true;
-        }
+    an_early_edit_follows_the_rules_of_the_base(stage).await?;
+    for _ in 0..COMMANDS {
         let (arguments, mut next) = (model.draw(&mut stage.random), model.clone());
         let (what, is_allowed, outcome) = next.command(&stage.control, &arguments).await?;
         let of = |text| format!("{what} with {arguments:?}: {text}");
@@ -76,6 +73,25 @@ pub(super) async fn run(stage: &mut Stage) -> Verdict {
         }
     }
     Ok(())
+}
+
+/// An edit that waits for the rise is made again afterwards. Otherwise it would store what only the old level's rules produce.
+async fn an_early_edit_follows_the_rules_of_the_base(stage: &Stage) -> Verdict {
+    stage.propose(Command::EnterEighthLevel).await?;
+    let control = stage.new_client(protocol::NodeId(1));
+    control.insist_on_base();
+    let editing = control.edit(soon(), |directory, edit| {
+        edit.put("early", &StoredPolicy { text: "{}".to_owned() });
+        Ok(directory.level())
+    });
+    let rising = async {
+        wait(0.5).await;
+        stage.enter_base().await
+    };
+    let (level, risen) = futures::join!(editing, rising);
+    risen?;
+    same("the level at which an early edit is made", done(level)?, control::level::BASE_LEVEL)?;
+    done(control.remove_policy("early", soon()).await)
 }
 
 fn is_name(name: &str) -> bool {
@@ -275,10 +291,10 @@ impl DirectoryModel {
         }
     }
 
-    /// A user goes with its last key below level 3, or if it is named after that key.
+    /// A user goes with its last key if it is named after that key.
     fn take_away(&mut self, key: &str) -> Option<KeyOwner> {
         let former = self.owners.remove(key)?;
-        let goes = !self.is_at_third_level || former.user.as_deref() == Some(key);
+        let goes = former.user.as_deref() == Some(key);
         if let Some(row) = former.user_row().filter(|row| goes && !self.has_key(row)) {
             self.users.remove(&row);
         }

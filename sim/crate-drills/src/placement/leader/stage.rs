@@ -246,6 +246,13 @@ impl Stage {
         done(wire::decode::<Answer>(&answer).map_err(|error| error.to_string())?.result)
     }
 
+    /// Takes the root group to the base level.
+    pub(super) async fn enter_base(&self) -> Verdict {
+        let command = control::root_messages::RootCommand::EnterTenthLevel.encode();
+        self.groups().propose(ROOT, None, command.into(), soon()).await.map_err(|error| error.to_string())?;
+        same("the level", done(self.control.standing(soon()).await)?.level, control::level::BASE_LEVEL)
+    }
+
     /// Changes the rows as a group recovery does.
     pub(super) async fn recover(&self) -> Verdict {
         self.groups().propose(ROOT, None, RECOVER.into(), soon()).await.map(drop).map_err(|error| error.to_string())

@@ -104,7 +104,6 @@ async fn ring_is(control: &Client, fingerprint: Fingerprint, keys: [(MasterKey, 
 /// A watching gateway stops granting when the root group is recovered, and resumes when an operator confirms the permissions.
 async fn permissions_are_confirmed(stage: &Stage) -> Verdict {
     let (key, gateway) = ("KEYOFTHERECOVERY", &stage.watcher);
-    // This client has not heard of level 2 yet.
     done(stage.new_client(NodeId(3)).create_identity(key, "", [0; 16], soon()).await)?;
     let attempt = done(stage.control.begin_create_bucket("seen", "keepstone", 1, soon()).await)?.attempt;
     done(stage.control.finish_create_bucket("seen", attempt, soon()).await)?;
