@@ -9,7 +9,7 @@ pub use sim_base::outsider::Outsider;
 
 use crate::canary::{Canary, LyingDisk};
 use crate::plan::{DriveAddress, Knobs, Plan, Shape};
-use crate::{next, releases, tap};
+use crate::{next, tap};
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::scenario::{Scenario, SlowHardware};
 use membership::NodeFiles;
@@ -99,8 +99,8 @@ struct MachineState {
     found_no_drive: bool,
     /// Its next lives run the next program.
     upgraded: bool,
-    /// Its next lives run the release of this earlier level.
-    older_level: Option<u32>,
+    /// Its next lives play release 0.5.0 with a hold of level 9.
+    plays_held_release: bool,
     /// The hold of its next lives, if they run this release.
     hold: Option<u32>,
     /// Why its last life ended at its start, if something objected to the rise to the base level.
@@ -172,7 +172,7 @@ impl Cluster {
         let (file, has_changes) = (file(site, shape, knobs, scenario), scenario.is_some_and(|scenario| !scenario.changes.is_empty()));
         let bootstrap = settings::bootstrap(&file).expect("a scenario's cluster is sound");
         let chores = scenario.map(|scenario| knobs.chores(scenario)).unwrap_or_default();
-        let (has_state, older_level) = (has_changes || chores.failover_every.is_some(), chores.upgrade.map(|upgrade| upgrade.from_level));
+        let has_state = has_changes || chores.failover_every.is_some();
         let mut mirror_rules = MirrorRules::default();
         if scenario.is_some() {
             // The judge follows only the failovers that a scenario announces.
@@ -193,7 +193,7 @@ impl Cluster {
                 drives::bootstrap(bootstrap.map.cluster, id, &slots).expect("new drives are empty");
             }
             let files = NodeFiles::new(index, founds_with.map(|_| id), founds_with.unwrap_or(0), has_state);
-            let seat = Arc::new(Mutex::new(MachineState { files, older_level, mirror_rules, ..MachineState::default() }));
+            let seat = Arc::new(Mutex::new(MachineState { files, mirror_rules, ..MachineState::default() }));
             seats.push(seat.clone());
             let settings = settings::Settings {
                 metrics: node_local::config::MetricsAddress::Address(site.address(index, METRICS_PORT)),
@@ -262,8 +262,7 @@ impl Cluster {
         let mut settings = self.settings[index].clone();
         let files = lock(&self.seats[index]).files.copy(copy);
         let upgraded = lock(&self.seats[index]).upgraded;
-        let older_level = lock(&self.seats[index]).older_level;
-        let seat = Arc::new(Mutex::new(MachineState { files, upgraded, older_level, is_copy: true, ..MachineState::default() }));
+        let seat = Arc::new(Mutex::new(MachineState { files, upgraded, is_copy: true, ..MachineState::default() }));
         settings.gateway.listen = everywhere(S3_PORT);
         settings.metrics = node_local::config::MetricsAddress::Address(everywhere(METRICS_PORT));
         settings.open_folder = folders(&seat, &drives);
@@ -357,19 +356,18 @@ impl Cluster {
     /// Whether a node's next life runs an earlier program than other nodes do, or will.
     pub fn runs_older_program(&self, index: usize) -> bool {
         let is_any_upgraded = self.seats.iter().any(|seat| lock(seat).upgraded);
-        let seat = lock(&self.seats[index]);
-        seat.older_level.is_some() || (is_any_upgraded && !seat.upgraded)
+        is_any_upgraded && !lock(&self.seats[index]).upgraded
     }
 
-    /// From its next life on, a node plays an [earlier release](releases) that keeps the store at `level`. For level 9 that is 0.5.0
-    /// with a hold, and for level 10 it is 0.5.0 without one.
-    pub fn play_release(&self, index: usize, level: u32) {
-        lock(&self.seats[index]).older_level = Some(level);
+    /// From its next life on, a node plays release 0.5.0 with a hold of level 9: it has no [base level](control::level::BASE_LEVEL).
+    /// It is still this code, which has no feature gates, so use it only to found and fill a store that is to rise.
+    pub fn play_held_release(&self, index: usize) {
+        lock(&self.seats[index]).plays_held_release = true;
     }
 
     /// A node of an earlier release runs this one from its next life on, and holds no level.
     pub fn install_this_release(&self, index: usize) {
-        lock(&self.seats[index]).older_level = None;
+        lock(&self.seats[index]).plays_held_release = false;
     }
 
     /// A node of this release has this hold from its next life on.
@@ -505,10 +503,8 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         if seat.upgraded {
             settings.machine = next::machine;
         }
-        let held_level = seat.older_level.filter(|level| control::level::HOLD_LEVELS.contains(level));
-        settings.machine = seat.older_level.filter(|_| held_level.is_none()).map_or(settings.machine, releases::machines);
-        settings.hold_level = held_level.or(seat.hold);
-        settings.has_base_level = seat.older_level.is_none();
+        settings.hold_level = if seat.plays_held_release { Some(control::level::LEVEL_9) } else { seat.hold };
+        settings.has_base_level = !seat.plays_held_release;
         let mount = |(ordinal, drive): (usize, &SimDrive)| match seat.shown.get(&ordinal) {
             Some(other) => Ok(other.mount_again()),
             None if Canary::LyingDrive.is_on() && id == NodeId(1) => Ok(Arc::new(LyingDisk(drive.mount())) as Arc<dyn Disk>),

@@ -83,8 +83,7 @@ impl<'a> Companions<'a> {
             }
         }
         let mut tenants = None;
-        // A cluster that is yet to be upgraded has no IAM API.
-        if plan.knobs.identities && scenario.chores.upgrade.is_none() {
+        if plan.knobs.identities {
             let (cluster, clients, seed, deadline) = (stage.cluster.clone(), stage.clients.to_vec(), plan.seed, time::now() + SETUP_MAX);
             match stage.machine.spawn(async move { tenants::begin(cluster.operator(), &clients, seed, deadline).await }).await {
                 Ok(workload) => tenants = Some(workload),

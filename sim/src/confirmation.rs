@@ -24,7 +24,7 @@ impl Confirmation {
     pub(crate) async fn prepare(cluster: Arc<Cluster>) -> Confirmation {
         let operator = cluster.operator();
         let issue = async {
-            operator.control().require_level_of(control::feature::ACCOUNTS, soon()).await?;
+            operator.control().require_level_of(control::level::BASE_LEVEL, soon()).await?;
             operator.create_identity("from-before-the-recovery", soon()).await
         };
         Confirmation { key: issue.await.map(|issued| Credentials::new(issued.identity.access_key, issued.secret_key)), cluster }

@@ -96,8 +96,8 @@ impl Guard {
         let is_unfit = !plan.knobs.runs(Phase::Guarded) || scenario.knobs.protection == Some(Protection::Tiers);
         let beginning = if is_unfit || may_lose || counts_what_is_kept || plan.knobs.drive_bytes < DRIVE_BYTES {
             Beginning::Never
-        } else if scenario.changes.iter().any(|change| change.kind.hardware().is_some()) || scenario.chores.upgrade.is_some() {
-            // It needs this release and every gateway, and counts on their spools.
+        } else if scenario.changes.iter().any(|change| change.kind.hardware().is_some()) {
+            // It needs every gateway, and counts on their spools.
             if is_its_scenario || is_early || is_late { Beginning::InTheCalm } else { Beginning::Never }
         } else if is_its_scenario || (is_early && !is_timed && scenario.until() <= EARLY_UNTIL_MAX) {
             Beginning::BeforeFaults
@@ -112,7 +112,7 @@ impl Guard {
 
     pub(crate) async fn before_faults(mut self) -> Guard {
         if self.beginning == Beginning::BeforeFaults {
-            self.begin(true).await;
+            self.begin().await;
         }
         if let (true, Some((guarded, _))) = (self.has_short_days, &mut self.begun) {
             guarded.begin_expiry().await;
@@ -140,7 +140,7 @@ impl Guard {
             return self;
         }
         if self.beginning == Beginning::InTheCalm {
-            self.begin(is_unharmed).await;
+            self.begin().await;
         }
         let Some((mut guarded, receiver)) = self.begun.take() else { return self };
         let keeps_spools = is_unharmed && !self.faults.iter().any(|fault| matches!(fault, Fault::DriveDeclaredLost | Fault::DriveReplaced));
@@ -167,14 +167,8 @@ impl Guard {
         !self.faults.iter().any(|fault| OF_CLOCKS.contains(fault))
     }
 
-    async fn begin(&mut self, is_unharmed: bool) {
+    async fn begin(&mut self) {
         let operator = self.cluster.operator();
-        // A replica whose drive went early may keep its group at an older version.
-        if !is_unharmed
-            && operator.control().require_level_of(control::feature::ACCOUNTS, time::now() + Duration::from_secs(10)).await.is_err()
-        {
-            return;
-        }
         let receiver = Receiver::start(self.seed);
         match self.stage(&operator, &receiver).await {
             Ok(stage) => self.begun = Some((Guarded::begin(stage, self.seed).await, receiver)),
@@ -183,7 +177,7 @@ impl Guard {
     }
 
     async fn stage(&self, operator: &Operator, receiver: &Receiver) -> Result<Stage, Failure> {
-        operator.control().require_level_of(control::feature::ACCOUNTS, soon()).await?;
+        operator.control().require_level_of(control::level::BASE_LEVEL, soon()).await?;
         let callers = protection::callers(operator, "guarded", soon()).await?;
         await_keys(&self.cluster, &callers).await;
         operator.create_key(RING_KEY, soon()).await?;

@@ -28,7 +28,6 @@ pub mod protection;
 mod ranking;
 mod read_back;
 pub mod receiver;
-mod releases;
 pub mod rights;
 pub mod run;
 pub mod shaped_reads;

@@ -29,7 +29,7 @@ pub async fn begin(
     day: Option<Duration>,
     deadline: Instant,
 ) -> Result<Vec<Workload>, Box<dyn Error + Send + Sync>> {
-    operator.control().require_level_of(control::feature::ACCOUNTS, deadline).await?;
+    operator.control().require_level_of(control::level::BASE_LEVEL, deadline).await?;
     define_classes(scenario, &operator, deadline).await?;
     let (callers, mut workloads) = (callers(&operator, "neighbours", deadline).await?, Vec::new());
     for kind in scenario.protections() {

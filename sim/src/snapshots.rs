@@ -2,7 +2,7 @@
 //!
 //! - That machine's diverged replicas are set aside, and no others. They outlast crashes and their replacement.
 //! - The status is not well, and orphans stay, until an operator confirms. That holds on full drives too. Then the files go.
-//! - From level 10 on, the branches share no id.
+//! - The branches share no id.
 //! - All voters agree again, and what was written since reads back without a node that `ok-to-stop` lets go.
 //!
 //! The judge follows one log for each group. So a run of the swarm does this after its verdict, on the cluster that its faults have left.
@@ -12,7 +12,6 @@ use crate::first_buckets::create_buckets;
 use crate::nemesis::transient::{FaultWatch, TransientFaults};
 use consensus::{ReplicaPlace, ReplicaStatus};
 use control::DivergedReplica;
-use control::feature;
 use jepsen_like::s3::{Content, Request};
 use protocol::limits::takes_slots;
 use protocol::{GroupId, ReplicaId};
@@ -73,13 +72,12 @@ pub async fn restore_together(cluster: &Cluster, boot: LateBoot, mut random: Cha
     let is_spare = |index: &usize| !running(cluster, *index).is_empty() && status.ok_to_stop(cluster.id(*index).as_slice()).is_ok();
     let Some(at) = others.iter().position(is_spare).filter(|_| others.len() >= 3 && all_run && status.is_well()) else { return Ok(None) };
     let mut trial = SnapshotTrial { cluster, random, late: others.remove(at), others, forked: Vec::new() };
-    let ids_jump = cluster.members().filter_map(|index| cluster.node(index)).any(|node| node.control().level() >= feature::ID_JUMPS);
     trial.fork().await?;
     sleep(boot.absence).await;
     let diverged = trial.boot_late(boot.on_full_drives).await?;
     trial.do_without_another().await?;
     let repeated = side::repeated();
-    demand(!ids_jump || repeated.is_empty(), format!("both branches have given out {repeated:?}"))?;
+    demand(repeated.is_empty(), format!("both branches have given out {repeated:?}"))?;
     let orphans = trial.confirm(&diverged).await?;
     crate::judge::served_records_are_whole(cluster).await?;
     Ok(Some((diverged.len(), orphans)))

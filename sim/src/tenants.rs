@@ -1,7 +1,7 @@
 //! Hands new accounts to the workload of IAM calls.
 
 use control::Holder;
-use control::level::LEVEL_8;
+use control::level::BASE_LEVEL;
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::tenants::{FULL_USER, Tenant, Tenants};
 use node_operator::operator::{IssuedKeys, Operator};
@@ -9,7 +9,7 @@ use runtime::time::Instant;
 
 /// Make the accounts and their first users, before any fault.
 pub(crate) async fn begin(operator: Operator, clients: &[Client], seed: u64, deadline: Instant) -> Result<Tenants, control::Error> {
-    operator.control().require_level_of(LEVEL_8, deadline).await?;
+    operator.control().require_level_of(BASE_LEVEL, deadline).await?;
     let keys = |issued: IssuedKeys| Credentials::new(issued.identity.access_key, issued.secret_key);
     let mut tenants = Vec::new();
     for name in ["tenant-0", "tenant-1"] {

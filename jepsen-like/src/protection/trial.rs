@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The longest wait for one answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(4);
-/// The same for a request that is repeated until it is decided. Below the newest level, versioning waits 8 s for that level.
+/// The same for a request that is repeated until it is decided.
 const INSIST_WAIT: Duration = Duration::from_secs(12);
 /// How long a cluster without faults may withhold an answer.
 const INSIST_FOR: Duration = Duration::from_secs(60);

@@ -1,7 +1,6 @@
 //! [`Chores`]: what an operator does beside the changes of the map. Only the simulator has them.
 
 use std::num::NonZeroU32;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -10,8 +9,6 @@ use super::fault::Fault;
 use super::text::Time;
 use super::{Phase, Protection, Scenario};
 
-/// The levels of earlier releases.
-pub const OLDER_LEVELS: RangeInclusive<u32> = 1..=9;
 /// The sizes above which simulated partitions can be made to split.
 pub const SPLIT_KIB: [u32; 4] = [16, 32, 64, 128];
 
@@ -29,7 +26,6 @@ pub struct Chores {
     pub failover_every: Option<Duration>,
     /// A further bucket is replicated to a second cluster.
     pub replicate: bool,
-    pub upgrade: Option<Upgrade>,
     pub splits: Option<SplitSchedule>,
     /// An operator watches `status`, replaces what is dead, and ends the run with short delays. A client demands service under faults.
     pub attended: bool,
@@ -73,15 +69,6 @@ pub enum LostGroups {
     Root,
     Partitions,
     All,
-}
-
-/// The nodes start with the command versions of an earlier release, and are upgraded one after another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Upgrade {
-    /// From the start of the workloads.
-    pub at: Duration,
-    /// One of [`OLDER_LEVELS`].
-    pub from_level: u32,
 }
 
 /// When partitions split. By size alone, a light load splits them in its first seconds or never.
@@ -140,7 +127,6 @@ pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
             "`restore` cannot be combined with groups-recovered or `failover_every`",
         ),
         (chores.failover_every.is_some() && !may_be_mirror, "`failover_every` needs one node with two drives, or changes"),
-        (chores.upgrade.is_some_and(|upgrade| !OLDER_LEVELS.contains(&upgrade.from_level)), "`from_level` is between 1 and 9"),
         (
             (chores.drive_deaths > 0 || chores.fill_at.is_some() || chores.auto_failover) && !chores.attended,
             "`drive_deaths`, `fill_at` and `auto_failover` need `attended`",
@@ -177,7 +163,6 @@ pub(super) struct ChoresTable {
     restore: Option<RestoreTable>,
     failover_every: Option<Time>,
     replicate: bool,
-    upgrade: Option<UpgradeTable>,
     splits: Option<SplitsTable>,
     pub attended: bool,
     drive_deaths: u8,
@@ -204,13 +189,6 @@ struct RestoreTable {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct UpgradeTable {
-    at: Time,
-    from_level: u32,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 struct SplitsTable {
     above_kib: u32,
     every: Time,
@@ -227,7 +205,6 @@ impl From<ChoresTable> for Chores {
             restore: table.restore.map(|restore| Restore { at: restore.at.0, lost: restore.lost, from_copy: restore.from_copy }),
             failover_every: table.failover_every.map(|every| every.0),
             replicate: table.replicate,
-            upgrade: table.upgrade.map(|upgrade| Upgrade { at: upgrade.at.0, from_level: upgrade.from_level }),
             splits: table.splits.map(|splits| SplitSchedule {
                 above_kib: splits.above_kib,
                 every: splits.every.0,

@@ -8,7 +8,7 @@ use rand_chacha::ChaCha12Rng;
 
 use super::nemeses::{OPENING, has_opening};
 use super::one;
-use crate::scenario::{Chores, LostGroups, OLDER_LEVELS, Restore, SPLIT_KIB, SplitSchedule, Upgrade};
+use crate::scenario::{Chores, LostGroups, Restore, SPLIT_KIB, SplitSchedule};
 
 /// Chores around a restore, which loses writes that the others count on.
 pub(super) fn with_restore(seconds: u64, random: &mut ChaCha12Rng) -> Chores {
@@ -41,22 +41,6 @@ pub(super) fn without_restore(is_mirror: bool, seconds: u64, random: &mut ChaCha
     }
 }
 
-/// From a release that has `level_min`, and all that `chores` need before the first fault.
-pub(super) fn upgrade(chores: &Chores, level_min: u32, seconds: u64, random: &mut ChaCha12Rng) -> Option<Upgrade> {
-    if !has_opening(seconds) {
-        return None;
-    }
-    let needs = [(true, level_min), (chores.quota_objects.is_some(), 5), (chores.restore.is_some() || chores.replicate, 6)];
-    let levels = needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level)).max()?..=*OLDER_LEVELS.end();
-    let at = Duration::from_secs(random.random_range(OPENING..seconds / 2));
-    // Every second upgrade begins at the last released level, whose guards protect the stores that hold it.
-    let (lowest, last) = levels.into_inner();
-    (lowest <= last && random.random_ratio(1, 5)).then(|| {
-        let drawn = random.random_range(lowest..=last);
-        Upgrade { at, from_level: if at.as_secs().is_multiple_of(2) { last } else { drawn } }
-    })
-}
-
 pub(super) fn splits(has_idle_drives: bool, is_small: bool, random: &mut ChaCha12Rng) -> SplitSchedule {
     SplitSchedule {
         above_kib: one(random, &SPLIT_KIB),
@@ -79,7 +63,6 @@ pub(super) fn table(chores: &Chores) -> Option<String> {
             format!("restore = {{ at = \"{}s\", lost = \"{}\", from_copy = {from_copy} }}\n", at.as_secs(), name(lost))
         }),
         chores.failover_every.map(|every| format!("failover_every = \"{}s\"\n", every.as_secs())),
-        chores.upgrade.map(|Upgrade { at, from_level }| format!("upgrade = {{ at = \"{}s\", from_level = {from_level} }}\n", at.as_secs())),
         chores.splits.map(|SplitSchedule { above_kib, every, by_load }| {
             format!("splits = {{ above_kib = {above_kib}, every = \"{}s\", by_load = {by_load} }}\n", every.as_secs())
         }),

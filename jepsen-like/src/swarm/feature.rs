@@ -41,7 +41,6 @@ pub const FEATURES: &[(&str, Test)] = &[
     ("restore from the copy", |scenario| scenario.chores.restore.is_some_and(|restore| restore.from_copy)),
     ("failover", |scenario| scenario.chores.failover_every.is_some()),
     ("replication", |scenario| scenario.chores.replicate),
-    ("older release", |scenario| scenario.chores.upgrade.is_some()),
     ("splits", Scenario::has_splits),
     ("join", |scenario| changes(scenario, |kind| matches!(kind, ChangeKind::Join { .. }))),
     ("add", |scenario| changes(scenario, |kind| matches!(kind, ChangeKind::AddDrive { .. }))),

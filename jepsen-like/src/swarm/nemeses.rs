@@ -13,7 +13,7 @@ use crate::scenario::{ANY_DISK_CHANGE, ANY_JOB_CALL, Fault, Hardware, RunsOn, St
 pub(super) const OPENING: u64 = 40;
 /// Bursts begin this many seconds apart, and last up to twice as long.
 const BURST_EVERY: u64 = 20;
-/// A recovery, restore or upgrade is often over after this many seconds. Until then, faults that take a drive are left out.
+/// A recovery or restore is often over after this many seconds. Until then, faults that take a drive are left out.
 const PROCEDURE: u64 = 45;
 /// These strike once: nothing undoes them, and the budget does not count them all.
 const ONCE: [Fault; 6] =
@@ -73,10 +73,10 @@ fn suits(fault: Fault, mix: &Mix) -> bool {
         _ if (mix.is_beyond || settings.chores.drive_deaths > 0) && destroys(fault) => false,
         Fault::GroupsRecovered if settings.chores.guarded => false,
         Fault::GroupsRecovered if mix.is_small && !has_opening(mix.seconds) => false,
-        // Until it is confirmed, the product refuses issued keys, and neither moves, expires nor replicates data. It is confirmed at level 4.
+        // Until it is confirmed, the product refuses issued keys, and neither moves, expires nor replicates data.
         Fault::GroupsRecovered => {
             let waits = !changes.tables.is_empty() || settings.identities || settings.chores.replicate;
-            nodes >= 3 && !waits && settings.chores.restore.is_none() && settings.chores.upgrade.is_none_or(|from| from.from_level >= 4)
+            nodes >= 3 && !waits && settings.chores.restore.is_none()
         }
         // Beside those, `clock_jumps` draws it.
         Fault::ClockJump => settings.day.is_none() && !settings.has_locks(),
@@ -105,9 +105,8 @@ pub(super) fn tables(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> Ve
         from += random.random_range(8..20);
         tables.push(table(&format!("at = \"{}s\"", from - 1), Fault::GroupsRecovered, Target::MajorityOfNodes, "10s..16s"));
     }
-    let chores = &mix.settings.chores;
-    let procedures = [chores.restore.map(|restore| restore.at.as_secs()), chores.upgrade.map(|upgrade| upgrade.at.as_secs())];
-    let last = procedures.into_iter().flatten().chain((from > first).then_some(from)).max();
+    let restore_at = mix.settings.chores.restore.map(|restore| restore.at.as_secs());
+    let last = restore_at.max((from > first).then_some(from));
     let spared_until = last.map_or(from, |at| at + PROCEDURE);
     for fault in once.into_iter().filter(|fault| *fault != Fault::GroupsRecovered) {
         let drain = mix.changes.drains.last().filter(|(at, _)| fault == Fault::DriveGone && (last.is_none() || *at >= spared_until));

@@ -6,7 +6,7 @@ use rand_chacha::ChaCha12Rng;
 
 use super::changes::Changes;
 use super::layout::Layout;
-use super::nemeses::has_opening;
+use super::nemeses::{OPENING, has_opening};
 use super::{Mix, chores, one};
 use crate::scenario::{Chores, Fault, LostGroups, Protection, RunsOn};
 
@@ -60,14 +60,14 @@ impl Settings {
             settings.chores = chores::without_restore(is_mirror, seconds, random);
             settings.draw_models(changes, random);
         }
-        settings.chores.upgrade = chores::upgrade(&settings.chores, settings.level_min(changes), seconds, random);
-        let bears_deaths = changes.fewest.drives() >= 3 && settings.chores.restore.is_none() && settings.chores.upgrade.is_none();
+        let is_spared = is_spared(seconds, random);
+        let bears_deaths = changes.fewest.drives() >= 3 && settings.chores.restore.is_none() && !is_spared;
         settings.chores.drive_deaths =
             if bears_deaths && has_opening(seconds) && random.random_ratio(1, 6) { random.random_range(2..=4) } else { 0 };
         settings.chores.witness = layout.has_witness;
         // Most processor time is to go into faults, so most runs have a short ending.
         let has_calm = random.random_ratio(1, 10);
-        let has_callers = random.random_ratio(1, 5) && settings.chores.upgrade.is_none();
+        let has_callers = random.random_ratio(1, 5) && !is_spared;
         let phases = [("guarded", has_calm), ("callers", has_callers), ("calm", has_calm)];
         settings.skipped_phases = phases.into_iter().filter(|(_, runs)| !runs).map(|(name, _)| name).collect();
         settings
@@ -98,17 +98,6 @@ impl Settings {
             _ => random.random_ratio(1, 8).then(|| one(random, &[10, 20])),
         };
         (self.identities, self.ranked) = (random.random_ratio(1, 8), random.random_ratio(1, 6));
-    }
-
-    /// The lowest level that has the features and the changes.
-    fn level_min(&self, changes: &Changes) -> u32 {
-        let needs = [
-            (self.identities || self.protection.is_some(), 3),
-            (!changes.tables.is_empty() || self.protection == Some("classes"), 5),
-            (self.ranked, 6),
-            (self.protection == Some("tiers"), 8),
-        ];
-        needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level)).max().unwrap_or(1)
     }
 
     /// Whether a split can spread the load of the first partitions. The product makes none otherwise.
@@ -145,6 +134,19 @@ impl Settings {
         knobs.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| format!("{name} = true\n")));
         [knobs].into_iter().chain(chores::table(&self.chores)).collect()
     }
+}
+
+/// Whether the mix does without dying drives and the phase `callers`. Recorded seeds depend on each draw here, also on the unused ones.
+fn is_spared(seconds: u64, random: &mut ChaCha12Rng) -> bool {
+    if !has_opening(seconds) {
+        return false;
+    }
+    let _: u64 = random.random_range(OPENING..seconds / 2);
+    let is_spared = random.random_ratio(1, 5);
+    if is_spared {
+        let _: u32 = random.random();
+    }
+    is_spared
 }
 
 /// `[[workload]]` tables: a light load for all the time, and sometimes a short heavy one.

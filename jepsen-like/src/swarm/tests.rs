@@ -121,7 +121,6 @@ fn chores_that_cannot_be_done_or_judged_are_refused() {
         (format!("{restore}backup_every = \"3s\"\nguarded = true"), "`guarded` needs"),
         ("witness = true".to_owned(), "the last node joins"),
         ("failover_every = \"9s\"".to_owned(), "two drives"),
-        ("upgrade = { at = \"9s\", from_level = 10 }".to_owned(), "between 1 and 9"),
         ("splits = { above_kib = 16, every = \"9s\" }".to_owned(), "needs the invariant I14"),
     ] {
         assert!(refusal(&chores).is_some_and(|text| text.contains(why)), "{chores}");

@@ -20,5 +20,5 @@ pub const FETCH: Method = Method(0x0220);
 pub const LEADER_SERVICE: u8 = 3;
 /// The standing question for changes in the root group.
 pub const WATCH: Method = Method(0x0303);
-/// Asks a node for the highest level that it knows.
-pub const LEVEL: Method = Method(0x0304);
+/// Asks a node for the level that it holds.
+pub const HOLD: Method = Method(0x0321);

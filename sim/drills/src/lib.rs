@@ -61,7 +61,6 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::Snapshots => check("diverged-set-aside", cluster::snapshots::run(seed, random).await),
         Drill::NewerCopy => check("no-copy-given-up-unsaid", cluster::copy::newer::run(seed, random).await),
         Drill::Rollback => check("no-silent-rollback", cluster::rollback::run(seed, random).await),
-        Drill::SecondUpgrade => check("no-silent-rollback", cluster::rollback::second_upgrade::run(seed, random).await),
         Drill::Rise => check("rises-before-it-serves", cluster::rise::run(seed, random).await),
         Drill::Transit => check("keys-stay-outside", cluster::transit::run(seed, random).await),
         Drill::Caches => check("cached-was-true-lately", placement::caches::run(seed, random).await),

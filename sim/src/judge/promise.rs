@@ -4,7 +4,6 @@ use super::Judge;
 use crate::plan::DriveAddress;
 use consensus::ReplicaPlace;
 use control::Membership;
-use control::level::LEVEL_9;
 use control::policy::durability::Domain;
 use control::policy::stand_in::StandIns;
 use node_server::inspect;
@@ -23,7 +22,7 @@ impl Judge {
     /// What is owed without the drives in `places`. They must lie in one domain of the kind that the class promises to survive, and shards
     /// and voters must have spread so far. `stand_ins` are those that the manual promises for their faults.
     pub fn owed_without(&self, places: &BTreeSet<DriveAddress>, stand_ins: Option<StandIns>) -> OwedRequests {
-        let (level, away) = (self.level(), Vec::from_iter(self.all_drives_at(places)));
+        let away = Vec::from_iter(self.all_drives_at(places));
         let (state, drives) = (self.advanced(), self.drives());
         let (logs, map) = (&state.logs, inspect::live_map(state.logs.root().rows()));
         let Some(first) = away.first() else { return OwedRequests::ReadsAndWrites };
@@ -48,9 +47,9 @@ impl Judge {
                 .map(|group| logs.members(group))
                 .all(|members| has_majority(&members.voters) && has_majority(&members.outgoing))
             && inspect::volumes(logs.root().rows()).iter().all(is_readable);
-        // A stand-in scheme is never a single copy, and older releases may have none.
+        // A stand-in scheme is never a single copy.
         let class = map.map_or(self.cluster.bootstrap.scheme, |map| map.head.class.scheme);
-        let needed = match stand_ins.filter(|_| level >= LEVEL_9) {
+        let needed = match stand_ins {
             Some(StandIns::Any) => 2,
             // Up to three copies stand in for a code. More parity needs two data shards.
             Some(StandIns::FullParity) if matches!(class, Scheme::ReedSolomon { .. }) => {

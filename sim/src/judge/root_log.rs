@@ -7,7 +7,7 @@ use crate::violation::Violation;
 use bytes::Bytes;
 use consensus::inspect::Session;
 use consensus::rows::MemoryRows;
-use control::commands::{Command, Query, Reply};
+use control::commands::Command;
 use protocol::wire;
 use std::collections::BTreeMap;
 
@@ -44,20 +44,6 @@ impl Judge {
     pub fn applied_proposals(&self) -> Option<BTreeMap<ProposalName, Vec<Bytes>>> {
         let state = self.advanced();
         state.logs.sees_all().then(|| state.logs.root().root_log.proposals.clone())
-    }
-
-    /// A group that a release of `level` could no longer run.
-    pub fn group_above(&self, level: u32) -> Option<protocol::GroupId> {
-        let state = self.advanced();
-        state.logs.groups().find(|group| state.logs.members(*group).machine > control::level::command_version(*group, level))
-    }
-
-    /// The cluster's level by the root group's log.
-    pub fn level(&self) -> u32 {
-        match self.with_root(|rows| crate::root::ask(rows, &Query::Standing)) {
-            Ok(Reply::Standing(standing)) => standing.level,
-            _ => 1,
-        }
     }
 
     /// Look at the root group's rows as they are now.

@@ -1,5 +1,5 @@
-//! [`Procedures`]: the chores for which an operator stops nodes or takes drives away, beside the faults and the changes: an upgrade, and
-//! then a restore or failovers. They use the code of the commands, and repeat each until it succeeds.
+//! [`Procedures`]: the chores for which an operator stops nodes or takes drives away, beside the faults and the changes:
+//! a restore or failovers. They use the code of the commands, and repeat each until it succeeds.
 
 use super::World;
 use super::commits::{CommitTimes, Entries};
@@ -9,17 +9,15 @@ use super::transient::{TransientFaults, progress};
 use crate::chores::{KeptBackup, Shelf};
 use crate::cluster::{Outsider, Site};
 use crate::judge::Rollback;
-use crate::releases::KNOWN_LEVEL;
 use crate::violation::Violation;
 use control::Membership;
-use control::level::{HOLD_LEVELS, LEVEL};
-use jepsen_like::scenario::{Chores, Fault, LostGroups, Restore, Upgrade};
+use jepsen_like::scenario::{Chores, Fault, LostGroups, Restore};
 use node_backup::Backup;
 use node_operator::operator::Operator;
 use node_recovery::restore::RestoreRequest;
 use protocol::{GroupId, ROOT};
 use rand::RngExt;
-use rand::seq::{IndexedRandom, SliceRandom};
+use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk;
 use runtime::side::{Machine, ReachedWaypoint, SimDrive, arm_waypoint, stream_for};
@@ -39,7 +37,7 @@ const NOTICED_AFTER: Duration = Duration::from_secs(13);
 const STEPS_OF_A_SPLIT: [&str; 4] = ["split-forking", "split-frozen", "split-converted", "split-handed-over"];
 const STEP_WAIT: Duration = Duration::from_secs(10);
 
-/// A drive may be away for good after these. The level then waits for an hour, and a restore for a flag that is not always true.
+/// A drive may be away for good after these. A restore then waits for a flag that is not always true.
 const TAKE_A_DRIVE: &[Fault] =
     &[Fault::DriveGone, Fault::SyncError, Fault::DriveDeclaredLost, Fault::DrivesSwapped, Fault::OldDriveCopy, Fault::RollingUpgrade];
 /// The product refuses a backup that seems to be from the future, and a misdirected read may come much later.
@@ -57,7 +55,7 @@ struct Procedures {
 
 /// Returns when all are done, or with the first that fails. Poll it before any fault strikes. No failover begins after `until`.
 pub(super) async fn make(world: Arc<World>, chores: Chores, shelf: Arc<Shelf>, seed: u64, until: Instant) -> Result<(), Violation> {
-    if chores.upgrade.is_none() && !chores.restarts_groups() {
+    if !chores.restarts_groups() {
         return Ok(());
     }
     let machine = Machine::start("rescuer", Outsider::Rescuer.address(), Vec::new(), std::future::pending::<()>);
@@ -66,9 +64,6 @@ pub(super) async fn make(world: Arc<World>, chores: Chores, shelf: Arc<Shelf>, s
         chores.restore.filter(|restore| restore.from_copy).map(|_| runtime::task::spawn(note_commits(world.clone(), commit_times.clone())));
     let mut procedures = Procedures { world: world.clone(), machine, commit_times, random: stream_for(seed, "procedures", 0, 0) };
     let _until_restored = chores.restore.map(|_| SparedFaults::from(&world, &[TAKE_A_DRIVE, SPOIL_A_RESTORE].concat()));
-    if let Some(upgrade) = chores.upgrade {
-        procedures.upgrade(upgrade).await.map_err(|why| Violation::new("upgrade-ends", why))?;
-    }
     if let Some(restore) = chores.restore {
         procedures.restore(restore, shelf, chores.splits.is_some(), until).await.map_err(|why| Violation::new("restore-ends", why))?;
     }
@@ -82,49 +77,6 @@ pub(super) async fn make(world: Arc<World>, chores: Chores, shelf: Arc<Shelf>, s
 }
 
 impl Procedures {
-    /// The nodes go to 0.5.0 one by one. The level is that of the older release until the last node is upgraded, and then rises.
-    /// Each node runs this release from its next start after that.
-    async fn upgrade(&mut self, Upgrade { at, from_level }: Upgrade) -> Result<(), String> {
-        let world = self.world.clone();
-        let _spared = SparedFaults::from(&world, TAKE_A_DRIVE);
-        self.await_level(from_level).await?;
-        let is_held = HOLD_LEVELS.contains(&from_level);
-        if !is_held {
-            world.cluster.machines.iter().for_each(|machine| machine.set_unknown_methods(&[KNOWN_LEVEL]));
-        }
-        sleep_until(world.start + at).await;
-        let mut nodes: Vec<usize> = (0..world.shape.nodes()).collect();
-        nodes.shuffle(&mut self.random);
-        // A machine that has not joined holds nothing back.
-        nodes.sort_by_key(|node| world.cluster.id(*node).is_some());
-        for node in nodes {
-            let level = world.judge.level();
-            if level != from_level && world.cluster.id(node).is_some() && !world.cluster.has_changes {
-                return Err(format!("the cluster is at level {level}, and node {} knows only level {from_level}", node + 1));
-            }
-            if is_held
-                && !world.cluster.has_changes
-                && let Some(group) = world.judge.group_above(from_level)
-            {
-                return Err(format!("group {group} has raised its command version, and node {} holds level {from_level}", node + 1));
-            }
-            world.stop(node).await;
-            world.cluster.play_release(node, LEVEL);
-            world.machine(node).set_unknown_methods(&[]);
-            world.bring_up(node);
-            self.idle(8).await;
-        }
-        self.await_level(LEVEL).await?;
-        (0..world.shape.nodes()).for_each(|node| world.cluster.install_this_release(node));
-        world.count("upgrades");
-        Ok(())
-    }
-
-    async fn await_level(&mut self, level: u32) -> Result<(), String> {
-        let require = move |operator: Operator| async move { Ok(operator.control().require_level_of(level, soon()).await?) };
-        self.command(&format!("the rise to level {level}"), require).await
-    }
-
     /// Without a backup or copy by `until`, nothing is lost. With `awaits_split`, the loss comes in the middle of a split, if there is one soon.
     async fn restore(&mut self, chore: Restore, shelf: Arc<Shelf>, awaits_split: bool, until: Instant) -> Result<(), String> {
         let (world, Restore { at, lost, from_copy }) = (self.world.clone(), chore);

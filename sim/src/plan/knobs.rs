@@ -427,12 +427,11 @@ fn first_clock_days(seed: u64, scenario: &Scenario) -> i64 {
     if (knobs.day.is_none() && !scenario.has_protection(Protection::Lock)) || !scenario.skipped_phases.contains(&Phase::Guarded) {
         return 0;
     }
-    // The judge needs steady clocks then, and new holds and restores would last for years. An acceptance needs level 9.
+    // The judge needs steady clocks then, and new holds and restores would last for years.
     let spoils = |fault| matches!(fault, Fault::ClockSkew | Fault::ClockJump | Fault::GroupsRecovered);
     let is_spoiled = scenario.nemeses.iter().any(|nemesis| spoils(nemesis.fault))
         || matches!(knobs.protection, Some(Protection::Classes | Protection::Tiers))
         || chores.backup_every.is_some()
-        || chores.upgrade.is_some()
         || chores.restarts_groups();
     let choices = if is_spoiled { [0, 0, -20_000] } else { [0, 3650, 3650] };
     *one(&mut stream_for(seed, "first clock", 0, 0), &choices)

@@ -232,7 +232,7 @@ impl Asker {
         self.pinned = None;
     }
 
-    pub fn into_findings(self) -> Vec<Violation> {
+    pub(super) fn into_findings(self) -> Vec<Violation> {
         self.found
     }
 

@@ -11,12 +11,8 @@ pub use drawn::matches;
 use futures::future::{BoxFuture, join_all};
 use jepsen_like::s3::Client;
 use node_operator::operator::Operator;
-use runtime::time;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// A cluster that is not at the highest level after so long has nodes of an older release.
-const LEVEL_WAIT: Duration = Duration::from_secs(3);
 /// The topic that draws permissions and requests for a model of the verdict.
 pub const DRAWN: &[Topic] = &[("drawn", |asker| Box::pin(drawn::work(asker)))];
 
@@ -27,11 +23,8 @@ pub type Topic = (&'static str, for<'a> fn(&'a mut Asker) -> BoxFuture<'a, Optio
 pub struct Rights(Vec<Asker>);
 
 impl Rights {
-    /// Ask for `topics` through `clients`, one for each gateway. Does nothing below the highest level.
+    /// Ask for `topics` through `clients`, one for each gateway.
     pub async fn ask(topics: &[Topic], operator: Operator, clients: Vec<Client>, seed: u64) -> Rights {
-        if operator.control().require_level_of(control::level::LEVEL, time::now() + LEVEL_WAIT).await.is_err() {
-            return Rights(Vec::new());
-        }
         let operator = Arc::new(operator);
         let mut askers: Vec<Asker> = topics.iter().map(|(name, _)| Asker::new(name, operator.clone(), &clients, seed)).collect();
         let asking: Vec<_> = topics.iter().zip(&mut askers).map(|((_, work), asker)| work(asker)).collect();

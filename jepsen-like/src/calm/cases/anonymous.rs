@@ -19,10 +19,6 @@ pub(super) async fn work(calm: &mut Calm) {
     let statement = format!(r#"{{"Effect":"Allow","Principal":"*","Action":"s3:PutObject","Resource":"arn:aws:s3:::{}/*"}}"#, place.name);
     calm.case(answered(place.setting("DELETE", "publicAccessBlock"), 204)).await;
     let open = place.setting("PUT", "policy").source(format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#));
-    // Policies need level 2. A replica whose drive went early can keep the cluster below it.
-    if calm.ask_of(0, &open).await.status == 503 {
-        return;
-    }
     calm.good(open).await;
     let put = |key: &str, body: &str| place.put(key, body).auth(Auth::Anonymous);
     let (gateway, deadline) = (calm.draws.one_of(calm.gateways()), time::now() + OBEYED_WITHIN);

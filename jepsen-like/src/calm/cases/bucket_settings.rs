@@ -25,7 +25,7 @@ pub(super) async fn work(calm: &mut Calm) {
     // The first region has no name there.
     let location = calm.case(good(place.setting("GET", "location"))).await;
     calm.same(&location, "the location", location.xml().text.as_str(), "");
-    // A repeat must not ask for what the bucket lacks. Below level 2, object lock is refused earlier.
+    // A repeat must not ask for what the bucket lacks.
     let locked = place.bucket("PUT").header("x-amz-bucket-object-lock-enabled", "true");
     if calm.ask_of(0, &locked).await.status != 503 {
         calm.case(refused(locked, 409, "BucketAlreadyOwnedByYou")).await;

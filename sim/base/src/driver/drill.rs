@@ -98,8 +98,6 @@ pub enum Drill {
     Load,
     /// Drives and state folders go back to snapshots, or to copies that were made file by file
     Rollback,
-    /// An upgrade is undone by snapshots, and tried again
-    SecondUpgrade,
     /// The slots alone are newer or older than the metadata, in a store that is too slow to check in one run
     SlotAges,
     /// Deleted space beside a long read, and in runs of under a minute
@@ -114,7 +112,7 @@ pub enum Drill {
     FullDisk,
     /// Objects are deleted while a snapshot of the file system keeps their space
     Pinned,
-    /// A store of an earlier level is started with this release
+    /// A store of level 9 is started with this release
     Rise,
 }
 
@@ -123,7 +121,7 @@ impl Drill {
     pub fn weight(self) -> u32 {
         use Drill::*;
         match self {
-            S3 | Rights | SecondUpgrade | SlotAges | GarbageHolds | NewerCopy | FullDisk | Pinned => 1,
+            S3 | Rights | SlotAges | GarbageHolds | NewerCopy | FullDisk | Pinned => 1,
             Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit | Unwritable | HiddenQuota | NoSpace | BadBlock
             | Rise => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,

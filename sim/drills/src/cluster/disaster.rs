@@ -13,9 +13,8 @@ mod ledger;
 pub(super) mod operator;
 
 use super::shards::intact_slots;
-use super::{BUCKET, PATIENCE, Store, on_own_machine, until};
+use super::{BUCKET, PATIENCE, Store, on_own_machine};
 use crate::{Verdict, demand, done};
-use control::feature;
 use ledger::{Ledger, Phase};
 use operator::PlanFollower;
 use rand::RngExt;
@@ -153,11 +152,6 @@ impl Disaster {
             demand(now() < end, || "the new store does not become well".to_owned())?;
             sleep(PAUSE).await;
         }
-        // Partitions learn the name of a bucket at once only from a gateway that knows of the risen level. Otherwise their leaders make up
-        // for it, perhaps after the metadata copy. Without the root group, the bucket would then rightly return under a substitute name.
-        let sends_names = |index: usize| store.cluster.node(index).is_some_and(|node| node.control().level() >= feature::BUCKET_NAMES);
-        let lagging_node = || (0..store.cluster.machines.len()).find(|index| !sends_names(*index));
-        until(|| Ok(lagging_node().map(|index| format!("node {} does not know the level", index + 1)))).await?;
         create_buckets(store.client(), vec![BUCKET.to_owned()], end).await?;
         let mut ledger = Ledger::new(store).await?;
         ledger.write(store, 0, Phase::First).await?;

@@ -84,7 +84,7 @@ pub(crate) async fn run(is_automatic: bool, seed: u64, mut random: ChaCha12Rng) 
         cluster.set_mirror_rules(0, rules);
         let begins_old = is_automatic && seed % 4 == 2;
         if begins_old {
-            cluster.play_release(0, control::level::LEVEL_9);
+            cluster.play_held_release(0);
         }
         let (keys, client) = (Mutex::default(), cluster.client(0).with_timeout(PAUSE * 2));
         let writing = write(client, &keys, ChaCha12Rng::seed_from_u64(random.random()));

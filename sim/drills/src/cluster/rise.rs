@@ -1,5 +1,6 @@
-//! The drill of the rise to the base level. Nodes that play an earlier release found and fill a store. It is then started with this
-//! release, in one of the [`Trial`]s. Ten successive seeds try them all, and the next ten do so from other levels.
+//! The drill of the rise to the base level. Nodes that play release 0.5.0 with a hold found and fill a store at level 9. It is then started
+//! with this release, in one of the [`Trial`]s. Ten successive seeds try them all. Lower levels cannot be played, so the tests of the
+//! real binary start the stores that earlier releases have left.
 //!
 //! - All acknowledged writes and deletions hold, and the store serves within two minutes of having a quorum of the root group.
 //! - No node of this release serves, allows a deletion or changes a setting below the base. All running replicas reach its versions.
@@ -68,41 +69,39 @@ const COPIES: Layout = (3, 1, Scheme::Replicas { n: 3 });
 const MACHINE: Layout = (1, 4, Scheme::ReedSolomon { k: 2, m: 2 });
 const DRIVE: Layout = (1, 1, Scheme::Replicas { n: 1 });
 
-/// Each trial, with the levels that it takes in turn, and the layouts of which it draws one.
-const TRIALS: [(Trial, &[u32], &[Layout]); RISE_TRIALS as usize] = [
-    (Trial::AllStart, &[1, 2, 3, 4, 5, 6, 7, 8, 9], &[ZONES, COPIES, MACHINE, DRIVE]),
-    (Trial::LeaderIsOlder, &[9], &[ZONES, COPIES]),
-    (Trial::ZoneIsAbsent, &[1, 7, 9, 2, 8, 4], &[ZONES, COPIES]),
-    (Trial::PowerFails, &[8, 1, 9, 4, 2, 7], &[ZONES, COPIES, MACHINE, DRIVE]),
-    (Trial::PartitionIsLost, &[7, 9, 8, 6], &[ZONES, MACHINE]),
-    (Trial::BackupIsRestored, &[8, 6, 9, 7], &[ZONES, MACHINE]),
-    (Trial::CopyIsRestored, &[9], &[COPIES]),
-    (Trial::GroupsAreRecovered, &[9, 2, 8, 5], &[COPIES]),
-    (Trial::PeerIsOlder, &[8, 1, 5], &[ZONES, COPIES]),
-    (Trial::LevelIsHeld, &[9], &[ZONES, COPIES]),
+/// Each trial, with the layouts of which it draws one.
+const TRIALS: [(Trial, &[Layout]); RISE_TRIALS as usize] = [
+    (Trial::AllStart, &[ZONES, COPIES, MACHINE, DRIVE]),
+    (Trial::LeaderIsOlder, &[ZONES, COPIES]),
+    (Trial::ZoneIsAbsent, &[ZONES, COPIES]),
+    (Trial::PowerFails, &[ZONES, COPIES, MACHINE, DRIVE]),
+    (Trial::PartitionIsLost, &[ZONES, MACHINE]),
+    (Trial::BackupIsRestored, &[ZONES, MACHINE]),
+    (Trial::CopyIsRestored, &[COPIES]),
+    (Trial::GroupsAreRecovered, &[COPIES]),
+    (Trial::PeerIsOlder, &[ZONES, COPIES]),
+    (Trial::LevelIsHeld, &[ZONES, COPIES]),
 ];
 
 struct RiseTrial {
     store: Store,
-    old_level: u32,
     /// `None` for an object that was deleted.
     objects: BTreeMap<String, Option<Content>>,
 }
 
 pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("rise-drill", Outsider::StoreDrill, async move {
-        let (trial, levels, layouts) = TRIALS[seed as usize % TRIALS.len()];
-        let old_level = levels[seed as usize / TRIALS.len() % levels.len()];
+        let (trial, layouts) = TRIALS[seed as usize % TRIALS.len()];
         let (zones, drives_per_node, scheme) = *layouts.choose(&mut random).expect("each trial has a layout");
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme };
         // With the longer time, most of the old entries are still to be replayed after a power cut.
         let checkpoint_after_ms = if random.random() { 5_000 } else { 60_000 };
         let knobs = Knobs { partitions: 2, checkpoint_after_ms, collect_after_ms: 500, ..Knobs::usual(&shape) };
         let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
-        cluster.members().for_each(|index| cluster.play_release(index, old_level));
-        let mut rise = RiseTrial { store: Store { cluster, random }, old_level, objects: BTreeMap::new() };
+        cluster.members().for_each(|index| cluster.play_held_release(index));
+        let mut rise = RiseTrial { store: Store { cluster, random }, objects: BTreeMap::new() };
         let verdict = rise.go_through(trial).await;
-        rise.store.end((trial, old_level, scheme), verdict)
+        rise.store.end((trial, scheme), verdict)
     })
     .await
 }
@@ -117,7 +116,7 @@ impl RiseTrial {
             }
             Trial::ZoneIsAbsent => self.rise_without_a_zone().await?,
             Trial::PowerFails => self.rise_under_power_cuts().await?,
-            Trial::PeerIsOlder | Trial::LevelIsHeld => self.refuse_starts().await?,
+            Trial::PeerIsOlder | Trial::LevelIsHeld => self.refuse_starts(trial).await?,
             Trial::LeaderIsOlder => self.wait_for_an_older_leader().await?,
             // These leave a store in which deletions rightly wait, or that takes no writes.
             Trial::PartitionIsLost => return self.restore_a_backup(Some(GroupId(1))).await,
@@ -138,15 +137,19 @@ impl RiseTrial {
 
     async fn fill_old_store(&mut self) -> Verdict {
         let operator = self.store.cluster.operator();
-        repeated("the old level", || operator.control().require_level_of(self.old_level, soon())).await?;
-        if self.old_level < LEVEL_9 {
-            // The handshake cannot be played, so this is how a node shows that its release is older.
-            self.machines().iter().for_each(|machine| machine.set_unknown_methods(&[methods::LEVEL]));
-        }
+        repeated("the old level", || operator.control().require_level_of(LEVEL_9, soon())).await?;
         create_buckets(self.store.cluster.client(0), vec![BUCKET.to_owned()], soon()).await?;
         self.write(0, "old").await?;
         sleep(SETTLE).await;
-        same("the level of the old store", self.fetch_level().await?, self.old_level)
+        self.is_held("under a hold").await
+    }
+
+    /// Release 0.3.0 could still run the store.
+    async fn is_held(&self, when: &str) -> Verdict {
+        same(&format!("the level {when}"), self.fetch_level().await?, LEVEL_9)?;
+        let versions = self.versions();
+        let is_old = versions.iter().all(|(group, version)| *version <= command_version(*group, LEVEL_9));
+        demand(is_old, || format!("a group has risen {when}: {versions:?}"))
     }
 
     async fn rise_without_a_zone(&mut self) -> Verdict {
@@ -181,23 +184,22 @@ impl RiseTrial {
         Ok(())
     }
 
-    async fn refuse_starts(&mut self) -> Verdict {
+    async fn refuse_starts(&mut self, trial: Trial) -> Verdict {
         self.install(0);
-        if self.old_level == LEVEL_9 {
+        if trial == Trial::LevelIsHeld {
             self.store.cluster.set_hold(0, Some(LEVEL_9));
             self.start_in_vain("Remove the variable").await?;
             self.store.cluster.set_hold(0, None);
             self.start_in_vain("holds level 9 on node 2, node 3").await?;
         } else {
+            // The handshake cannot be played. A peer that agrees only to level 9, and knows no hold, counts as older too.
+            self.machines()[1..].iter().for_each(|machine| machine.set_unknown_methods(&[methods::HOLD]));
             self.start_in_vain("Stop all nodes first").await?;
         }
-        self.store.cluster.play_release(0, self.old_level);
+        self.store.cluster.play_held_release(0);
         self.machines()[0].restart();
         self.read_all(0).await?;
-        same("the level after a refused start", self.fetch_level().await?, self.old_level)?;
-        let versions = self.versions();
-        let is_old = versions.iter().all(|(group, version)| *version <= command_version(*group, self.old_level));
-        demand(is_old, || format!("a refused start has raised a group: {versions:?}"))?;
+        self.is_held("after a refused start").await?;
         self.upgrade_all();
         Ok(())
     }
@@ -230,7 +232,7 @@ impl RiseTrial {
 
         let operator = self.store.cluster.operator();
         operator.control().insist_on_base();
-        let mut level = self.old_level;
+        let mut level = LEVEL_9;
         for _ in 0..WAITING_LOOKS {
             sleep(PAUSE).await;
             let is_served = self.store.cluster.client(0).head_bucket(BUCKET).await.is_ok();
@@ -260,10 +262,8 @@ impl RiseTrial {
     /// The replicas of the `lost` group are wiped, or else all.
     async fn restore_a_backup(&mut self, lost: Option<GroupId>) -> Verdict {
         let operator = self.store.cluster.operator();
-        if self.old_level == LEVEL_9 {
-            // A restore would rightly prefer a newer copy.
-            repeated("turning copies off", || operator.set_metadata_copy(false)).await?;
-        }
+        // A restore would rightly prefer a newer copy.
+        repeated("turning copies off", || operator.set_metadata_copy(false)).await?;
         let medium = SimDrive::new("backups", 1 << 30);
         let folder = node_backup::Store::folder(medium.mount());
         let request = || BackupRequest { hold: Duration::from_secs(86_400), keep: Some(1) };

@@ -19,7 +19,6 @@ mod founding;
 mod guards;
 mod image;
 mod ledger;
-pub(crate) mod second_upgrade;
 pub(crate) mod slot_ages;
 
 use super::disaster::operator::SimMachine;

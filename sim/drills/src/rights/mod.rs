@@ -8,7 +8,6 @@ mod cors;
 mod documents;
 mod fields;
 mod forms;
-pub(crate) mod levels;
 mod races;
 mod sessions;
 mod settings;

@@ -87,14 +87,6 @@ impl Store {
         self.reads_as(&object.key, object.content).await
     }
 
-    /// Below level 9 no partition records losses. The node of the gateway searches, and remembers them.
-    pub(super) async fn reads_find_losses_without_rows(&mut self) -> Verdict {
-        let object = self.store("lost", 1).await?;
-        self.lose(&object).await?;
-        self.read_fails("lost").await?;
-        self.await_report(&BTreeSet::from(["lost"]), 1).await
-    }
-
     async fn offline_drives_start_no_search(&mut self, object: &Stored) -> Verdict {
         let steps = self.search_steps().await?;
         // After a start no slot file is open. So the shards are out of reach, while the metadata on the same drives works.

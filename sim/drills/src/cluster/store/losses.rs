@@ -1,13 +1,11 @@
 //! Trials of repair beyond the fault budget: objects that lose more shards than there is parity, and a drive that takes no rebuilt slot.
 
-use super::older::OLDER;
 use crate::cluster::shards::{BLOB_BYTES, Stored};
 use crate::cluster::{BUCKET, PARITY, PATIENCE, Store, answered, served, until};
 use crate::{Verdict, demand, same};
 use jepsen_like::s3::Error;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use runtime::disk::Open;
 use runtime::side::{Machine, SimDrive};
 use runtime::time;
 use std::collections::BTreeSet;
@@ -15,18 +13,12 @@ use std::time::Duration;
 
 /// A response that cannot be completed ends in this time, and so before its client gives up.
 const CUT_WITHIN: Duration = Duration::from_secs(15);
-/// A node has recorded on its drives by then whether it knows of lost objects.
-const NOTED_WITHIN: Duration = Duration::from_secs(1);
-/// Longer than the attempts of a search that may give up.
-const LONG_OUTAGE: Duration = Duration::from_mins(15);
 
 impl Store {
     /// Some objects lose one shard more than they can bear. They fail without a wrong byte and are reported, until they are deleted or
     /// replaced. Their neighbours lose as much as they can bear, and are served and repaired.
-    pub(super) async fn objects_are_lost(&mut self, is_older: bool) -> Verdict {
-        if !is_older {
-            self.await_level().await?;
-        }
+    pub(super) async fn objects_are_lost(&mut self) -> Verdict {
+        self.await_level().await?;
         let mut lost = Vec::new();
         for nth in 0..self.random.random_range(1..=3) {
             let object = self.store(&format!("lost-{nth}"), 2).await?;
@@ -50,15 +42,7 @@ impl Store {
         }
         let names: BTreeSet<&str> = lost.iter().map(|(object, _)| object.key.as_str()).collect();
         self.await_report(&names, names.len()).await?;
-        if is_older {
-            self.remembers_losses().await?;
-            self.await_report(&names, names.len()).await?;
-        }
         if self.random.random() {
-            if is_older {
-                self.hands_over_losses().await?;
-                self.await_report(&names, names.len()).await?;
-            }
             self.records_losses(names.len()).await?;
             self.await_report(&names, names.len()).await?;
         }
@@ -75,37 +59,6 @@ impl Store {
         self.await_whole(&[&bruised, &scattered]).await?;
         self.reads_as(&scattered.key, scattered.content).await?;
         self.reads_as(&bruised.key, bruised.content).await
-    }
-
-    /// Power fails everywhere. A node that knew of lost objects starts alone, and says that it searches for them, also after a second cut.
-    async fn remembers_losses(&mut self) -> Verdict {
-        let (cluster, random) = (&self.cluster, &mut self.random);
-        let report = |index: usize| cluster.node(index).map(|node| node.report());
-        let knows = |index: &usize| report(*index).is_some_and(|report| !report.lost.is_empty());
-        let machine = (0..cluster.machines.len()).find(knows).ok_or("no node knows of lost objects")?;
-        time::sleep(NOTED_WITHIN).await;
-        for alone in [NOTED_WITHIN, LONG_OUTAGE] {
-            cluster.machines.iter().filter(|machine| !machine.is_dead()).for_each(|machine| machine.cut_power(random));
-            cluster.machines[machine].restart();
-            time::sleep(alone).await;
-            until(|| Ok(report(machine).is_none().then(|| format!("machine {machine} has not started")))).await?;
-            let seeks = report(machine).is_some_and(|report| report.seeks_lost);
-            demand(seeks, || format!("machine {machine} has forgotten its lost objects {alone:?} after a power cut"))?;
-        }
-        cluster.machines.iter().filter(|machine| machine.is_dead()).for_each(Machine::restart);
-        Ok(())
-    }
-
-    /// The level rises, and the nodes hand their losses to the partitions.
-    async fn hands_over_losses(&mut self) -> Verdict {
-        let older = &self.cluster.machines[OLDER];
-        older.kill();
-        older.set_unknown_methods(&[]);
-        older.restart();
-        self.await_level().await?;
-        let has_note = |drive: &SimDrive| drive.inspect().open("objects-lost", Open::Existing).is_ok();
-        until(|| Ok(self.cluster.machines.iter().flat_map(Machine::drives).any(has_note).then(|| "a note of losses stays".to_owned())))
-            .await
     }
 
     /// Power fails everywhere. The first answers of the partitions have all lost objects.

@@ -12,7 +12,6 @@
 //! - A client closes its sending side, and reads late. Another reads a multipart object slowly while it is re-encoded.
 //! - Listing pages are cut for time among hidden keys, also while partitions answer slowly.
 //! - The root group loses its quorum. Reads go on from caches, without long waits.
-//! - A node lacks the RPC methods for repair and levels, as the first release does, and is upgraded later.
 //! - A gateway serves TLS. Policies see it, plain HTTP is told so, and a stalled handshake is ended.
 
 mod clients;
@@ -22,7 +21,6 @@ mod listing;
 mod loss_rows;
 mod losses;
 mod mover;
-mod older;
 mod root;
 mod secret;
 mod spool;
@@ -43,10 +41,8 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Trial {
     ObjectsAreLost,
-    ObjectsAreLostBelowLevel9,
     LossesOutlastFaults,
     ReadsFindLosses,
-    ReadsFindLossesBelowLevel9,
     TargetRefuses,
     DrainMovesRemains,
     TransfersCrowd,
@@ -56,12 +52,11 @@ enum Trial {
     SpoolsFail,
     SecretDiffers,
     RootIsAway,
-    NodeIsOlder,
     GatewayServesTls,
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 13] = [
+const WEIGHTS: [(Trial, u32); 11] = [
     (Trial::ObjectsAreLost, 4),
     (Trial::TargetRefuses, 3),
     (Trial::TransfersCrowd, 3),
@@ -70,17 +65,14 @@ const WEIGHTS: [(Trial, u32); 13] = [
     (Trial::ListingsAreSlow, 1),
     (Trial::SpoolsFail, 2),
     (Trial::SecretDiffers, 1),
-    (Trial::RootIsAway, 1),
-    (Trial::NodeIsOlder, 1),
+    (Trial::RootIsAway, 2),
     (Trial::GatewayServesTls, 1),
-    (Trial::ReadsFindLosses, 2),
-    (Trial::ReadsFindLossesBelowLevel9, 1),
+    (Trial::ReadsFindLosses, 3),
 ];
 
 pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let (trial, _) = *WEIGHTS.choose_weighted(&mut random, |(_, weight)| *weight).expect("there are some");
-    let of_losses = [Trial::LossesOutlastFaults, Trial::ObjectsAreLost, Trial::ObjectsAreLostBelowLevel9];
-    let trial = if trial == Trial::ObjectsAreLost { of_losses[(seed % 3) as usize] } else { trial };
+    let trial = if trial == Trial::ObjectsAreLost && seed.is_multiple_of(3) { Trial::LossesOutlastFaults } else { trial };
     let trial = if trial == Trial::TargetRefuses && seed % 3 == 2 { Trial::DrainMovesRemains } else { trial };
     tracing::info!(?trial, "the trial begins");
     on_own_machine("store-drill", Outsider::StoreDrill, async move {
@@ -96,11 +88,9 @@ impl Store {
         let (zones, drives_per_node) = match trial {
             Trial::TransfersCrowd | Trial::ReaderHalfCloses | Trial::ListingsAreCut | Trial::ListingsAreSlow => (1, 6),
             Trial::DrainMovesRemains => (1, 7),
-            Trial::TargetRefuses | Trial::NodeIsOlder | Trial::LossesOutlastFaults => (3, 4),
+            Trial::TargetRefuses | Trial::LossesOutlastFaults => (3, 4),
             Trial::ObjectsAreLost
-            | Trial::ObjectsAreLostBelowLevel9
             | Trial::ReadsFindLosses
-            | Trial::ReadsFindLossesBelowLevel9
             | Trial::SpoolsFail
             | Trial::SecretDiffers
             | Trial::RootIsAway
@@ -108,7 +98,7 @@ impl Store {
         };
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
         let drawn = Knobs::draw_all(seed, &shape);
-        let only_reads_find = matches!(trial, Trial::ReadsFindLosses | Trial::ReadsFindLossesBelowLevel9);
+        let only_reads_find = trial == Trial::ReadsFindLosses;
         let knobs = Knobs {
             partitions: drawn.partitions.min(if trial == Trial::LossesOutlastFaults { 1 } else { 2 }),
             // A stalled sync would get a blob written twice.
@@ -133,26 +123,15 @@ impl Store {
             _ => {}
         }
         let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
-        if matches!(trial, Trial::NodeIsOlder | Trial::ObjectsAreLostBelowLevel9 | Trial::ReadsFindLossesBelowLevel9) {
-            // Only up to 0.5.0 does a node serve beside an older one.
-            cluster.members().for_each(|index| cluster.play_release(index, control::level::LEVEL));
-        }
-        if trial == Trial::NodeIsOlder {
-            cluster.machines[older::OLDER].set_unknown_methods(&older::LATER_METHODS);
-        } else if matches!(trial, Trial::ObjectsAreLostBelowLevel9 | Trial::ReadsFindLossesBelowLevel9) {
-            cluster.machines[older::OLDER].set_unknown_methods(&[crate::methods::LEVEL]);
-        }
         Store { cluster, random }
     }
 
     async fn go_through(&mut self, trial: Trial) -> Verdict {
         create_buckets(self.cluster.client(0), vec![BUCKET.to_owned()], time::now() + PATIENCE).await?;
         match trial {
-            Trial::ObjectsAreLost => self.objects_are_lost(false).await,
-            Trial::ObjectsAreLostBelowLevel9 => self.objects_are_lost(true).await,
+            Trial::ObjectsAreLost => self.objects_are_lost().await,
             Trial::LossesOutlastFaults => self.losses_outlast_faults().await,
             Trial::ReadsFindLosses => self.reads_find_losses().await,
-            Trial::ReadsFindLossesBelowLevel9 => self.reads_find_losses_without_rows().await,
             Trial::TargetRefuses => self.target_refuses().await,
             Trial::DrainMovesRemains => self.drain_moves_remains().await,
             Trial::TransfersCrowd => self.transfers_crowd().await,
@@ -165,7 +144,6 @@ impl Store {
             Trial::SpoolsFail => self.spools_fail().await,
             Trial::SecretDiffers => self.secret_differs().await,
             Trial::RootIsAway => self.root_is_away().await,
-            Trial::NodeIsOlder => self.node_is_older().await,
             Trial::GatewayServesTls => self.gateway_serves_tls().await,
         }
     }
