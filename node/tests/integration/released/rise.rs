@@ -128,6 +128,9 @@ fn an_upgrade_widens_no_stored_policy_until_it_is_put_again() {
     // The users `kept` and `renewed` are both denied. The last requests put the policies of `renewed` again, and change the rows of `kept`.
     nothing_wrong(&release, &check("want-policies.json"));
     let file = folder.path().join("policy.json");
+    // To change a role's duration, an operator must give its trust policy again. That renews nothing.
+    fs::write(&file, Commands(&data).ok("role get kept")).unwrap();
+    Commands(&data).ok(&format!("role put kept {} --no-policy --max-duration 3h", file.display()));
     fs::write(&file, Commands(&data).ok("policy get renewed")).unwrap();
     Commands(&data).ok(&format!("policy put renewed {}", file.display()));
 
