@@ -8,6 +8,7 @@ mod cors;
 mod documents;
 mod fields;
 mod forms;
+mod paths;
 mod races;
 mod sessions;
 mod settings;
@@ -27,6 +28,7 @@ pub(crate) const TABLES: &[Topic] = &[
     ("documents", |asker| Box::pin(documents::work(asker))),
     ("fields", |asker| Box::pin(fields::work(asker))),
     ("forms", |asker| Box::pin(forms::work(asker))),
+    ("paths", |asker| Box::pin(paths::work(asker))),
     ("races", |asker| Box::pin(races::work(asker))),
     ("sessions", |asker| Box::pin(sessions::work(asker))),
     ("settings", |asker| Box::pin(settings::work(asker))),
