@@ -159,15 +159,6 @@ pub(crate) fn of_control(error: control::Error) -> S3Error {
     }
 }
 
-/// The cluster has not reached the level that a setting needs.
-pub(crate) fn of_level(error: control::Error) -> S3Error {
-    match error {
-        control::Error::Refused(why) => s3_error!(NotImplemented, "This cannot be set until every node is upgraded: {why}."),
-        control::Error::Unavailable(why) => s3_error!(ServiceUnavailable, "This cannot be set yet: {why}. Please try again."),
-        other => of_control(other),
-    }
-}
-
 /// Part of the message of each 400 that refuses a reader without the object's key, or without the right to that key. S3 has no code
 /// for these errors, so the website port recognises them by these words.
 pub(crate) const SERVER_SIDE_ENCRYPTION: &str = "Server Side Encryption";
@@ -371,9 +362,6 @@ mod tests {
             (of_control(Root::TooManyBuckets { limit: 77 }), "400 TooManyBuckets", ""),
             (of_control(Root::CannotPlace { scheme, missing: why() }), UNAVAILABLE, FOLDER),
             (of_control(Root::NoSuchVolume), INTERNAL, ""),
-            (of_level(Root::Refused(why())), "501 NotImplemented", ""),
-            (of_level(Root::Unavailable(why())), UNAVAILABLE, ""),
-            (of_level(Root::Busy), SLOW_DOWN, ""),
             (of_volumes(Root::CannotPlace { scheme, missing: why() }.into()), UNAVAILABLE, FOLDER),
             (of_volumes(Root::Refused(why()).into()), UNAVAILABLE, ""),
             (of_volumes(Root::Busy.into()), SLOW_DOWN, ""),

@@ -33,7 +33,7 @@ impl AdminScope {
     }
 }
 
-/// A token, without its secret. Times are milliseconds since 1970. Needs level 5.
+/// A token, without its secret. Times are milliseconds since 1970.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AdminToken {
     /// Unique among all tokens.

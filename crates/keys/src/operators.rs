@@ -28,7 +28,7 @@ const RUNS: [&str; 4] = ["0123456789", "abcdefghijklmnopqrstuvwxyz", "qwertyuiop
 /// The first guesses at an operator's password.
 const GUESSES: [&str; 6] = ["password", "keepstone", "administrator", "admin", "changeme", "qwerty"];
 
-/// An operator that signs in with a password. The row has its name. Needs level 8.
+/// An operator that signs in with a password. The row has its name.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct OperatorLogin {
     pub scope: AdminScope,

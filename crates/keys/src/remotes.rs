@@ -46,8 +46,8 @@ impl control::Row for Remote {
     const ROWS_MAX: usize = 1000;
 }
 
-/// What replication must leave out or rename for a remote. The row has the remote's name, and is absent while all is the default. It
-/// needs level 8. The order of fields is a disk format.
+/// What replication must leave out or rename for a remote. The row has the remote's name, and is absent while all is the default.
+/// The order of fields is a disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RemoteOptions {
     /// The store refuses tags, so none are sent.

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::feature;
 use metadata::events::Event;
 use prometheus_client::metrics::gauge::Gauge;
 use protocol::GroupId;
@@ -139,11 +138,8 @@ impl Courier {
     /// Deal with the oldest events. Returns whether there were any.
     async fn step(&mut self, cached: Option<Arc<Target>>) -> Result<bool, StdError> {
         let cluster = &self.delivery.cluster;
-        let (foreign_ids, events): (Vec<Option<String>>, Vec<Event>) = if cluster.control.level() >= feature::FOREIGN_VERSION_IDS {
-            cluster.metadata.events_with_foreign_ids(self.partition, &self.name, time::now() + REPLY_TIMEOUT).await?.into_iter().unzip()
-        } else {
-            (Vec::new(), cluster.metadata.events(self.partition, &self.name, time::now() + REPLY_TIMEOUT).await?)
-        };
+        let (foreign_ids, events): (Vec<Option<String>>, Vec<Event>) =
+            cluster.metadata.events_with_foreign_ids(self.partition, &self.name, time::now() + REPLY_TIMEOUT).await?.into_iter().unzip();
         if events.is_empty() {
             return Ok(false);
         }

@@ -13,7 +13,6 @@
 
 use crate::Cluster;
 use crate::blobs::copier::{Copier, MoveOutcome};
-use control::feature;
 use control::messages::relocation::{MoverPermit, MoverReport, Relocation, Urgency};
 use control::trust::{Basis, Purpose};
 use futures::StreamExt;
@@ -115,11 +114,8 @@ impl Mover {
         let (mut looked, mut walked, job) = (now(), None, self.control.job("move-blobs"));
         loop {
             sleep(TICK).await;
-            let mut served = if self.control.level() >= feature::REENCODING { led() } else { Vec::new() };
-            if self.control.level() >= feature::SHORT_ROWS
-                && since(asked_for_short) >= IDLE_TICK
-                && copying_short.as_ref().is_none_or(Task::is_finished)
-            {
+            let mut served = led();
+            if since(asked_for_short) >= IDLE_TICK && copying_short.as_ref().is_none_or(Task::is_finished) {
                 asked_for_short = now();
                 copying_short = Some(job.spawn_part(self.clone().replace_short(served.clone())));
             }
@@ -249,9 +245,7 @@ impl Mover {
         let begun = now();
         let blobs_max = runtime::shrinkable("mover-page", PAGE_BLOBS, 5);
         // A definition of the class holds at once, also for versions that the next hourly walk has yet to take out of their tiers.
-        let page = if self.control.level() >= feature::INTELLIGENT_TIERING
-            && self.relocation().stored_as(ClassName::IntelligentTiering) == ClassName::Standard
-        {
+        let page = if self.relocation().stored_as(ClassName::IntelligentTiering) == ClassName::Standard {
             // The map is no older than the relocation, which was read with it.
             let weaker = self.control.known_map().map_or_else(|| ClassName::ALL.to_vec(), |map| map.weaker_classes());
             self.walks.tiered(partition, from, blobs_max, weaker, begun + REPLY_TIMEOUT).await

@@ -6,7 +6,6 @@
 //! - This node's clock has no say: notes bear cluster time.
 
 use crate::buckets::REPLY_TIMEOUT;
-use control::feature;
 use futures::future::join_all;
 use metadata::tiers::{TierClock, VERSIONS_MAX};
 use metadata::{BucketRef, Extra, Walks};
@@ -72,9 +71,7 @@ impl ReadNotes {
         if self.unsent().rows.is_empty() {
             return Ok(());
         }
-        if self.control.level() < feature::INTELLIGENT_TIERING
-            || self.control.live_map(now() + REPLY_TIMEOUT).await?.cold_tiers().is_empty()
-        {
+        if self.control.live_map(now() + REPLY_TIMEOUT).await?.cold_tiers().is_empty() {
             *self.unsent() = UnsentNotes::default();
             return Ok(());
         }

@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Moves blobs. Each call holds one blob and its shards at a time. Needs level 5.
+/// Moves blobs. Each call holds one blob and its shards at a time.
 pub struct Copier {
     cluster: Cluster,
     write: Arc<WritePath>,

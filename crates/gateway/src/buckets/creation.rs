@@ -3,7 +3,7 @@
 use super::{REPLY_TIMEOUT, Steps, half_done, reference};
 use crate::error;
 use access::AccountId;
-use control::{Bucket, BucketAccess, feature};
+use control::{Bucket, BucketAccess};
 use runtime::probe::waypoint;
 use runtime::time::{Instant, now};
 use s3s::{S3ErrorCode, S3Result, s3_error};
@@ -12,9 +12,6 @@ const WHAT: &str = "the bucket was created";
 
 impl Steps {
     pub(super) async fn create(&self, name: &str, owner: AccountId, settings: &BucketAccess, tags: Vec<(String, String)>) -> S3Result<()> {
-        if *settings != BucketAccess::default() {
-            self.control.require_level_of(feature::BUCKET_ACCESS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
-        }
         // Once more if another creation of the same name overtook this one: it is then live, and the second attempt says so.
         let bucket = match self.try_create(name, owner, settings, now() + REPLY_TIMEOUT).await {
             Err(error) if error.code() == &S3ErrorCode::OperationAborted => {

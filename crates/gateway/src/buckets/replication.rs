@@ -7,15 +7,13 @@ use super::{REPLY_TIMEOUT, Steps, reference};
 use crate::error;
 use crate::replication::configuration::rules_of;
 use control::rows::replication::{AcceptedSender, ReplicationChange, SenderKind};
-use control::{AccessPart, Bucket, BucketAccess, feature};
+use control::{AccessPart, Bucket, BucketAccess};
 use runtime::time::{Instant, now};
 use s3s::S3Result;
 
 /// Why a bucket's accepted keys were not changed, or may not be.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingError {
-    #[error("replication and imports need every node to run this release: {0}")]
-    Level(control::Error),
     #[error(transparent)]
     Root(#[from] control::Error),
     #[error(
@@ -61,7 +59,6 @@ async fn apply(
     bucket: &Bucket,
     change: ReplicationChange,
 ) -> Result<(), SettingError> {
-    control.require_level_of(feature::REPLICATION, now() + REPLY_TIMEOUT).await.map_err(SettingError::Level)?;
     let view = control.set_bucket_access(&bucket.name, bucket.id, part_of(change), now() + REPLY_TIMEOUT).await?;
     let steps = Steps { control: control.clone(), metadata: metadata.clone() };
     steps.finish_spreading(view).await.map_err(|_| SettingError::Unfinished)

@@ -4,7 +4,7 @@ use super::{Steps, reference};
 use crate::events::configuration;
 use crate::replication;
 use crate::values::lock;
-use control::{Bucket, BucketLifecycle, BucketView, feature};
+use control::{Bucket, BucketLifecycle, BucketView};
 use metadata::commands::Command;
 use metadata::replication::ReplicationCommand;
 use metadata::rows::Share;
@@ -43,11 +43,9 @@ pub fn restoring_commands(view: &BucketView, lifecycle: &BucketLifecycle, partit
 impl Steps {
     /// Tell the partitions of a new bucket its name and owner. If one misses that, its leader makes up for it.
     pub(super) async fn send_name(&self, bucket: &Bucket, deadline: Instant) {
-        if self.control.level() >= feature::BUCKET_NAMES {
-            let (walks, deadline) = (self.metadata.walks(), deadline.min(now() + NAMING_WAIT));
-            let send = |visit: Visit| async move { visit.walks.name_bucket(visit.partition, bucket.id, name_of(bucket), deadline).await };
-            Partitions::of_bucket(&walks, &reference(bucket)).cover(send).await;
-        }
+        let (walks, deadline) = (self.metadata.walks(), deadline.min(now() + NAMING_WAIT));
+        let send = |visit: Visit| async move { visit.walks.name_bucket(visit.partition, bucket.id, name_of(bucket), deadline).await };
+        Partitions::of_bucket(&walks, &reference(bucket)).cover(send).await;
     }
 }
 

@@ -8,18 +8,17 @@ use super::{Buckets, REPLY_TIMEOUT, Steps, TRIES_MAX, reference};
 use crate::error;
 use crate::events::configuration;
 use crate::values::lock;
-use control::{AccessPart, Bucket, BucketAccess, BucketState, BucketView, feature};
+use control::{AccessPart, Bucket, BucketAccess, BucketState, BucketView};
 use metadata::Protection;
 use protocol::BucketId;
 use runtime::time::{Instant, now};
 use s3s::{S3ErrorCode, S3Result};
 
 impl Buckets {
-    /// Set a part of the bucket `id` that partitions keep. 501 while a node runs an older release.
+    /// Set a part of the bucket `id` that partitions keep.
     pub(crate) async fn spread(&self, name: &str, id: BucketId, part: AccessPart) -> S3Result<()> {
         let (steps, name) = (self.steps.clone(), name.to_owned());
         self.to_the_end(async move {
-            steps.control.require_level_of(feature::BUCKET_ACCESS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
             let view = steps.control.set_bucket_access(&name, id, part, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
             steps.finish_spreading(view).await
         })

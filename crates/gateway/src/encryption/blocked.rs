@@ -1,7 +1,7 @@
 //! A bucket's `BlockedEncryptionTypes`.
 //!
 //! The type is stored at the end of the default's `key_id`, behind [`MARK`]. So one command sets both, and the row keeps its layout.
-//! Always holds: no valid key id ends that way. Only a cluster of level 3 stores it.
+//! Always holds: no valid key id ends that way.
 
 use protocol::encryption::BucketEncryption;
 use s3s::{S3Result, s3_error};

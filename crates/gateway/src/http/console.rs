@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use access::{AccountId, Caller, GivenValues};
 use bytes::Bytes;
-use control::feature;
 use http::{HeaderMap, HeaderValue, Method, Request, header, request};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -233,9 +232,6 @@ impl ConsoleEntry {
 
     /// The path and query of a presigned GET that `host` accepts for `expires_s` seconds, at most a week.
     pub async fn presign(&self, caller: &ConsoleCaller, at: &ObjectAddress<'_>, host: &str, expires_s: u64) -> S3Result<String> {
-        if matches!(caller, ConsoleCaller::Operator { .. }) {
-            self.control().require_level_of(feature::OPERATOR_SHARES, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
-        }
         let signer = self.signer(caller, expires_s).await?;
         let (credential, date) = (utf8_percent_encode(&signer.credential(), SIGNED).to_string(), &signer.date);
         let mut query = format!("X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={credential}&X-Amz-Date={date}&X-Amz-Expires={expires_s}");

@@ -59,7 +59,7 @@ impl Call<'_> {
     pub(super) fn is_offered(&self, name: &str, holders: &Holders) -> bool {
         match self.directory.get::<StoredPolicy>(name) {
             Some(_) => self.account == AccountId::FIRST || holders.contains_key(name),
-            None => access::ready_made(name).is_some() && access::level_of_ready_made(name) <= Some(self.directory.level()),
+            None => access::ready_made(name).is_some(),
         }
     }
 

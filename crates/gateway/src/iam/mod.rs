@@ -20,7 +20,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use access::{AccountId, Caller, IamAction, Principal, RequestKey, Values};
-use control::{Directory, Edit, Identity, KeyChange, SignedApi, feature};
+use control::{Directory, Edit, Identity, KeyChange, SignedApi};
 use http::{HeaderMap, StatusCode, header, request};
 use runtime::sync::Mutex;
 use runtime::time::{now, timeout_at, wall_ms};
@@ -123,7 +123,6 @@ impl Iam {
         screen.charge(connection, Payer::Signer(account)).await?;
         let (control, secret_keys) = self.identities.control().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
         let deadline = now() + REPLY_TIMEOUT;
-        control.require_level_of(feature::IAM_API, deadline).await.map_err(of_level)?;
         let run = |directory: &Directory, edit: &mut Edit, identities: &[Identity]| -> Result<(String, Option<KeyChange>), Fault> {
             let caller = self.caller(&signer, directory, received.now_ms)?;
             let (action, given, now_ms) = (received.action, received.parameters.clone(), received.now_ms);
@@ -237,15 +236,6 @@ impl Values for Received<'_> {
 
 fn no_root_group() -> Fault {
     Fault::not_implemented("This gateway has no accounts.")
-}
-
-fn of_level(error: control::Error) -> Fault {
-    match error {
-        control::Error::Refused(why) => {
-            Fault::not_implemented(format!("The IAM API needs cluster level 8, but {why}. Ask the operator to upgrade every node."))
-        }
-        other => unavailable(format!("The IAM API needs cluster level 8, which is not confirmed ({other}). Please try again.")),
-    }
 }
 
 fn of_change(error: control::Error) -> Fault {

@@ -9,7 +9,7 @@ use crate::error::details::invalid_argument;
 use crate::gate::coverage::FIRST_REGION;
 use crate::permission::LateValues;
 use access::{Acl, Action, Ownership};
-use control::{BucketAccess, feature};
+use control::BucketAccess;
 use futures::{StreamExt, TryStreamExt, stream};
 use runtime::time::now;
 use s3s::dto::*;
@@ -60,9 +60,6 @@ impl Operations {
         };
         let stated = StatedAcl::of_headers(&req.headers)?;
         let accepted_acl = (!self.ignores_acls(&settings)).then(|| settings.acl.clone());
-        if locks {
-            self.await_unique_ids().await;
-        }
         let _reserved = self.reserve_bucket(owner, &input.bucket).await?;
         match self.buckets.create(&input.bucket, owner, settings, tags).await {
             // S3's first region answers as if it had just been created: scripts count on it.
@@ -110,9 +107,6 @@ impl Operations {
                 S3ErrorCode::AccessControlListNotSupported => error::acl_against_ownership(),
                 _ => error,
             })?;
-        }
-        if ownership.acls_count() {
-            self.require(feature::BUCKET_ACCESS).await?;
         }
         Ok(access)
     }

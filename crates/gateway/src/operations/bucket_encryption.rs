@@ -8,7 +8,7 @@ use crate::documents::xml_text;
 use crate::encryption::blocked;
 use crate::encryption::headers::{self, AES256, KMS};
 use crate::error::details::malformed;
-use control::{AccessPart, feature};
+use control::AccessPart;
 use protocol::encryption::BucketEncryption;
 use runtime::time::now;
 use s3s::dto::*;
@@ -26,9 +26,6 @@ impl Operations {
         let types = rule.blocked_encryption_types.iter().filter_map(|blocked| blocked.encryption_type.as_ref()).flatten();
         let types: Vec<String> = types.map(|blocked| blocked.as_str().to_owned()).collect();
         let default = blocked::join(read_rule(rule, !types.is_empty())?, &types)?;
-        if !types.is_empty() {
-            self.require(feature::BLOCKED_ENCRYPTION_TYPES).await?;
-        }
         self.buckets.spread(&bucket.name, bucket.id, AccessPart::Encryption(Some(default))).await?;
         Ok(S3Response::new(PutBucketEncryptionOutput::default()))
     }

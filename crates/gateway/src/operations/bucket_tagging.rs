@@ -6,7 +6,6 @@ use crate::documents::supplement::Supplement;
 use crate::documents::tags;
 use crate::error;
 use access::AccountId;
-use control::feature;
 use protocol::limits::BUCKET_TAGS_MAX;
 use runtime::time::now;
 use s3s::dto::*;
@@ -66,7 +65,6 @@ impl Operations {
         let added = tags::of_bucket(call.tags.clone())?;
         let bucket = self.present_bucket(name, now() + REPLY_TIMEOUT).await?;
         self.check_account_id(call, &bucket)?;
-        self.require(feature::TAG_RESOURCE).await?;
         let changed = self.cluster.control.change_bucket_tags(name, bucket.id, added, call.tag_keys.clone(), now() + REPLY_TIMEOUT).await;
         changed.map_err(|error| match error {
             refused if refused.reason() == Some(control::Reason::TooManyTags) => tags::too_many("Bucket", BUCKET_TAGS_MAX),

@@ -7,7 +7,6 @@ use crate::error;
 use crate::error::details::{invalid_argument, malformed};
 use crate::values::class;
 use crate::values::version;
-use control::feature;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use metadata::client::CommandOutcome;
 use metadata::{BucketRef, Client, Extra, Terms};
@@ -19,28 +18,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const DAYS_MAX: u64 = 36_500;
 
+/// The class that a request asks for its new version or upload.
+pub(super) fn of_new(headers: &HeaderMap) -> S3Result<ClassName> {
+    let named = headers.get(class::HEADER).filter(|name| !name.is_empty());
+    named.map_or(Ok(ClassName::Standard), |name| class::parse(name.to_str().unwrap_or_default()))
+}
+
 impl Operations {
-    /// The class that a request asks for its new version or upload.
-    pub(super) async fn class_of_new(&self, bucket: &str, headers: &HeaderMap) -> S3Result<ClassName> {
-        let named = headers.get(class::HEADER).filter(|name| !name.is_empty());
-        let class = named.map_or(Ok(ClassName::Standard), |name| class::parse(name.to_str().unwrap_or_default()))?;
-        if class != ClassName::Standard {
-            self.require_classes(bucket).await?;
-        }
-        Ok(class)
-    }
-
-    /// 501 while a node runs a release without classes. A caller that the bucket refuses learns nothing of the nodes.
-    pub(super) async fn require_classes(&self, bucket: &str) -> S3Result<()> {
-        self.bucket_access(bucket, now() + REPLY_TIMEOUT).await?;
-        self.require(feature::STORAGE_CLASSES).await
-    }
-
     pub(super) async fn restore_object(&self, req: S3Request<RestoreObjectInput>) -> S3Result<S3Response<RestoreObjectOutput>> {
         let input = req.input;
         let named = version::named(input.version_id.as_deref())?;
         let days = days_of(input.restore_request.unwrap_or_default())?;
-        self.require_classes(&input.bucket).await?;
         // Cluster time lags after an outage, which would shorten the restore.
         let now_ms =
             self.cluster.control.cluster_time_ms(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?.max(runtime::time::wall_ms());

@@ -107,7 +107,7 @@ impl Operations {
             )?;
         }
         let content = if replace { content_headers!(input, &headers).into_record()? } else { record.headers.clone() };
-        let content = self.with_redirect(content, input.website_redirect_location.take()).await?;
+        let content = super::website::with_redirect(content, input.website_redirect_location.take())?;
         let kind = match &input.checksum_algorithm {
             Some(algorithm) => digest::kind(algorithm)?,
             None => record.checksum.as_ref().map_or(digest::DEFAULT, |checksum| checksum.kind),

@@ -32,7 +32,6 @@ impl Operations {
 
     async fn set_cors(&self, name: &str, stored: Option<Vec<u8>>) -> S3Result<()> {
         let view = self.present_access(name, now() + REPLY_TIMEOUT).await?;
-        // So deleting what was never set also succeeds beside nodes of an older release.
         if view.access.cors == stored {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use crate::encryption::blocked;
 use crate::encryption::headers::{self, CONTEXT, CUSTOMER, KEY_ID, METHOD, SOURCE_CUSTOMER, Wish};
 use crate::error::details::invalid_argument;
 use crate::error::{self, SERVER_SIDE_ENCRYPTION};
-use control::{RingKey, feature};
+use control::RingKey;
 use http::HeaderMap;
 use keys::cipher::Encryptor;
 use keys::object_keys::{Error, EtagKey, ObjectKey, ObjectName};
@@ -34,7 +34,6 @@ impl Operations {
         self.check_transport(request, CUSTOMER)?;
         let default = view.access.encryption.as_ref().map(|stored| blocked::split(stored).0);
         let Some(wish) = headers::wish(request, default.as_ref())? else { return Ok(Encryption::default()) };
-        self.require(feature::ENCRYPTION).await?;
         let (form, customer) = match wish {
             Wish::S3 => (Form::S3 { master: self.master_key(DEFAULT_KEY).await? }, None),
             Wish::Kms { name, context, bucket_key } => (Form::Kms { master: self.master_key(&name).await?, context, bucket_key }, None),

@@ -21,9 +21,6 @@ impl Operations {
         let mut lifecycle = lifecycle::of_document(rules, self.day_ms, || format!("{:016x}", runtime::entropy::u64()))?;
         lifecycle::keep_minimum(&mut lifecycle, input.transition_default_minimum_object_size.as_ref());
         let bucket = self.present_bucket(&input.bucket, now() + REPLY_TIMEOUT).await?;
-        if lifecycle.has_transitions() {
-            self.require_classes(&input.bucket).await?;
-        }
         let mut set = self.buckets.set_lifecycle(&bucket, Some(lifecycle)).await?;
         let transition_default_minimum_object_size = Some(lifecycle::take_minimum(&mut set));
         Ok(S3Response::new(PutBucketLifecycleConfigurationOutput { transition_default_minimum_object_size }))

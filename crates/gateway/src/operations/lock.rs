@@ -173,7 +173,7 @@ impl Operations {
             // The partition would refuse it too, but only after the whole body was received.
             self.check_lock_enabled(bucket).await?;
         }
-        let class = self.class_of_new(bucket, headers).await?;
+        let class = super::class::of_new(headers)?;
         Ok(Terms { extra: Extra { lock, class, acl: self.acl_of_new(bucket, headers).await?, ..Extra::default() }, ..Terms::default() })
     }
 

@@ -21,7 +21,6 @@ impl Operations {
             Some(asked) => Some(protocol::wire::encode(&self.permitted_logging(&view, asked).await?)),
             None => None,
         };
-        // So turning off what was never on also succeeds beside nodes of an older release.
         if view.access.logging != stored {
             self.set_access(&view, AccessPart::Logging(stored)).await?;
         }

@@ -276,12 +276,6 @@ impl Operations {
         Ok(self.present_access(name, deadline).await?.bucket)
     }
 
-    /// Waits until the cluster has the level of `feature`, a constant of [`control::feature`]. Fails with 501 while a node runs a
-    /// release that lacks the feature, and with 503 if the level is not reached in time.
-    async fn require(&self, feature: u32) -> S3Result<()> {
-        self.cluster.control.require_level_of(feature, now() + REPLY_TIMEOUT).await.map_err(error::of_level)
-    }
-
     /// Do something in the bucket's partitions; once more if they do not know this incarnation, as it may be cached.
     async fn in_view<T, F, Fut>(&self, name: &str, deadline: Instant, what: F) -> S3Result<(BucketView, T)>
     where

@@ -22,7 +22,6 @@ use crate::request::facts::RequestFacts;
 use crate::values::conditions;
 use crate::values::revision::{self, ObservedRevision};
 use crate::values::version;
-use control::feature;
 use keys::object_keys::ObjectName;
 use metadata::{BucketRef, Client, Completion, NamedPart, Preconditions, Terms, Upload, UploadQuery, Wait};
 use protocol::limits::PART_NUMBER_MAX;
@@ -84,19 +83,12 @@ impl Operations {
         check_key(&input.key)?;
         let checksum = upload_checksum(input.checksum_algorithm.as_ref(), input.checksum_type.as_ref())?;
         let content = content_headers!(input, &headers).into_record()?;
-        let content = self.with_redirect(content, input.website_redirect_location.take()).await?;
+        let content = super::website::with_redirect(content, input.website_redirect_location.take())?;
         let tags = &tags::of_header(input.tagging.as_deref())?;
         let conditions = conditions::to_keep(&headers)?;
-        if !conditions.is_empty() {
-            // An older gateway would complete the upload without them.
-            self.require(feature::UPLOAD_CONDITIONS).await?;
-        }
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
         let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;
-        // Below this level all callers are one owner, and partitions keep no initiator.
-        if self.cluster.control.level() >= 2 {
-            terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?, conditions);
-        }
+        terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?, conditions);
         let deadline = partition_deadline();
         self.follow_key_ring(ObjectName { bucket: &input.bucket, key: &input.key }, &mut terms.extra).await?;
         let weight = metadata::usage::weight::of(&input.key, &content, tags, &terms.extra);

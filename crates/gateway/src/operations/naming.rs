@@ -1,42 +1,21 @@
-//! The version ids of level 8: new ones are unique in their bucket, and an imported version shows the id that it had at its source.
+//! Version ids: new ones are unique in their bucket, and an imported version shows the id that it had at its source.
 
 use super::{Operations, partition_deadline};
 use crate::error;
 use crate::values::version;
-use control::feature;
 use metadata::{BucketRef, Client, Error, FoundVersion, ListedVersion, Terms, VersionPage, VersionQuery};
 use protocol::{RankedId, Revision, VersionId};
-use runtime::time::{Instant, now};
+use runtime::time::Instant;
 use s3s::S3Result;
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// A new cluster reaches its level within this time.
-const LEVEL_WAIT: Duration = Duration::from_secs(8);
 
 /// By key and own id.
 pub(super) type ForeignIds = BTreeMap<(String, RankedId), String>;
 
 impl Operations {
-    fn has_unique_ids(&self) -> bool {
-        self.cluster.control.level() >= feature::UNIQUE_VERSION_IDS
-    }
-
-    /// Before a bucket gets versioning. The first versions of a new cluster would otherwise get the ids of an older level.
-    pub(super) async fn await_unique_ids(&self) {
-        if let Err(error) = self.cluster.control.require_level_of(feature::UNIQUE_VERSION_IDS, now() + LEVEL_WAIT).await {
-            tracing::debug!(%error, "versions of different keys may get the same id until level 8");
-        }
-    }
-
     /// The client for a command with `terms`.
     pub(super) fn client_with(&self, terms: Terms) -> Client {
-        let client = self.cluster.metadata.with(terms);
-        if self.has_unique_ids() {
-            client.with_unique_ids(self.permit.sender().and_then(|sender| sender.foreign_id.clone()))
-        } else {
-            client
-        }
+        self.cluster.metadata.with(terms).with_unique_ids(self.permit.sender().and_then(|sender| sender.foreign_id.clone()))
     }
 
     /// A version with its foreign id, and the last revision that the read saw.
@@ -47,16 +26,13 @@ impl Operations {
         id: Option<VersionId>,
         deadline: Instant,
     ) -> Result<((FoundVersion, Option<String>), Revision), Error> {
-        if self.has_unique_ids() {
-            return self.cluster.metadata.get_with_foreign_id(bucket, key, id, deadline).await;
-        }
-        self.cluster.metadata.get_seen(bucket, key, id, deadline).await.map(|(found, seen)| ((found, None), seen))
+        self.cluster.metadata.get_with_foreign_id(bucket, key, id, deadline).await
     }
 
     /// The id that clients see for the version of `key` that a command has named `id` in its reply.
     pub(super) async fn fetch_shown_id(&self, bucket: &BucketRef, key: &str, id: VersionId) -> S3Result<String> {
         let foreign_id = match id {
-            VersionId::Ranked(own) if !own.is_old() && self.has_unique_ids() => {
+            VersionId::Ranked(own) if !own.is_old() => {
                 let found = self.cluster.metadata.foreign_ids(bucket, vec![(key.to_owned(), own)], partition_deadline()).await;
                 found.map_err(error::of_metadata)?.into_values().next()
             }
@@ -73,15 +49,15 @@ impl Operations {
         marker: Option<VersionId>,
         deadline: Instant,
     ) -> Result<(VersionPage, ForeignIds), Error> {
-        let (metadata, is_named) = (&self.cluster.metadata, self.has_unique_ids());
+        let metadata = &self.cluster.metadata;
         let after = match marker {
             // In this form the partition also looks for a foreign id with these digits.
-            Some(VersionId::Numbered(revision)) if is_named => Some(VersionId::Ranked(RankedId::of_revision(bucket.id, revision))),
+            Some(VersionId::Numbered(revision)) => Some(VersionId::Ranked(RankedId::of_revision(bucket.id, revision))),
             _ => marker,
         };
         let page = metadata.list_versions_after(bucket, query, after, deadline).await?;
         let imported = |entry: &ListedVersion| {
-            entry.version(bucket.id).filter(|(_, _, facts)| is_named && facts.has_alias).map(|(key, _, facts)| (key.to_owned(), facts.id))
+            entry.version(bucket.id).filter(|(_, _, facts)| facts.has_alias).map(|(key, _, facts)| (key.to_owned(), facts.id))
         };
         let asked: Vec<(String, RankedId)> = page.entries.iter().filter_map(imported).collect();
         let foreign_ids = metadata.foreign_ids(bucket, asked, deadline).await?;

@@ -6,7 +6,7 @@ use crate::error;
 use crate::events::{configuration, message, minio};
 use crate::gate::operation::Operation;
 use crate::gate::signing::Mechanism;
-use control::{AccessPart, feature};
+use control::AccessPart;
 use keys::event_target::Target;
 use metadata::events::{EventKind, EventRules, Origin};
 use runtime::time::{now, wall_ms};
@@ -22,11 +22,9 @@ impl Operations {
         let input = req.input;
         let view = self.present_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
         let rules = configuration::of_document(input.notification_configuration, &self.region, view.owner())?;
-        // So removing what was never set also succeeds beside nodes of an older release.
         if !rules.is_empty() || view.access.notification.is_some() {
             let rules = EventRules { bucket_name: input.bucket, rules };
             let part = AccessPart::Notification(Some(configuration::encode(&rules)?));
-            self.require(feature::EVENTS).await?;
             self.check_targets(&rules, input.skip_destination_validation != Some(true)).await?;
             self.buckets.spread(&rules.bucket_name, view.bucket.id, part).await?;
         }

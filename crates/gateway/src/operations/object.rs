@@ -42,7 +42,6 @@ use crate::values::version::{self, RequestedVersion};
 use crate::website::object_redirect::{self, user_metadata};
 use crate::{error, operations};
 use access::Action;
-use control::feature;
 use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use keys::object_keys::ObjectName;
@@ -124,11 +123,7 @@ impl Operations {
         let conditions = conditions::of_write(&headers)?;
         let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), None)?.or_default();
         let content = content_headers!(input, &headers).into_record()?;
-        let content = self.with_redirect(content, input.website_redirect_location.take()).await?;
-        if !content.user.iter().all(|(name, _)| fits_a_header(name)) {
-            // An older gateway could not serve the object.
-            self.require(feature::FORM_METADATA_NAMES).await?;
-        }
+        let content = super::website::with_redirect(content, input.website_redirect_location.take())?;
         let tags = tags::of_header(input.tagging.as_deref())?;
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
         let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;

@@ -4,7 +4,7 @@ use super::unset::not_set;
 use super::{Operations, REPLY_TIMEOUT};
 use crate::error;
 use access::{Kind, Ownership, PublicAccessBlock};
-use control::{AccessPart, feature};
+use control::AccessPart;
 use http::{HeaderMap, HeaderValue, header};
 use runtime::time::now;
 use s3s::dto::*;
@@ -19,13 +19,7 @@ impl Operations {
         if policy.is_public() && self.block(view.owner(), &view.access).await?.block_public_policy {
             return Err(s3_error!(AccessDenied, "The policy is public, and BlockPublicPolicy is set."));
         }
-        if policy.repeats_a_sid() {
-            self.require(feature::REPEATED_SID).await?;
-        }
         let text = Kind::Bucket(&input.bucket).stored_form(&input.policy).into_owned();
-        if policy.text_to_store(&text, self.cluster.control.level()).is_err() {
-            self.require(feature::POLICY_EXTENSIONS).await?;
-        }
         self.set_access(&view, AccessPart::Policy(Some(text))).await.map(|()| S3Response::new(Default::default()))
     }
 
@@ -142,9 +136,8 @@ impl Operations {
         Ok(())
     }
 
-    /// Change one setting of the incarnation in `view`. 501 while a node runs an older release.
+    /// Change one setting of the incarnation in `view`.
     pub(super) async fn set_access(&self, view: &control::BucketView, part: AccessPart) -> S3Result<()> {
-        self.require(feature::BUCKET_ACCESS).await?;
         let conflict = if matches!(part, AccessPart::Acl(_)) { error::acls_disabled } else { error::acl_against_ownership };
         match self.cluster.control.set_bucket_access(&view.bucket.name, view.bucket.id, part, now() + REPLY_TIMEOUT).await {
             Err(refused) if refused.reason() == Some(control::Reason::AclsDisabled) => Err(conflict()),

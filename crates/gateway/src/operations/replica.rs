@@ -9,7 +9,6 @@ use crate::replication::clock::{OWN_LEAD_MS_MAX, REPLICA_LEAD_MS_MAX};
 use crate::values::lock;
 use crate::values::version::RequestedVersion;
 use access::{Acl, ObjectFacts};
-use control::feature;
 use http::{HeaderMap, StatusCode};
 use metadata::{BucketRef, Client, Lock, Replica, Terms};
 use protocol::RankedId;
@@ -21,9 +20,9 @@ impl Operations {
     /// Refuse a replica from the future, before its body is read.
     pub(super) async fn check_replica_time(&self) -> S3Result<()> {
         let Some(replica) = self.permit.replica() else { return Ok(()) };
-        // A rank that is ahead passes to all later versions of its key, whose times may be right. From level 8 on it harms no other key.
+        // A rank that is ahead passes to all later versions of its key, whose times may be right. It harms no other key.
         let rank = replica.rank.max(replica.tags_rank);
-        let rank = if self.cluster.control.level() >= feature::UNIQUE_VERSION_IDS && rank < RankedId::rank_at(u64::MAX) { 0 } else { rank };
+        let rank = if rank < RankedId::rank_at(u64::MAX) { 0 } else { rank };
         let latest_ms = RankedId { rank, name: 0 }.time_ms().max(replica.modified_ms);
         if self.clock.has_reached(latest_ms.saturating_sub(REPLICA_LEAD_MS_MAX), &self.cluster.control, now() + REPLY_TIMEOUT).await? {
             return Ok(());
@@ -91,10 +90,8 @@ impl Operations {
     pub(super) async fn answer_probe(&self, bucket: &str) -> S3Result<HeaderMap> {
         let Some(sender) = self.permit.sender() else { return Ok(HeaderMap::new()) };
         let view = self.bucket_access(bucket, now() + REPLY_TIMEOUT).await?;
-        // A cluster in the middle of its upgrade must not pass for a plain store.
-        let is_ready = self.cluster.control.level() >= feature::REPLICATION;
-        let has_old_rows = !is_ready
-            || self.cluster.metadata.has_old_rows(&reference(&view.bucket), now() + REPLY_TIMEOUT).await.map_err(error::of_metadata)?;
+        let has_old_rows =
+            self.cluster.metadata.has_old_rows(&reference(&view.bucket), now() + REPLY_TIMEOUT).await.map_err(error::of_metadata)?;
         let (cluster, accepted, has_lock) = (self.cluster.secret_keys.cluster().0, sender.is_accepted(&view), view.access.lock.is_some());
         Ok(ProbeAnswer { cluster, bucket: view.bucket.id.0, accepted, has_old_rows, has_lock }.to_headers())
     }

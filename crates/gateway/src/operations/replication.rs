@@ -8,8 +8,8 @@ use crate::buckets::replication::part_of;
 use crate::documents::xml_text;
 use crate::error;
 use crate::replication::configuration;
+use control::BucketView;
 use control::rows::replication::ReplicationChange;
-use control::{BucketView, feature};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use keys::remotes::{Remote, RemoteKind};
 use metadata::replication::ReplicationStatus;
@@ -30,7 +30,6 @@ impl Operations {
     ) -> S3Result<S3Response<PutBucketReplicationOutput>> {
         let (input, control) = (req.input, &self.cluster.control);
         let view = self.present_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
-        self.require(feature::REPLICATION).await?;
         if !view.keeps_versions() {
             return Err(s3_error!(InvalidRequest, "Versioning must be 'Enabled' on the bucket to apply a replication configuration"));
         }
@@ -82,7 +81,7 @@ impl Operations {
         req: S3Request<DeleteBucketReplicationInput>,
     ) -> S3Result<S3Response<DeleteBucketReplicationOutput>> {
         let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
-        // Removing what was never set ranks no bucket, and succeeds beside nodes of an older release.
+        // Removing what was never set ranks no bucket.
         if view.access.replication.is_some() {
             self.change_replication(&view, ReplicationChange::RemoveRules).await?;
         }

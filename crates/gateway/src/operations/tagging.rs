@@ -8,7 +8,6 @@ use crate::documents::tags;
 use crate::permission::LateValues;
 use crate::values::revision;
 use crate::values::version::{self, RequestedVersion};
-use control::feature;
 use http::{HeaderMap, StatusCode};
 use metadata::{BucketRef, Client, Terms, Time};
 use s3s::dto::*;
@@ -66,8 +65,7 @@ impl Operations {
             metadata.set_tags(&bucket, key, version, tags.clone(), deadline).await
         };
         // In a ranked bucket the clock orders this change against those in other clusters.
-        let has_ranks = self.cluster.control.level() >= feature::REPLICATION;
-        let time = has_ranks.then_some(Time { cluster_ms: 0, clock_ms });
+        let time = Some(Time { cluster_ms: 0, clock_ms });
         self.change_version(bucket, key, named, Terms { time, ..Terms::default() }, set).await
     }
 }

@@ -30,7 +30,6 @@ impl Operations {
                 ));
             }
         };
-        self.await_unique_ids().await;
         match self.buckets.set_versioning(&*self.present_bucket(&input.bucket, now() + REPLY_TIMEOUT).await?, Some(versioning)).await {
             // Terraform goes on destroying a bucket only on this text.
             Err(error) if error.message() == crate::error::of_metadata(metadata::Error::LockNeedsVersioning).message() => Err(s3_error!(

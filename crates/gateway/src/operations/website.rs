@@ -6,7 +6,7 @@ use crate::error;
 use crate::error::details;
 use crate::website::configuration::Website;
 use crate::website::object_redirect;
-use control::{AccessPart, feature};
+use control::AccessPart;
 use protocol::record::Headers;
 use runtime::time::now;
 use s3s::dto::*;
@@ -35,21 +35,15 @@ impl Operations {
 
     async fn set_website(&self, name: &str, stored: Option<Vec<u8>>) -> S3Result<()> {
         let view = self.present_access(name, now() + REPLY_TIMEOUT).await?;
-        // So deleting what was never set also succeeds beside nodes of an older release.
         if view.access.website == stored {
             return Ok(());
         }
-        self.require(feature::WEBSITES).await?;
         self.set_access(&view, AccessPart::Website(stored)).await
     }
+}
 
-    /// `content` with the redirect that the request asks for. As in S3, a copy never inherits that of its source.
-    pub(super) async fn with_redirect(&self, mut content: Headers, location: Option<String>) -> S3Result<Headers> {
-        object_redirect::set(&mut content, location.filter(|location| !location.is_empty()))?;
-        if object_redirect::get(&content).is_some() {
-            // An older gateway would show it as metadata.
-            self.require(feature::WEBSITES).await?;
-        }
-        Ok(content)
-    }
+/// `content` with the redirect that the request asks for. As in S3, a copy never inherits that of its source.
+pub(super) fn with_redirect(mut content: Headers, location: Option<String>) -> S3Result<Headers> {
+    object_redirect::set(&mut content, location.filter(|location| !location.is_empty()))?;
+    Ok(content)
 }

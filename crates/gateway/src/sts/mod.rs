@@ -13,9 +13,9 @@ mod trust;
 use std::sync::{Arc, OnceLock};
 
 use access::{Action, Caller, Kind, Policy, Resource, Session, WebIdentity};
+use control::Directory;
 use control::directory::iam::{Entity, EntityKind};
 use control::directory::roles::{Role, SessionMark};
-use control::{Directory, feature};
 use futures::StreamExt;
 use http::{Method, header, request};
 use runtime::time::now;
@@ -150,8 +150,6 @@ impl Sts {
         if application.is_denied_to(&caller) {
             return Err(Fault::forbidden("AccessDenied", "A policy of the caller denies sts:AssumeRole."));
         }
-        // Older gateways take every session of a root for the root itself in listings.
-        self.root()?.0.require_level_of(feature::SESSIONS_WITHOUT_ROLE, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
         let grant = received.grant(Origin::Key(parent), application.duration_s, terms);
         let user = group("AssumedRoleUser", &[("Arn", &caller.principal.arn()), ("AssumedRoleId", &caller.user_id())]);
         Ok(user + &self.issue(grant, session).await?)
@@ -205,8 +203,7 @@ impl Sts {
     /// The signer, if it may begin a session.
     async fn applicant(&self, received: &Received<'_>) -> Result<(Applicant, Arc<Directory>), Fault> {
         let (signer, caller) = self.authenticate(received).await?;
-        let (control, Sessions { keys, .. }) = self.root()?;
-        control.require_level_of(feature::TEMPORARY_CREDENTIALS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
+        let (_, Sessions { keys, .. }) = self.root()?;
         let (access_key, directory) = (signer.access_key().to_owned(), self.directory().await?);
         let session = sessions::token_of(&received.head.headers).and_then(|token| keys.open(&access_key, token));
         let parent = match &session {

@@ -1,6 +1,6 @@
 //! `x-amz-website-redirect-location`: an object that sends a website's visitors elsewhere.
 //!
-//! From level 4 on, a record keeps it among its user metadata, under [`NAME`]. So it follows an upload into its object, and partitions
+//! A record keeps it among its user metadata, under [`NAME`]. So it follows an upload into its object, and partitions
 //! need not know of it. No client can set or see that entry as metadata, because their names are stored in lower case.
 
 use protocol::record::Headers;

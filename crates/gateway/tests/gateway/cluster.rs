@@ -71,18 +71,13 @@ impl Cluster {
         Cluster::start_with(Arc::new(metadata::Partition)).await
     }
 
-    /// The same with this state machine in all partitions. With one of version 5 or 6 the cluster stays at level 7 or 8.
+    /// The same with this state machine in all partitions.
     pub(crate) async fn start_with(partition: Arc<dyn consensus::StateMachine>) -> Cluster {
         Cluster::start_on(DRIVES, partition).await
     }
 
     /// The same on any number of folders.
     pub(crate) async fn start_on(drive_count: u16, partition: Arc<dyn consensus::StateMachine>) -> Cluster {
-        let level = match partition.version() {
-            5 => control::level::LEVEL_7,
-            6 => control::level::LEVEL_8,
-            _ => control::level::LEVEL,
-        };
         let folders: Vec<TempDir> = (0..drive_count).map(|_| TempDir::new().unwrap()).collect();
         let rpc = Rpc::new(runtime::rpc::Settings {
             node: NODE,
@@ -163,7 +158,7 @@ impl Cluster {
         });
         let room_reports = runtime::task::spawn(report_no_room(control.clone(), drive_count));
         let writer = control.open_writer(now() + Duration::from_secs(20)).await.unwrap();
-        control.require_level_of(level, now() + Duration::from_secs(60)).await.unwrap();
+        control.require_level_of(control::level::LEVEL, now() + Duration::from_secs(60)).await.unwrap();
         let asked = control.clone();
         let clients = gateway::Cluster {
             metadata: metadata::Client::new(groups.clone(), writer),

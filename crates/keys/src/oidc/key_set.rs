@@ -28,7 +28,7 @@ pub(super) struct PublicKey {
     numbers: KeyNumbers,
 }
 
-/// Big-endian. All but the first two need cluster level 3. A point is 4, x and y.
+/// Big-endian. A point is 4, x and y.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 enum KeyNumbers {
     /// For RS256 alone.
@@ -75,20 +75,6 @@ impl KeySet {
     /// The number of keys.
     pub fn count(&self) -> usize {
         self.0.len()
-    }
-
-    /// What a release of level 2 would have kept of the same document, and can read. `None` if that is no key.
-    pub(super) fn at_level_2(&self) -> Option<KeySet> {
-        let readable = |key: PublicKey| match key.numbers {
-            KeyNumbers::Rsa { .. } | KeyNumbers::P256 { .. } => Some(key),
-            KeyNumbers::RsaFor { algorithm: None, modulus, exponent } => {
-                Some(PublicKey { id: key.id, numbers: KeyNumbers::Rsa { modulus, exponent } })
-            }
-            _ => None,
-        };
-        let mut keys: Vec<PublicKey> = self.0.iter().cloned().filter_map(readable).collect();
-        keys.sort();
-        (!keys.is_empty()).then_some(KeySet(keys))
     }
 
     /// The keys that may have signed a token with this key id.
@@ -184,13 +170,5 @@ mod tests {
         let rsa = KeyNumbers::RsaFor { algorithm: Some("a".into()), modulus: vec![8], exponent: vec![9] };
         let later = [rsa, KeyNumbers::P384 { point: vec![5] }, KeyNumbers::P521 { point: vec![6] }];
         assert_eq!(hex::encode(protocol::wire::encode(&later)), "010201016101080109030105040106");
-    }
-
-    #[test]
-    fn level_2_gets_only_keys_that_it_can_read() {
-        let all = KeySet::parse(include_bytes!("../../tests/oidc/sizes.json")).unwrap();
-        let kept = all.at_level_2().unwrap().0;
-        assert!(matches!(kept[..], [PublicKey { numbers: KeyNumbers::Rsa { .. }, .. }, PublicKey { numbers: KeyNumbers::Rsa { .. }, .. }]));
-        assert_eq!(KeySet(all.candidates(Some("P-521")).cloned().collect()).at_level_2(), None);
     }
 }

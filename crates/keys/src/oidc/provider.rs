@@ -2,7 +2,7 @@
 
 use access::AccountId;
 use control::directory::roles::SessionMark;
-use control::{Directory, Edit, Error, feature};
+use control::{Directory, Edit, Error};
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -52,10 +52,9 @@ impl Provider {
         format!("arn:aws:iam::{}", row_name.replacen('/', ":oidc-provider/", 1))
     }
 
-    /// Create or replace the provider in `account`. One that exists keeps its mark, and so its sessions. Below cluster level 3 only
-    /// its keys for RS256 and ES256 are kept, and it is refused if it has none.
+    /// Create or replace the provider in `account`. One that exists keeps its mark, and so its sessions.
     ///
-    /// `token_file` holds a token for fetching its keys, and needs cluster level 3.
+    /// `token_file` holds a token for fetching its keys.
     pub async fn put(
         &self,
         token_file: Option<&TokenFile>,
@@ -71,17 +70,12 @@ impl Provider {
         if !(1..=AUDIENCES_MAX).contains(&self.audiences.len()) || !self.audiences.iter().all(|audience| is_word(audience)) {
             return Err(Error::Refused(format!("give 1 to {AUDIENCES_MAX} audiences of at most {CLAIM_BYTES_MAX} ASCII characters")));
         }
-        let older_keys = self.keys.at_level_2();
-        if token_file.is_some() || older_keys.is_none() {
-            control.require_level_of(feature::OIDC_EXTENSIONS, deadline).await?;
-        }
         let row = Provider::row_name(account, &self.issuer);
         let put = |directory: &Directory, edit: &mut Edit| {
             directory.account(account).ok_or_else(|| Error::Refused(format!("there is no account {account}")))?;
             let mark = directory.get::<Provider>(&row).map_or_else(SessionMark::draw, |present| present.mark);
-            let keys = older_keys.as_ref().filter(|_| control.level() < feature::OIDC_EXTENSIONS).unwrap_or(&self.keys).clone();
             Provider::remove(&row, directory, edit);
-            edit.put(&row, &Provider { mark, keys, ..self.clone() });
+            edit.put(&row, &Provider { mark, ..self.clone() });
             if let Some(token_file) = token_file {
                 edit.put(&row, token_file);
             }

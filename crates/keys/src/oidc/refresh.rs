@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use control::directory::roles::Role;
-use control::{Client, Directory, Edit, feature};
+use control::{Client, Directory, Edit};
 use futures::StreamExt;
 use runtime::time::{self, Instant};
 
@@ -86,10 +86,7 @@ async fn store_fetched(
     token_file: Option<&TokenFile>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let Some(source) = &known.source else { return Ok(()) };
-    let mut keys = KeySet::parse(&source.fetch(token_file).await?)?;
-    if control.level() < feature::OIDC_EXTENSIONS {
-        keys = keys.at_level_2().ok_or("only keys for RS256 and ES256 can be stored until every node is upgraded")?;
-    }
+    let keys = KeySet::parse(&source.fetch(token_file).await?)?;
     if keys == known.keys {
         return Ok(());
     }

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::sign_on::SignOn;
 
-/// The rule of one sign-on. Its row has the sign-on's name, and needs level 9. The default has no row.
+/// The rule of one sign-on. Its row has the sign-on's name. The default has no row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SessionNames {

@@ -15,7 +15,7 @@ use super::provider::Provider;
 use crate::admin_token::AdminScope;
 use crate::secret_keys::SecretKeys;
 
-/// How the console sends users to a provider, and which of them are operators. Needs level 8.
+/// How the console sends users to a provider, and which of them are operators.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct SignOn {
     pub account: access::AccountId,

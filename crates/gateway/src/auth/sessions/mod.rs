@@ -88,7 +88,7 @@ impl SessionGrant {
 }
 
 /// Credentials of the root of `account`, for a command that has the store secret. They are stored nowhere, so a killed command leaves
-/// nothing behind. Nothing ends them before `lasts_s` seconds have passed: they must not leave the process. Needs level 5.
+/// nothing behind. Nothing ends them before `lasts_s` seconds have passed: they must not leave the process.
 pub fn operator_credentials(keys: &SecretKeys, account: AccountId, lasts_s: u64) -> remote::Credentials {
     let issued_s = runtime::time::wall_ms() / 1000;
     let grant = SessionGrant { origin: Origin::Operator(account, None), issued_s, expires_s: issued_s + lasts_s, policy: None };

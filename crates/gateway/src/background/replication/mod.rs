@@ -22,7 +22,7 @@ mod transfer;
 pub(crate) use sender::Resources;
 
 use crate::buckets::reference;
-use control::{Bucket, feature};
+use control::Bucket;
 use link::LinkWorker;
 use metadata::replication::{LinkId, LinkStatus};
 use metadata::{BucketRef, Partitions, Walks};
@@ -51,7 +51,7 @@ pub(crate) async fn run(resources: Arc<Resources>, led: impl Fn() -> Vec<GroupId
     let (mut partitions, mut changes_seen) = (BTreeMap::<GroupId, Task<()>>::new(), None);
     loop {
         sleep(TICK).await;
-        let served = if control.level() >= feature::REPLICATION { led() } else { Vec::new() };
+        let served = led();
         partitions.retain(|partition, task| served.contains(partition) && !task.is_finished());
         for partition in served {
             partitions

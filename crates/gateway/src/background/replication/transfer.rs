@@ -14,7 +14,6 @@ use super::multipart::{OutgoingUpload, UploadState};
 use super::restored::{self, RESTORED};
 use super::sender::{LinkSender, REPLY_TIMEOUT};
 use crate::buckets::reference;
-use control::feature;
 use http::{HeaderMap, Method};
 use metadata::replication::{Assignment, QueuedTask, TaskReport, TaskResult};
 use metadata::{Lock, VersionSource};
@@ -188,11 +187,7 @@ impl<'a> TaskTransfer<'a> {
 
     async fn fetch_foreign_id(&self) -> Result<Option<String>, SendFault> {
         let (LinkSender { resources, bucket, .. }, Assignment { task, version, extra, .. }) = (self.sender, self.assignment);
-        if self.replica.is_none()
-            || !extra.has_alias()
-            || task.body_since.is_none()
-            || resources.cluster.control.level() < feature::FOREIGN_VERSION_IDS
-        {
+        if self.replica.is_none() || !extra.has_alias() || task.body_since.is_none() {
             return Ok(None);
         }
         let asked = vec![(self.key.to_owned(), extra.ranked_id(bucket.id, version.revision()))];

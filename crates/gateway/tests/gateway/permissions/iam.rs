@@ -5,11 +5,9 @@ mod every_action;
 
 use super::sessions::{assume, call};
 use super::*;
-use consensus::{Rows, RowsMut, StateMachine};
 use control::directory::iam::{EntityKind, KeyExpiry};
 use gateway::gate::signing::format_iso;
 use jepsen_like::s3::Tamper;
-use metadata::Partition;
 use runtime::process::block_on;
 
 const GET: &str = "GET /bucket/key";
@@ -68,38 +66,6 @@ impl Site {
         let holder = Holder::User { account, name: name.to_owned(), policies: Some(vec![policy.to_owned()]) };
         Person::new(&self.control, &self.ann.client, name, account, holder).await
     }
-}
-
-/// Keeps the cluster at level 7.
-struct OlderPartition;
-
-impl StateMachine for OlderPartition {
-    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
-        Partition.after_recovery(rows);
-    }
-
-    fn version(&self) -> u32 {
-        5
-    }
-
-    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
-        Partition.apply(rows, command)
-    }
-
-    fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
-        Partition.query(rows, query)
-    }
-}
-
-#[test]
-fn below_level_8_a_call_says_what_it_waits_for_and_stores_nothing() {
-    block_on(async {
-        let site = Site::on(Cluster::start_with(Arc::new(OlderPartition)).await).await;
-        site.ann.gets(iam("CreateGroup GroupName=early"), 503, "needs cluster level 8").await;
-        site.control.create_user(site.ann.account, "early", &["iam-admin".into()], now() + Duration::from_millis(500)).await.unwrap_err();
-        let directory = site.control.directory_now(later()).await.unwrap();
-        assert!(["group", "profile", "user"].iter().all(|table| !directory.tables().contains(table)));
-    });
 }
 
 #[test]
