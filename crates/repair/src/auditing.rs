@@ -31,8 +31,8 @@ use crate::inventory::slots;
 use crate::losses::Losses;
 use crate::references::{by_home, check_founding, check_trusted, trust};
 use crate::sources::{ListedBlob, Sources};
+use control::CountedOrphans;
 use control::trust::Purpose;
-use control::{CountedOrphans, feature};
 use futures::future::join_all;
 use metadata::{Partitions, Walks};
 use protocol::layout::SlotAddress;
@@ -158,9 +158,6 @@ impl Auditor {
 
     /// Rises when volumes are retired. `None` while none is known to be.
     async fn last_retirement(&self) -> Option<u64> {
-        if self.control.level() < feature::REENCODING {
-            return None;
-        }
         self.control.use_summary(now() + REPLY_TIMEOUT).await.ok().filter(|uses| uses.emptying > 0).map(|uses| uses.generation)
     }
 
@@ -215,16 +212,12 @@ impl Auditor {
         self.control.directory(now() + REPLY_TIMEOUT).await.map(|directory| CountedOrphans::of(&directory)).unwrap_or_default()
     }
 
-    /// How many orphans a confirmation has given up without naming them, as below level 10. 0 once that permission has expired.
+    /// How many orphans a confirmation has given up without naming them, as an earlier release did. 0 once that permission has expired.
     async fn permitted_orphans(&self) -> Result<u64, control::Error> {
         let confirmed = self.control.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
-        // While the root group doubts the clocks, cluster time stands still and the permission would never expire, so it does not count. An
-        // older release answers `Malformed`, and never doubts the clocks.
-        if confirmed.orphans > 0 {
-            match self.control.clock_status(now() + REPLY_TIMEOUT).await.map(|status| status.doubt) {
-                Ok(None) | Err(control::Error::Malformed(_)) => {}
-                doubt => return doubt.map(|_| 0),
-            }
+        // While the root group doubts the clocks, cluster time stands still and the permission would never expire, so it does not count.
+        if confirmed.orphans > 0 && self.control.clock_status(now() + REPLY_TIMEOUT).await?.doubt.is_some() {
+            return Ok(0);
         }
         let age = Duration::from_millis(self.control.cluster_time_ms(now() + REPLY_TIMEOUT).await?.saturating_sub(confirmed.at_ms));
         // The permission must last until each volume has had its turn, which may come late in the next round.
@@ -241,7 +234,7 @@ impl Auditor {
         if first.is_none_or(|(_, place)| place.node != self.node) {
             return Ok(Vec::new());
         }
-        let mut sources = Sources::open(self.storage.clone(), &volume, Vec::new()).await;
+        let mut sources = Sources::open(self.storage.clone(), &volume).await;
         let (listed, orphans) = self.unreferenced_among(&volume, &mut sources, room).await?;
         *tally = VolumeTally::of(listed, &orphans, &*self.counted_orphans().await);
         Ok(orphans.iter().take(room).map(|orphan| (orphan.blob, orphan.bytes)).collect())

@@ -2,7 +2,6 @@
 //! A restore finds buckets by them that the root group has forgotten.
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT};
-use control::feature;
 use metadata::BucketName;
 use protocol::GroupId;
 use runtime::jobs::JobPace;
@@ -18,11 +17,12 @@ const BUCKET_PAGE: u32 = 500;
 const JOB: &str = "name-buckets";
 
 impl Inventory {
-    /// Names the buckets in the partitions that `led` returns, from level 6 on. Never ends.
+    /// Names the buckets in the partitions that `led` returns. Never ends.
     pub async fn name_buckets(self, led: impl Fn() -> Vec<GroupId>) {
         let job = self.control.job(JOB);
         let round = async move |checked: &mut BTreeMap<GroupId, Instant>| {
-            let (mut partitions, mut outcome) = (if self.control.level() >= feature::BUCKET_NAMES { led() } else { Vec::new() }, Ok(()));
+            let mut partitions = led();
+            let mut outcome = Ok(());
             checked.retain(|partition, at| partitions.contains(partition) && since(*at) < CHECK_EVERY);
             partitions.retain(|partition| !checked.contains_key(partition));
             for partition in partitions {

@@ -19,7 +19,6 @@
 use crate::grace_period::{GracePeriod, RevisionSample, RevisionSamples};
 use crate::loss_survey::fetch_recorded_losses;
 use crate::record_check::RecordCheck;
-use control::feature;
 use control::trust::{Basis, Distrust, Purpose, Trust};
 use futures::StreamExt;
 use futures::stream::iter;
@@ -113,10 +112,6 @@ impl Collector {
             let partitions = collectable(&recovered_groups(), led_partitions());
             let mut outcome = Ok(());
             // A sample stays true under another leader, and a partition whose leaders change faster than the grace period passes needs it.
-            // But below this level, a partition that was set back meanwhile may have reused its revisions without this node noticing.
-            if self.control.level() < feature::ID_JUMPS {
-                states.retain(|partition, _| partitions.contains(partition));
-            }
             states.iter_mut().filter(|(partition, _)| !partitions.contains(partition)).for_each(|(_, led)| led.was_deferred = None);
             let mut grace = None;
             for partition in partitions {

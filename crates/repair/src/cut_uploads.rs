@@ -11,7 +11,7 @@
 //!
 //! 1. As in the audit, its writer's floor was raised in every partition, and a second query has found no reference.
 //! 2. All nodes answer with all their drives, and have compared the notes and metadata copies on them with the metadata. `trust` permits
-//!    the deletion, so none of those has shown a loss. That needs level 10.
+//!    the deletion, so none of those has shown a loss.
 //! 3. A complete pass over this node's volumes has stayed within the [bulk limit](crate::bulk_limit). Otherwise a large loss would be
 //!    deleted volume by volume.
 //! 4. A drive of its volume refuses writes, or an operator's confirmation [covers](CountedOrphans::covers) the blob, or its writer's
@@ -26,8 +26,8 @@ mod search;
 use crate::auditing::{Auditor, VolumeAccess};
 use crate::losses::Losses;
 use crate::references::trust;
+use control::CountedOrphans;
 use control::trust::Purpose;
-use control::{CountedOrphans, feature};
 use futures::future::BoxFuture;
 use note::AuditNote;
 use protocol::{DriveId, WriterId};
@@ -93,7 +93,7 @@ impl NodeAccess {
 
 impl Auditor {
     /// Delete the blobs of uploads whose gateway has ended, until the task is dropped, and keep [`Losses::returning_orphan_bytes`]
-    /// current. Below level 10 this does nothing.
+    /// current.
     pub fn delete_cut_uploads(self, losses: Arc<Losses>, node: NodeAccess) -> Task<()> {
         spawn(async move {
             let job = self.control.job("delete-cut-uploads");
@@ -152,9 +152,6 @@ impl<'a> CutUploads<'a> {
     }
 
     async fn run(mut self, job: &Job) {
-        while self.auditor.control.level() < feature::DOUBTS {
-            sleep(TICK).await;
-        }
         self.losses.note_counting_orphans(true);
         self.note = AuditNote::read((self.node.disks)()).await;
         self.first_note = self.note.clone();

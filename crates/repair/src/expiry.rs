@@ -9,7 +9,6 @@
 
 mod waiting_marks;
 
-use control::feature;
 use control::trust::{Basis, Purpose, Trust};
 use metadata::tiers::{TierClock, TierRules};
 use metadata::{Cursor, Cutoff, Error, ExpiredItem, Walks, keys};
@@ -124,8 +123,7 @@ impl Walker {
                 }
                 continue;
             }
-            if self.control.level() >= feature::UPLOAD_EXPIRY
-                && let Err(error) = self.end_overdue(partition, now_ms).await
+            if let Err(error) = self.end_overdue(partition, now_ms).await
                 && !error.awaits_split()
             {
                 outcome = Err(format!("the search for overdue restores and uploads in partition {partition} ended early: {error}"));
@@ -140,7 +138,6 @@ impl Walker {
             }
             // Days that began at a lagging time would end early.
             if settled
-                && self.control.level() >= feature::INTELLIGENT_TIERING
                 && let Err(error) = self.retier(partition).await
                 && !error.awaits_split()
             {
@@ -247,11 +244,8 @@ impl Walker {
 
     /// The client for the next step. A walk may take hours, and a class may be weakened meanwhile.
     async fn for_step(&self) -> Result<Walks, Error> {
-        if self.control.level() < feature::STORAGE_CLASSES {
-            return Ok(self.walks.clone());
-        }
         let walks = self.walks.with_transitions(self.control.live_map(now() + REPLY_TIMEOUT).await.map_err(unavailable)?.weaker_classes());
-        Ok(if self.control.level() < feature::UNIQUE_VERSION_IDS { walks } else { walks.with_unique_ids() })
+        Ok(walks.with_unique_ids())
     }
 
     /// End the restores and uploads of a partition that are overdue.

@@ -5,7 +5,7 @@
 //!
 //! Always holds:
 //! - It deletes nothing. Files that it does not choose are stray slots, and those of a volume that it cannot adopt stay for good.
-//! - From level 10 on, a volume with shards is adopted only while a doubt about the root group, or its recovery, awaits a confirmation.
+//! - A volume with shards is adopted only while a doubt about the root group, or its recovery, awaits a confirmation.
 //! - Only a volume that can be adopted raises that doubt. Any other would raise it again after each confirmation.
 
 mod restoring;
@@ -14,7 +14,7 @@ pub use restoring::FoundVolumes;
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT};
 use crate::references::is_unconfirmed;
-use control::{Doubt, Error, feature};
+use control::{Doubt, Error};
 use futures::future::join_all;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, DriveState, Generation, NodeId, ROOT, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
@@ -110,9 +110,6 @@ impl Inventory {
     /// True if the loss then awaits a confirmation. Fails while silent drives could change the answer.
     #[runtime::boxed]
     pub(crate) async fn weigh_unknown_volume(&self, observer: NodeId, id: VolumeId) -> Result<bool, Error> {
-        if self.control.directory_now(now() + REPLY_TIMEOUT).await?.level() < feature::DOUBTS {
-            return Ok(false);
-        }
         // This spares all drives the listing. The root leader adopts whatever can be adopted meanwhile.
         if self.is_root_loss_unconfirmed().await? {
             return Ok(true);
@@ -131,9 +128,8 @@ impl Inventory {
 
     /// Raises the doubt for a volume that can be adopted, unless the loss awaits a confirmation already.
     async fn doubt_root_group(&self, observer: NodeId, id: VolumeId) -> Result<(), Error> {
-        let level = self.control.directory_now(now() + REPLY_TIMEOUT).await?.level();
         // The volume is looked up last. A review may have adopted it since its files were listed, and the operator confirmed that.
-        if level >= feature::DOUBTS && !self.is_root_loss_unconfirmed().await? && self.is_forgotten(id).await? {
+        if !self.is_root_loss_unconfirmed().await? && self.is_forgotten(id).await? {
             self.control.raise_doubt(Doubt::forgot_volume(observer, id), now() + REPLY_TIMEOUT).await?;
         }
         Ok(())

@@ -26,7 +26,7 @@ impl Inventory {
         Partitions::new(&self.walks, &self.partitions)
     }
 
-    /// Gives `take` the blobs of all garbage queues, a page at a time, until it returns false. Needs level 10.
+    /// Gives `take` the blobs of all garbage queues, a page at a time, until it returns false.
     pub(crate) async fn walk_garbage(&self, mut take: impl FnMut(Vec<(Home, BlobRef)>) -> bool) -> Result<(), metadata::Error> {
         let mut cover = self.partitions().cover_in_turn();
         while let Some(visit) = cover.next_visit()? {

@@ -14,7 +14,6 @@ mod grace_period;
 mod inventory;
 mod loss_survey;
 mod losses;
-mod missing_shards;
 mod orphans;
 mod reattachment;
 mod record_check;

@@ -1,13 +1,12 @@
-//! What the partitions have recorded of lost objects, and whether that is all. Needs level 9.
+//! What the partitions have recorded of lost objects, and whether that is all.
 //!
 //! Always holds: **declaring a drive lost owes a search in every partition.** A partition stores the [cause](fetch_cause) of its last
 //! search, which stands for the root group's rows of lost drives. So the one command that adds such a row also makes the debt, and no crash
 //! can come between them.
 
 use crate::losses::{LostObject, PartitionLosses, names_max};
-use control::{AcknowledgedLoss, Directory, KeyObstacle, feature};
+use control::{AcknowledgedLoss, Directory, KeyObstacle};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
-use metadata::short::ShortPage;
 use metadata::{Partitions, Visit, Walks};
 use protocol::{BucketId, DriveId, GroupId, Lineages, ROOT};
 use runtime::time::{Instant, now};
@@ -27,7 +26,7 @@ pub struct LossSurvey {
     pub overflowed: Vec<GroupId>,
     /// Partitions that owe a search: more may be lost in them.
     pub owing: Vec<GroupId>,
-    /// The versions and parts that can be read but lack shards, until the mover has copied them. Empty below level 10.
+    /// The versions and parts that can be read but lack shards, until the mover has copied them.
     pub short: Vec<PartitionLosses>,
     /// Groups that did not answer, and why.
     pub unanswered: Vec<(GroupId, String)>,
@@ -44,11 +43,10 @@ impl LossSurvey {
             Ok(cause) => cause,
             Err(error) => return LossSurvey { unanswered: vec![(ROOT, error.to_string())], ..survey },
         };
-        let has_short_rows = uses_short_rows(control);
         let ask = |visit: Visit| async move {
             let page = visit.walks.losses(visit.partition, Vec::new(), names_max(), deadline).await?;
             // In this order, a search that has ended has written its short rows.
-            let short = if has_short_rows { visit.walks.short(visit.partition, Vec::new(), deadline).await? } else { ShortPage::default() };
+            let short = visit.walks.short(visit.partition, Vec::new(), deadline).await?;
             Ok::<_, metadata::Error>((page, short))
         };
         let outcomes = Partitions::new(walks, lineages).cover(ask).await;
@@ -138,16 +136,6 @@ pub(crate) async fn forget_acknowledgement(control: &control::Client, row: &[u8]
         Ok(())
     };
     control.edit(deadline, forget).await
-}
-
-/// Whether the partitions record the losses. Otherwise only the nodes' memories do.
-pub(crate) fn uses_rows(control: &control::Client) -> bool {
-    control.level() >= feature::LOSS_ROWS
-}
-
-/// Whether the partitions also record short blobs, and what explains their losses.
-pub(crate) fn uses_short_rows(control: &control::Client) -> bool {
-    control.level() >= feature::SHORT_ROWS
 }
 
 /// A number that changes whenever a drive is declared lost or the root group is recovered. A counter would go back with a restore.

@@ -3,10 +3,10 @@
 //! Always holds: memory is bounded, however much is lost. An object is recorded only after its loss was proved. It stays until it is
 //! deleted or readable again.
 //!
-//! From level 9 on, the partitions [record](metadata::losses) losses and searches. Then only those stay here that could not be recorded yet,
+//! The partitions [record](metadata::losses) losses and searches. Only those stay here that could not be recorded yet,
 //! beside a copy of what the partitions say that this node leads.
 
-use control::{DeletionDeferral, feature};
+use control::DeletionDeferral;
 use metadata::StoredPosition;
 use protocol::{DriveId, GroupId};
 use runtime::time::{Instant, now, since};
@@ -185,9 +185,7 @@ impl Losses {
     pub(crate) fn suspect(&self, control: &control::Client) {
         let mut state = self.state();
         state.sought += 1;
-        if control.level() >= feature::SHORT_ROWS {
-            state.suspicion.get_or_insert_with(|| (now(), control.defer_deletions()));
-        }
+        state.suspicion.get_or_insert_with(|| (now(), control.defer_deletions()));
     }
 
     /// While a suspicion stands: the number of the last request that all partitions have taken. Pass it to [`Losses::end_suspicion`].
@@ -232,7 +230,7 @@ impl Losses {
         self.seek();
     }
 
-    /// An earlier process knew of lost objects: request a walk over all partitions, which does not give up while it has found none.
+    /// An earlier process knew of lost objects: request a walk over all partitions.
     pub fn resume_seeking(&self) {
         let mut state = self.state();
         state.sought += 1;
@@ -245,16 +243,10 @@ impl Losses {
         state.looked < state.resumed
     }
 
-    /// The number of the pending search, if any. Pass it to [`Losses::end_seeking`].
+    /// The number of the pending search, if any. Pass it to [`Losses::hand_over`].
     pub(crate) fn sought(&self) -> Option<u64> {
         let state = self.state();
         (state.looked < state.sought).then_some(state.sought)
-    }
-
-    pub(crate) fn end_seeking(&self, sought: u64) {
-        let mut state = self.state();
-        assert!(sought <= state.sought, "the number came from `sought`, which only rises");
-        state.looked = state.looked.max(sought);
     }
 
     /// All partitions owe a search for request `sought`. It will find the objects that are only counted here.
@@ -375,9 +367,9 @@ mod tests {
         losses.kept().iter().for_each(|(partition, at)| losses.forget(*partition, at));
         let sought = losses.sought().unwrap();
         losses.seek();
-        losses.end_seeking(sought);
+        losses.hand_over(sought);
         assert!(losses.is_seeking(), "something new came meanwhile");
-        losses.end_seeking(losses.sought().unwrap());
+        losses.hand_over(losses.sought().unwrap());
         assert!(!losses.is_seeking());
     }
 }

@@ -6,7 +6,6 @@
 
 use crate::forgotten_volumes::{SlotCensus, layout};
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
-use crate::loss_survey::uses_short_rows;
 use bytes::Bytes;
 use erasure::{Code, Stripes};
 use futures::future::join_all;
@@ -105,12 +104,12 @@ impl Inventory {
     }
 
     /// Adds to `list` the former contents of the keys at `homes`: their blobs that wait in a garbage queue, and can still be decoded.
-    /// Returns those blobs; none below level 10. Fails if a partition does not answer.
+    /// Returns those blobs. Fails if a partition does not answer.
     #[runtime::boxed]
     pub async fn add_former_contents(&self, list: &mut OrphanList, homes: &BTreeSet<Home>) -> Result<BTreeSet<BlobId>, metadata::Error> {
         // By id, because both parts of a split may list an entry.
         let mut queued = BTreeMap::new();
-        if !homes.is_empty() && uses_short_rows(&self.control) {
+        if !homes.is_empty() {
             self.walk_garbage(|page| {
                 queued.extend(page.into_iter().filter(|(home, _)| homes.contains(home)).map(|(home, blob)| (blob.blob, (home, blob))));
                 true

@@ -78,11 +78,7 @@ impl CopySearch<'_> {
     /// Note the blobs of one page that lack shards. Returns where the next page begins.
     async fn note_page(&mut self, visit: &Visit, from: StoredPosition) -> Result<Option<StoredPosition>, Failure> {
         let partition = visit.partition;
-        let page = match visit.walks.classed(partition, from, runtime::shrinkable("record-page", BLOBS, 16), now() + REPLY_TIMEOUT).await {
-            // A release that has never moved a blob.
-            Err(metadata::Error::Malformed(_)) => return Ok(None),
-            page => page?,
-        };
+        let page = visit.walks.classed(partition, from, runtime::shrinkable("record-page", BLOBS, 16), now() + REPLY_TIMEOUT).await?;
         let mut volumes: BTreeMap<VolumeId, Vec<BlobId>> = BTreeMap::new();
         page.entries.iter().flat_map(|(entry, _)| &entry.blobs).for_each(|blob| volumes.entry(blob.volume).or_default().push(blob.blob));
         let mut all = BTreeMap::new();

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// How long the collector relies on the news that writes are refused. That is several of its rounds.
 const REFUSAL_LASTS: Duration = Duration::from_secs(60);
 
-/// Shared by a node's check and its collector. The default keeps nothing, as below level 10.
+/// Shared by a node's check and its collector. It keeps no garbage until the first look has turned it on.
 #[derive(Default)]
 pub struct RecordCheck(Mutex<State>);
 
@@ -80,8 +80,8 @@ pub(crate) fn least(one: CheckPositions, mut other: CheckPositions) -> CheckPosi
 }
 
 impl RecordCheck {
-    pub(crate) fn turn(&self, is_on: bool) {
-        self.state().is_on = is_on;
+    pub(crate) fn turn_on(&self) {
+        self.state().is_on = true;
     }
 
     /// The partition is at `revision`. The first call after the start decides which of its garbage is old.
@@ -232,7 +232,7 @@ mod tests {
 
     fn start(saved: CheckPositions, revision: u64) -> RecordCheck {
         let check = RecordCheck::default();
-        check.turn(true);
+        check.turn_on();
         check.note_revision(PARTITION, Revision(revision));
         check.resume(saved);
         check

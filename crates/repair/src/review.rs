@@ -4,7 +4,6 @@
 //! If no node has raised the doubt for such a volume yet, the review does.
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
-use crate::loss_survey::uses_short_rows;
 use control::rows::recoveries::RecoveryNumbers;
 use control::{CountedOrphans, DivergedReplica, Doubt, MissedRestoreRow};
 use futures::future::join_all;
@@ -70,8 +69,7 @@ impl Inventory {
             }
         }
         let mut lost_keys = BTreeSet::new();
-        // Below that level nothing can salvage former contents.
-        for partition in visited.iter().filter(|_| uses_short_rows(&self.control)) {
+        for partition in &visited {
             self.add_lost_keys(*partition, &mut lost_keys).await?;
         }
         // After an answer of each group, and before the counts: a later recovery is not covered by them.

@@ -73,9 +73,9 @@ pub(crate) struct Holder {
 }
 
 impl Sources {
-    /// Fence all reachable slots of `volume`, and the possible stray slots `left_behind`.
-    pub(crate) async fn open(storage: storage::Client, volume: &Volume, left_behind: Vec<(SlotIndex, SlotPlace)>) -> Sources {
-        let mut sources = Sources::new(&storage, volume, left_behind);
+    /// Fence all reachable slots of `volume`.
+    pub(crate) async fn open(storage: storage::Client, volume: &Volume) -> Sources {
+        let mut sources = Sources::new(&storage, volume, Vec::new());
         sources.read_on().await;
         sources
     }
@@ -244,28 +244,5 @@ impl Source {
         let goes_on = next.filter(|next| Some(*next) > self.after);
         self.at_end = goes_on.is_none();
         self.after = goes_on;
-    }
-}
-
-/// Interpret the root leader's answer about last copies. A leader of an older build cannot decode the request, and knows of none. Any other
-/// failure leaves the question open.
-pub(crate) fn reported_copies<T>(answer: Result<Vec<T>, control::Error>) -> Result<Vec<T>, control::Error> {
-    match answer {
-        Err(control::Error::Malformed(_)) => Ok(Vec::new()),
-        answer => answer,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use control::Error;
-
-    #[test]
-    fn a_failed_request_does_not_mean_that_there_are_no_last_copies() {
-        for error in [Error::Busy, Error::Unavailable(String::new()), Error::Unknown(String::new())] {
-            assert!(reported_copies::<()>(Err(error)).is_err());
-        }
-        assert!(reported_copies::<()>(Err(Error::Malformed(String::new()))).is_ok_and(|copies| copies.is_empty()));
     }
 }

@@ -1,6 +1,5 @@
 //! Has upgraded partitions count their old buckets once. A partition that is done costs two queries whenever this node begins to lead it.
 
-use control::feature;
 use metadata::{Error, Walks};
 use protocol::{BucketId, GroupId};
 use runtime::jobs::{Job, JobPace};
@@ -15,21 +14,21 @@ const WAIT: Duration = Duration::from_secs(10);
 /// After each step the walk rests for this multiple of its duration.
 const REST: u32 = 4;
 
-/// Seed the usage rows of the partitions that `led` names, from level 5 on, and their weight rows from level 8 on. Never ends.
+/// Seed the usage rows and the weight rows of the partitions that `led` names. Never ends.
 pub async fn seed_usage(control: control::Client, walks: Walks, led: impl Fn() -> Vec<GroupId>) {
     let job = control.job("count-old-usage");
     let pages = job.clone();
-    let round = async move |done: &mut BTreeSet<(GroupId, bool)>| {
-        let (partitions, mut outcome) = (if control.level() >= feature::QUOTAS { led() } else { Vec::new() }, Ok(()));
-        let weighs = control.level() >= feature::METADATA_QUOTAS;
+    let round = async move |done: &mut BTreeSet<GroupId>| {
+        let partitions = led();
+        let mut outcome = Ok(());
         // A group recovery may take a partition back.
-        done.retain(|(partition, _)| partitions.contains(partition));
+        done.retain(|partition| partitions.contains(partition));
         for partition in partitions {
-            if done.insert((partition, weighs))
-                && let Err(error) = seed(&pages, &walks, partition, weighs).await
+            if done.insert(partition)
+                && let Err(error) = seed(&pages, &walks, partition).await
             {
                 outcome = Err(format!("partition {partition}: {error}").into());
-                done.remove(&(partition, weighs));
+                done.remove(&partition);
             }
         }
         outcome
@@ -37,9 +36,9 @@ pub async fn seed_usage(control: control::Client, walks: Walks, led: impl Fn() -
     job.repeat(JobPace::every(POLL_INTERVAL), round).await;
 }
 
-async fn seed(job: &Job, walks: &Walks, partition: GroupId, weighs: bool) -> Result<(), Error> {
+async fn seed(job: &Job, walks: &Walks, partition: GroupId) -> Result<(), Error> {
     walk(job, |from, deadline| walks.seed_usage(partition, from, deadline)).await?;
-    if weighs { walk(job, |from, deadline| walks.seed_weights(partition, from, deadline)).await } else { Ok(()) }
+    walk(job, |from, deadline| walks.seed_weights(partition, from, deadline)).await
 }
 
 async fn walk<Fut: Future<Output = Result<Option<BucketId>, Error>>>(

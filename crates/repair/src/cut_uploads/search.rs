@@ -130,7 +130,7 @@ impl Pass<'_> {
         if volume.state == VolumeState::Sealed
             && let Ok(volume) = self.auditor.stable_volume(volume.id).await
         {
-            let mut sources = Sources::open(self.auditor.storage.clone(), &volume, Vec::new()).await;
+            let mut sources = Sources::open(self.auditor.storage.clone(), &volume).await;
             let (blobs, orphans) = self.auditor.unreferenced_among(&volume, &mut sources, self.room).await?;
             self.take_room(orphans.len())?;
             if !sources.silent_drives().is_empty() {

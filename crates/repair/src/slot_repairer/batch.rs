@@ -6,7 +6,6 @@
 use super::SlotRepairer;
 use super::shard::{FetchedShards, RebuildOutcome, SHARD_WAIT, agreed, listed_shard_bytes};
 use crate::sources::{Holder, ListedBlob, complete_holders};
-use control::feature;
 use futures::future::join_all;
 use futures::stream::{StreamExt, iter};
 use protocol::layout::SlotAddress;
@@ -89,9 +88,6 @@ impl SlotRepairer {
 
     async fn fetch_batch(&self, volume: &Volume, slot: SlotIndex, batch: &[ListedBlob]) -> FetchedShards {
         let mut fetched = FetchedShards::new();
-        if self.control.level() < feature::BATCHED_FILLS {
-            return fetched;
-        }
         let mut wanted: BTreeMap<(SlotIndex, DriveId), (SlotPlace, Vec<BlobId>)> = BTreeMap::new();
         for found in batch {
             for holder in first_sources(volume, slot, found) {

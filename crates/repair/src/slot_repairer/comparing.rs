@@ -10,13 +10,12 @@
 //!
 //! Both rules also hold for open volumes, because a blob is referenced only after all slots have it.
 //!
-//! From level 10 on, deletions are deferred until a drive's first pass has ended. It may show that garbage is all that is left of some keys.
+//! Deletions are deferred until a drive's first pass has ended. It may show that garbage is all that is left of some keys.
 
 use super::SlotRepairer;
 use super::holders::Holders;
 use super::schedule::{ComparisonSchedule, DriveSchedule, POLL_INTERVAL, SlotFinding, why_kept};
 use super::suspects::SuspectBlobs;
-use crate::loss_survey::uses_short_rows;
 use control::root::volumes::FIRST;
 use control::trust::Distrust;
 use control::{DeletionDeferral, Error};
@@ -48,7 +47,7 @@ impl SlotRepairer {
     /// Compare the slots of this node's drives with the others of their volumes, each drive by itself, as long as it is polled.
     /// `at_start` is held until the drives that are open now have deferrals of their own.
     pub(crate) async fn compare_slots(self: Arc<SlotRepairer>, schedule: ComparisonSchedule, at_start: DeletionDeferral) {
-        let mut at_start = uses_short_rows(&self.control).then_some(at_start);
+        let mut at_start = Some(at_start);
         let mut under_way: BTreeMap<DriveId, (Weak<Drive>, Task<()>)> = BTreeMap::new();
         loop {
             let open = self.server.open_drives();
@@ -73,13 +72,8 @@ impl SlotRepairer {
         let (mut absent, mut never_made) = (BTreeSet::new(), BTreeMap::new());
         let (mut walked, mut pass, mut pauses) = (None::<VolumeId>, None, TURN_PAUSES);
         let mut suspects = SuspectBlobs::default();
-        let mut deferral = None;
-        let mut is_just_mounted = true;
+        let mut deferral = Some(self.control.defer_deletions());
         while drive.disk().closed().is_none() {
-            // The level may become known only after the first turn.
-            if is_just_mounted && deferral.is_none() && uses_short_rows(&self.control) {
-                deferral = Some(self.control.defer_deletions());
-            }
             let (number, is_pending) = self.passes.present(here.drive, &drive);
             if pass.replace(number) != Some(number) {
                 walked = Some(VolumeId(0));
@@ -136,8 +130,7 @@ impl SlotRepairer {
                 let unread = drive.usage().unread;
                 let left = unread + undecided + looked.left(&drive) + u64::from(walked.is_some()) + undecided_search;
                 if left == 0 {
-                    is_just_mounted = false;
-                    deferral = None;
+                    drop(deferral.take());
                 }
                 let obstacle =
                     obstacle.or_else(|| (unread + undecided > 0).then(|| "some slots are not open, or are being moved".to_owned()));
@@ -323,9 +316,8 @@ impl SlotRepairer {
             drive.remove_set_aside(at).await.map_err(|error| error.to_string())?;
             return Ok(SlotFinding::Whole);
         }
-        let seeks_suspects = uses_short_rows(&self.control);
         let missing_files = digests.iter().filter(|digest| digest.as_ref().is_err_and(storage::Error::is_missing_file)).count();
-        if seeks_suspects && had_shards && missing_files > volume.scheme.parity() {
+        if had_shards && missing_files > volume.scheme.parity() {
             // Drives without a file have nothing to compare, so they would never notice.
             suspects.add(self.named_now(slot.ids(None).await.map_err(|error| error.to_string())?).await?);
         }
@@ -343,10 +335,8 @@ impl SlotRepairer {
             let is_restorable = |blob: &BlobId, more: usize| held[blob].slots() + more >= volume.scheme.data();
             let restorable = held.keys().copied().filter(|blob| is_restorable(blob, silent)).collect();
             let lacking = slot.lacks(restorable).await.map_err(|error| error.to_string())?;
-            if seeks_suspects {
-                let rest = held.keys().copied().filter(|blob| lacking.binary_search(blob).is_err()).collect();
-                suspects.add(self.referenced_without_shard(slot, rest).await?);
-            }
+            let rest = held.keys().copied().filter(|blob| lacking.binary_search(blob).is_err()).collect();
+            suspects.add(self.referenced_without_shard(slot, rest).await?);
             let named = self.named_now(lacking).await?;
             let mut lost = slot.lacks(named).await.map_err(|error| error.to_string())?;
             is_in_doubt |= lost.extract_if(.., |blob| !is_restorable(blob, 0)).count() > 0;
@@ -362,8 +352,8 @@ impl SlotRepairer {
                 self.note_lacking(id, drive, at);
                 is_damaged = true;
             }
-            // The rebuild covers the other pages, but not their suspects.
-            if next.is_none() || (is_damaged && !seeks_suspects) {
+            // Damage does not end the loop: the rebuild covers the other pages, but not their suspects.
+            if next.is_none() {
                 break;
             }
             after = next;

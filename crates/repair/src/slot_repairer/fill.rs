@@ -11,8 +11,8 @@ use super::fill_error::{FillError, refused, stuck};
 use super::left_behind::Urgency;
 use super::pipeline::{MissingBlobs, Pipeline, next_chunk};
 use super::shard::shard_bytes;
-use crate::loss_survey::{request_searches, uses_rows, uses_short_rows};
-use crate::sources::{ListedBlob, Sources, reported_copies};
+use crate::loss_survey::request_searches;
+use crate::sources::{ListedBlob, Sources};
 use control::{FillFailure, Plan, Work};
 use metadata::losses::LossCommand;
 use protocol::layout::SlotAddress;
@@ -40,7 +40,7 @@ impl SlotRepairer {
         if volume.state != VolumeState::Sealed || volume.epoch != work.epoch {
             return Err(FillError::Over);
         }
-        let copies = reported_copies(self.control.last_copies(work.volume, now() + ANSWER_WAIT).await).map_err(stuck)?;
+        let copies = self.control.last_copies(work.volume, now() + ANSWER_WAIT).await.map_err(stuck)?;
         // This holds for any slot of the volume, not only for those with last copies.
         let saves = !copies.is_empty();
         let mut sources =
@@ -114,7 +114,7 @@ impl SlotRepairer {
         // A move for last copies must also gain something, which `may_lack` covers.
         let loses_nothing = is_in_place || (!saves && !missing.is_gap_listed && sources.has_whole_list(slot));
         let is_away = sources.silent_drives().contains(&volume.slots[usize::from(slot.0)].drive);
-        let takes_remains = !loses_nothing && !saves && !is_away && self.moves_remains();
+        let takes_remains = !loses_nothing && !saves && !is_away;
         let left_out = self.check_gaps(&volume, slot, &missing.gaps, &sources, may_lack, loses_nothing || takes_remains).await?;
         if takes_remains {
             self.move_remains(&volume, at, to, &left_out, &mut filling).await?;
@@ -195,17 +195,12 @@ impl SlotRepairer {
         })
     }
 
-    /// From level 9 on, the search for lost objects is durably owed before the slot counts.
+    /// The search for lost objects is durably owed before the slot counts.
     ///
     /// `is_explained`: rot or a failed drive took the shards. The new slot is intact without them, so it would pass for an old snapshot.
     async fn request_search(&self, is_explained: bool) -> Result<(), FillError> {
-        let explains = is_explained && uses_short_rows(&self.control);
-        let command = if explains { LossCommand::Explain { requests_search: true } } else { LossCommand::RequestSearch };
-        if uses_rows(&self.control) {
-            return request_searches(&self.partitions(), command, &mut BTreeSet::new(), now() + ANSWER_WAIT).await.map_err(stuck);
-        }
-        self.losses.seek();
-        Ok(())
+        let command = if is_explained { LossCommand::Explain { requests_search: true } } else { LossCommand::RequestSearch };
+        request_searches(&self.partitions(), command, &mut BTreeSet::new(), now() + ANSWER_WAIT).await.map_err(stuck)
     }
 
     /// Decide whether the slot may lack the `gaps`: blobs with too few shards to rebuild.

@@ -59,7 +59,7 @@ impl SlotRepairer {
                 named = self.named_now(named).await?;
             }
             // A slot that has moved with its remains is not intact, and would gain nothing by moving back.
-            let has_remains = self.moves_remains() && matches!(digests.get(usize::from(at.slot.0)), Some(Ok(digest)) if !digest.intact);
+            let has_remains = matches!(digests.get(usize::from(at.slot.0)), Some(Ok(digest)) if !digest.intact);
             if !named.is_empty() && (!has_remains || self.serves_more(volume, stray, &named).await != Ok(false)) {
                 return Ok(true);
             }

@@ -22,10 +22,8 @@ mod vanished;
 
 use super::SlotRepairer;
 use crate::inventory::slots;
-use crate::loss_survey::{BucketNames, uses_rows, uses_short_rows};
+use crate::loss_survey::BucketNames;
 use crate::losses::{Losses, LostObject};
-use crate::sources::reported_copies;
-use control::feature;
 use futures::StreamExt;
 use futures::future::{join_all, join3};
 use futures::stream::iter;
@@ -57,10 +55,6 @@ const APART_HURRIED: Duration = Duration::from_secs(10);
 const FIRST_MAX: Duration = Duration::from_mins(10);
 /// A round divided by this is the pause before a first walk, between two checks, and before repeating an incomplete walk.
 const SHARES: u32 = 8;
-/// Attempts to find the objects that a rebuild left out, while slots do not answer.
-const SEEKS: u32 = 10;
-/// The first pause between them, which doubles. The obstacle is often short: the rebuild itself, or nodes that are still starting.
-const SEEK_PAUSE: Duration = Duration::from_secs(10);
 
 /// Walks over the partitions that this node leads.
 #[derive(Clone)]
@@ -113,7 +107,7 @@ struct BlobFindings {
     whole: BTreeSet<BlobId>,
     /// Slots that lack readable blobs.
     lacking: BTreeMap<SlotAddress, (SlotPlace, Vec<BlobId>)>,
-    /// From level 10 on: readable blobs that a damaged slot lacks. Its rebuild may or may not bring them back.
+    /// Readable blobs that a damaged slot lacks. Its rebuild may or may not bring them back.
     unsettled: BTreeSet<BlobId>,
     /// Lost blobs that are absent from more slots than there is parity. True if that holds without the damaged slots.
     vanished: BTreeMap<BlobId, bool>,
@@ -157,7 +151,6 @@ impl Prover {
     async fn walk_on(&self, job: &Job, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
         let mut due: BTreeMap<GroupId, Instant> = BTreeMap::new();
         loop {
-            self.seek().await;
             let leads = led();
             due.retain(|partition, _| leads.contains(partition));
             if leads.is_empty() {
@@ -168,7 +161,7 @@ impl Prover {
                 if now() < *due.entry(partition).or_insert(first) {
                     continue;
                 }
-                let walked = self.walk(&self.walks, partition, || led().contains(&partition) && self.own_search().is_none()).await;
+                let walked = self.walk(partition, || led().contains(&partition)).await;
                 job.note(walked.as_ref().map(drop).map_err(|error| format!("partition {partition}: {error}")));
                 let pause = match walked {
                     Ok(true) => self.round,
@@ -181,43 +174,14 @@ impl Prover {
         }
     }
 
-    /// The number of the pending search, unless the partitions' leaders carry it out.
-    fn own_search(&self) -> Option<u64> {
-        self.losses.sought().filter(|_| !uses_rows(&self.control))
-    }
-
-    /// If a search is pending, find the lost objects of all partitions.
-    async fn seek(&self) {
-        let (pause_max, mut failures) = (self.share().min(FIRST_MAX), 0);
-        while let Some(sought) = self.own_search() {
-            let (mut cover, mut is_whole) = (self.all.cover_in_turn(), true);
-            while let Ok(Some(visit)) = cover.next_visit() {
-                is_whole &= self.walk(&visit.walks, visit.partition, || true).await.unwrap_or(false);
-            }
-            if is_whole && cover.next_visit().is_ok() {
-                self.losses.end_seeking(sought);
-                failures = 0;
-                continue;
-            }
-            failures += 1;
-            // Until a resumed search has found an object, nothing else keeps the loss in the status.
-            let must_go_on = self.losses.is_resuming() && self.losses.told().is_empty();
-            if failures >= SEEKS && !must_go_on {
-                // Give up. The regular walks of the partition leaders continue.
-                return self.losses.end_seeking(sought);
-            }
-            sleep((SEEK_PAUSE * (1 << (failures.min(SEEKS) - 1))).min(pause_max)).await;
-        }
-    }
-
     /// Walk over a partition while `goes_on` holds. True if everything could be checked.
-    async fn walk(&self, walks: &Walks, partition: GroupId, goes_on: impl Fn() -> bool) -> Result<bool, String> {
+    async fn walk(&self, partition: GroupId, goes_on: impl Fn() -> bool) -> Result<bool, String> {
         let (mut at, mut is_whole) = (StoredPosition::default(), true);
         self.losses.begin_walk(partition);
         while goes_on() {
             let begun = now();
             let blobs_max = runtime::shrinkable("record-page", BLOBS, 16);
-            let page = walks.stored(partition, at, blobs_max, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+            let page = self.walks.stored(partition, at, blobs_max, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
             let seen = self.look(&page.entries, CheckDepth::Quick).await?;
             sleep(since(begun) * REST).await;
             is_whole &= !seen.is_partial;
@@ -230,7 +194,7 @@ impl Prover {
                         self.losses.hurry();
                     }
                 }
-                is_whole &= self.judge(walks, partition, suspects, CheckDepth::Exact).await?;
+                is_whole &= self.judge(&self.walks, partition, suspects, CheckDepth::Exact).await?;
             }
             let Some(next) = page.next else {
                 self.losses.end_walk(partition);
@@ -238,7 +202,7 @@ impl Prover {
             };
             at = next;
         }
-        Err("it has another leader, or something is more urgent".to_owned())
+        Err("it has another leader".to_owned())
     }
 
     /// Check the suspects again, and report confirmed losses. True if all could be checked.
@@ -271,17 +235,12 @@ impl Prover {
         Ok(self.settle_lacking(partition, &living, &seen).await? && !seen.is_partial)
     }
 
-    /// Fails if the partition should record the loss and does not. This node then remembers it.
+    /// Fails if the partition does not record the loss. This node then remembers it.
     async fn tell(&self, partition: GroupId, at: &StoredPosition, blob: BlobRef, object: LostObject) -> Result<(), String> {
-        let (LostObject { bucket, key, drives }, mut recorded) = (object.clone(), Ok(None));
-        if uses_rows(&self.control) {
-            recorded = self
-                .walks
-                .change_losses(partition, LossCommand::Record { at: at.clone(), blob, drives }, now() + REPLY_TIMEOUT)
-                .await
-                .map(Some);
-        }
-        let is_news = if let Ok(Some(is_news)) = recorded {
+        let LostObject { bucket, key, drives } = object.clone();
+        let record = LossCommand::Record { at: at.clone(), blob, drives };
+        let recorded = self.walks.change_losses(partition, record, now() + REPLY_TIMEOUT).await;
+        let is_news = if let Ok(is_news) = recorded {
             self.losses.forget(partition, at);
             is_news
         } else {
@@ -294,7 +253,7 @@ impl Prover {
         recorded.map(drop).map_err(|error| format!("a lost object could not be recorded: {error}"))
     }
 
-    /// Look again and again at the losses that only this node knows of. From level 9 on, record them.
+    /// Look again and again at the losses that only this node knows of, and record them.
     async fn look_again(&self) {
         loop {
             self.pause().await;
@@ -318,7 +277,7 @@ impl Prover {
             return Ok(false);
         };
         let is_lost = self.is_unreadable(&stored).await?;
-        if is_lost && uses_rows(&self.control) {
+        if is_lost {
             self.judge(&self.walks, partition, vec![stored], CheckDepth::Reading).await?;
         }
         Ok(is_lost)
@@ -437,7 +396,7 @@ impl Prover {
                 for (at, place, intact, _) in without {
                     if *intact {
                         seen.lacking.entry(*at).or_insert((*place, Vec::new())).1.push(named.blob);
-                    } else if uses_short_rows(&self.control) {
+                    } else {
                         seen.unsettled.insert(named.blob);
                     }
                 }
@@ -448,7 +407,7 @@ impl Prover {
                 }
             } else {
                 // Stray slots may hold it, and will then move back.
-                match reported_copies(self.control.last_copies(volume.id, now() + REPLY_TIMEOUT).await) {
+                match self.control.last_copies(volume.id, now() + REPLY_TIMEOUT).await {
                     Ok(copies) if copies.is_empty() => {
                         seen.lost.insert(named.blob, away.clone());
                         if missing_files + without.len() > volume.scheme.parity() {
@@ -470,7 +429,7 @@ impl Prover {
     /// Whether the volume is gone for good: it was removed, or a confirmed recovery of the root group has found no file of it. Only a
     /// partition that has lost commands still references such a volume.
     async fn was_removed(&self, id: VolumeId) -> bool {
-        if self.control.level() < feature::REENCODING || !self.is_unknown(id).await {
+        if !self.is_unknown(id).await {
             return false;
         }
         let of_root = self.walks.recoveries(&[]);

@@ -1,5 +1,5 @@
 //! Lets a slot leave its drive although its volume has a lost blob. What is left of that blob's shard, its *remains*, moves block by
-//! block: a drive that returns may yet complete them. Needs level 10.
+//! block: a drive that returns may yet complete them.
 //!
 //! Always holds (I8): the file that was left behind goes only if the moved slot serves every block that it serves of referenced blobs.
 
@@ -7,7 +7,6 @@ use super::fill_error::{FillError, refused, stuck};
 use super::shard::shard_bytes;
 use super::{ANSWER_WAIT, SlotRepairer};
 use crate::loss_survey::LossSurvey;
-use control::feature;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, DriveId, SlotPlace, Volume};
@@ -16,10 +15,6 @@ use std::collections::BTreeSet;
 use storage::{Blocks, Filling, Refusal, Slot};
 
 impl SlotRepairer {
-    pub(super) fn moves_remains(&self) -> bool {
-        self.control.level() >= feature::MOVING_REMAINS
-    }
-
     /// Add to `filling`, on the drive `to`, what the slot's current file has of the `lost` blobs.
     pub(super) async fn move_remains(
         &self,
@@ -59,7 +54,7 @@ impl SlotRepairer {
         stray: Option<&Slot>,
         flaw: String,
     ) -> Result<(), String> {
-        let is_draining = self.moves_remains() && self.followed().shedding.contains(&drive);
+        let is_draining = self.followed().shedding.contains(&drive);
         let Some(stray) = stray.filter(|_| is_draining) else { return Err(flaw) };
         if LossSurvey::fetch(&self.control, &self.walks, &self.partitions, now() + ANSWER_WAIT).await.lost.is_empty() {
             return Err(flaw);

@@ -1,6 +1,6 @@
 //! A comparison may meet a referenced blob that no rebuild of its slot can supply: too few slots have it, or this one has its tombstone.
 //! Usually such a *suspect* is garbage whose collection was interrupted. Otherwise an object is lost or short, and only a search of the
-//! records can name it. Needs level 10.
+//! records can name it.
 //!
 //! Always holds: garbage and uploads in flight start no search.
 

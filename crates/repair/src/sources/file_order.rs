@@ -50,18 +50,15 @@ struct Position {
 }
 
 impl Sources {
-    /// As [`open`](Self::open), for a fill of `slot`. The blobs come in file order, unless a source runs an older build.
+    /// As [`open`](Self::open), for a fill of `slot`, and with the possible stray slots `left_behind`. The blobs come in file order.
     pub(crate) async fn open_to_fill(
         storage: storage::Client,
         volume: &Volume,
         slot: SlotIndex,
         left_behind: Vec<(SlotIndex, SlotPlace)>,
     ) -> Sources {
-        let mut sources = Sources::new(&storage, volume, left_behind.clone());
+        let mut sources = Sources::new(&storage, volume, left_behind);
         sources.read_positions().await;
-        if sources.all.iter().any(|source| matches!(source.failed, Some(Error::Invalid { .. }))) {
-            return Sources::open(storage, volume, left_behind).await;
-        }
         sources.file_order = Some(FileOrder { slot, data: volume.scheme.data(), reused_bytes: 0, window: VecDeque::new(), ahead: None });
         sources
     }

@@ -1,7 +1,7 @@
 //! Cases of comparing a slot of the layout with the others. It counts as damaged exactly if it lacks what it must have.
 
 use super::bench::{Bench, EPOCH, HOME, NEVER, NODE, READING_MS, SPARE, place, secs};
-use super::script::{Call, WorksRequest};
+use super::script::Call;
 use crate::{Verdict, demand, done, same};
 use control::root::volumes::FIRST;
 use control::{DriveRoom, RoomySlot};
@@ -25,8 +25,10 @@ impl Bench {
     }
 
     async fn is_reported(&self, seconds: u64) -> Verdict {
-        let expected = Some(WorksRequest { node: NODE, damaged: vec![(HOME, self.volume, self.slot)], reading_ms: READING_MS });
-        self.within(seconds + REPORTED, "the slot is reported as damaged", |bench| bench.state().report == expected).await
+        let expected = [(HOME, self.volume, self.slot)];
+        let is_reported =
+            |bench: &Bench| bench.state().report.as_ref().is_some_and(|report| report.node == NODE && report.damaged == expected);
+        self.within(seconds + REPORTED, "the slot is reported as damaged", is_reported).await
     }
 
     /// A blob is missing if k others have it, it is referenced, and it is neither present nor deleted here.
@@ -73,6 +75,9 @@ impl Bench {
         self.keep(NEVER, NEVER).await;
         demand(self.progress().is_doubted, || "a drive is trusted before it is compared".to_owned())?;
         self.within(REPORTED, "the drive is compared", |bench| bench.progress() == ComparisonProgress::default()).await?;
+        // While the node deferred deletions, it named no age.
+        let names_age = |bench: &Bench| bench.state().report.as_ref().is_some_and(|report| report.reading_ms == READING_MS);
+        self.within(REPORTED, "the node reports the age of its oldest read", names_age).await?;
         let others = self.others.clone();
         let blob = self.store(&others).await;
         self.stays_sound(REPORTED).await?;

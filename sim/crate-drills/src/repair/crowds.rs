@@ -39,6 +39,8 @@ impl Bench {
             self.begin_work(HOME);
             works.push((volume, blobs));
         }
+        // Single reads show which blobs the node holds at once.
+        self.refuse(Call::Batch);
         self.keep(NEVER, NEVER).await;
         self.hold(Call::Read).await?;
         sleep(secs(1)).await;
@@ -67,6 +69,7 @@ impl Bench {
         let count = if shrinkable("later-blobs", false, true) { self.pick(&[80, many, many]) } else { 10 };
         self.stock_with(0, &self.layout()).await;
         self.stock_with(count, &[self.own()]).await;
+        self.refuse(Call::Batch);
         self.refuse(Call::Read);
         self.fill().await;
         if count > 80 {

@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, File, NEVER, NODE, PARTITIONS, SPARE, secs};
 use crate::{Verdict, demand, same};
-use control::{CountedOrphans, Doubt, feature};
+use control::{CountedOrphans, Doubt};
 use futures::FutureExt;
 use protocol::{BlobId, VolumeId, VolumeState, WriterId};
 use repair::{Auditor, Losses, NodeAccess, RollCall};
@@ -42,8 +42,6 @@ type Node = watch::Sender<Option<RollCall>>;
 impl Bench {
     /// Remains in a sealed and an open volume stay until `hurdle` is taken. The running uploads beside them stay throughout.
     pub(super) async fn deletes_cut_uploads(&mut self, hurdle: Hurdle) -> Verdict {
-        self.control.learn_level(feature::DOUBTS);
-        self.state().directory = Some(Default::default());
         let layout = self.layout();
         // Each volume alone is within the bulk limit.
         let keys = if hurdle == Hurdle::ManyKeys { 60 } else { 3 };
@@ -96,7 +94,7 @@ impl Bench {
         let mut within = SOON;
         match hurdle {
             Hurdle::FullDrive | Hurdle::LateCommit | Hurdle::DriveAway | Hurdle::Deferral => _ = node.send_replace(Some(roll)),
-            Hurdle::Doubt => self.state().directory.iter_mut().for_each(|rows| rows.clear()),
+            Hurdle::Doubt => self.state().directory.clear(),
             Hurdle::Confirmation | Hurdle::ManyKeys => {
                 let mut counted = CountedOrphans::default();
                 remains.iter().for_each(|(_, blob)| counted.add(*blob));

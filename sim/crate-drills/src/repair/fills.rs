@@ -16,9 +16,9 @@ use std::time::Duration;
 pub(super) enum Ending<'a> {
     /// With all blobs but these, which are no loss.
     Filled(&'a [BlobId]),
-    /// Without this referenced blob, so that the node looks for its object.
+    /// Without this referenced blob, so that the partitions owe a search for its object.
     FilledWithLoss(BlobId),
-    /// With all listed blobs. The node looks for the objects of others.
+    /// With all listed blobs. The partitions owe a search for the objects of others.
     FilledInDoubt,
     /// With no blame on the target.
     Abandoned,
@@ -68,8 +68,6 @@ impl Bench {
         };
         let slot = done("the filled slot", self.drive(HOME).await.slot(self.address(self.slot)))?;
         same("its epoch and fence", slot.fence_state(), (EPOCH, true))?;
-        let may_batch = self.control.level() >= control::feature::BATCHED_FILLS;
-        demand(may_batch || self.state().count(Call::Batch) == 0, || "a batch is asked for below its level".to_owned())?;
         let (mut shards, mut bytes) = (0, 0);
         for (blob, encoded) in &self.blobs {
             if !without.contains(blob) {
@@ -80,7 +78,7 @@ impl Bench {
             }
         }
         same("its shards, and the bytes that count as filled", (slot.usage().0, self.keeper.filled_bytes()), (shards, bytes))?;
-        same("whether lost objects are sought", self.keeper.losses().is_seeking(), matches!(ending, FilledWithLoss(_) | FilledInDoubt))
+        same("whether lost objects are sought", self.state().is_search_requested(), matches!(ending, FilledWithLoss(_) | FilledInDoubt))
     }
 
     /// The second of two fills prefers the drives that the first does not read.
@@ -96,7 +94,7 @@ impl Bench {
         sleep(secs(1)).await;
         self.release();
         self.within(30, "both fills end", |bench| bench.state().works.is_empty()).await?;
-        let read = self.others.iter().filter(|(drive, _)| self.state().count_at(Call::Read, drive.0) > 0).count();
+        let read = self.others.iter().filter(|(drive, _)| self.state().count_at(Call::Batch, drive.0) > 0).count();
         demand(read > self.k, || format!("two fills read the same {read} drives"))
     }
 
@@ -159,10 +157,6 @@ impl Bench {
                 None | OtherContent => {}
             }
         }
-        if self.maybe("an older source", 3) {
-            self.state().older.insert(others[0].0);
-        }
-        self.state().is_older = self.maybe("an older leader", 4);
         self.fill().await;
         self.ends(Filled(&[broken, deleted])).await?;
         for file in layout {
@@ -333,7 +327,7 @@ impl Bench {
             self.throughout(5, "nothing is fenced", |bench| bench.state().count(Call::Fence) == 0).await?;
             return self.has_reported();
         }
-        self.hold(Call::Read).await?;
+        self.hold(Call::Batch).await?;
         let mut lasts = secs(8);
         match delay {
             Withdrawn => {
@@ -386,7 +380,7 @@ impl Bench {
         }
         self.fill().await;
         if matches!(target, RefusesLater | FailsReadingBack) {
-            self.hold(Call::Read).await?;
+            self.hold(Call::Batch).await?;
             if target == RefusesLater {
                 platter.set_refuses_writes(&[".target"])
             } else {
@@ -407,7 +401,7 @@ impl Bench {
         self.stock_with(0, &self.layout()).await;
         self.put_sized(100, &self.others.clone()).await;
         self.fill().await;
-        self.hold(Call::Read).await?;
+        self.hold(Call::Batch).await?;
         // Other work holds the only turn, and lets one piece pass at a time.
         let (pace, mut passed) = (self.pace(), 0);
         let _node_turn = pace.turn().await;
@@ -425,7 +419,7 @@ impl Bench {
         self.ends(Filled(&[])).await
     }
 
-    /// From level 10 on, a source gets one call for many shards. Only what that does not bring intact is read alone.
+    /// A source gets one call for many shards. Only what that does not bring intact is read alone.
     pub(super) async fn fills_in_batches(&mut self) -> Verdict {
         let layout = self.layout();
         for _ in 0..5 {
@@ -440,11 +434,6 @@ impl Bench {
             _ => {}
         }
         self.fill().await;
-        self.hold(Call::Headers).await?;
-        // The fill needs no group from here on, and the script cannot answer the other jobs of this level.
-        self.state().are_groups_silent = true;
-        self.control.learn_level(control::feature::BATCHED_FILLS);
-        self.release();
         self.ends(Filled(&[])).await?;
         let state = self.state();
         same("the batches", state.count(Call::Batch), if trouble == "its drive is lost" { self.k } else { 1 })?;

@@ -89,7 +89,7 @@ impl Bench {
         done("a read of the intact block of a lost blob", slot.read(blobs[0], 1, 1).await)?;
         same(
             "whether it is intact, and lost objects are sought",
-            (slot.digest().intact, self.keeper.losses().is_seeking()),
+            (slot.digest().intact, self.state().is_search_requested()),
             (false, true),
         )?;
         sleep(secs(3)).await;
@@ -116,17 +116,26 @@ impl Bench {
         self.fill().await;
         self.outcome().await?.map_err(|failure| format!("the fill is abandoned: {}", failure.why))?;
         done("a read of the other shard", self.file(own).await.read(mended, 0, 1).await)?;
-        same("whether lost objects are sought", self.keeper.losses().is_seeking(), is_lost)
+        same("whether lost objects are sought", self.state().is_search_requested(), is_lost)
     }
 
-    /// A slot leaves a drive that answers without a lost blob, unless its file has remains of it.
+    /// A slot leaves a drive that answers without a lost blob. It takes along the blocks of that blob that its file still serves.
     pub(super) async fn moves_without_a_lost_blob(&mut self) -> Verdict {
         self.stock_with(2, &self.layout()).await;
         let (has_remains, own, others) = (self.maybe("remains", 2), self.own(), self.others.clone());
-        let gap = if has_remains { self.store_gap().await } else { self.store(&others[..self.k - 1]).await };
+        let holders = Vec::from_iter(others[..self.k - 1].iter().copied().chain(has_remains.then_some(own)));
+        let gap = self.put_sized(SHARD_BLOCK_BYTES + 700, &holders).await;
+        self.reference(gap);
         self.state().rotten_blocks.insert((own.0, gap, 0));
         self.fill().await;
-        self.ends(if has_remains { Abandoned } else { FilledWithLoss(gap) }).await
+        if !has_remains {
+            return self.ends(FilledWithLoss(gap)).await;
+        }
+        self.outcome().await?.map_err(|failure| format!("the fill is abandoned: {}", failure.why))?;
+        let slot = self.file((HOME, self.slot)).await;
+        let served = [slot.read(gap, 0, 1).await.is_ok(), slot.read(gap, 1, 1).await.is_ok()];
+        same("whether the rotten and the intact block are served", served, [false, true])?;
+        same("whether lost objects are sought", self.state().is_search_requested(), true)
     }
 
     /// A slot moves back for its last copies while its drive answers. A gap alone does not hold it up. Deleted blobs leave such gaps,
@@ -212,7 +221,7 @@ impl Bench {
         let (blob, files_go) = (self.store(&others[..listed]).await, self.maybe("with their files", 4));
         self.lose_own(true);
         self.fill().await;
-        self.hold(Call::Read).await?;
+        self.hold(Call::Batch).await?;
         for file in &others[..gone] {
             match files_go {
                 true => self.hide_file(file.0),

@@ -1,32 +1,37 @@
-//! The root group, its leader and the partitions, as they answer from the [`Script`]. The numbers of variants are part of the
-//! format on the wire, so they do not change.
+//! The root group, its leader and the partitions, as they answer from the [`Script`].
 
 use super::script::{Call, Script, State, WorksRequest};
 use crate::methods::{COMMAND, QUERY};
+use control::clock::ClockStatus;
 use control::commands as root;
 use control::commands::{Reply as RootReply, UnsealedVolumes};
 use control::directory::ClusterStanding;
+use control::level::BASE_LEVEL;
+use control::messages::garbage_holds::{GarbageHolds, ReadAges};
+use control::messages::leader::{LeaderReply, LeaderRequest};
 use control::messages::relocation::{Retirement, UsePage, UseSummary, VolumeUse};
-use control::{Bootstrap, Bucket, BucketState, DriveRoom, Error, FillFailure, LastCopy, Plan, Work};
+use control::root_messages::{self, RootAnswer, RootQuery};
+use control::{Bootstrap, Bucket, BucketState, Error, FillFailure, LiveMap, Plan, Work};
 use metadata::commands as partition;
-use metadata::{Cursor, ExpiryStep, Garbage, Lookahead, StoredPage};
+use metadata::queued::QueuedPage;
+use metadata::short::{ShortCommand, ShortPage};
+use metadata::tiers::DueTiers;
+use metadata::{ClassedPage, Cursor, ExpiryStep, Garbage, Lookahead, OverduePage, StoredPage, StoredPosition};
+use metadata::{PartitionCommand, PartitionQuery, PartitionReply};
 use protocol::{
-    BlobId, BucketId, ClusterId, ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId, Revision, Scheme, SlotIndex, Versioning, VolumeId,
+    BlobId, BucketId, ClassName, ClusterId, ClusterMap, DriveId, GroupId, ROOT, ReplicaId, Revision, Scheme, Versioning, VolumeId,
     VolumeState, WriterId, wire,
 };
 use runtime::rpc::{Reply, Request};
-use serde::{Deserialize, Serialize};
+use runtime::time::wall_ms;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-/// Variants of the leader's replies.
-const DONE: u8 = 0;
-const WORKS: u8 = 5;
-const LEFT: u8 = 7;
-const READING: u8 = 8;
-const LAST_COPIES: u8 = 9;
-
-/// How `PartitionQuery::HasSkipped` begins.
-const HAS_SKIPPED: [u8; 2] = [4, 6];
+/// The format version of a [`PartitionQuery`] and of a [`PartitionCommand`].
+const PARTITION_FORMAT_VERSION: u8 = 4;
+const SAME_BUILD: &str = "both ends are of this build";
 
 pub(super) const BUCKETS: u64 = 5;
 /// Buckets are listed in pages of so many.
@@ -36,72 +41,56 @@ pub(super) const ROWS: u8 = 24;
 const LOOK_ROWS: u8 = 8;
 const STEP_ROWS: u8 = 4;
 
-/// Those without their fields do not come from repair.
-#[derive(Deserialize)]
-enum LeaderRequest {
-    Volumes,
-    Built,
-    Slot,
-    Unreachable,
-    Health,
-    Works(NodeId, Vec<(DriveId, VolumeId, SlotIndex)>, u64),
-    Reading,
-    Filled(VolumeId, u64),
-    NotFilled(VolumeId, u64, FillFailure),
-    ReplaceDrive,
-    LeftOn(DriveId),
-    Reopened,
-    Room(Vec<DriveRoom>),
-    LastCopies(Vec<LastCopy>),
-    LastCopiesOf(VolumeId),
-}
-
 pub(super) fn bucket_name(id: BucketId) -> String {
     format!("name-{}", id.0)
 }
 
 /// The leader gives out only work that fills a slot on `home`.
 pub(super) async fn serve_leader(script: &Script, home: DriveId, request: Request) -> Reply {
-    fn told(reply: impl Serialize) -> Vec<u8> {
-        wire::encode(&Ok::<_, ()>(reply))
-    }
+    let told = |reply: LeaderReply| wire::encode(&Ok::<_, ()>(reply));
     let failed = |error: Error| wire::encode(&Err::<(), _>((1u8, error)));
-    // Like an older leader, it knows no report for vacuum.
     let Ok(request) = wire::decode::<LeaderRequest>(&request.meta) else {
         return Reply { meta: failed(Error::Malformed("no such request".to_owned())).into(), body: Vec::new() };
     };
     let call = match request {
-        LeaderRequest::Works(..) => Call::Works,
-        LeaderRequest::Reading => Call::Reading,
-        LeaderRequest::Filled(..) | LeaderRequest::NotFilled(..) => Call::Outcome,
-        LeaderRequest::LeftOn(_) => Call::LeftOn,
-        LeaderRequest::LastCopies(_) => Call::LastCopies,
-        LeaderRequest::LastCopiesOf(_) => Call::LastCopiesOf,
+        LeaderRequest::Works { .. } => Call::Works,
+        LeaderRequest::Reading | LeaderRequest::GarbageHolds => Call::Reading,
+        LeaderRequest::Filled { .. } | LeaderRequest::NotFilled { .. } => Call::Outcome,
+        LeaderRequest::LeftOn { .. } => Call::LeftOn,
+        LeaderRequest::LastCopies { .. } => Call::LastCopies,
+        LeaderRequest::LastCopiesOf { .. } => Call::LastCopiesOf,
         _ => Call::Other,
     };
     let is_admitted = script.admits(call, ROOT.0).await;
     let mut state = script.state();
-    let ended = |ended: Result<(), Error>| ended.map_or_else(failed, |()| told(DONE));
+    let ended = |ended: Result<(), Error>| ended.map_or_else(failed, |()| told(LeaderReply::Done));
     let meta = match request {
-        LeaderRequest::Reading => told((READING, is_admitted.then_some(state.reading_ms))),
+        LeaderRequest::Reading => told(LeaderReply::Reading(is_admitted.then_some(state.reading_ms))),
+        LeaderRequest::GarbageHolds => {
+            let reads = ReadAges { unnamed: Duration::from_millis(state.reading_ms), ..ReadAges::default() };
+            told(LeaderReply::GarbageHolds(GarbageHolds { is_deferred: !is_admitted, reads, ..GarbageHolds::default() }))
+        }
         _ if !is_admitted => failed(Error::Unavailable("no quorum".to_owned())),
-        LeaderRequest::Works(node, damaged, reading_ms) => {
+        LeaderRequest::Works { node, damaged, reading_ms } => {
             state.report = Some(WorksRequest { node, damaged, reading_ms });
             let is_own = |Work { plan: Plan::Move { to, .. }, .. }: &Work| to.drive == home;
-            told((WORKS, Vec::from_iter(state.works.iter().copied().filter(is_own))))
+            told(LeaderReply::Works(state.works.iter().copied().filter(is_own).collect()))
         }
-        LeaderRequest::Filled(volume, attempt) => ended(end_work(&mut state, volume, attempt, Ok(()))),
-        LeaderRequest::NotFilled(volume, attempt, failure) => ended(end_work(&mut state, volume, attempt, Err(failure))),
-        LeaderRequest::LeftOn(drive) => told((LEFT, state.gone.contains(&drive).then_some(1u64))),
-        LeaderRequest::Room(drives) => {
+        LeaderRequest::Filled { volume, attempt } => ended(end_work(&mut state, volume, attempt, Ok(()))),
+        LeaderRequest::NotFilled { volume, attempt, refusal } => ended(end_work(&mut state, volume, attempt, Err(refusal))),
+        LeaderRequest::LeftOn { drive } => told(LeaderReply::Left(state.gone.contains(&drive).then_some(1))),
+        LeaderRequest::Room { drives } => {
             state.room = drives;
-            told(DONE)
+            told(LeaderReply::Done)
         }
-        LeaderRequest::LastCopies(slots) => {
+        LeaderRequest::LastCopies { slots } => {
             state.last_copies = slots;
-            told(DONE)
+            told(LeaderReply::Done)
         }
-        LeaderRequest::LastCopiesOf(volume) if !state.is_older && state.volumes.contains_key(&volume) => told((LAST_COPIES, &state.copies)),
+        LeaderRequest::LastCopiesOf { .. } => told(LeaderReply::LastCopies(state.copies.clone())),
+        LeaderRequest::WrittenOff { .. } => told(LeaderReply::WrittenOff(None)),
+        LeaderRequest::AgreedClock => told(LeaderReply::MajorityClock(wall_ms())),
+        LeaderRequest::Waste { .. } | LeaderRequest::Reads(_) => told(LeaderReply::Done),
         _ => failed(Error::Malformed("no such request".to_owned())),
     };
     Reply { meta: meta.into(), body: Vec::new() }
@@ -128,25 +117,38 @@ pub(super) async fn serve_group(script: &Script, request: Request) -> Reply {
         COMMAND => wire::decode::<(GroupId, ReplicaId, Option<[u64; 3]>)>(&request.meta).map(|(group, ..)| group),
         _ => return Reply::default(),
     };
-    let (group, body, sound) = (group.expect("its format is fixed"), &request.body, "both ends are of this build");
+    let group = group.expect("its format is fixed");
+    let body = &request.body;
     let of_root = |result| wire::encode(&root::Answer { revision: script.state().revision, result });
+    let is_of_whole_partition = body.first() == Some(&PARTITION_FORMAT_VERSION);
     let answer = match (group == ROOT, request.method == QUERY) {
-        // Like an older root group, it knows no query of level 9.
-        (true, true) if wire::decode::<root::Query>(body).is_err() => of_root(Err(Error::Malformed("no such query".to_owned()))),
-        (true, true) => of_root(query_root(script, wire::decode(body).expect(sound)).await),
-        (true, false) => of_root(command_root(script, wire::decode(body).expect(sound)).await),
-        (false, true) if body.starts_with(&HAS_SKIPPED) => reply(&script.state(), metadata::PartitionReply::HasSkipped(true)),
-        (false, true) => query_partition(script, group, wire::decode(body).expect(sound)).await,
-        (false, false) => command_partition(script, group, wire::decode(body).expect(sound)).await,
+        (true, true) if RootQuery::decode(body).is_some() => wire::encode(&clock_status(&script.state())),
+        (true, true) => of_root(query_root(script, wire::decode(body).expect(SAME_BUILD)).await),
+        (true, false) => of_root(command_root(script, wire::decode(body).expect(SAME_BUILD)).await),
+        (false, true) if is_of_whole_partition => query_whole_partition(script, group, decode_partition_message(body)).await,
+        (false, false) if is_of_whole_partition => command_whole_partition(script, group, decode_partition_message(body)).await,
+        (false, true) => query_partition(script, group, wire::decode(body).expect(SAME_BUILD)).await,
+        (false, false) => command_partition(script, group, partition::decode(body).expect(SAME_BUILD).1).await,
     };
     Reply { meta: wire::encode(&0u8).into(), body: vec![answer.into()] }
+}
+
+fn decode_partition_message<T: DeserializeOwned>(body: &[u8]) -> T {
+    wire::decode(&[&[wire::FORMAT_VERSION][..], &body[1..]].concat()).expect(SAME_BUILD)
+}
+
+/// The answer to the only [`RootQuery`] that repair asks here. It shows no clocks, so cluster time alone can date a row.
+fn clock_status(state: &State) -> RootAnswer {
+    let mut status = ClockStatus::default();
+    (status.cluster_ms, status.reached_ms) = (state.time_ms, state.time_ms);
+    (state.revision, Ok(root_messages::RootReply::Clock(status)))
 }
 
 async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Error> {
     use root::Query;
     let call = match query {
         Query::Volume { .. } => Call::Volume,
-        Query::Volumes { .. } => Call::Volumes,
+        Query::Volumes { .. } | Query::VolumesOn { .. } => Call::Volumes,
         Query::VolumeAndWork { .. } => Call::VolumeAndWork,
         Query::Bootstrap => Call::Bootstrap,
         Query::LostDrives => Call::LostDrives,
@@ -156,38 +158,40 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
     let state = script.state();
     let (all, one) = (state.volumes.values().cloned(), |id| state.volumes.get(&id).cloned().ok_or(Error::NoSuchVolume));
     let last_id = state.volumes.keys().chain(&state.removed).max().map_or(0, |last| last.0);
-    let rows = || state.directory.iter().flatten();
-    let standing = ClusterStanding { level: 2, edited: rows().count() as u64, unconfirmed: false };
+    let level = BASE_LEVEL - u32::from(state.is_below_base);
+    let standing = ClusterStanding { level, edited: state.directory.len() as u64, unconfirmed: false };
+    let bootstrap = Bootstrap {
+        map: ClusterMap { cluster: ClusterId(1), version: 1, nodes: Vec::new() },
+        partitions: state.partitions.clone().into(),
+        scheme: Scheme::Replicas { n: 1 },
+        best_effort: true,
+        region: String::new(),
+    };
     Ok(match query {
         Query::Volume { volume } => RootReply::Volume(one(volume)?),
         Query::VolumeAndWork { volume } => RootReply::VolumeAndWork(one(volume)?, state.work_on(volume)),
         Query::Volumes { after, max } => RootReply::Volumes(all.filter(|volume| volume.id > after).take(max as usize).collect()),
+        Query::VolumesOn { drive, after, max } => {
+            let on_drive = all.filter(|volume| volume.id > after && volume.slots.iter().any(|place| place.drive == drive));
+            RootReply::Volumes(on_drive.take(max as usize).collect())
+        }
         Query::Unsealed => RootReply::Unsealed(UnsealedVolumes {
             volumes: all.filter(|volume| volume.state != VolumeState::Sealed).collect(),
             created: last_id,
             ..UnsealedVolumes::default()
         }),
-        Query::Bootstrap => RootReply::Bootstrap(Some(Bootstrap {
-            map: ClusterMap { cluster: ClusterId(1), version: 1, nodes: Vec::new() },
-            partitions: state.partitions.clone().into(),
-            scheme: Scheme::Replicas { n: 1 },
-            best_effort: true,
-            region: String::new(),
-        })),
+        Query::Bootstrap => RootReply::Bootstrap(Some(bootstrap)),
+        Query::Map | Query::MapSince { .. } => RootReply::Map(Box::new(LiveMap::founded(&bootstrap, &[], &state.lost))),
+        Query::Partitions { .. } => RootReply::Partitions(Default::default()),
         Query::LostDrives => RootReply::Drives(state.lost.clone()),
         Query::NewDrives => RootReply::NewDrives(Vec::new()),
         Query::Recoveries => RootReply::Recoveries(state.confirmed.clone()),
         Query::Time => RootReply::Time { now_ms: state.time_ms },
-        Query::Identities => RootReply::Identities(Vec::new()),
-        Query::Standing if state.directory.is_some() => RootReply::Standing(standing),
-        Query::DirectoryIndex { .. } if state.directory.is_some() => {
-            RootReply::DirectoryIndex(standing, Some(rows().map(|(key, row)| (key.clone(), row.revision)).collect()))
+        Query::Standing => RootReply::Standing(standing),
+        Query::DirectoryIndex { .. } => {
+            RootReply::DirectoryIndex(standing, Some(state.directory.iter().map(|(key, row)| (key.clone(), row.revision)).collect()))
         }
-        Query::DirectoryRows { keys } => {
-            RootReply::DirectoryRows(keys.iter().map(|key| state.directory.as_ref()?.get(key).cloned()).collect())
-        }
-        // Like an older root group, it leaves the map and the directory to be derived.
-        Query::Map | Query::DirectoryIndex { .. } | Query::Standing => return Err(Error::Malformed("no such query".to_owned())),
+        Query::DirectoryRows { keys } => RootReply::DirectoryRows(keys.iter().map(|key| state.directory.get(key).cloned()).collect()),
         Query::VolumeUses { after, .. } => {
             let retired = VolumeUse { retired: Some(Retirement::Outdated), ..VolumeUse::default() };
             RootReply::VolumeUses(UsePage {
@@ -260,9 +264,9 @@ async fn query_partition(script: &Script, group: GroupId, query: partition::Quer
     let call = match query {
         Query::Named { .. } => Call::Named,
         Query::Garbage { .. } => Call::Garbage,
-        Query::Stored { .. } => Call::Stored,
+        Query::Stored { .. } | Query::Classed { .. } => Call::Stored,
         Query::Lifecycles { .. } => Call::Lifecycles,
-        Query::Ahead { .. } => Call::Walk,
+        Query::LifecycleAhead { .. } => Call::Walk,
         _ => Call::Other,
     };
     let is_admitted = script.admits(call, group.0).await;
@@ -276,16 +280,13 @@ async fn query_partition(script: &Script, group: GroupId, query: partition::Quer
             asked.retain(|blob| named.contains(blob));
             reply(&state, asked)
         }
-        Query::Stored { from, blobs_max } => {
-            let (mut left, mut entries, mut blobs) = (records.filter(|entry| entry.at >= from), Vec::new(), 0);
-            while blobs < blobs_max.max(1) as usize
-                && let Some(entry) = left.next()
-            {
-                blobs += entry.blobs.len();
-                entries.push(entry.clone());
-            }
-            reply(&state, StoredPage { entries, next: left.next().map(|entry| entry.at.clone()) })
+        Query::Stored { from, blobs_max } => reply(&state, stored_page(&state, group, &from, blobs_max)),
+        Query::Classed { from, blobs_max } => {
+            let StoredPage { entries, next } = stored_page(&state, group, &from, blobs_max);
+            reply(&state, ClassedPage { entries: entries.into_iter().map(|entry| (entry, ClassName::Standard)).collect(), next })
         }
+        Query::Overdue { .. } => reply(&state, OverduePage { rows: Vec::new(), next: None }),
+        Query::TiersDue { .. } => reply(&state, DueTiers { rows: Vec::new(), next: None }),
         Query::Garbage { after, max } => {
             let steps = state.queue.iter().filter(|(of, step)| *of == group && Some(step.id) > after);
             let mut steps: Vec<&Garbage> = steps.map(|(_, step)| step).collect();
@@ -297,7 +298,7 @@ async fn query_partition(script: &Script, group: GroupId, query: partition::Quer
             let page = state.lifecycles.iter().filter(|((of, bucket), _)| *of == group && Some(*bucket) > after).take(BUCKET_PAGE);
             reply(&state, page.map(|((_, bucket), lifecycle)| (bucket, &lifecycle.cursor)).collect::<Vec<_>>())
         }
-        Query::Ahead { bucket, at, .. } => {
+        Query::LifecycleAhead { bucket, at, .. } => {
             let limit = ROWS.min(row(&at) + LOOK_ROWS);
             let due = state.lifecycles[&(group, bucket)].due.range(row(&at)..limit).next().copied();
             reply(&state, Lookahead { at: vec![due.unwrap_or(limit)], due: due.is_some(), end: due.is_none() && limit == ROWS, read: 0 })
@@ -306,13 +307,70 @@ async fn query_partition(script: &Script, group: GroupId, query: partition::Quer
     }
 }
 
+fn stored_page(state: &State, group: GroupId, from: &StoredPosition, blobs_max: u32) -> StoredPage {
+    let mut left = state.records.iter().filter(|((of, at), _)| *of == group && at >= from).map(|(_, entry)| entry);
+    let mut entries = Vec::new();
+    let mut blobs = 0;
+    while blobs < blobs_max.max(1) as usize
+        && let Some(entry) = left.next()
+    {
+        blobs += entry.blobs.len();
+        entries.push(entry.clone());
+    }
+    StoredPage { entries, next: left.next().map(|entry| entry.at.clone()) }
+}
+
+async fn query_whole_partition(script: &Script, group: GroupId, query: PartitionQuery) -> Vec<u8> {
+    let call = if matches!(query, PartitionQuery::Losses { .. }) { Call::Losses } else { Call::Other };
+    let is_admitted = script.admits(call, group.0).await;
+    let state = &mut *script.state();
+    match query {
+        _ if !is_admitted => refusal(state, metadata::Error::Busy),
+        PartitionQuery::Losses { max, .. } => {
+            let rows = state.losses.entry(group).or_default();
+            // A loss goes with its object.
+            rows.lost.retain(|_, loss| state.records.contains_key(&(group, loss.at.clone())));
+            let page = rows.page(max);
+            reply(state, page)
+        }
+        PartitionQuery::Queued { .. } => {
+            let steps = state.queue.iter().filter(|(of, _)| *of == group);
+            let blobs = steps.flat_map(|(_, step)| step.blobs.iter().map(|blob| (step.home, *blob))).collect();
+            reply(state, PartitionReply::Queued(QueuedPage { blobs, next: None }))
+        }
+        // The drills of whole stores show how short rows are cleared, and which losses raise a doubt.
+        PartitionQuery::Short { .. } => reply(state, PartitionReply::Short(ShortPage::default())),
+        PartitionQuery::Unexplained { .. } => reply(state, PartitionReply::Unexplained(false)),
+        PartitionQuery::HasSkipped(_) => reply(state, PartitionReply::HasSkipped(true)),
+        other => panic!("repair asks no {other:?}"),
+    }
+}
+
+async fn command_whole_partition(script: &Script, group: GroupId, command: PartitionCommand) -> Vec<u8> {
+    let is_admitted = script.admits(Call::Losses, group.0).await;
+    let state = &mut *script.state();
+    let rows = state.losses.entry(group).or_default();
+    let result = match command {
+        _ if !is_admitted => return refusal(state, metadata::Error::Busy),
+        PartitionCommand::Loss(command) => {
+            PartitionReply::Changed(rows.apply(command, |at| state.records.get(&(group, at.clone())).cloned()))
+        }
+        PartitionCommand::Short(ShortCommand::Record { blobs, .. }) => {
+            rows.short.extend(blobs);
+            PartitionReply::Done
+        }
+        other => panic!("repair sends no {other:?}"),
+    };
+    reply(state, result)
+}
+
 async fn command_partition(script: &Script, group: GroupId, command: partition::Command) -> Vec<u8> {
     use partition::Command;
     let call = match command {
         Command::Settle { .. } => Call::Settle,
         Command::Collect { .. } => Call::Collect,
         Command::MarkAge { .. } => Call::MarkAge,
-        Command::Expire { .. } => Call::Walk,
+        Command::LifecycleStep { .. } => Call::Walk,
         _ => Call::Other,
     };
     let is_admitted = script.admits(call, group.0).await;
@@ -338,7 +396,7 @@ async fn command_partition(script: &Script, group: GroupId, command: partition::
             state.marks.push((group, revision, now_ms));
             reply(state, ())
         }
-        Command::Expire { bucket, from, at, now_ms } => {
+        Command::LifecycleStep { bucket, from, at, now_ms, .. } => {
             if now_ms == 0 || now_ms > state.time_ms {
                 state.wrong.push(format!("rows expire as of {now_ms}, and cluster time is {}", state.time_ms));
             }

@@ -4,7 +4,7 @@
 //! - Fills: quorum, gaps, deletions meanwhile, stray and needless sources, scattered rot, retries and refusing targets. Every byte of
 //!   the slot is compared.
 //! - Comparisons, absent files, each condition for removing a stray slot, and the reports of last copies.
-//! - Lost objects: count, names and drives, each part of the proof, and races with deletions and moves.
+//! - Lost objects: count, names and drives, each part of the proof, and races with deletions and moves. Short objects.
 //! - Collection and audit: no tombstone comes early or for a referenced blob. No entry leaves the queue before all slots have its
 //!   tombstones.
 //! - Cut uploads: each condition for deleting their remains, beside running uploads that must stay.
@@ -23,6 +23,7 @@ mod expiry;
 mod fills;
 mod gaps;
 mod groups;
+mod loss_rows;
 mod proofs;
 mod recoveries;
 mod removals;
@@ -103,6 +104,7 @@ enum Case {
     MoveBack(Queue),
     Trust(Cause),
     Mount,
+    BelowBase,
     SkippedRevision,
     ReusedBlobId,
     IdleSources,
@@ -175,7 +177,7 @@ const CASES: [(Case, usize); 58] = [
 /// These come once more, each alone: only then does a warning in the log tell something about them.
 const ALONE: [Case; 2] = [Case::Stray, Case::Rot];
 /// These draw little, and come once at the end.
-const LAST: [Case; 8] = [
+const LAST: [Case; 9] = [
     Case::Mount,
     Case::SkippedRevision,
     Case::ReusedBlobId,
@@ -184,6 +186,7 @@ const LAST: [Case; 8] = [
     Case::LeftOut(LastSource::Needed),
     Case::LeftOut(LastSource::NeededAndSilent),
     Case::AbsentFileOfAReopenedVolume,
+    Case::BelowBase,
 ];
 
 pub(crate) async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -214,6 +217,10 @@ async fn start(case: Case, number: u8, mut random: ChaCha12Rng) -> Verdict {
 }
 
 async fn go_through(case: Case, mut bench: Bench) -> Verdict {
+    bench.control.insist_on_base();
+    if case != Case::BelowBase {
+        bench.control.learn_level(control::level::BASE_LEVEL);
+    }
     let verdict = match case {
         Case::Fill => bench.fills_despite_troubles().await,
         Case::Quorum => bench.needs_k_answers().await,
@@ -229,7 +236,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::StraySources => bench.reads_stray_slots().await,
         Case::MoveBack(queue) => bench.moves_back_to_garbage(queue).await,
         Case::OtherScheme => bench.leaves_a_file_of_another_scheme().await,
-        Case::UndoneDeletion => bench.names_what_lacks_shards().await,
+        Case::UndoneDeletion => bench.records_what_lacks_shards().await,
         Case::Salvage => bench.goes_stripe_by_stripe().await,
         Case::Delay => bench.is_delayed().await,
         Case::Target => bench.blames_its_target().await,
@@ -254,6 +261,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::UnconfirmedFill => bench.keeps_what_a_recovery_forgot().await,
         Case::UnconfirmedExpiry => bench.expires_once_confirmed().await,
         Case::Mount => bench.defers_until_compared().await,
+        Case::BelowBase => bench.checks_only_at_the_base().await,
         Case::SkippedRevision => bench.sees_through_a_jump().await,
         Case::ReusedBlobId => bench.reports_a_reused_id().await,
         Case::IdleSources => bench.spreads_its_reads().await,

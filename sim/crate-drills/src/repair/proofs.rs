@@ -1,21 +1,24 @@
 //! Cases of checking records. An object is reported as lost exactly if that is proved, and until it is deleted or readable.
 
-use super::bench::{Bench, PARTITIONS, SPARE, place, secs};
+use super::bench::{Bench, NEVER, PARTITIONS, SPARE, place, secs};
 use super::blobs::RecordKey;
 use super::groups::bucket_name;
 use super::script::Call;
-use crate::{Verdict, demand, same};
+use crate::{Verdict, demand, done, same};
+use futures::FutureExt;
 use metadata::{StoredEntry, StoredPosition};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, DriveId, GroupId, VolumeId};
 use rand::RngExt;
-use repair::LostObject;
+use repair::{CheckAccess, LostObject};
 use sim_base::log;
 use std::collections::BTreeSet;
 
 /// In seconds. An eighth of it lies before the first walk, between two checks, and before an incomplete walk is repeated.
 const ROUND: u64 = 64;
 const EIGHTH: u64 = ROUND / 8;
+/// In seconds. A leader asks a partition without losses for its rows every 10 s, so its report may lag by that much.
+const REPORT_LAG: u64 = 12;
 /// Names that are kept for a partition.
 const NAMES_MAX: usize = 64;
 
@@ -48,26 +51,29 @@ impl Bench {
 
     async fn comes_to_report(&self, seconds: u64, lost: &[RecordKey], drive: Option<DriveId>) -> Verdict {
         let what = format!("the objects of {} records are reported", lost.len());
-        let reported = self.within(seconds, &what, |bench| bench.reports(lost, drive)).await;
+        let reported = self.within(seconds + REPORT_LAG, &what, |bench| bench.reports(lost, drive)).await;
         reported.map_err(|text| format!("{text}: {:?}", self.keeper.losses().told()))
     }
 
     async fn reports_nothing(&self, seconds: u64) -> Verdict {
-        self.throughout(seconds, "no loss is reported", |bench| bench.keeper.losses().told().is_empty()).await
+        let knows_none =
+            |bench: &Bench| bench.keeper.losses().told().is_empty() && bench.state().losses.values().all(|rows| rows.lost.is_empty());
+        self.throughout(seconds, "no loss is reported or recorded", knows_none).await
     }
 
-    /// After a fill without `blob`, the node finds its object, although it leads no partition and the first try may fail.
+    /// After a fill without `blob`, the leader of its object's partition finds that long before its next walk. The first try may fail.
     pub(super) async fn seeks_the_loss(&mut self, blob: BlobId, lost: Option<DriveId>) -> Verdict {
         let record = self.state().records.iter().find(|(_, record)| record.blobs[0].blob == blob).map(|(key, _)| key.clone());
         let record = record.expect("it is referenced");
-        self.prove(8, &[]);
+        self.prove(NEVER, &[record.0]);
         if self.maybe("its partition is silent at first", 2) {
             self.state().refused.insert((Call::Stored, Some(record.0.0)));
             self.reports_nothing(2).await?;
             self.state().refused.clear();
         }
-        self.comes_to_report(10, &[record], lost).await?;
-        self.within(5, "the search ends", |bench| !bench.keeper.losses().is_seeking()).await
+        // A search pauses for 10 s before it judges. A comparison of the new slot may request a second one.
+        self.comes_to_report(15, &[record], lost).await?;
+        self.within(45, "the search ends", |bench| !bench.keeper.losses().is_seeking()).await
     }
 
     /// Count, names and drives are right in each round. Slots that lack a readable blob count as damaged, and no others.
@@ -180,6 +186,41 @@ impl Bench {
         self.reports_nothing(if is_slow { 32 } else { 3 * EIGHTH + 2 }).await?;
         self.lift_obstacles();
         self.comes_to_report(4 * EIGHTH, &[record], None).await
+    }
+
+    /// A lost command has undone a deletion that had reached some slots. The blob is recorded as short, unless it is lost.
+    pub(super) async fn records_what_lacks_shards(&mut self) -> Verdict {
+        let layout = self.layout();
+        let partition = self.some_partition();
+        self.stock().await;
+        let short = self.put(&layout).await;
+        let lost = self.put(&layout).await;
+        for (blob, tombstones) in [(short, self.pick(&[1, self.m])), (lost, self.m + 1)] {
+            for file in &layout[..tombstones] {
+                done("a deletion", self.file(*file).await.delete(vec![blob]).await)?;
+            }
+        }
+        self.record(partition, &[short]);
+        let record = self.record(partition, &[lost]);
+        self.prove(ROUND, &[partition]);
+        self.comes_to_report(4 * EIGHTH, &[record], None).await?;
+        let is_recorded = |bench: &Bench| bench.state().losses[&partition].short.iter().eq([&short]);
+        self.within(2 * EIGHTH, "the short blob alone is recorded as short", is_recorded).await
+    }
+
+    /// A loss that is found below the base level could raise no doubt. So the first look and all searches wait for the rise.
+    pub(super) async fn checks_only_at_the_base(&mut self) -> Verdict {
+        self.state().is_below_base = true;
+        let are_writes_refused = || std::future::ready(false).boxed();
+        let node = CheckAccess { led: Box::new(Vec::new), disks: Box::new(Vec::new), are_writes_refused: Box::new(are_writes_refused) };
+        self.tasks.push(self.keeper.take_first_look(node));
+        self.keeper.losses().resume_seeking();
+        self.prove(NEVER, &[]);
+        let asks_nothing = |bench: &Bench| [Call::Stored, Call::Losses].into_iter().all(|call| bench.state().count(call) == 0);
+        self.throughout(10, "no partition is checked or asked for a search", asks_nothing).await?;
+        self.state().is_below_base = false;
+        self.within(10, "the first look begins", |bench| bench.state().count(Call::Stored) > 0).await?;
+        self.within(10, "all partitions owe a search", |bench| bench.state().is_search_requested()).await
     }
 
     /// The shards are whole, but of another blob that got the same id. They are read because their slots count as damaged.

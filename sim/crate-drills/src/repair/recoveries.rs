@@ -3,11 +3,10 @@
 use super::bench::{Bench, HOME, PARTITIONS, secs};
 use super::fills::Ending::Filled;
 use super::script::Lifecycle;
-use crate::{Verdict, done, same};
+use crate::Verdict;
 use protocol::lifecycle::DAY_MS;
 use protocol::{BlobId, BucketId, WriterId};
 use runtime::time::now;
-use std::collections::BTreeSet;
 
 impl Bench {
     /// A fill keeps an unreferenced blob that only a stray slot has.
@@ -17,23 +16,6 @@ impl Bench {
         self.recover_partition();
         self.fill().await;
         self.ends(Filled(&[])).await
-    }
-
-    /// An object with tombstones is named, unless it is lost. A silent drive adds none.
-    pub(super) async fn names_what_lacks_shards(&mut self) -> Verdict {
-        let layout = self.layout();
-        self.stock_with(60, &layout).await;
-        let (short, lost) = (self.store(&layout).await, self.store(&layout).await);
-        for (blob, tombstones) in [(short, self.pick(&[1, self.m])), (lost, self.m + 1)] {
-            for file in &layout[..tombstones] {
-                done("a deletion", self.file(*file).await.delete(vec![blob]).await)?;
-            }
-        }
-        let away = self.lose_own(false);
-        let (control, storage, walks) = (self.control.clone(), self.storage.clone(), self.walks.clone());
-        let (inventory, mut named) = (repair::Inventory { control, storage, walks, partitions: PARTITIONS.into() }, Vec::new());
-        let silent = done("the search", inventory.find_missing_shards(|entry| named.push(entry.blobs[0].blob)).await)?;
-        same("the blobs of the named objects, and the silent drives", (named, silent), (vec![short], BTreeSet::from([away])))
     }
 
     pub(super) async fn expires_once_confirmed(&mut self) -> Verdict {

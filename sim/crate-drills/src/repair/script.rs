@@ -1,5 +1,6 @@
 //! [`Script`]: what the root group and the partitions answer, which faults the slots show, and what all of them were told.
 
+use super::loss_rows::LossRows;
 use control::{DriveRoom, FillFailure, LastCopy, Work};
 use metadata::{Cursor, Garbage, StoredEntry, StoredPosition};
 use protocol::{BlobId, BucketId, DriveId, GroupId, NodeId, Revision, SlotIndex, SlotPlace, Volume, VolumeId, WriterId};
@@ -40,6 +41,8 @@ pub(super) enum Call {
     Named,
     Stored,
     Garbage,
+    /// A query or a command about the lost objects.
+    Losses,
     Settle,
     Collect,
     Lifecycles,
@@ -73,14 +76,14 @@ pub(super) struct State {
     pub retired: BTreeSet<VolumeId>,
     pub removed: Vec<VolumeId>,
     pub confirmed: control::rows::recoveries::ConfirmedRecoveries,
-    /// Its rows by key. `None`: the root group is too old to have any.
-    pub directory: Option<BTreeMap<String, control::directory::StoredRow>>,
+    /// Its rows by key.
+    pub directory: BTreeMap<String, control::directory::StoredRow>,
+    /// The store has yet to rise to the base level.
+    pub is_below_base: bool,
     pub partitions: Vec<GroupId>,
     pub lost: Vec<DriveId>,
     pub gone: BTreeSet<DriveId>,
     pub copies: Vec<(SlotIndex, SlotPlace)>,
-    /// The leader runs a build that knows no last copies.
-    pub is_older: bool,
     /// No group answers a command or query. The root leader still does.
     pub are_groups_silent: bool,
     pub reading_ms: u64,
@@ -92,12 +95,11 @@ pub(super) struct State {
     /// All steps of all entries, oldest first.
     pub queue: Vec<(GroupId, Garbage)>,
     pub lifecycles: BTreeMap<(GroupId, BucketId), Lifecycle>,
+    pub losses: BTreeMap<GroupId, LossRows>,
 
     // Faults of slots.
     /// The answer of these drives to everything.
     pub failing: BTreeMap<DriveId, storage::Error>,
-    /// Their nodes run a build that lists only by id.
-    pub older: BTreeSet<DriveId>,
     /// Their slots say that they are not intact.
     pub damaged: BTreeSet<DriveId>,
     /// Their shards come with other bytes.
@@ -115,7 +117,7 @@ pub(super) struct State {
 
     // What they were told.
     pub calls: BTreeMap<(Call, u64), usize>,
-    /// The blobs of which a shard was asked for.
+    /// The blobs of which a shard was asked for outside a batch.
     pub read: BTreeSet<BlobId>,
     pub outcome: Option<Result<(), FillFailure>>,
     pub report: Option<WorksRequest>,
@@ -159,6 +161,11 @@ impl State {
 
     pub(super) fn work_on(&self, volume: VolumeId) -> Option<Work> {
         self.works.iter().copied().find(|work| work.volume == volume)
+    }
+
+    /// Whether all partitions were asked for a search, and none has begun it.
+    pub(super) fn is_search_requested(&self) -> bool {
+        self.partitions.iter().all(|partition| self.losses.get(partition).is_some_and(|rows| rows.is_requested))
     }
 
     /// Whether all slots of the volume's present layout have a tombstone for `blob`.

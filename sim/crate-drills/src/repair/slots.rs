@@ -17,7 +17,7 @@ pub(super) async fn serve(script: &Script, server: impl Fn(DriveId) -> Rpc, requ
 }
 
 async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request) -> Result<Reply, Error> {
-    let Request { method, epoch, deadline, meta, .. } = request;
+    let Request { method, epoch, deadline, mut meta, .. } = request;
     let (mut read, mut bury) = (None, None);
     let (call, drive) = match method {
         messages::HEADERS => (Call::Headers, decode::<HeaderQuery>(&meta).drive),
@@ -39,9 +39,6 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
         messages::HELD => (Call::Held, decode::<PresenceQuery>(&meta).drive),
         other => panic!("repair sends no {other:?} to slots"),
     };
-    if matches!(method, messages::POSITIONS | messages::HEADERS) && script.state().older.contains(&drive) {
-        return Err(Error::Invalid { detail: "no such method".to_owned() });
-    }
     if !script.admits(call, drive.0).await {
         return Err(Error::Busy);
     }
@@ -53,6 +50,13 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
             }
         }
         state.failing.get(&drive).cloned().map_or(Ok(()), Err)?;
+        if call == Call::Batch {
+            // A batch leaves out what the slot cannot serve. The fill then reads that alone, and meets the fault.
+            let mut batch = decode::<messages::BatchQuery>(&meta);
+            let is_rotten = |blob| state.rotten_blocks.range((drive, blob, 0)..=(drive, blob, u32::MAX)).next().is_some();
+            batch.blobs.retain(|blob| state.unreadable != Some(*blob) && !is_rotten(*blob));
+            meta = wire::encode(&batch).into();
+        }
         if let Some(Read { shard, first, count, .. }) = read {
             if state.unreadable == Some(shard.blob) {
                 return Err(Error::Busy);

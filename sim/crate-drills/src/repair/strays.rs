@@ -183,7 +183,11 @@ impl Bench {
             self.throughout(14, "nothing is reported", |bench| bench.state().last_copies.is_empty()).await?;
             match shortage {
                 SilentSlots => layout[k - 1..].iter().for_each(|(drive, _)| self.silence(*drive)),
-                DamagedSlots => self.state().damaged.extend(layout[k - 1..].iter().map(|(drive, _)| *drive)),
+                DamagedSlots => {
+                    self.state().damaged.extend(layout[k - 1..].iter().map(|(drive, _)| *drive));
+                    // A damaged slot that serves all the same blocks would gain nothing by moving back.
+                    self.state().rotten_blocks.extend(self.blobs.keys().map(|blob| (own.0, *blob, 0)));
+                }
                 _ => lacked = Some(self.store(&[&layout[..k - 1], &[stray]].concat()).await),
             }
         }

@@ -70,7 +70,7 @@ impl Bench {
         let mut verdict = self.throughout(TURN, "nothing is deleted", |bench| gone(bench) == [false; 5]).await;
         if verdict.is_ok() {
             drop(deferral);
-            self.state().directory.iter_mut().for_each(|rows| rows.clear());
+            self.state().directory.clear();
             self.lift_obstacles();
             verdict = self.within(2 * TURN, "all is deleted", |bench| gone(bench) == [true; 5]).await;
         }
@@ -80,7 +80,6 @@ impl Bench {
     /// A drive that cannot be compared defers deletions, also after the deferral of the start has ended.
     pub(super) async fn defers_until_compared(&mut self) -> Verdict {
         self.state().are_groups_silent = true;
-        self.control.learn_level(control::feature::SHORT_ROWS);
         self.keep(NEVER, NEVER).await;
         sleep(secs(5)).await;
         let trust = self.control.trust(Purpose::Unreferenced, Basis::default(), now() + secs(1)).await;
@@ -98,6 +97,6 @@ impl Bench {
 
     pub(super) fn store_row<R: Row>(&self, row: &R) {
         let value = wire::decode(&wire::encode(&wire::encode(row))).expect("an encoded row is a list of bytes");
-        self.state().directory = Some([(format!("{}/last", R::TABLE), StoredRow { revision: 1, value })].into());
+        self.state().directory = [(format!("{}/last", R::TABLE), StoredRow { revision: 1, value })].into();
     }
 }

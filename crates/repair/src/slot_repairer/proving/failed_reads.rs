@@ -4,7 +4,6 @@
 //! yet. That loss is then recorded, so a client that repeats its read starts no second one.
 
 use super::{APART_HURRIED, CheckDepth, Prover, REPLY_TIMEOUT, REST, SlotRepairer};
-use crate::loss_survey::uses_rows;
 use metadata::{BucketRef, Partitions, StoredEntry, StoredPosition, keys};
 use protocol::{BlobRef, GroupId};
 use runtime::task::{Task, spawn};
@@ -111,9 +110,6 @@ impl Prover {
     pub(super) async fn is_known(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, Failure> {
         if self.losses.covers(partition, at) {
             return Ok(true);
-        }
-        if !uses_rows(&self.control) {
-            return Ok(false);
         }
         let page = self.walks.losses(partition, metadata::losses::cursor_at(at), 1, now() + REPLY_TIMEOUT).await?;
         Ok(page.has_overflowed || page.entries.iter().any(|loss| loss.at.row == at.row))

@@ -1,4 +1,4 @@
-//! Checks the records after a start. If all slots are older than the metadata, they agree, and no comparison shows it. Needs level 10.
+//! Checks the records after a start. If all slots are older than the metadata, they agree, and no comparison shows it.
 //!
 //! Each node looks at all partitions, whoever leads them: the last one to start may be the first that all slots answer.
 //!
@@ -8,7 +8,6 @@
 use super::long_check::{CheckAccess, LOOK_MAX, LongCheck};
 use super::{BLOBS, Prover, REPLY_TIMEOUT, REST, SlotRepairer};
 use crate::record_check::RecordCheck;
-use control::feature;
 use metadata::{StoredPosition, Visit};
 use runtime::sync::Semaphore;
 use runtime::task::{Task, spawn};
@@ -25,11 +24,9 @@ impl SlotRepairer {
         let prover = Prover { losses: self.losses.clone(), ..self.inventory().prover() };
         let looking = self.losses.begin_first_look();
         let check = self.record_check.clone();
-        check.turn(true);
+        check.turn_on();
         spawn(async move {
-            if prover.await_level().await < feature::SHORT_ROWS {
-                return check.turn(false);
-            }
+            prover.await_base().await;
             let is_cut_short = timeout(LOOK_MAX, prover.sample_all(&check)).await.is_err();
             // Before the look ends, so that no report shows neither.
             check.note_slow(is_cut_short);
@@ -41,12 +38,11 @@ impl SlotRepairer {
 }
 
 impl Prover {
-    async fn await_level(&self) -> u32 {
+    /// Waits until the root group answers at the base level. Below it, a loss that the look finds could raise no doubt.
+    async fn await_base(&self) {
         let mut backoff = BACKOFF;
-        loop {
-            if let Ok(directory) = self.control.directory_now(now() + REPLY_TIMEOUT).await {
-                return directory.level();
-            }
+        while !self.control.directory_now(now() + REPLY_TIMEOUT).await.is_ok_and(|directory| directory.level() >= self.control.base_level())
+        {
             sleep(backoff.next_pause()).await;
         }
     }

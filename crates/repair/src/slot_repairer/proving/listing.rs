@@ -4,7 +4,6 @@
 
 use super::{BLOBS, BlobFindings, CheckDepth, Prover, VOLUMES_AT_ONCE};
 use crate::inventory::{Inventory, REPLY_TIMEOUT};
-use crate::loss_survey::uses_rows;
 use crate::references::is_unconfirmed;
 use futures::StreamExt;
 use futures::stream::iter;
@@ -53,7 +52,7 @@ impl Inventory {
 
     /// As [`list_losses`](Self::list_losses). After each page, `checked` gets the number of versions and parts with blobs that it had.
     pub async fn check_records(&self, mut found: impl FnMut(LossFinding), mut checked: impl FnMut(u64)) {
-        // A command's client may not know the level yet.
+        // Without the root group every later question would fail too, each after its own wait.
         if let Err(error) = self.control.standing(now() + REPLY_TIMEOUT).await {
             return found(LossFinding::Unchecked(format!("the root group: {error}")));
         }
@@ -171,9 +170,6 @@ impl Prover {
 
     /// The versions and uploads that the partition has recorded as lost.
     async fn recorded_rows(&self, visit: &Visit) -> Result<BTreeSet<Vec<u8>>, Failure> {
-        if !uses_rows(&self.control) {
-            return Ok(BTreeSet::new());
-        }
         let recorded = crate::loss_survey::fetch_recorded_losses(&visit.walks, visit.partition, || now() + REPLY_TIMEOUT).await?;
         Ok(recorded.into_iter().map(|loss| loss.at.row).collect())
     }

@@ -1,4 +1,4 @@
-//! Keeps the [loss rows](metadata::losses) of the partitions that this node leads, from level 9 on.
+//! Keeps the [loss rows](metadata::losses) of the partitions that this node leads.
 //!
 //! Always holds:
 //! - A search moves its cursor only behind the losses that it has recorded. So any leader can go on from there.
@@ -7,7 +7,7 @@
 
 use super::{APART_HURRIED, APART_MAX, BLOBS, CheckDepth, Prover, REPLY_TIMEOUT, REST};
 use crate::inventory::Inventory;
-use crate::loss_survey::{BucketNames, fetch_cause, forget_acknowledgement, request_searches, uses_rows, uses_short_rows};
+use crate::loss_survey::{BucketNames, fetch_cause, forget_acknowledgement, request_searches};
 use crate::losses::names_max;
 use futures::future::{join3, join4};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
@@ -60,7 +60,8 @@ impl Inventory {
 
 impl Prover {
     pub(super) async fn keep_rows(&self, job: &Job, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
-        while !uses_rows(&self.control) {
+        // Below the base, a search could not raise the doubt for a loss that it finds.
+        while self.control.is_below_base() {
             sleep(TICK).await;
         }
         let cause = watch::channel(None).0;
@@ -231,7 +232,7 @@ impl LossKeeper {
             return prover.judge_again(*partition, stored).await.map(|()| false);
         }
         // It may still lack shards, and its row is all that shows that.
-        if uses_short_rows(&prover.control) && !prover.judge(&prover.walks, *partition, vec![stored], CheckDepth::Exact).await? {
+        if !prover.judge(&prover.walks, *partition, vec![stored], CheckDepth::Exact).await? {
             prover.losses.seek();
         }
         probe!("repair: a lost object is readable again");

@@ -4,7 +4,6 @@
 //! Always holds: a short blob leaves its row only once it is unreferenced, whole, or recorded as lost.
 
 use super::{BlobFindings, CheckDepth, Prover, REPLY_TIMEOUT, REST};
-use crate::loss_survey::uses_short_rows;
 use metadata::StoredEntry;
 use metadata::short::ShortCommand;
 use protocol::{BlobId, GroupId};
@@ -38,9 +37,6 @@ impl Prover {
                 _ => unsettled.extend(blobs),
             }
         }
-        if !uses_short_rows(&self.control) {
-            return Ok(true);
-        }
         for stored in living {
             let blobs = &ids(stored) & &short;
             if !blobs.is_empty() {
@@ -66,7 +62,7 @@ impl Prover {
 
     async fn clear_short_rows(&self, partition: GroupId) -> Result<(), Failure> {
         let clear = |at, blobs| self.walks.change_short(partition, ShortCommand::Clear { at, blobs }, now() + REPLY_TIMEOUT);
-        let mut next = uses_short_rows(&self.control).then(Vec::new);
+        let mut next = Some(Vec::new());
         while let Some(from) = next {
             let page = self.walks.short(partition, from, now() + REPLY_TIMEOUT).await?;
             for at in page.outdated {

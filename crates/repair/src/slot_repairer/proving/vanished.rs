@@ -1,6 +1,6 @@
 //! A live blob has *vanished* if more intact slots lack it than it has parity. All slots had it before its record was committed, so drives
 //! and metadata are then of different times, as after a restore from snapshots. The garbage queue may hold the only readable contents of
-//! its key. Therefore it raises a [`Doubt`], which stops the partition's deletions. Needs level 10.
+//! its key. Therefore it raises a [`Doubt`], which stops the partition's deletions.
 //!
 //! Always holds:
 //! - Only a proved loss raises the doubt, and only while nothing [explains](metadata::losses) it. So rot, lost drives,
@@ -8,7 +8,7 @@
 //! - From the first sign of such a loss until its search has ended, deletions are deferred.
 
 use super::{BlobFindings, CheckDepth, Prover, REPLY_TIMEOUT};
-use crate::loss_survey::{fetch_cause, uses_short_rows};
+use crate::loss_survey::fetch_cause;
 use control::{DivergedReplica, Doubt};
 use metadata::{StoredEntry, StoredPosition, Visit};
 use protocol::GroupId;
@@ -52,9 +52,6 @@ impl Prover {
     }
 
     async fn are_losses_unexplained(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, Failure> {
-        if !uses_short_rows(&self.control) {
-            return Ok(false);
-        }
         let cause = fetch_cause(&self.control, &self.walks, now() + REPLY_TIMEOUT).await?;
         Ok(self.walks.are_losses_unexplained(partition, at.clone(), cause, now() + REPLY_TIMEOUT).await?)
     }
@@ -70,7 +67,7 @@ impl Prover {
             {
                 self.losses.end_suspicion(served);
             }
-            let Some(directory) = self.control.last_directory().filter(|_| uses_short_rows(&self.control)) else { continue };
+            let Some(directory) = self.control.last_directory() else { continue };
             let gone_back = Doubt::unconfirmed(&directory).iter().filter(|doubt| doubt.observer().is_some()).count();
             let rows = gone_back + DivergedReplica::unconfirmed(&directory).len();
             if rows > std::mem::replace(&mut known_rows, rows) && !led().is_empty() {
