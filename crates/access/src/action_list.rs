@@ -11,7 +11,7 @@ use crate::iam_action::{self, IamActionSet};
 use crate::pattern::Pattern;
 use crate::suggestion::suggest_action;
 
-/// The names of S3 and STS that a policy may use at any cluster level, in lower case.
+/// The names of S3 and STS that all releases know, in lower case.
 static ACTION_NAMES: LazyLock<Vec<(String, Option<Action>)>> = LazyLock::new(|| {
     let names = Action::ALL.iter().map(|action| action.name()).chain(NEVER_ASKED.split_ascii_whitespace());
     names.map(|name| (name.to_ascii_lowercase(), Action::parse(name))).collect()
@@ -27,22 +27,14 @@ pub(crate) struct ActionList {
     pub iam_actions: IamActionSet,
     /// Such as `ec2`.
     pub other_services: Vec<String>,
-    /// Releases before cluster level 9 refuse one of the names.
-    pub is_new: bool,
     /// One of the names is an action of S3 or STS.
     has_own_name: bool,
 }
 
 impl ActionList {
-    pub(crate) fn parse(
-        kind: Kind<'_>,
-        element: Element,
-        denies: bool,
-        negated: bool,
-        with_iam: bool,
-    ) -> Result<ActionList, DocumentError> {
+    pub(crate) fn parse(kind: Kind<'_>, element: Element, denies: bool, negated: bool) -> Result<ActionList, DocumentError> {
         let (mut list, names) = (ActionList::default(), element.into_texts("Action")?);
-        let refused = names.iter().find(|written| !list.insert(kind, &written.to_ascii_lowercase(), denies, negated, with_iam));
+        let refused = names.iter().find(|written| !list.insert(kind, &written.to_ascii_lowercase(), denies, negated));
         // AWS has no foreign name in a bucket or trust policy. So a statement there with nothing else is a mistake.
         let is_foreign = !list.has_own_name && matches!(kind, Kind::Bucket(_) | Kind::Trust);
         let Some(written) = refused.or(names.first().filter(|_| is_foreign)) else { return Ok(list) };
@@ -52,7 +44,7 @@ impl ActionList {
     }
 
     /// False if `name` is refused.
-    fn insert(&mut self, kind: Kind<'_>, name: &str, denies: bool, negated: bool, with_iam: bool) -> bool {
+    fn insert(&mut self, kind: Kind<'_>, name: &str, denies: bool, negated: bool) -> bool {
         let (is_personal, is_denied) = (matches!(kind, Kind::Identity | Kind::Session), denies && !negated);
         match name.split_once(':') {
             None if name == "*" => {
@@ -61,23 +53,18 @@ impl ActionList {
             }
             None => false,
             // It is no action, but vendors publish policies that allow it.
-            Some(("s3", "headbucket")) => {
-                self.is_new = true;
-                kind != Kind::Trust && denies == negated
-            }
+            Some(("s3", "headbucket")) => kind != Kind::Trust && denies == negated,
             Some(("s3", _)) => kind != Kind::Trust && self.insert_matching(name),
             Some(("sts", _)) => !matches!(kind, Kind::Bucket(_)) && self.insert_matching(name),
             Some(("iam", verb)) => {
                 let pattern = Pattern::glob(verb);
                 let is_known = self.iam_actions.insert_matching(|known| pattern.matches_name(known));
-                self.is_new |= is_denied && !(is_known && with_iam);
                 is_personal && (is_known || !is_denied || matches_any(&pattern, iam_action::NEVER_ASKED_LATER))
             }
             Some((service, verb)) => {
                 self.other_services.push(service.to_owned());
                 // Elsewhere, earlier releases have stored any name.
                 let is_checked = is_denied || !is_personal;
-                self.is_new |= is_checked;
                 let is_word = |text: &str, signs: &[u8]| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte));
                 is_word(service, b"-") && (!is_checked || (!may_be_misspelt(service) && !verb.is_empty() && is_word(verb, b"*?-")))
             }
@@ -91,7 +78,6 @@ impl ActionList {
         let is_known = named.peek().is_some();
         named.filter_map(|(_, action)| *action).for_each(|action| self.actions.insert(action));
         self.has_own_name = true;
-        self.is_new |= !is_known;
         is_known || matches_any(&pattern, action::NEVER_ASKED_LATER)
     }
 }

@@ -50,6 +50,6 @@ pub use mark::{is_marked, marked_if, unmarked};
 pub use network::Network;
 pub use policy::{Citation, Policy};
 pub use principal::{NamedPrincipal, Principal, WebIdentity};
-pub use ready_made::{IAM_READY_MADE, bucket_of_ready_made, iam_ready_made, level_of_ready_made, ready_made};
+pub use ready_made::{IAM_READY_MADE, bucket_of_ready_made, iam_ready_made, is_iam_ready_made, ready_made};
 pub use resource::Resource;
 pub use suggestion::suggest_action;

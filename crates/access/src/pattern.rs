@@ -111,10 +111,6 @@ impl Pattern {
         self.0.iter().filter_map(|piece| if let Piece::Variable { key, .. } = piece { Some(key) } else { None })
     }
 
-    pub(crate) fn slashes(&self) -> usize {
-        self.0.iter().map(|piece| if let Piece::Text(text) = piece { text.matches('/').count() } else { 0 }).sum()
-    }
-
     /// Whether it is just `*`.
     pub(crate) fn is_any(&self) -> bool {
         self.text_bytes() == 0 && self.keys().next().is_none() && self.matches_name("")

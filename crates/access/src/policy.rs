@@ -13,9 +13,6 @@ use crate::mark::{is_marked, marked_if};
 use crate::principal::{NamedPrincipal, Naming};
 use crate::statement::Statement;
 
-/// From this cluster level on, every node knows the mark, and reads all that this parser does.
-const LEVEL: u32 = 9;
-
 /// A valid document, ready to be asked. Only its text is ever stored.
 #[derive(Clone, Debug)]
 pub struct Policy {
@@ -96,16 +93,9 @@ impl Policy {
         Policy { title: format!("policy {name}"), ..self }
     }
 
-    /// What a cluster at `level` stores for this policy, whose [stored form](Kind::stored_form) is `text`. Fails while a node may be unable
-    /// to read it: that node would deny everything.
-    pub fn text_to_store(&self, text: &str, level: u32) -> Result<String, DocumentError> {
-        match self.statements.iter().zip(1..).find(|(statement, _)| statement.is_new && level < LEVEL) {
-            Some((statement, number)) => {
-                let message = format!("Earlier releases cannot read this policy, so it needs cluster level {LEVEL}: upgrade every node");
-                Err(DocumentError::new(message).in_statement(number, statement.sid.as_deref()))
-            }
-            None => Ok(marked_if(level >= LEVEL && self.statements.iter().any(Statement::reads_attributes), text)),
-        }
+    /// What is stored for this policy, whose [stored form](Kind::stored_form) is `text`.
+    pub fn text_to_store(&self, text: &str) -> String {
+        marked_if(self.statements.iter().any(Statement::reads_attributes), text)
     }
 
     /// The same policy, read from `stored`. If [`Policy::text_to_store`] has marked that, paths and tags can give rights.
@@ -171,11 +161,6 @@ impl Policy {
     /// Whether any statement uses `s3:ExistingObjectTag`.
     pub fn reads_object_tags(&self) -> bool {
         self.statements.iter().any(Statement::reads_object_tags)
-    }
-
-    /// Whether two statements have one `Sid`. Only a bucket policy may, and releases before cluster level 3 cannot read it.
-    pub fn repeats_a_sid(&self) -> bool {
-        repeated_sid(&self.statements).is_some()
     }
 
     /// Whether, as a bucket policy, it can make [`decide_with_versioning`](crate::decide_with_versioning) refuse a deletion without a

@@ -13,9 +13,9 @@ pub fn iam_ready_made() -> impl Iterator<Item = &'static str> {
     IAM_READY_MADE.into_iter().chain(WITHIN_ACCOUNT)
 }
 
-/// The cluster level that `name` came with, if it is one of [`iam_ready_made`].
-pub fn level_of_ready_made(name: &str) -> Option<u32> {
-    IAM_READY_MADE.contains(&name).then_some(8).or(WITHIN_ACCOUNT.contains(&name).then_some(9))
+/// Whether `name` is one of [`iam_ready_made`].
+pub fn is_iam_ready_made(name: &str) -> bool {
+    iam_ready_made().any(|known| known == name)
 }
 
 /// The document of `full`, `read-write`, `read-only`, one of [`iam_ready_made`], or `bucket:NAME`, which may end in `:read-write`,

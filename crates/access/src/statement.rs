@@ -23,8 +23,6 @@ pub(crate) struct Statement {
     pub guards_versions: bool,
     /// See [`Policy::bound_at`](crate::Policy::bound_at).
     pub bound: u64,
-    /// Releases before cluster level 9 refuse it.
-    pub is_new: bool,
     actions: ActionSet,
     iam_actions: IamActionSet,
     /// `None`: whoever holds the policy.
@@ -49,7 +47,6 @@ impl Statement {
             denies: true,
             guards_versions: false,
             bound: 0,
-            is_new: false,
             actions,
             iam_actions: IamActionSet::ALL,
             principals: None,
@@ -86,8 +83,8 @@ impl Statement {
             None => return Err(DocumentError::new("Missing required field Effect")),
         };
         let is_personal = matches!(kind, Kind::Identity | Kind::Session);
-        let Negatable { listed: ActionList { actions, iam_actions, other_services, is_new, .. }, negated } =
-            take(&mut fields, "Action", |element, negated| ActionList::parse(kind, element, denies, negated, with_iam))?;
+        let Negatable { listed: ActionList { actions, iam_actions, other_services, .. }, negated } =
+            take(&mut fields, "Action", |element, negated| ActionList::parse(kind, element, denies, negated))?;
         let reads_iam = with_iam || (is_personal && denies && !negated && !iam_actions.is_empty());
         let lists = |action| !negated && actions.contains(action);
         let guards_versions = denies && lists(Action::DeleteObjectVersion) && !lists(Action::DeleteObject);
@@ -120,19 +117,8 @@ impl Statement {
             Err(_) => (ActionSet::default(), IamActionSet::default(), Vec::new()),
         };
         refuse_rest(&fields)?;
-        let mut statement =
-            Statement { sid, denies, guards_versions, bound: 0, is_new, actions, iam_actions, principals, resources, conditions };
-        statement.is_new |= statement.has_new_element(with_iam);
+        let statement = Statement { sid, denies, guards_versions, bound: 0, actions, iam_actions, principals, resources, conditions };
         statement.check(kind).map(|()| statement)
-    }
-
-    /// Whether releases before cluster level 9 refuse one of its principals, resources or keys.
-    fn has_new_element(&self, with_iam: bool) -> bool {
-        let mut principals = self.principals.iter().flat_map(|principals| &principals.listed);
-        let mut barred = self.resources.iter().filter(|resources| resources.negated != self.denies).flat_map(|resources| &resources.listed);
-        principals.any(|pattern| matches!(pattern, PrincipalPattern::WithPath(..)))
-            || barred.any(|arn| !arn.names_s3 && (arn.role_accounts.is_none() || (with_iam && arn.path.slashes() > 1)))
-            || self.keys().any(|key| if with_iam { matches!(key, Key::PrincipalTag(_)) } else { *key == Key::PolicyArn })
     }
 
     /// False if both [readings](crate::attributes) always agree on it.

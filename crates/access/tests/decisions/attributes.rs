@@ -1,12 +1,13 @@
-//! Paths and tags take rights away, and give some only by a policy that was put at level 9.
+//! Paths and tags take rights away, and give some only by a marked policy. So an upgrade widens no policy of an earlier release.
 
 use super::*;
 
 const IAM: &str = "arn:aws:iam::000000000001";
 
-fn guest(statement: Value, level: u32) -> Caller {
+/// Unless it `is_put_today`, the policy is stored as level 8 stored it: as its bare text.
+fn guest(statement: Value, is_put_today: bool) -> Caller {
     let text = document(&[statement]);
-    let stored = Policy::parse(Kind::Identity, &text).expect("it is valid").text_to_store(&text, level).expect("every release reads it");
+    let stored = if is_put_today { Policy::parse(Kind::Identity, &text).expect("it is valid").text_to_store(&text) } else { text };
     let policy = Policy::parse(Kind::Identity, &stored).expect("it is still valid").stored_as(&stored);
     let caller = Caller::new(Principal::User { account: AccountId::FIRST, name: "ann".into() }, &[0; 16], vec![Arc::new(policy)]);
     caller.with_attributes("/guests/new/", &[("Team".to_owned(), "red".to_owned())].into())
@@ -40,35 +41,35 @@ fn only_an_older_policy_allows_what_both_readings_allow_and_denies_what_either_d
         (on_role("NotResource", "red/*"), false, true, false),
         (on_role("NotResource", "blue/*"), true, true, true),
     ] {
-        let holder = |effect: &str, level| {
+        let holder = |effect: &str, is_put_today| {
             let mut statement = json!({ "Effect": effect, "Action": "sts:AssumeRole", name: element });
             if name == "Condition" {
                 statement["Resource"] = json!("*");
             }
-            guest(statement, level)
+            guest(statement, is_put_today)
         };
         let trust = document(&[json!({ "Effect": "Allow", "Action": "sts:*", "Principal": { "AWS": format!("{IAM}:root") } })]);
         let trust = Policy::parse(Kind::Trust, &trust).unwrap();
         let ask =
             Ask { action: Action::AssumeRole, resource: Resource::Role(AccountId::FIRST, "red/boss"), values: &GivenValues::default() };
-        for (level, expected) in [(8, (allows, denies)), (9, (applies, applies))] {
-            let (allowed, denied) = (holder("Allow", level), holder("Deny", level));
+        for (is_put_today, expected) in [(false, (allows, denies)), (true, (applies, applies))] {
+            let (allowed, denied) = (holder("Allow", is_put_today), holder("Deny", is_put_today));
             let seen = (decide_trust(&allowed, &ask, &trust).allowed, decide_trust(&denied, &ask, &trust).is_explicit_deny());
-            assert_eq!(seen, expected, "{name} {element} at level {level}");
+            assert_eq!(seen, expected, "{name} {element}, put today: {is_put_today}");
         }
     }
 }
 
 #[test]
 fn the_folders_of_a_bucket_named_user_are_no_path() {
-    let caller = guest(json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::user/k" }), 9);
+    let caller = guest(json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::user/k" }), true);
     let ask = Ask { action: Action::GetObject, resource: Resource::Object("user", "private/k"), values: &GivenValues::default() };
     assert!(!decide(&caller, &ask, &Facts::default()).allowed);
 }
 
 #[test]
 fn a_principal_with_a_path_is_favoured_only_there_and_denied_anywhere() {
-    let caller = guest(json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "*" }), 9);
+    let caller = guest(json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "*" }), true);
     let ask = Ask { action: Action::AssumeRole, resource: Resource::Role(AccountId::FIRST, "boss"), values: &GivenValues::default() };
     for (effect, name, user, applies) in [
         ("Deny", "Principal", "a/ann", Some(true)),
@@ -83,7 +84,7 @@ fn a_principal_with_a_path_is_favoured_only_there_and_denied_anywhere() {
         let trust = Policy::parse(Kind::Trust, &text).ok();
         let decision = trust.as_ref().map(|trust| decide_trust(&caller, &ask, trust));
         assert_eq!(decision.map(|decision| decision.allowed || decision.is_explicit_deny()), applies, "{text}");
-        assert!(trust.is_none_or(|trust| trust.text_to_store(&text, 8).is_err() && trust.named_principals().count() == 1), "{text}");
+        assert!(trust.is_none_or(|trust| trust.named_principals().count() == 1), "{text}");
     }
 }
 
@@ -93,9 +94,10 @@ fn the_mark_has_its_documented_bytes_and_outlasts_edits_and_no_client_can_set_it
     let statement = |effect| json!({ "Effect": effect, "Action": "sts:*", "Principal": principal, "Condition": condition });
     let text = document(&["Allow", "Deny"].map(statement));
     let policy = Policy::parse(Kind::Trust, &text).unwrap();
-    let stored = policy.text_to_store(&text, 9).unwrap();
+    let stored = policy.text_to_store(&text);
     assert_eq!(stored.as_bytes(), [&[0xef, 0xbb, 0xbf], text.as_bytes()].concat());
-    assert_eq!(policy.text_to_store(&stored, 8).unwrap(), text);
+    let plain = document(&[json!({ "Effect": "Allow", "Action": "sts:*", "Principal": principal })]);
+    assert_eq!(Policy::parse(Kind::Trust, &plain).unwrap().text_to_store(&access::marked_if(true, &plain)), plain);
     for edited in [access::only_denials(&stored).unwrap(), access::mark_removed(&stored, |_| true)] {
         assert!(access::is_marked(&edited) && edited != stored, "{edited}");
     }

@@ -126,31 +126,7 @@ fn a_bucket_policy_takes_a_name_without_effect_beside_an_action_of_s3() {
     ] {
         let text = document(&[json!({ "Effect": effect, "Principal": "*", name: Vec::from_iter(actions.split(' ')), "Resource": "*" })]);
         let policy = Policy::parse(Kind::Bucket("b"), &text).ok();
-        assert!(policy.iter().all(|policy| policy.text_to_store(&text, 8).is_err()), "{text}");
         assert_eq!(policy.map(|policy| judge(policy, &GivenValues::default())), is_stored.then_some((false, false)), "{text}");
-    }
-}
-
-#[test]
-fn what_earlier_releases_refuse_waits_for_level_9() {
-    // Whether it waits as the operator's policy, and as one of the IAM API.
-    for (effect, action, resource, waits) in [
-        ("Allow", "ec2:*", "arn:aws:ec2:*:*:instance/*", [false, false]),
-        ("Allow", "s3:HeadBucket", "*", [true, true]),
-        ("Allow", "s3:GetAccessGrant*", "*", [true, true]),
-        ("Allow", "s3:Get*", "arn:aws:s3:::b/${aws:PrincipalTag/a}", [false, true]),
-        ("Allow", "iam:UploadSSHPublicKey", "arn:aws:iam::*:user/a/*", [false, false]),
-        ("Deny", "ec2:*", "*", [true, true]),
-        ("Deny", "iam:*", "*", [true, false]),
-        ("Deny", "iam:UploadSSHPublicKey", "*", [true, true]),
-        ("Deny", "sts:*", "arn:aws:iam::*:role/a/*", [false, true]),
-        ("Deny", "s3:CreateAccessPoint", "arn:aws:s3:us-east-1:*:accesspoint/*", [true, true]),
-    ] {
-        let text = document(&[json!({ "Effect": effect, "Action": action, "Resource": resource })]);
-        for (policy, waits) in [Policy::parse(Kind::Identity, &text).unwrap(), Policy::parse_with_iam(&text).unwrap()].iter().zip(waits) {
-            assert_eq!(policy.text_to_store(&text, 8).ok(), (!waits).then(|| text.clone()), "{text}");
-            assert_eq!(access::unmarked(&policy.text_to_store(&text, 9).unwrap()), text);
-        }
     }
 }
 

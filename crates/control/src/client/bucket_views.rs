@@ -133,9 +133,9 @@ impl Client {
     /// Check the principals of a policy, and turn its text into what is stored. A text that does not parse denies everything anyway.
     async fn bind_policy(&self, bucket: &str, text: &mut String, deadline: Instant) -> Result<(), Error> {
         let Ok(policy) = Policy::parse(Kind::Bucket(bucket), text) else { return Ok(()) };
-        // The stored form depends on the level, so this cannot leave the wait to the proposal.
+        // The rise may change the rows that the principals are bound to, so this cannot leave the wait to the proposal.
         self.require_level_of(self.base_level(), deadline).await?;
-        *text = self.policy_to_store(&policy, text, deadline).await?;
+        *text = policy.text_to_store(text);
         let has_names = policy.named_principals().next().is_some();
         if has_names && let Some(bound) = self.directory_now(deadline).await?.bind(&policy)? {
             *text = bound_text(bound, text);

@@ -225,31 +225,21 @@ impl Client {
     /// Create or replace a policy for users and roles. It can take the name of one of [`access::iam_ready_made`] that is not in use.
     #[runtime::boxed]
     pub async fn put_policy(&self, name: &str, text: &str, deadline: Instant) -> Result<(), Error> {
-        let may_be_replaced = access::level_of_ready_made(name).is_some();
+        let may_be_replaced = access::is_iam_ready_made(name);
         if access::ready_made(name).is_some() && !may_be_replaced {
             return refuse(format!("{name} is a ready-made policy: choose another name"));
         }
         check_name(name)?;
-        let refused = |error: access::DocumentError| Error::Refused(error.to_string());
-        let policy = Policy::parse(Kind::Identity, text).map_err(refused)?;
+        let policy = Policy::parse(Kind::Identity, text).map_err(|error| Error::Refused(error.to_string()))?;
         self.edit(deadline, |directory, edit| {
             if may_be_replaced && directory.get::<StoredPolicy>(name).is_none() && !directory.holders_of_policy(name).is_empty() {
                 return refuse(format!("{name} is a ready-made policy that is in use: choose another name"));
             }
-            let text = policy.text_to_store(&Kind::Identity.stored_form(text), directory.level()).map_err(refused)?;
+            let text = policy.text_to_store(&Kind::Identity.stored_form(text));
             edit.put(name, &StoredPolicy { text });
             Ok(())
         })
         .await
-    }
-
-    /// [`Policy::text_to_store`] at the present level. Asks the root group only if a rise that this client has missed would matter.
-    #[runtime::boxed]
-    pub async fn policy_to_store(&self, policy: &Policy, text: &str, deadline: Instant) -> Result<String, Error> {
-        if policy.text_to_store(text, self.level()) != policy.text_to_store(text, crate::level::LEVEL) {
-            self.standing(deadline).await?;
-        }
-        policy.text_to_store(text, self.level()).map_err(|error| Error::Refused(error.to_string()))
     }
 
     /// Remove a policy that no role or group has, and no user with a key. Users without a key lose it. If it has a Deny they lose all their

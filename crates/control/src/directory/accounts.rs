@@ -192,7 +192,7 @@ impl Directory {
         };
         let policy = |name: &String| match self.rows.get(&key::<StoredPolicy>(name)) {
             Some(row) => row.compiled.get_or_init(|| compile(name, false)).clone(),
-            None => compile(name, access::level_of_ready_made(name).is_some()),
+            None => compile(name, access::is_iam_ready_made(name)),
         };
         names.iter().map(policy).collect()
     }

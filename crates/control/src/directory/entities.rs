@@ -215,9 +215,9 @@ impl Edit {
     }
 
     /// Create or replace the role in `row`, whose compiled trust policy is `trust`. [`Error::Refused`] if that names a principal that does
-    /// not exist, or needs a higher level.
+    /// not exist.
     pub fn put_trusting_role(&mut self, directory: &Directory, row: &str, role: &Role, trust: &Policy) -> Result<(), Error> {
-        let text = trust.text_to_store(&role.trust, directory.level()).map_err(|error| Error::Refused(error.to_string()))?;
+        let text = trust.text_to_store(&role.trust);
         match directory.bind(trust)? {
             Some(bound) => self.put(row, &TrustBinding(bound)),
             None => self.remove::<TrustBinding>(row),

@@ -113,9 +113,7 @@ impl<'a> Restriction<'a> {
     /// If another document has the name, a number is added to it.
     fn add_inline(&mut self, name: &str, text: String) -> Result<(), String> {
         // The copy keeps the reading of its original: a new mark could lift a Deny.
-        Policy::parse_with_iam(&text)
-            .and_then(|policy| policy.text_to_store(&text, self.directory.level()))
-            .map_err(|error| format!("it is not valid as an inline policy ({error})"))?;
+        Policy::parse_with_iam(&text).map_err(|error| format!("it is not valid as an inline policy ({error})"))?;
         let inline = &mut self.profile.inline;
         let mut names = [name.to_owned()].into_iter().chain((2..).map(|number| format!("{name:.60}-{number}")));
         let name = names.find(|name| inline.get(name).is_none_or(|present| *present == text)).expect("the numbers never end");

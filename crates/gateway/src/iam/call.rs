@@ -94,7 +94,7 @@ impl Call<'_> {
     pub(super) fn policy_document(&mut self) -> Result<String, Fault> {
         let text = self.given.required("PolicyDocument")?;
         let stored = Kind::Identity.stored_form(&text).into_owned();
-        let checked = Policy::parse_with_iam(&text).and_then(|policy| policy.text_to_store(&stored, self.directory.level()));
+        let checked = Policy::parse_with_iam(&text).map(|policy| policy.text_to_store(&stored));
         checked.map_err(|error| malformed(&error, stored.len() > access::IDENTITY_POLICY_BYTES_MAX))
     }
 

@@ -93,15 +93,11 @@ pub(super) fn last_use(used: Option<&KeyUse>, region: &str) -> String {
     within("AccessKeyLastUsed", &fields)
 }
 
-pub(super) fn needs_level_10(what: &str) -> Fault {
-    Fault::not_implemented(format!("{what} needs cluster level 10. Ask the operator to finish the upgrade."))
-}
-
 /// Gives the key the call's `Description`, if it has one. An empty one removes the present one.
 fn describe(call: &mut Call<'_>, access_key: &str) -> Result<Option<KeyDescription>, Fault> {
     let Some(text) = call.given.take("Description") else { return Ok(None) };
     let description = KeyDescription::new(&text).map_err(|why| Fault::invalid(format!("Nothing was changed: {why}.")))?;
-    description.put(call.directory, call.edit, access_key).map_err(|_| needs_level_10("The description of a key"))?;
+    description.put(call.directory, call.edit, access_key);
     Ok(Some(description))
 }
 

@@ -139,7 +139,7 @@ impl Iam {
         if received.action == IamAction::GetAccessKeyLastUsed {
             let access_key = received.parameters.peek("AccessKeyId").unwrap_or_default();
             let uses = control.last_key_uses(Some(access_key), deadline).await.map_err(rights_unknown)?;
-            let uses = uses.ok_or_else(|| keys::needs_level_10("GetAccessKeyLastUsed"))?;
+            let uses = uses.ok_or_else(|| unavailable("The uses of keys are not known yet. Please try again.".into()))?;
             return Ok(result + &keys::last_use(uses.by_key.get(access_key), &self.region));
         }
         if !call::is_change(received.action) {

@@ -27,7 +27,6 @@ use crate::auth::sessions::{self, AssumedRole, Origin, Parent, SessionGrant, Ses
 use crate::body::BodyError;
 use crate::buckets::REPLY_TIMEOUT;
 use crate::connection::table::ConnectionHandle;
-use crate::error;
 use crate::gate::query::Query;
 use crate::gate::signing::format_iso;
 use crate::gate::target::{Hosts, read_target};
@@ -128,31 +127,31 @@ impl Sts {
                 let (Applicant { parent, session: None, .. }, _) = self.applicant(received).await? else {
                     return Err(Fault::forbidden("AccessDenied", "Temporary credentials cannot call GetSessionToken."));
                 };
-                self.issue(received.grant(Origin::Key(parent), *duration_s, &Terms::default()), None).await
+                self.issue(received.grant(Origin::Key(parent), *duration_s, &Terms::default()), None)
             }
-            Call::AssumeSelf(terms) => self.assume_self(received, self.applicant(received).await?.0, terms).await,
+            Call::AssumeSelf(terms) => self.assume_self(received, self.applicant(received).await?.0, terms),
             Call::AssumeRole(wish) => {
                 let (applicant, directory) = self.applicant(received).await?;
                 if wish.may_be_placeholder() && directory.account(wish.account).is_none() {
-                    return self.assume_self(received, applicant, &wish.terms).await;
+                    return self.assume_self(received, applicant, &wish.terms);
                 }
                 let Applicant { parent, caller, session } = applicant;
                 let (role, duration_s, _) = received.assume(&directory, wish, None, std::slice::from_ref(&*caller))?;
                 Ok(role_user(&directory, &role)
-                    + &self.issue(received.grant(Origin::Role(parent, role), duration_s, &wish.terms), session).await?)
+                    + &self.issue(received.grant(Origin::Role(parent, role), duration_s, &wish.terms), session)?)
             }
             Call::AssumeRoleWithWebIdentity { wish, token } => self.assume_with_web_identity(received, wish, token).await,
         }
     }
 
-    async fn assume_self(&self, received: &Received<'_>, applicant: Applicant, terms: &Terms) -> Result<String, Fault> {
+    fn assume_self(&self, received: &Received<'_>, applicant: Applicant, terms: &Terms) -> Result<String, Fault> {
         let (Applicant { parent, caller, session }, application) = (applicant, received.application(terms, None, ROLE_DURATION_S));
         if application.is_denied_to(&caller) {
             return Err(Fault::forbidden("AccessDenied", "A policy of the caller denies sts:AssumeRole."));
         }
         let grant = received.grant(Origin::Key(parent), application.duration_s, terms);
         let user = group("AssumedRoleUser", &[("Arn", &caller.principal.arn()), ("AssumedRoleId", &caller.user_id())]);
-        Ok(user + &self.issue(grant, session).await?)
+        Ok(user + &self.issue(grant, session)?)
     }
 
     /// The provider's token is the only proof. A signature, which some SDKs add, is not looked at.
@@ -166,7 +165,7 @@ impl Sts {
         let told = elements(&[("SubjectFromWebIdentityToken", &web.subject), ("Audience", &web.audience), ("Provider", token.issuer())]);
         Ok(told
             + &role_user(&directory, &role)
-            + &self.issue(received.grant(Origin::Web(web, mark, role), duration_s, &wish.terms), None).await?)
+            + &self.issue(received.grant(Origin::Web(web, mark, role), duration_s, &wish.terms), None)?)
     }
 
     /// What the token proves, and its provider's mark.
@@ -217,13 +216,10 @@ impl Sts {
     }
 
     /// The XML of new credentials. They do not outlast the session that asked for them.
-    async fn issue(&self, mut grant: SessionGrant, asking: Option<SessionGrant>) -> Result<String, Fault> {
+    fn issue(&self, mut grant: SessionGrant, asking: Option<SessionGrant>) -> Result<String, Fault> {
         if let Some(text) = &mut grant.policy {
             let policy = Policy::parse(Kind::Session, text).expect("the call has checked it");
-            *text = self.root()?.0.policy_to_store(&policy, text, now() + REPLY_TIMEOUT).await.map_err(|error| match error {
-                control::Error::Refused(why) => Fault::bad("MalformedPolicyDocument", why),
-                other => Fault::from(rights_unknown(other)),
-            })?;
+            *text = policy.text_to_store(text);
         }
         if let Some(asking) = asking {
             // With a new time of issue, a session could shed a Deny on `aws:TokenIssueTime`.

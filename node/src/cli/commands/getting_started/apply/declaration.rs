@@ -146,7 +146,7 @@ impl Declaration {
 impl DeclaredPolicy {
     fn resolve(&mut self, inputs: &mut Inputs<'_>) -> Result<(), Failure> {
         require(self.document.is_empty() == self.file.is_some(), "give either `document` or `file`")?;
-        let is_reserved = access::ready_made(&self.name).is_some() && access::level_of_ready_made(&self.name).is_none();
+        let is_reserved = access::ready_made(&self.name).is_some() && !access::is_iam_ready_made(&self.name);
         require(!is_reserved, "that is a ready-made policy: choose another name")?;
         if let Some(file) = &self.file {
             self.document = inputs.document(file)?;
