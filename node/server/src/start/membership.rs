@@ -57,7 +57,7 @@ impl Membership {
         let rpc = open_rpc(settings, standing.founding(), note.as_ref())?;
         let level = level_note::read(&mounted).await.max(if note.is_some() { control::level::LEVEL_5 } else { 1 });
         // Before the node listens, so that it never serves a release that the cluster has left behind.
-        rpc.refuse_below(u8::try_from(level.max(BASE_LEVEL)).expect("a level fits the handshake"));
+        rpc.refuse_below(u8::try_from(level).expect("a level fits the handshake"));
         let (mut listener, identity) = (None, IdentityCheck::new(&rpc));
         let is_new_cluster = matches!(standing, FoundingState::New(_));
         let listens_early = !matches!(standing, FoundingState::Founded(_));

@@ -55,9 +55,7 @@ pub(super) async fn check(settings: &Settings, mut contacts: Contacts, folders: 
     notes.retain(|note| note.map.head.cluster == cluster);
     contacts.note = MapNote::newest(notes);
 
-    // The plain handshake stays allowed here. The first release hangs up on TLS, but so does a proxy in front of a stopped node.
     let rpc = contacts.connect();
-    rpc.refuse_below(u8::try_from(BASE_LEVEL).expect("a level fits the handshake"));
     let mut peers = rpc.known_peers();
     peers.retain(|peer| *peer != settings.node);
     let until = now() + PEERS_WAIT;
