@@ -1,7 +1,7 @@
-//! Client calls that change accounts, users and policies. All [require level 2](Client::require_level_of), and explain a broken rule in an
-//! [`Error::Refused`].
+//! Client calls that change accounts, users and policies. All explain a broken rule in an [`Error::Refused`].
 
 use super::Client;
+use crate::Error;
 use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
 use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, KeyExpiry, Profile, UserGroup};
@@ -12,7 +12,6 @@ use crate::directory::roles::{KeyMark, SessionMark};
 use crate::directory::tenants::{Quota, RateLimit};
 use crate::directory::{Directory, Edit, Row};
 use crate::rows::{Identity, SALT_BYTES};
-use crate::{Error, feature};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
 
@@ -89,8 +88,7 @@ impl Client {
         self.issue_described_key(access_key, name, (&KeyDescription::default(), KeyExpiry::default()), salt, holder, deadline).await
     }
 
-    /// As [`issue_key`](Self::issue_key), with a description and an expiry in the same command, so that the key never exists without
-    /// them. A description that is not empty requires level 10.
+    /// As [`issue_key`](Self::issue_key), with a description and an expiry in the same command, so that the key never exists without them.
     #[runtime::boxed]
     pub async fn issue_described_key(
         &self,
@@ -102,13 +100,9 @@ impl Client {
         deadline: Instant,
     ) -> Result<Identity, Error> {
         let (description, expiry) = details;
-        if !description.text().is_empty() {
-            self.require_level_of(feature::KEY_DESCRIPTIONS, deadline).await?;
-        }
-        self.require_level_for(policies_of(holder), deadline).await?;
         let command = |writes| Command::IssueKey { access_key: access_key.to_owned(), name: name.to_owned(), salt, writes };
         let give = |directory: &Directory, edit: &mut Edit| {
-            description.put(directory, edit, access_key)?;
+            description.put(directory, edit, access_key);
             edit.put_unless_default(directory, access_key, &expiry);
             give_key(directory, edit, access_key, holder)
         };
@@ -118,22 +112,20 @@ impl Client {
         }
     }
 
-    /// Replace the description of a key. Requires level 10. [`Error::NoSuchIdentity`] if the root group has no such key.
+    /// Replace the description of a key. [`Error::NoSuchIdentity`] if the root group has no such key.
     #[runtime::boxed]
     pub async fn describe_key(&self, access_key: &str, description: &KeyDescription, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::KEY_DESCRIPTIONS, deadline).await?;
         self.edit(deadline, |directory, edit| {
             directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
-            description.put(directory, edit, access_key)
+            description.put(directory, edit, access_key);
+            Ok(())
         })
         .await
     }
 
-    /// Create an identity with the keys that it had in another store. Requires level 6. Refused if the access key is taken.
+    /// Create an identity with the keys that it had in another store. Refused if the access key is taken.
     #[runtime::boxed]
     pub async fn import_key(&self, key: &ImportedKey, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(feature::IMPORTS, deadline).await?;
-        self.require_level_for(policies_of(&key.holder), deadline).await?;
         let (access_key, salt, enabled) = (&key.access_key, key.secret.salt, key.enabled);
         let command = |writes| Command::ImportKey { access_key: access_key.clone(), name: key.label.clone(), salt, enabled, writes };
         let change = |directory: &Directory, edit: &mut Edit| {
@@ -153,7 +145,6 @@ impl Client {
             Error::Refused(why) => Error::Refused(format!("{why}. The key keeps all its rights: `keepstone access-key disable` stops it")),
             other => other,
         };
-        self.require_level_for(policies, deadline).await.map_err(warn)?;
         self.edit(deadline, |directory, edit| {
             let owner = directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
             let name = user.or(owner.user.as_deref()).unwrap_or(access_key);
@@ -180,12 +171,10 @@ impl Client {
         .map_err(warn)
     }
 
-    /// Create a user without a key, and return whether it is new. Refused if it exists with other policies. Requires level 3.
+    /// Create a user without a key, and return whether it is new. Refused if it exists with other policies.
     #[runtime::boxed]
     pub async fn create_user(&self, account: AccountId, name: &str, policies: &[String], deadline: Instant) -> Result<bool, Error> {
         check_name(name)?;
-        self.require_level_of(feature::USER_IDS, deadline).await?;
-        self.require_level_for(policies, deadline).await?;
         self.edit(deadline, |directory, edit| {
             existing(directory, account)?;
             let row = User::row_name(account, name);
@@ -216,9 +205,6 @@ impl Client {
     /// Attach a policy to a user, or detach one that the user has. `group:NAME` in place of a user is that group.
     #[runtime::boxed]
     pub async fn set_attached(&self, account: AccountId, user: &str, policy: &str, attached: bool, deadline: Instant) -> Result<(), Error> {
-        if attached {
-            self.require_level_for(&[policy.to_owned()], deadline).await?;
-        }
         self.edit(deadline, |directory, edit| {
             let holder = match Attachment::parse(user) {
                 Attachment::Group(name) => Entity::new(account, EntityKind::Group, name),
@@ -241,31 +227,21 @@ impl Client {
     /// Create or replace a policy for users and roles. It can take the name of one of [`access::iam_ready_made`] that is not in use.
     #[runtime::boxed]
     pub async fn put_policy(&self, name: &str, text: &str, deadline: Instant) -> Result<(), Error> {
-        let may_be_replaced = access::level_of_ready_made(name).is_some();
+        let may_be_replaced = access::is_iam_ready_made(name);
         if access::ready_made(name).is_some() && !may_be_replaced {
             return refuse(format!("{name} is a ready-made policy: choose another name"));
         }
         check_name(name)?;
-        let refused = |error: access::DocumentError| Error::Refused(error.to_string());
-        let policy = Policy::parse(Kind::Identity, text).map_err(refused)?;
+        let policy = Policy::parse(Kind::Identity, text).map_err(|error| Error::Refused(error.to_string()))?;
         self.edit(deadline, |directory, edit| {
             if may_be_replaced && directory.get::<StoredPolicy>(name).is_none() && !directory.holders_of_policy(name).is_empty() {
                 return refuse(format!("{name} is a ready-made policy that is in use: choose another name"));
             }
-            let text = policy.text_to_store(&Kind::Identity.stored_form(text), directory.level()).map_err(refused)?;
+            let text = policy.text_to_store(&Kind::Identity.stored_form(text));
             edit.put(name, &StoredPolicy { text });
             Ok(())
         })
         .await
-    }
-
-    /// [`Policy::text_to_store`] at the present level. Asks the root group only if a rise that this client has missed would matter.
-    #[runtime::boxed]
-    pub async fn policy_to_store(&self, policy: &Policy, text: &str, deadline: Instant) -> Result<String, Error> {
-        if policy.text_to_store(text, self.level()) != policy.text_to_store(text, crate::level::LEVEL) {
-            self.standing(deadline).await?;
-        }
-        policy.text_to_store(text, self.level()).map_err(|error| Error::Refused(error.to_string()))
     }
 
     /// Remove a policy that no role or group has, and no user with a key. Users without a key lose it. If it has a Deny they lose all their
@@ -296,26 +272,6 @@ impl Client {
             Ok(())
         })
         .await
-    }
-
-    /// `bucket:NAME:read-write` and [`access::iam_ready_made`] require their level: an older gateway would deny their holders everything.
-    pub(super) async fn require_level_for(&self, policies: &[String], deadline: Instant) -> Result<(), Error> {
-        let is_new = |name: &String| matches!(name.split(':').collect::<Vec<_>>()[..], ["bucket", _, "read-write"]);
-        for name in policies {
-            if let Some(level) = access::level_of_ready_made(name).filter(|level| self.level() < *level)
-                && self.directory_now(deadline).await?.get::<StoredPolicy>(name).is_none()
-            {
-                self.require_level_of(level, deadline).await?;
-            }
-        }
-        if policies.iter().any(is_new) { self.require_level_of(feature::READ_WRITE_POLICY, deadline).await } else { Ok(()) }
-    }
-}
-
-fn policies_of(holder: &Holder) -> &[String] {
-    match holder {
-        Holder::User { policies: Some(policies), .. } => policies,
-        _ => &[],
     }
 }
 

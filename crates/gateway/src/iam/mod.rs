@@ -20,7 +20,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use access::{AccountId, Caller, IamAction, Principal, RequestKey, Values};
-use control::{Directory, Edit, Identity, KeyChange, SignedApi, feature};
+use control::{Directory, Edit, Identity, KeyChange, SignedApi};
 use http::{HeaderMap, StatusCode, header, request};
 use runtime::sync::Mutex;
 use runtime::time::{now, timeout_at, wall_ms};
@@ -123,7 +123,6 @@ impl Iam {
         screen.charge(connection, Payer::Signer(account)).await?;
         let (control, secret_keys) = self.identities.control().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
         let deadline = now() + REPLY_TIMEOUT;
-        control.require_level_of(feature::IAM_API, deadline).await.map_err(of_level)?;
         let run = |directory: &Directory, edit: &mut Edit, identities: &[Identity]| -> Result<(String, Option<KeyChange>), Fault> {
             let caller = self.caller(&signer, directory, received.now_ms)?;
             let (action, given, now_ms) = (received.action, received.parameters.clone(), received.now_ms);
@@ -140,7 +139,7 @@ impl Iam {
         if received.action == IamAction::GetAccessKeyLastUsed {
             let access_key = received.parameters.peek("AccessKeyId").unwrap_or_default();
             let uses = control.last_key_uses(Some(access_key), deadline).await.map_err(rights_unknown)?;
-            let uses = uses.ok_or_else(|| keys::needs_level_10("GetAccessKeyLastUsed"))?;
+            let uses = uses.ok_or_else(|| unavailable("The uses of keys are not known yet. Please try again.".into()))?;
             return Ok(result + &keys::last_use(uses.by_key.get(access_key), &self.region));
         }
         if !call::is_change(received.action) {
@@ -237,15 +236,6 @@ impl Values for Received<'_> {
 
 fn no_root_group() -> Fault {
     Fault::not_implemented("This gateway has no accounts.")
-}
-
-fn of_level(error: control::Error) -> Fault {
-    match error {
-        control::Error::Refused(why) => {
-            Fault::not_implemented(format!("The IAM API needs cluster level 8, but {why}. Ask the operator to upgrade every node."))
-        }
-        other => unavailable(format!("The IAM API needs cluster level 8, which is not confirmed ({other}). Please try again.")),
-    }
 }
 
 fn of_change(error: control::Error) -> Fault {
