@@ -338,7 +338,7 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
             | RootCommand::NoteKeyUses { .. }
             | RootCommand::ClaimInvitation { .. }
             | RootCommand::SkipVolumes { .. } => None,
-            RootCommand::EnterNinthLevel | RootCommand::EnterTenthLevel => Some(Change::Standing),
+            RootCommand::EnterNinthLevel | RootCommand::EnterTenthLevel | RootCommand::EnterEleventhLevel => Some(Change::Standing),
         };
     }
     match wire::decode::<Command>(command).ok()? {

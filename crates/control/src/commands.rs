@@ -43,6 +43,8 @@ pub const VERSION_10: u32 = 10;
 pub const VERSION_11: u32 = 11;
 /// From this version on the cluster can enter level 10.
 pub const VERSION_12: u32 = 12;
+/// From this version on the cluster can enter level 11.
+pub const VERSION_13: u32 = 13;
 
 /// The level of accounts, permissions, encryption and locks.
 pub const LEVEL_2: u32 = 2;
@@ -62,6 +64,8 @@ pub const LEVEL_8: u32 = 8;
 pub const LEVEL_9: u32 = 9;
 /// The level of doubts, and of ids that differ after a snapshot.
 pub const LEVEL_10: u32 = 10;
+/// The level of the cluster's settings and of the audit stream.
+pub const LEVEL_11: u32 = 11;
 
 /// What changes the root group's state.
 ///

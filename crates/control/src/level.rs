@@ -17,7 +17,8 @@ pub use base::{BASE_LEVEL, BaseObjection, base_version, fetch_base_objection, wh
 pub use gate::{HOLD_LEVELS, HOLD_VARIABLE, LevelGate};
 pub use upgrade::UpgradeStatus;
 
-use crate::commands::{VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10, VERSION_11, VERSION_12};
+use crate::commands::{VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10, VERSION_11};
+use crate::commands::{VERSION_12, VERSION_13};
 use crate::messages::leader::{HELD_LEVEL, KNOWN_LEVEL, LeaderReply, PERMIT_LEVEL, Refusal};
 use crate::{Bootstrap, PartitionTable};
 use bytes::Bytes;
@@ -27,9 +28,9 @@ use runtime::rpc::{ANNOUNCED_LEVEL, Class, Rpc};
 use runtime::time::{Instant, now};
 use std::time::Duration;
 
-pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10};
+pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11};
 
-/// The highest level that this build knows. Level 10 is released and closed: the next change of a format or command needs level 11.
+/// The highest level that this build knows. Level 10 is released and closed, so a change of a format or command belongs to level 11.
 pub const LEVEL: u32 = ANNOUNCED_LEVEL as u32;
 /// A node that the root leader has not heard for this long is not waited for.
 pub const AWAY: Duration = Duration::from_hours(1);
@@ -123,7 +124,8 @@ pub fn command_version(group: GroupId, level: u32) -> u32 {
         LEVEL_7 => (VERSION_9, 5),
         LEVEL_8 => (VERSION_10, 6),
         LEVEL_9 => (VERSION_11, 7),
-        _ => (VERSION_12, 8),
+        LEVEL_10 => (VERSION_12, 8),
+        _ => (VERSION_13, 9),
     };
     if group == ROOT { of_root } else { of_partitions }
 }

@@ -29,8 +29,8 @@ pub mod writers;
 
 pub use tables::fingerprint_in;
 
-use crate::commands::{Answer, Command, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, Query, Reply};
-use crate::commands::{VERSION_9, VERSION_11, VERSION_12};
+use crate::commands::{Answer, Command, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, Query, Reply};
+use crate::commands::{VERSION_9, VERSION_11, VERSION_13};
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
 use crate::{Bootstrap, BucketAccess, Error};
 use buckets::{access_row, settings};
@@ -89,7 +89,7 @@ impl Verdict {
 
 impl StateMachine for Root {
     fn version(&self) -> u32 {
-        VERSION_12
+        VERSION_13
     }
 
     fn note_election(&self, rows: &mut RowsMut<'_>, election: Election) {
@@ -214,6 +214,7 @@ fn apply_root_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: 
     match command {
         RootCommand::EnterNinthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_9).done()),
         RootCommand::EnterTenthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_10).done()),
+        RootCommand::EnterEleventhLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_11).done()),
         RootCommand::NoteClockJump { from_ms } => Ok(time::note_jump(rows, from_ms)),
         RootCommand::AcceptClock { cluster_ms, clocks_ms } => clock::accept(rows, counters, cluster_ms, clocks_ms),
         RootCommand::NoteKeyUses { uses } => Ok(key_uses::note(rows, &uses)),

@@ -7,7 +7,7 @@
 use crate::Error;
 use crate::catch_up::CatchUp;
 use crate::clock::ClockStatus;
-use crate::commands::{VERSION_11, VERSION_12};
+use crate::commands::{VERSION_11, VERSION_12, VERSION_13};
 use crate::rows::key_use::KeyUse;
 use protocol::wire;
 use serde::de::DeserializeOwned;
@@ -34,6 +34,8 @@ pub enum RootCommand {
     SkipVolumes { horizon: protocol::VolumeId },
     /// Keep the later use of each access key that exists. It leaves the revision alone. Repeating it changes nothing.
     NoteKeyUses { uses: BTreeMap<String, KeyUse> },
+    /// Raise the cluster to level 11. Repeating it changes nothing.
+    EnterEleventhLevel,
 }
 
 /// A read of the root group's state.
@@ -72,6 +74,7 @@ impl RootCommand {
             RootCommand::EnterNinthLevel | RootCommand::AcceptClock { .. } | RootCommand::ClaimInvitation { .. } => VERSION_11,
             RootCommand::NoteClockJump { .. } | RootCommand::EnterTenthLevel | RootCommand::SkipVolumes { .. } => VERSION_12,
             RootCommand::NoteKeyUses { .. } => VERSION_12,
+            RootCommand::EnterEleventhLevel => VERSION_13,
         }
     }
 

@@ -102,10 +102,12 @@ mod tests {
         runtime::process::block_on(async {
             let limits = |gate: &LevelGate| [ROOT, GroupId(1)].map(|group| gate.version_limit(group));
             assert_eq!(limits(&LevelGate::new(8, None)), [10, 6]);
-            assert_eq!(limits(&LevelGate::new(8, None).with_base()), [u32::MAX; 2]);
-            for (noted, hold, permitted) in [(9, None, [u32::MAX; 2]), (9, Some(9), [11, 7]), (1, Some(9), [11, 7])] {
-                let gate = LevelGate::new(noted, hold);
-                assert_eq!(limits(&gate), [11, 7]);
+            assert_eq!(limits(&LevelGate::new(8, None).with_base()), [12, 8]);
+            for (noted, hold, permitted) in
+                [(10, None, [u32::MAX; 2]), (10, Some(10), [12, 8]), (10, Some(9), [12, 8]), (1, Some(10), [12, 8])]
+            {
+                let gate = LevelGate::new(noted, hold).with_base();
+                assert_eq!(limits(&gate), [12, 8]);
                 gate.permit(LEVEL);
                 assert_eq!(limits(&gate), permitted);
                 gate.learn_level(LEVEL);

@@ -3,8 +3,8 @@
 //! Always holds: **The command decides.** A query finds rows, and the command judges each one again. So a restore that was extended, an
 //! upload that was completed and a rule that was set in between all count, and a repeated command changes nothing.
 //!
-//! Parts are the exception: only the query looks at them. The command counts from the beginning of an upload, and must go on doing so,
-//! because replicas replay old logs. So the sender repeats the query right before the command.
+//! Below command version 9, only the query looks at parts. There the command counts from the beginning of an upload, and must go on doing
+//! so, because replicas replay old logs. So the sender repeats the query right before the command.
 
 use consensus::RowsMut;
 use protocol::lifecycle::Rule;
@@ -12,6 +12,7 @@ use protocol::{BucketId, Revision, UploadId};
 use serde::{Deserialize, Serialize};
 
 use crate::error::malformed;
+use crate::format::command_versions::VERSION_9;
 use crate::format::keys;
 use crate::format::rows::{LifecycleRow, PartHead, Read, UploadRow, decode, decode_head, unreadable};
 use crate::machine::{ages, archive_restores, bucket, upload};
@@ -67,6 +68,9 @@ pub(crate) fn end(rows: &mut RowsMut<'_>, found: &[Vec<u8>], cutoff: Cutoff) -> 
         }
         let bucket = keys::bucket_in(row).expect("the judge has read it");
         if let Some((key, id)) = keys::upload_of(row) {
+            if rows.version() >= VERSION_9 && !judge.has_only_old_parts(rows, id, &mut 0)? {
+                continue;
+            }
             upload::abort(rows, bucket, &key, id)?;
             aborted.push((bucket, ExpiredItem { key, what: ExpiryTarget::Upload(id), revision: rows.counters()?.revision, marker: None }));
         } else if let Some((key, _)) = keys::split(row) {

@@ -22,7 +22,7 @@ use serde::Serialize;
 
 use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY, malformed};
 use crate::format::answers::{self, WithExtra};
-use crate::format::command_versions::{VERSION_6, VERSION_7, VERSION_8};
+use crate::format::command_versions::{VERSION_6, VERSION_7, VERSION_9};
 use crate::format::commands::{self, Command, Query, Reply};
 use crate::format::envelope::{self, RequestHead};
 use crate::format::extra::Naming;
@@ -49,7 +49,7 @@ pub struct Partition;
 
 impl StateMachine for Partition {
     fn version(&self) -> u32 {
-        VERSION_8
+        VERSION_9
     }
 
     fn note_election(&self, rows: &mut RowsMut<'_>, election: Election) {

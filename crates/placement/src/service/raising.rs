@@ -3,7 +3,7 @@
 
 use super::{RootLeader, WORK};
 use control::commands::{Command, Query, Reply, unexpected};
-use control::level::{AWAY, BASE_LEVEL, LEVEL, LEVEL_5, LEVEL_9, obstacle, of_nodes, send_permits};
+use control::level::{AWAY, BASE_LEVEL, LEVEL, LEVEL_5, LEVEL_9, LEVEL_10, obstacle, of_nodes, send_permits};
 use control::root_messages::RootCommand;
 use control::{Bootstrap, Error, PartitionTable};
 use protocol::NodeId;
@@ -78,7 +78,8 @@ impl RootLeader {
         let command = match level {
             ..LEVEL_9 => return Err(Error::Unavailable("some group has not raised its command version yet".into())),
             LEVEL_9 => RootCommand::EnterNinthLevel,
-            _ => RootCommand::EnterTenthLevel,
+            LEVEL_10 => RootCommand::EnterTenthLevel,
+            _ => RootCommand::EnterEleventhLevel,
         };
         self.propose_root(command, now() + WORK).await.map(drop)
     }

@@ -19,7 +19,7 @@ use crate::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, Duplex};
 use crate::side::peer_tls::FIRST_BYTE;
 
 /// The highest cluster level that this build knows. Both ends of a connection announce it; releases before level 3 announce 0.
-pub const ANNOUNCED_LEVEL: u8 = 10;
+pub const ANNOUNCED_LEVEL: u8 = 11;
 /// Where a hello and an answer have it.
 const LEVEL_AT: usize = 6;
 /// Where they say that their nonce begins with the founding mark. Older releases send 0, and take the mark for random bytes.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// From level 2 on.
-const NAMES: [&str; 9] = ["level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-9", "level-10"];
+const NAMES: [&str; 10] = ["level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-9", "level-10", "level-11"];
 const _: () = assert!(LEVEL - LEVEL_2 < NAMES.len() as u32, "each level needs a note");
 /// How often the node's cached format level is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -205,7 +205,11 @@ impl RootModel {
     fn follow_root(&mut self, command: &RootCommand, version: u32, answer: &[u8]) -> Result<(), String> {
         let (revision, said): RootAnswer = wire::decode(answer).map_err(|error| format!("the answer to {command:?}: {error}"))?;
         let before = std::mem::replace(&mut self.revision, revision);
-        let since = if *command == RootCommand::EnterTenthLevel { 12 } else { 11 };
+        let since = match command {
+            RootCommand::EnterEleventhLevel => 13,
+            RootCommand::EnterTenthLevel => 12,
+            _ => 11,
+        };
         if version < since && !matches!(said, Err(Error::Malformed(_))) {
             return Err(format!("{command:?} is answered {said:?} at version {version}"));
         }
@@ -222,7 +226,9 @@ impl RootModel {
                 self.reached_ms = self.time_ms;
             }
         }
-        self.is_at_second_level |= matches!(command, RootCommand::EnterNinthLevel | RootCommand::EnterTenthLevel) && said.is_ok();
+        self.is_at_second_level |=
+            matches!(command, RootCommand::EnterNinthLevel | RootCommand::EnterTenthLevel | RootCommand::EnterEleventhLevel)
+                && said.is_ok();
         Ok(())
     }
 
