@@ -1,5 +1,5 @@
-//! Feature gates: the [cluster level](crate::level) from which each feature may be used. There is none at present, because every store
-//! rises to the [base level](crate::level::BASE_LEVEL) before it serves, and no later level exists yet.
+//! Feature gates: the [cluster level](crate::level) from which each feature may be used. Features up to the
+//! [base level](crate::level::BASE_LEVEL) need none, because every store rises to it before it serves.
 //!
 //! During a rolling upgrade, a node must not store or send what an older node would misread. So a feature of a later level gets a constant
 //! here: `control.require_level_of(feature::NAME, deadline)` waits for it, and `control.level() >= feature::NAME` tests for it.
