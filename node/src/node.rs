@@ -72,6 +72,11 @@ impl Node {
         self.0.report()
     }
 
+    /// The node's audit stream.
+    pub fn audit(&self) -> &Arc<gateway::audit::AuditStream> {
+        &self.0.audit
+    }
+
     /// The node's background jobs. Its owner must end the process after a [fatal panic](Jobs::fatal_panic).
     pub fn jobs(&self) -> &Jobs {
         self.0.rpc.jobs()

@@ -2,6 +2,7 @@
 
 mod access_log;
 pub mod admin;
+pub mod audit;
 mod auth;
 mod background;
 mod blobs;
@@ -14,6 +15,7 @@ pub mod encryption;
 mod error;
 pub mod events;
 mod form;
+mod frames;
 pub mod gate;
 pub mod health;
 pub mod http;
@@ -95,6 +97,8 @@ pub struct Settings {
     pub metrics_buckets_max: u16,
     /// The root leader's rules for writing during an outage. The cluster's health check for writes applies them.
     pub stand_ins: control::policy::stand_in::StandInRules,
+    /// Takes the records of requests and expiries. Without it there are none.
+    pub audit: Option<Arc<audit::AuditStream>>,
 }
 
 impl Settings {
@@ -118,6 +122,7 @@ impl Settings {
             starts_closed: false,
             metrics_buckets_max: 0,
             stand_ins: Default::default(),
+            audit: None,
         }
     }
 }
@@ -161,6 +166,7 @@ pub struct Gateway {
     delivery: Arc<background::events::Delivery>,
     log_lines: Arc<access_log::queue::Queue>,
     log_writer: Operations,
+    audit: Option<Arc<audit::AuditStream>>,
     websites: Arc<WebsitePort>,
     console: Arc<admin::ConsoleEntry>,
     slash_rule: Option<Arc<SlashRule>>,
@@ -206,6 +212,7 @@ impl Gateway {
         let recorder = access_log::logged_request::Recorder {
             queue: log_lines.clone(),
             trace: figures.trace().clone(),
+            audit: settings.audit.clone(),
             buckets: figures.buckets().cloned(),
             control: control.clone(),
             cluster: cluster.secret_keys.cluster().0.to_be_bytes(),
@@ -225,6 +232,7 @@ impl Gateway {
             delivery,
             log_lines,
             log_writer,
+            audit: settings.audit,
             slash_rule,
         })
     }
@@ -268,10 +276,10 @@ impl Gateway {
         self.log_writer.replicate(led).await;
     }
 
-    /// Add what lifecycles have expired to the access logs of its buckets, until all senders are dropped.
+    /// Add what lifecycles have expired to the audit stream and to the access logs of its buckets, until all senders are dropped.
     #[runtime::boxed]
     pub async fn log_expiries(&self, expiries: runtime::sync::Receiver<(protocol::BucketId, Vec<metadata::ExpiredItem>)>) {
-        access_log::expiries::log(&self.delivery.cluster, &self.log_lines, expiries).await;
+        access_log::expiries::log(&self.delivery.cluster, &self.log_lines, self.audit.as_deref(), expiries).await;
     }
 
     /// Keep the keys of OIDC providers up to date while `leads_root` says so, for ever.

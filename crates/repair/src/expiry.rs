@@ -39,11 +39,12 @@ const REPORT_WAIT: Duration = Duration::from_secs(1);
 /// A node whose clock is further behind cluster time changes no tiers. Their days must not begin by a slow clock.
 const TIER_LAG_MS_MAX: u64 = 15 * 60_000;
 
-/// What each step of a walk has expired, and in which bucket. A step is missing if its answer was lost, or if the reader is 64 steps behind.
+/// What each step of a walk has expired, and in which bucket. A step is *missed* if its answer was lost, or the reader is 64 steps behind.
 pub type Expiries = sync::Receiver<(BucketId, Vec<ExpiredItem>)>;
 
 /// Walk every `every` over the partitions that `led` says this node leads, until the task is dropped.
 /// The second result reports what expired. The days of access tiers last `day_ms`. `disks` are the drives that can take a note.
+/// `missed` is called for each step that is missed, with the time at which it began.
 pub fn walk_for_expiry(
     control: control::Client,
     walks: Walks,
@@ -51,10 +52,11 @@ pub fn walk_for_expiry(
     day_ms: u64,
     led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
     disks: impl Fn() -> Vec<Arc<dyn Disk>> + Send + Sync + 'static,
+    missed: impl Fn(u64) + Send + Sync + 'static,
 ) -> (Task<()>, Expiries) {
     let (reports, expiries) = sync::channel(REPORTS_MAX);
     let job = control.job("lifecycles");
-    let walker = Walker { job: job.clone(), control, walks, day_ms, reports, disks: Box::new(disks) };
+    let walker = Walker { job: job.clone(), control, walks, day_ms, reports, disks: Box::new(disks), missed: Box::new(missed) };
     let task = runtime::task::spawn(job.repeat(JobPace::every(every), async move |waiting: &mut WaitingMarks| {
         waiting.read_note_once((walker.disks)()).await;
         let partitions = led();
@@ -71,6 +73,14 @@ struct Walker {
     day_ms: u64,
     reports: sync::Sender<(BucketId, Vec<ExpiredItem>)>,
     disks: Box<dyn Fn() -> Vec<Arc<dyn Disk>> + Send + Sync>,
+    missed: Box<dyn Fn(u64) + Send + Sync>,
+}
+
+/// A command that may remove something. Unless it is settled when it is dropped, as at a stop of the node, it counts as missed.
+struct PendingStep<'a> {
+    walker: &'a Walker,
+    begun_ms: u64,
+    is_settled: bool,
 }
 
 impl Walker {
@@ -229,11 +239,13 @@ impl Walker {
             }
             let Some(trust) = self.trust(partition).await else { return Ok(()) };
             let (begun, walk) = (now(), cursor.walk);
+            let mut step = PendingStep::begin(self);
             let expired =
-                walks.expire(trust.token(), partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT).await?;
-            self.rest(begun).await;
+                walks.expire(trust.token(), partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT).await;
+            let expired = expired.inspect_err(|error| step.fail(error))?;
             *removed += expired.gone.len();
-            self.report(partition, bucket, expired.gone).await;
+            step.report(partition, vec![(bucket, expired.gone)]).await;
+            self.rest(begun).await;
             if expired.cursor.walk != walk {
                 return Ok(());
             }
@@ -261,12 +273,16 @@ impl Walker {
             {
                 runtime::probe::waypoint("expiry-rows-found").await;
                 let rows = self.without_active_uploads(partition, from, cutoff, page.rows).await?;
-                let aborted = self.walks.end_overdue(trust.token(), partition, rows, cutoff, now() + REPLY_TIMEOUT).await?;
+                let mut step = PendingStep::begin(self);
+                let aborted = self.walks.end_overdue(trust.token(), partition, rows, cutoff, now() + REPLY_TIMEOUT).await;
+                let aborted = aborted.inspect_err(|error| step.fail(error))?;
+                let mut reports = Vec::new();
                 for of_bucket in aborted.chunk_by(|one, other| one.0 == other.0) {
                     let (bucket, count) = (of_bucket[0].0, of_bucket.len());
                     tracing::info!(%partition, %bucket, count, "aborted unfinished uploads: see `keepstone uploads`");
-                    self.report(partition, bucket, of_bucket.iter().map(|(_, item)| item.clone()).collect()).await;
+                    reports.push((bucket, of_bucket.iter().map(|(_, item)| item.clone()).collect()));
                 }
+                step.report(partition, reports).await;
             }
             self.rest(begun).await;
             next = page.next;
@@ -330,10 +346,33 @@ impl Walker {
         self.job.note_page();
         sleep((since(begun) * REST).max(REST_MIN)).await;
     }
+}
 
-    async fn report(&self, partition: GroupId, bucket: BucketId, items: Vec<ExpiredItem>) {
-        if !items.is_empty() && timeout(REPORT_WAIT, self.reports.send((bucket, items))).await.is_err() {
-            tracing::warn!(%partition, "expiries are in no access log: the gateway does not take them");
+impl<'a> PendingStep<'a> {
+    fn begin(walker: &'a Walker) -> PendingStep<'a> {
+        PendingStep { walker, begun_ms: wall_ms(), is_settled: false }
+    }
+
+    fn fail(&mut self, error: &Error) {
+        self.is_settled = !matches!(error, Error::Unknown(_));
+    }
+
+    /// Hands on what the command has removed in each bucket.
+    async fn report(mut self, partition: GroupId, reports: Vec<(BucketId, Vec<ExpiredItem>)>) {
+        for report in reports {
+            if !report.1.is_empty() && !matches!(timeout(REPORT_WAIT, self.walker.reports.send(report)).await, Ok(Ok(()))) {
+                tracing::warn!(%partition, "expiries are in no access log and no audit record: the gateway does not take them");
+                return;
+            }
+        }
+        self.is_settled = true;
+    }
+}
+
+impl Drop for PendingStep<'_> {
+    fn drop(&mut self) {
+        if !self.is_settled {
+            (self.walker.missed)(self.begun_ms);
         }
     }
 }

@@ -1,14 +1,13 @@
-//! The audit log: lines of the node's log, with the target `audit`.
+//! What the admin port tells the audit stream. Each of its records is also a line of the node's log, with the target `audit`.
 //!
-//! Always holds: texts are quoted and escaped, so no caller can forge a line. A request causes a bounded number of bounded lines.
+//! Always holds: only an authenticated operator writes into the ring of administration. A request causes a bounded number of bounded lines.
 
 use gateway::admin::{BodyNotes, NotedDeletion};
+use gateway::audit::{AuditRecord, AuditRing, AuditStream, cut, log_change};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
-/// Longer texts are cut, and end in `[cut]`. The longest policy fits.
-const CHARS_MAX: usize = 24 << 10;
 /// The keys of one DeleteObjects go on in another line after this many bytes.
 const KEYS_BYTES_MAX: usize = 8 << 10;
 /// Of a key or a version id. No valid one is longer.
@@ -16,36 +15,83 @@ const NAME_CHARS_MAX: usize = protocol::limits::KEY_BYTES_MAX;
 /// Refusals of one author that are logged in a minute.
 const REFUSALS_MAX: u32 = 60;
 /// The author of a request whose token is not valid.
-pub(crate) const UNKNOWN: &str = "unknown";
+const UNKNOWN: &str = "unknown";
 
-/// `source` is an IP address, or `command`.
-pub(crate) fn log(author: &str, source: &str, change: &str, outcome: &str) {
-    let [author, change, outcome] = [author, change, outcome].map(|text| cut(text, CHARS_MAX));
-    tracing::info!(target: "audit", ?author, source, ?change, ?outcome);
+/// The author of a change, and the ring that takes its records.
+#[derive(Clone)]
+pub(crate) struct ChangeAuthor {
+    stream: Arc<AuditStream>,
+    ring: AuditRing,
+    name: String,
+    source: String,
+    access_key: String,
+    bucket: String,
+    key: String,
 }
 
-fn cut(text: &str, chars_max: usize) -> String {
-    text.char_indices().nth(chars_max).map_or_else(|| text.to_owned(), |(end, _)| format!("{}[cut]", &text[..end]))
+impl ChangeAuthor {
+    /// An authenticated operator. `source` is an IP address, or `command`.
+    pub(crate) fn operator(stream: &Arc<AuditStream>, name: String, source: impl ToString) -> ChangeAuthor {
+        ChangeAuthor {
+            stream: stream.clone(),
+            ring: AuditRing::Administration,
+            name,
+            source: source.to_string(),
+            access_key: String::new(),
+            bucket: String::new(),
+            key: String::new(),
+        }
+    }
+
+    /// Any other caller. `access_key` is the one that it has proved, if any.
+    pub(crate) fn user(stream: &Arc<AuditStream>, name: String, source: IpAddr, access_key: Option<&str>) -> ChangeAuthor {
+        let access_key = access_key.unwrap_or_default().to_owned();
+        ChangeAuthor { ring: AuditRing::Requests, access_key, ..ChangeAuthor::operator(stream, name, source) }
+    }
+
+    /// A caller that has proved nothing.
+    pub(crate) fn unknown(stream: &Arc<AuditStream>, source: IpAddr) -> ChangeAuthor {
+        ChangeAuthor::user(stream, UNKNOWN.to_owned(), source, None)
+    }
+
+    pub(crate) fn log(&self, change: &str, outcome: &str) {
+        log_change(&self.name, &self.source, change, outcome);
+        let record = AuditRecord {
+            time_ms: runtime::time::wall_ms(),
+            source: self.source.clone(),
+            requester: self.name.clone(),
+            operation: "Administration".to_owned(),
+            bucket: self.bucket.clone(),
+            key: self.key.clone(),
+            access_key: self.access_key.clone(),
+            change: change.to_owned(),
+            outcome: outcome.to_owned(),
+            ..AuditRecord::default()
+        };
+        self.stream.record(self.ring, record);
+    }
 }
 
 /// A change through the admin port. It is logged when dropped, so also if its client leaves early.
 pub(crate) struct AuditedChange {
-    author: String,
-    source: String,
+    author: ChangeAuthor,
     pub change: String,
-    /// Of a request under `/s3`, with its bucket.
-    body: Option<(String, BodyNotes)>,
+    /// Of a request under `/s3`.
+    body: BodyNotes,
     status: Option<http::StatusCode>,
 }
 
 impl AuditedChange {
-    pub(crate) fn begin(author: String, source: IpAddr, change: String) -> AuditedChange {
-        AuditedChange { author, source: source.to_string(), change, body: None, status: None }
+    pub(crate) fn begin(author: ChangeAuthor, change: String) -> AuditedChange {
+        AuditedChange { author, change, body: BodyNotes::default(), status: None }
     }
 
     /// Also log the document of a PUT to `bucket`, or the keys of a DeleteObjects. The request must carry the result as an extension.
-    pub(crate) fn watch_body(&mut self, bucket: &str) -> BodyNotes {
-        self.body.insert((bucket.to_owned(), BodyNotes::default())).1.clone()
+    /// A search for the bucket or the key then finds the records.
+    pub(crate) fn watch_body(&mut self, bucket: &str, key: Option<&str>) -> BodyNotes {
+        self.author.bucket = bucket.to_owned();
+        self.author.key = key.unwrap_or_default().to_owned();
+        self.body.clone()
     }
 
     pub(crate) fn end(mut self, status: http::StatusCode) {
@@ -60,15 +106,15 @@ impl Drop for AuditedChange {
             Some(status) => format!("failed with {}", status.as_u16()),
             None => "interrupted".to_owned(),
         };
-        let (bucket, notes) = self.body.take().unwrap_or_default();
-        let document = notes.document();
+        let bucket = &self.author.bucket;
+        let document = self.body.document();
         if self.change.starts_with("PUT ") && !document.is_empty() {
             // This drops the white space of a text that is longer than a policy may be.
-            self.change += &format!(" document {}", access::Kind::Bucket(&bucket).stored_form(&String::from_utf8_lossy(&document)));
+            self.change += &format!(" document {}", access::Kind::Bucket(bucket).stored_form(&String::from_utf8_lossy(&document)));
         }
-        log(&self.author, &self.source, &self.change, &outcome);
-        for (keys, outcome) in list_deletions(&notes.deletions()) {
-            log(&self.author, &self.source, &format!("DELETE /s3/{bucket}{keys}"), &outcome);
+        self.author.log(&self.change, &outcome);
+        for (keys, outcome) in list_deletions(&self.body.deletions()) {
+            self.author.log(&format!("DELETE /s3/{bucket}{keys}"), &outcome);
         }
     }
 }
@@ -76,10 +122,10 @@ impl Drop for AuditedChange {
 /// Lists of keys, each with the outcome that they share.
 fn list_deletions(deletions: &[NotedDeletion]) -> Vec<(String, String)> {
     let (mut full, mut open) = (Vec::new(), BTreeMap::<String, String>::new());
-    for NotedDeletion { key, version, outcome, .. } in deletions {
-        let outcome = match outcome {
-            Some(Ok(())) => "done".to_owned(),
-            Some(Err(code)) => format!("failed with {code}"),
+    for NotedDeletion { key, version, status, error, .. } in deletions {
+        let outcome = match status {
+            Some(_) if error.is_empty() => "done".to_owned(),
+            Some(_) => format!("failed with {error}"),
             None => "interrupted".to_owned(),
         };
         let mut named = format!(" key {:?}", cut(key, NAME_CHARS_MAX));
@@ -100,9 +146,9 @@ pub(crate) struct Refusals(Mutex<(u64, BTreeMap<String, u32>)>);
 
 impl Refusals {
     /// Log a request that was not let in, unless its author has had too many.
-    pub(crate) fn log(&self, author: &str, source: IpAddr, change: &str, status: http::StatusCode) {
-        if let Some(remark) = self.count(author, runtime::time::wall_ms()) {
-            log(author, &source.to_string(), &cut(change, NAME_CHARS_MAX), &format!("failed with {}{remark}", status.as_u16()));
+    pub(crate) fn log(&self, author: &ChangeAuthor, change: &str, status: http::StatusCode) {
+        if let Some(remark) = self.count(&author.name, runtime::time::wall_ms()) {
+            author.log(&cut(change, NAME_CHARS_MAX), &format!("failed with {}{remark}", status.as_u16()));
         }
     }
 

@@ -3,7 +3,7 @@
 //! Always holds: only [`CommandCall::admit`] opens a way back to the client, and only if the token has the scope. A command that needs the
 //! scope `admin` is audited when it begins and when it ends.
 
-use crate::audit;
+use crate::audit::ChangeAuthor;
 use crate::fault::Fault;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +13,6 @@ use protocol::NodeId;
 use runtime::sync::{OwnedSemaphorePermit, Receiver, Sender, channel, oneshot};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 /// Events that may wait for a slow client. Then the command waits too.
 const EVENTS_MAX: usize = 64;
@@ -91,8 +90,7 @@ pub struct CommandSetting {
 /// A command of an operator whose token is valid. The client waits until it is admitted or refused.
 pub struct CommandCall {
     pub setting: CommandSetting,
-    pub(crate) author: String,
-    pub(crate) source: IpAddr,
+    pub(crate) author: ChangeAuthor,
     pub(crate) seat: OwnedSemaphorePermit,
     pub(crate) verdict: oneshot::Sender<CommandVerdict>,
 }
@@ -118,7 +116,7 @@ impl CommandCall {
         }
         let (events, receiver) = channel(EVENTS_MAX);
         self.verdict.send(Ok(receiver)).ok()?;
-        let audited = is_audited.then_some((self.author, self.source, text));
+        let audited = is_audited.then_some((self.author, text));
         let admitted = AdmittedCommand { events, audited, outcome: "interrupted", _seat: self.seat };
         admitted.log("", "begun");
         Some(admitted)
@@ -128,8 +126,8 @@ impl CommandCall {
 /// The way back to the client of a command that runs.
 pub struct AdmittedCommand {
     events: Sender<CommandEvent>,
-    /// Author, source and text.
-    audited: Option<(String, IpAddr, String)>,
+    /// With the text of the command.
+    audited: Option<(ChangeAuthor, String)>,
     outcome: &'static str,
     _seat: OwnedSemaphorePermit,
 }
@@ -159,9 +157,9 @@ impl AdmittedCommand {
     }
 
     fn log(&self, addition: &str, outcome: &str) {
-        if let Some((author, source, text)) = &self.audited {
+        if let Some((author, text)) = &self.audited {
             let change = if addition.is_empty() { text.clone() } else { format!("{text:.8000}{addition}") };
-            audit::log(author, &source.to_string(), &change, outcome);
+            author.log(&change, outcome);
         }
     }
 }

@@ -32,7 +32,8 @@ pub(crate) struct CommandClient {
 
 impl CommandClient {
     pub(crate) async fn run(self, session: Session, body: Value) -> Result<HttpResponse, Fault> {
-        let (state, author) = (&self.state, session.author());
+        let state = &self.state;
+        let author = session.change_author(state, self.source);
         let request: CommandRequest =
             serde_json::from_value(body).map_err(|_| Fault::invalid("the body needs `arguments`, and may have only `files` besides"))?;
         let unable = || Fault::unavailable("this node cannot run commands now: name another node with --endpoint");
@@ -45,11 +46,11 @@ impl CommandClient {
         let seat = seats.clone().try_acquire_owned().map_err(busy)?;
         let setting = CommandSetting { request, contacts, node: state.node, node_key: state.settings.node_key.clone(), scope };
         let (verdict, decided) = oneshot::channel();
-        calls.send(CommandCall { setting, author: author.clone(), source: self.source, seat, verdict }).await.map_err(|_| unable())?;
+        calls.send(CommandCall { setting, author: author.clone(), seat, verdict }).await.map_err(|_| unable())?;
         match decided.await.map_err(|_| unable())? {
             Ok(events) => Ok(CommandStream { client: self, audience, events, check_at: now() + CHECK_EVERY }.response()),
             Err((text, fault)) => {
-                state.refusals.log(&author, self.source, &text, fault.0);
+                state.refusals.log(&author, &text, fault.0);
                 Err(fault)
             }
         }

@@ -19,7 +19,7 @@ pub(crate) async fn forward(state: &State, request: Request<Incoming>, client: A
     let session = Session::admit(state, &attempt, request.headers(), Audience::Any).await?;
     if !matches!(session.rights, Rights::User(_)) {
         let fault = Fault::forbidden("this needs the scope user. An operator manages accounts under /admin/v1");
-        attempt.log_refusal(state, &session.author(), &fault);
+        attempt.log_refusal(state, Some(&session), &fault);
         return Err(fault);
     }
     let query = request.uri().query().unwrap_or_default().to_owned();
@@ -29,7 +29,7 @@ pub(crate) async fn forward(state: &State, request: Request<Incoming>, client: A
     let action = action.ok_or_else(|| Fault::invalid("send POST /iam?Action=NAME, with all parameters in the query and no body"))?;
     let caller = objects::caller(state, &session, None, None).await?;
     let is_read = action.starts_with("List") || action.starts_with("Get");
-    let audited = (!is_read).then(|| AuditedChange::begin(session.author(), source, format!("POST /iam with {query}")));
+    let audited = (!is_read).then(|| AuditedChange::begin(session.change_author(state, source), format!("POST /iam with {query}")));
     let answer = state.gateway()?.respond_to_iam(&caller, &query, request, client).await.map_err(Fault::from);
     if let Some(mut audited) = audited {
         // After a session has leaked, the keys that it made must be found.

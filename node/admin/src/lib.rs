@@ -58,7 +58,8 @@ pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, E
     let operator = Operator::of_node(view, founded, secret_keys);
     let opened = settings.listen().await.map_err(|(address, error)| Error::Listen { address, reason: error.to_string() })?;
     let (listeners, url) = opened.unzip();
-    let state = Arc::new(State::new(settings, rpc.node(), url, operator, roles.ready.clone(), secrets, roles.contacts()));
+    let state =
+        Arc::new(State::new(settings, rpc.node(), url, operator, roles.ready.clone(), secrets, roles.contacts(), roles.audit.clone()));
     let (port, asked) = (AdminPort(Arc::downgrade(&state)), Arc::downgrade(&state));
     rpc.register(
         SERVICE,
@@ -109,7 +110,7 @@ async fn answer(state: &State, question: &[u8]) -> serde_json::Result<Vec<u8>> {
             serde_json::to_vec(&state.endpoint().map(|served| served.figures.trace().read(cursor, &filter)).unwrap_or_default())
         }
         AdminQuestion::Audit { author, change, outcome } => {
-            audit::log(&author, "command", &change, &outcome);
+            audit::ChangeAuthor::operator(&state.audit, author, "command").log(&change, &outcome);
             serde_json::to_vec(&())
         }
     }

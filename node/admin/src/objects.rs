@@ -47,13 +47,13 @@ pub(crate) async fn forward(
     let account = request.headers().get(ACCOUNT).map(|named| String::from_utf8_lossy(named.as_bytes()).into_owned());
     let creates_bucket = request.method() == Method::PUT && given.iter().next().is_none();
     let caller = caller(state, &session, (!creates_bucket).then_some(bucket), account.as_deref()).await;
-    let caller = caller.inspect_err(|fault| attempt.log_refusal(state, &session.author(), fault))?;
+    let caller = caller.inspect_err(|fault| attempt.log_refusal(state, Some(&session), fault))?;
     // Access logs show an operator as the account's root, so only the audit log can name it.
     let mut audited = audit_text(request.method(), &at, &given, request.headers())
         .filter(|_| matches!(caller, ConsoleCaller::Operator { .. }))
-        .map(|change| AuditedChange::begin(session.author(), source, change));
+        .map(|change| AuditedChange::begin(session.change_author(state, source), change));
     if let Some(audited) = &mut audited {
-        request.extensions_mut().insert(audited.watch_body(bucket));
+        request.extensions_mut().insert(audited.watch_body(bucket, at.key));
     }
     match request.headers_mut().remove(CACHE_CONTROL) {
         Some(chosen) if chosen == "none" => _ = request.headers_mut().remove(header::CACHE_CONTROL),

@@ -104,13 +104,16 @@ async fn call(
     }
     let mut input = read_input(route, &head, body).await.inspect_err(|fault| {
         if let Some(session) = session.as_ref().filter(|_| route.is_audited()) {
-            attempt.log_refusal(&state, &session.author(), fault);
+            attempt.log_refusal(&state, Some(session), fault);
         }
     })?;
     let audited = session.as_ref().filter(|_| route.is_audited()).map(|session| {
         let mut shown = input.clone();
         shown.retain(|name, _| !matches!(schema::field(route.input, name), Some(Schema::Secret)));
-        AuditedChange::begin(session.author(), source, format!("{} {} {}", route.method, head.uri.path(), Value::Object(shown)))
+        AuditedChange::begin(
+            session.change_author(&state, source),
+            format!("{} {} {}", route.method, head.uri.path(), Value::Object(shown)),
+        )
     });
     input.extend(parameters);
     let outcome = (route.run)(&Call { state, client, source, headers: head.headers, session, input: Value::Object(input) }).await;

@@ -10,7 +10,7 @@
 //! - No claim outlasts a [sign-out](crate::sign_outs) that this node knows of.
 //! - A download ticket is no bearer token, and a bearer token no ticket.
 
-use crate::audit;
+use crate::audit::ChangeAuthor;
 use crate::fault::Fault;
 use crate::sign_outs::{self, SESSION_MS, SessionId};
 use crate::state::{ANSWER_WAIT, State};
@@ -129,8 +129,11 @@ impl Attempt {
         Attempt { source, line: format!("{} {}", request.method(), request.uri().path()) }
     }
 
-    pub(crate) fn log_refusal(&self, state: &State, author: &str, fault: &Fault) {
-        state.refusals.log(author, self.source, &self.line, fault.0);
+    /// `session` is `None` if the token is not valid.
+    pub(crate) fn log_refusal(&self, state: &State, session: Option<&Session>, fault: &Fault) {
+        let author =
+            session.map_or_else(|| ChangeAuthor::unknown(&state.audit, self.source), |session| session.change_author(state, self.source));
+        state.refusals.log(&author, &self.line, fault.0);
     }
 }
 
@@ -145,10 +148,10 @@ impl Session {
     pub(crate) async fn admit(state: &State, attempt: &Attempt, headers: &HeaderMap, audience: Audience) -> Result<Session, Fault> {
         let session = Session::of_request(state, headers).await.inspect_err(|fault| {
             if fault.0 == StatusCode::UNAUTHORIZED && headers.contains_key(header::AUTHORIZATION) {
-                attempt.log_refusal(state, audit::UNKNOWN, fault);
+                attempt.log_refusal(state, None, fault);
             }
         })?;
-        session.require(audience).inspect_err(|fault| attempt.log_refusal(state, &session.author(), fault))?;
+        session.require(audience).inspect_err(|fault| attempt.log_refusal(state, Some(&session), fault))?;
         Ok(session)
     }
 
@@ -224,6 +227,18 @@ impl Session {
             return Ok(());
         }
         Err(Fault::forbidden(&format!("this needs the scope {}, and the token has {}", audience.scopes().join(" or "), self.scope())))
+    }
+
+    /// It as the author of a change that comes from `source`.
+    pub(crate) fn change_author(&self, state: &State, source: IpAddr) -> ChangeAuthor {
+        match &self.credential {
+            Credential::Key(proof) => {
+                ChangeAuthor::user(&state.audit, self.author(), source, proof.role().is_none().then(|| proof.access_key()))
+            }
+            Credential::Link { .. } | Credential::Stored(_) | Credential::Login(_) => {
+                ChangeAuthor::operator(&state.audit, self.author(), source)
+            }
+        }
     }
 
     /// What the audit log calls it.

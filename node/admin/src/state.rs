@@ -5,6 +5,7 @@ use crate::fault::Fault;
 use crate::logins::Logins;
 use crate::settings::Settings;
 use gateway::admin::{ConsoleEntry, Traffic};
+use gateway::audit::AuditStream;
 use node_health::overview::Overview;
 use node_local::secrets::Secrets;
 use node_operator::operator::{Error, Operator};
@@ -39,6 +40,7 @@ pub(crate) struct State {
     pub secrets: watch::Receiver<Secrets>,
     pub logins: Logins,
     pub refusals: Refusals,
+    pub audit: Arc<AuditStream>,
     pub contacts: ContactSource,
     pub view_commands: Arc<Semaphore>,
     pub admin_commands: Arc<Semaphore>,
@@ -59,6 +61,7 @@ impl State {
         ready: Readiness,
         secrets: watch::Receiver<Secrets>,
         contacts: ContactSource,
+        audit: Arc<AuditStream>,
     ) -> State {
         let (logins, refusals, traffic, overview) = Default::default();
         let [view_commands, admin_commands] = [(); 2].map(|()| Arc::new(Semaphore::new(COMMANDS_MAX)));
@@ -71,6 +74,7 @@ impl State {
             secrets,
             logins,
             refusals,
+            audit,
             contacts,
             view_commands,
             admin_commands,

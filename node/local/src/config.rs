@@ -3,6 +3,7 @@
 //! There are two files. The cluster file is the same on every node. The node file points to it.
 
 use crate::memory::DefaultMemory;
+use gateway::audit::{AuditMode, AuditSettings};
 use protocol::NodeId;
 use runtime::text::is_blank;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -50,6 +51,27 @@ pub struct NodeFile {
     /// Take writes while only one drive is left.
     #[serde(default)]
     pub single_copy_writes: bool,
+    /// What the audit stream records.
+    #[serde(default)]
+    pub audit: AuditMode,
+    #[serde(default, deserialize_with = "audit_days")]
+    pub audit_days: Option<u32>,
+    #[serde(default, deserialize_with = "audit_bytes")]
+    pub audit_bytes: Option<u64>,
+}
+
+impl NodeFile {
+    pub fn audit_settings(&self) -> AuditSettings {
+        AuditSettings { mode: self.audit, days: self.audit_days.unwrap_or(AuditSettings::DAYS), bytes: self.audit_bytes }
+    }
+}
+
+fn audit_days<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
+    AuditSettings::check_days(u32::deserialize(deserializer)?).map(Some).map_err(serde::de::Error::custom)
+}
+
+fn audit_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    AuditSettings::check_bytes(u64::deserialize(deserializer)?).map(Some).map_err(serde::de::Error::custom)
 }
 
 /// The `[admin]` section: the port of the console and the admin API.
@@ -481,6 +503,17 @@ mod tests {
         assert_eq!(read("[metrics]\nlisten='2'\nbuckets=20"), Some(20));
         assert_eq!(read("[metrics]\nbuckets=-1"), None);
         assert_eq!(read("[metrics]\nbukets=20"), None);
+    }
+
+    #[test]
+    fn a_node_audits_changes_unless_its_file_says_otherwise() {
+        let read = |top: &str| node_file(top, "").map(|file| file.audit_settings());
+        assert_eq!(read(""), Ok(AuditSettings { mode: AuditMode::Changes, days: 90, bytes: None }));
+        let all = AuditSettings { mode: AuditMode::All, days: 7, bytes: Some(2_000_000) };
+        assert_eq!(read("audit='all'\naudit_days=7\naudit_bytes=2000000\n"), Ok(all));
+        for wrong in ["audit='on'\n", "audit_days=0\n", "audit_bytes=1000\n"] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

@@ -165,6 +165,8 @@ pub struct NodeFacts {
     pub drops_leading_slash: Option<bool>,
     /// The scan that this setting needs. Without the setting it never begins.
     pub slash_scan: Option<SlashScan>,
+    /// See [`gateway::audit::AuditStream::last_gap_ms`]. 0: its audit stream has had no gap in this run.
+    pub audit_gap_ms: Option<u64>,
 }
 
 impl NodeFacts {

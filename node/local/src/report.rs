@@ -13,6 +13,7 @@ use crate::facts::{DriveBacking, NodeFacts};
 use crate::state_folder::StateFolder;
 use bytes::Bytes;
 use control::policy::stand_in::StandIns;
+use gateway::audit::AuditStream;
 use gateway::{Figures, RequestOutcomes, SlashScan};
 use keys::transit::TransitKeys;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId, WriterId};
@@ -241,6 +242,7 @@ pub struct Reporter {
     drops_leading_slash: OnceLock<bool>,
     outcomes: OnceLock<Arc<RequestOutcomes>>,
     figures: OnceLock<Figures>,
+    audit: OnceLock<Arc<AuditStream>>,
     slash_scan: OnceLock<watch::Receiver<SlashScan>>,
     address_overrides: OnceLock<Vec<(NodeId, String)>>,
     control: OnceLock<control::Client>,
@@ -278,6 +280,7 @@ impl Reporter {
             drops_leading_slash: OnceLock::new(),
             outcomes: OnceLock::new(),
             figures: OnceLock::new(),
+            audit: OnceLock::new(),
             slash_scan: OnceLock::new(),
             address_overrides: OnceLock::new(),
             control: OnceLock::new(),
@@ -382,6 +385,7 @@ impl Reporter {
             dropped_events: Some(self.figures.get().map(Figures::dropped_events).unwrap_or_default()),
             dropped_log_lines: Some(self.figures.get().map(Figures::dropped_log_lines).unwrap_or_default()),
             slash_scan: Some(self.slash_scan.get().map(|scan| scan.borrow().clone()).unwrap_or_default()),
+            audit_gap_ms: Some(self.audit().and_then(AuditStream::last_gap_ms).unwrap_or(0)),
             are_writes_paused: Some(self.control.get().is_some_and(control::Client::are_writes_paused)),
             unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
             hidden_limits: Some(limits.map(|(drive, cause)| (drive, cause == LimitCause::Inodes)).collect()),
@@ -452,6 +456,16 @@ impl Reporter {
     /// Sets the source of [`NodeFacts::dropped_events`] and [`NodeFacts::dropped_log_lines`], once.
     pub fn note_figures(&self, figures: Figures) {
         self.figures.get_or_init(|| figures);
+    }
+
+    /// Sets the source of [`NodeFacts::audit_gap_ms`], once.
+    pub fn note_audit(&self, audit: Arc<AuditStream>) {
+        self.audit.get_or_init(|| audit);
+    }
+
+    /// The node's audit stream, once it is noted.
+    pub fn audit(&self) -> Option<&AuditStream> {
+        self.audit.get().map(Arc::as_ref)
     }
 
     /// Sets the source of [`NodeFacts::slash_scan`], once.

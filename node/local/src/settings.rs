@@ -104,6 +104,8 @@ pub struct Settings {
     pub has_base_level: bool,
     /// Opens [the state folder](Settings::state) again after its disk was replaced. By default that takes a restart.
     pub state_opener: Option<StateOpener>,
+    /// What the node's audit stream records, and for how long.
+    pub audit: gateway::audit::AuditSettings,
 }
 
 impl Settings {
@@ -138,6 +140,7 @@ impl Settings {
             hold_level: None,
             has_base_level: true,
             state_opener: None,
+            audit: Default::default(),
         }
     }
 }

@@ -26,6 +26,7 @@ mod stores;
 use crate::endpoint::{HeldBytes, Readiness};
 use crate::monitoring::ListenerState;
 use control::Bootstrap;
+use gateway::audit::AuditStream;
 use identity_check::IdentityCheck;
 use joining::Admissions;
 use keys::secret_keys::SecretKeys;
@@ -76,6 +77,7 @@ pub struct Roles {
     /// Drives whose log was damaged at the start. Their shards are served.
     pub without_replicas: Vec<RefusedDrive>,
     pub ready: Readiness,
+    pub audit: Arc<AuditStream>,
     reporter: Arc<Reporter>,
     metrics: watch::Receiver<ListenerState>,
     follower: Arc<MapFollower>,
@@ -86,6 +88,7 @@ pub struct Roles {
     _service: placement::Service,
     listener: Option<Task<()>>,
     tasks: Vec<Task<()>>,
+    audit_writer: Task<()>,
 }
 
 /// Returns the present addresses and secrets; `None` if the node has stopped, or listens to no operator.
@@ -197,8 +200,9 @@ impl Roles {
         launch.copy_metadata(&reporter, &keys, &progress_watch, copies_deferral, repairer.record_check().clone(), member.is_new_cluster);
         launch.confirm_founding(std::mem::take(&mut member.mounted));
         let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), sender);
+        let audit_writer = launch.write_audit();
 
-        let Launch { follower, tasks, .. } = launch;
+        let Launch { follower, audit, tasks, .. } = launch;
         let Stores { host, storage, without_replicas, .. } = stores;
         let Membership { rpc, refused, identity, listener, .. } = member;
         Ok(Roles {
@@ -210,6 +214,7 @@ impl Roles {
             refused,
             without_replicas,
             ready,
+            audit,
             reporter,
             metrics,
             follower,
@@ -220,6 +225,7 @@ impl Roles {
             _service: service,
             listener,
             tasks,
+            audit_writer,
         })
     }
 
@@ -345,13 +351,16 @@ impl Roles {
         if let Err(error) = self.follower.control.write_key_uses(time::now() + departure::KEY_USES_WAIT).await {
             tracing::info!(%error, "the uses of access keys on this node in its last hour may not be recorded");
         }
-        let Roles { host, listener, tasks, storage, _service, follower, progress_watch, .. } = self;
+        let Roles { host, listener, tasks, storage, _service, follower, progress_watch, audit, audit_writer, .. } = self;
         drop(tasks);
         progress_watch.note_stop().await;
         drop(_service);
         let drives = departure::StoppingDrives::of(&follower);
+        // Only now, when no task makes audit records any more.
+        let closing = futures::future::join3(host.shut_down(), storage.index_tails(INDEX_WAIT), audit.stop());
         // Leaders must hear their followers to hand over.
-        drives.abandon_stalled_during(&host, futures::future::join(host.shut_down(), storage.index_tails(INDEX_WAIT))).await;
+        drives.abandon_stalled_during(&host, closing).await;
+        drop(audit_writer);
         drop(listener);
         follower.leave().await;
         drop(storage);

@@ -1,6 +1,7 @@
 //! The flags that several commands share, the parsers of their values, and their defaults from variables and files.
 
 pub(crate) mod admin_flags;
+pub(crate) mod audit_flags;
 pub(crate) mod default_config;
 pub(crate) mod duration;
 pub(crate) mod label;

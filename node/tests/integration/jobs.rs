@@ -69,7 +69,8 @@ fn status_and_metrics_show_a_job_that_keeps_failing_and_one_that_panics() {
         };
         let groups = node.host().client();
         let control = node.control().clone();
-        let _walker = repair::walk_for_expiry(control, metadata::Walks::new(groups), Duration::from_millis(10), DAY_MS, led, Vec::new).0;
+        let _walker =
+            repair::walk_for_expiry(control, metadata::Walks::new(groups), Duration::from_millis(10), DAY_MS, led, Vec::new, drop).0;
         let overview = until_overview(&operator, |overview| !overview.is_well() && rounds.load(SeqCst) > 1).await;
         // The console shows these lines.
         let status: serde_json::Value = serde_json::from_str(&overview.json()).unwrap();

@@ -1,4 +1,5 @@
-//! Queues a line for each object, version and upload that a lifecycle has expired or transitioned.
+//! Queues a line for each object, version and upload that a lifecycle has expired or transitioned, and an audit record for
+//! each that it has expired.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use runtime::time;
 use super::line::Line;
 use super::queue::Queue;
 use crate::Cluster;
+use crate::audit::{AuditRecord, AuditRing, AuditStream};
 use crate::buckets::logging::{Log, wall_time};
 use crate::values::version;
 
@@ -20,12 +22,48 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// What S3 gives as the requester of its own actions.
 const REQUESTER: &str = "AmazonS3";
 
+/// The steps of the walks that have no audit records yet. If the node stops with some, they become a gap.
+struct Backlog<'a> {
+    steps: sync::Receiver<(BucketId, Vec<ExpiredItem>)>,
+    audit: Option<&'a AuditStream>,
+    /// Since when the gateway has been working on steps without a pause.
+    busy_since_ms: Option<u64>,
+}
+
 /// Ends when all senders are dropped.
-pub(crate) async fn log(cluster: &Cluster, queue: &Queue, mut expiries: sync::Receiver<(BucketId, Vec<ExpiredItem>)>) {
+pub(crate) async fn log(
+    cluster: &Cluster,
+    queue: &Queue,
+    audit: Option<&AuditStream>,
+    steps: sync::Receiver<(BucketId, Vec<ExpiredItem>)>,
+) {
     let mut names = BTreeMap::new();
-    while let Some((bucket, items)) = expiries.recv().await {
-        let at = wall_time();
-        match fetch_log(&cluster.control, &mut names, bucket).await {
+    let mut backlog = Backlog { steps, audit, busy_since_ms: None };
+    while let Some((bucket, items)) = backlog.steps.recv().await {
+        let (at, at_ms) = (wall_time(), time::wall_ms());
+        backlog.busy_since_ms.get_or_insert(at_ms);
+        let deadline = time::now() + REPLY_TIMEOUT;
+        let name = fetch_name(&cluster.control, &mut names, bucket, deadline).await;
+        if let Some(audit) = audit {
+            let known = name.as_ref().ok().and_then(Option::as_deref);
+            if known.is_none() {
+                // The records are kept under the bucket's id, where no search for its name finds them.
+                backlog.note_gap();
+            }
+            let shown = known.map_or_else(|| format!("#{bucket}"), str::to_owned);
+            for (ring, record) in items.iter().filter_map(|item| record(bucket, item)) {
+                audit.record(ring, AuditRecord { time_ms: at_ms, bucket: shown.clone(), ..record });
+            }
+        }
+        if backlog.steps.is_empty() {
+            backlog.busy_since_ms = None;
+        }
+        let view = match name {
+            Ok(Some(name)) => cluster.control.bucket_view(&name, deadline).await,
+            Ok(None) => continue,
+            Err(error) => Err(error),
+        };
+        match view.map(|view| Log::of(&view).filter(|_| view.bucket.id == bucket)) {
             Ok(Some(log)) => {
                 let owner = CanonicalId::of(&cluster.secret_keys.cluster().0.to_be_bytes(), log.owner).to_string();
                 for item in items {
@@ -38,13 +76,31 @@ pub(crate) async fn log(cluster: &Cluster, queue: &Queue, mut expiries: sync::Re
     }
 }
 
+impl Backlog<'_> {
+    fn note_gap(&self) {
+        // A step comes after its command, and may have waited for one answer of the root group.
+        let since_ms = self.busy_since_ms.unwrap_or_else(time::wall_ms).saturating_sub(2 * REPLY_TIMEOUT.as_secs() * 1000);
+        if let Some(audit) = self.audit {
+            audit.note_missed_expiries(since_ms);
+        }
+    }
+}
+
+impl Drop for Backlog<'_> {
+    fn drop(&mut self) {
+        if self.busy_since_ms.is_some() || !self.steps.is_empty() {
+            self.note_gap();
+        }
+    }
+}
+
 /// Partitions know a bucket only by its id, and the root group only by its name. `names` keeps the last listing.
-async fn fetch_log(
+async fn fetch_name(
     control: &control::Client,
     names: &mut BTreeMap<BucketId, String>,
     bucket: BucketId,
-) -> Result<Option<Log>, control::Error> {
-    let deadline = time::now() + REPLY_TIMEOUT;
+    deadline: time::Instant,
+) -> Result<Option<String>, control::Error> {
     if !names.contains_key(&bucket) {
         names.clear();
     }
@@ -55,8 +111,26 @@ async fn fetch_log(
         after.clone_from(&last.name);
         names.extend(page.into_iter().map(|listed| (listed.id, listed.name)));
     }
-    let view = control.bucket_view(&names[&bucket], deadline).await?;
-    Ok(Log::of(&view).filter(|_| view.bucket.id == bucket))
+    Ok(names.get(&bucket).cloned())
+}
+
+/// Without its time and the bucket's name. `None` for a transition, which removes nothing.
+fn record(bucket: BucketId, item: &ExpiredItem) -> Option<(AuditRing, AuditRecord)> {
+    let (ring, operation, id) = match item.what {
+        ExpiryTarget::Current(_) => (AuditRing::Deletions, "ExpireObject", item.marker),
+        ExpiryTarget::Version(_, id) => (AuditRing::Deletions, "ExpireVersion", Some(id)),
+        ExpiryTarget::Upload(_) => (AuditRing::Requests, "ExpireUpload", None),
+        ExpiryTarget::Transition(..) => return None,
+    };
+    let record = AuditRecord {
+        requester: "lifecycle".to_owned(),
+        operation: operation.to_owned(),
+        key: item.key.clone(),
+        version: id.map(|id| version::shown(bucket, id)).unwrap_or_default(),
+        status: Some(204),
+        ..AuditRecord::default()
+    };
+    Some((ring, record))
 }
 
 fn line(bucket: BucketId, item: ExpiredItem) -> Line {

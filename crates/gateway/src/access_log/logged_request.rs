@@ -1,6 +1,7 @@
-//! Follows one request until its answer is sent or its client leaves, and then queues its lines, traces it and counts it for its bucket.
+//! Follows one request until its answer is sent or its client leaves, and then queues its audit records and its lines, traces it and counts
+//! it for its bucket.
 //!
-//! Always holds: for a bucket that is not logged, the root group is not asked, and a line is built only for a trace.
+//! Always holds: for a bucket that is not logged, the root group is not asked, and no line is built.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,13 +15,15 @@ use s3s::path::S3Path;
 
 use super::line::Line;
 use super::queue::Queue;
+use crate::audit::{AuditRecord, AuditStream, RequestEffect, VerifiedKey};
 use crate::buckets::logging::{Log, wall_time};
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Operation, TABLE};
 use crate::gate::signing::Mechanism;
 use crate::gate::target::{Hosts, read_target};
 use crate::metrics::buckets::BucketFigures;
-use crate::metrics::trace::{Trace, TracedRequest};
+use crate::metrics::trace::Trace;
+use crate::request::body_notes::NotedDeletion;
 use crate::request::facts::RequestFacts;
 use crate::request::log_notes::OtherKey;
 use crate::sts::CallNotes;
@@ -30,6 +33,7 @@ use crate::website::page::PageError;
 pub(crate) struct Recorder {
     pub queue: Arc<Queue>,
     pub trace: Arc<Trace>,
+    pub audit: Option<Arc<AuditStream>>,
     pub buckets: Option<Arc<BucketFigures>>,
     pub control: control::Client,
     pub cluster: [u8; 16],
@@ -49,6 +53,8 @@ pub(crate) struct LoggedRequest {
     reply: Option<Reply>,
     /// Only of a request to the website port: its error code, or empty.
     website_error: Option<String>,
+    /// The node has made the request itself, so only the audit stream learns of it.
+    is_of_command: bool,
     pub sent_bytes: u64,
 }
 
@@ -58,6 +64,7 @@ struct Reply {
     document: Option<Bytes>,
     /// Request id, host id, range and length.
     headers: [Option<HeaderValue>; 4],
+    version: Option<HeaderValue>,
 }
 
 impl LoggedRequest {
@@ -75,8 +82,17 @@ impl LoggedRequest {
             call: None,
             reply: None,
             website_error: None,
+            is_of_command: false,
             sent_bytes: 0,
         }
+    }
+
+    /// A request that the node makes for an operator's command, and that has passed the gate.
+    pub(crate) fn of_command(recorder: Arc<Recorder>, head: &request::Parts, facts: &RequestFacts) -> LoggedRequest {
+        let mut logged = LoggedRequest::begin(recorder, head, facts.source, time::now());
+        logged.is_of_command = true;
+        logged.admitted(facts);
+        logged
     }
 
     /// The request is answered without an operation.
@@ -100,7 +116,8 @@ impl LoggedRequest {
             ["x-amz-request-id", "x-amz-id-2", "content-range", "content-length"].map(|name| response.headers().get(name).cloned());
         let status = response.status().as_u16();
         let document = if status >= 400 { response.body().bytes() } else { None };
-        self.reply = Some(Reply { at: time::now(), status, document, headers });
+        let version = response.headers().get("x-amz-version-id").cloned();
+        self.reply = Some(Reply { at: time::now(), status, document, headers, version });
     }
 
     /// The same for a request to the website port.
@@ -126,27 +143,78 @@ impl LoggedRequest {
         figures.count(bucket, exists, status, received_bytes, self.sent_bytes);
     }
 
-    fn traced(&self) -> TracedRequest {
-        let Line { source, requester, request_id, key, method, status, error, sent_bytes, .. } = self.line();
-        let operation = self.facts.as_ref().map(|facts| facts.operation.name()).or(self.website_error.as_ref().map(|_| "Website"));
-        let operation = operation.or_else(|| self.call.as_ref()?.action.get().copied());
-        let requester = self.call.as_ref().and_then(|call| call.requester.get().cloned()).unwrap_or(requester);
-        // A form announces only the most that its file may have.
-        let announcing = self.facts.as_ref().filter(|facts| !matches!(facts.framing, Framing::Form { .. }));
-        TracedRequest {
-            time_ms: time::wall_ms(),
-            request_id,
-            source,
-            requester,
-            operation: operation.map_or_else(|| format!("{method:.16}"), str::to_owned),
-            bucket: self.path.as_ref().and_then(|path| path.get_bucket_name()).unwrap_or_default().to_owned(),
-            key,
-            status,
-            error,
-            request_bytes: announcing.map_or(0, |facts| facts.framing.length()),
-            sent_bytes,
-            duration_us: time::since(self.begun).as_micros().try_into().unwrap_or(u64::MAX),
+    /// Queues the request's record, or one for each key of a DeleteObjects.
+    fn audit(&self, audit: &AuditStream) {
+        let notes = self.facts.as_ref().map(|facts| &*facts.notes);
+        let is_verified = self.signer().is_some();
+        let ring = |effect: RequestEffect, may_have_happened: bool| effect.ring(audit.mode(), is_verified, may_have_happened);
+        // An answer of 5xx does not prove that nothing has changed, nor does the lack of an answer.
+        let is_refusal = |status: Option<u16>| matches!(status, Some(400..500 | 501));
+        if let Some(batch) = notes.and_then(|notes| notes.batch.get()) {
+            let shared = self.record();
+            for NotedDeletion { key, version, marker, status, error } in batch.deletions() {
+                if let Some(ring) = ring(RequestEffect::Deletion, !is_refusal(status)) {
+                    let version = version.or(marker).unwrap_or_default();
+                    audit.record(ring, AuditRecord { key, version, status, error, ..shared.clone() });
+                }
+            }
+            return;
         }
+        let status = self.reply.as_ref().map(|reply| reply.status);
+        let chosen = match (&self.facts, &self.call) {
+            (Some(facts), _) => {
+                // A DeleteObjects that has not begun with its keys has deleted none.
+                let has_begun = facts.notes.permitted.get().is_some() && facts.operation != Operation::DeleteObjects;
+                ring(effect_of(facts.operation, facts.path.get_object_key().is_some()), has_begun && !is_refusal(status))
+            }
+            // A provider's token gets a session without a signature.
+            (None, Some(_)) => ring(RequestEffect::Change, status == Some(200)),
+            (None, None) => ring(RequestEffect::Minor, false),
+        };
+        if let Some(ring) = chosen {
+            let (change, outcome) = self.call.as_ref().and_then(|call| call.change.get().cloned()).unwrap_or_default();
+            audit.record(ring, AuditRecord { change, outcome, ..self.record() });
+        }
+    }
+
+    fn signer(&self) -> Option<&VerifiedKey> {
+        self.facts.as_ref().and_then(|facts| facts.notes.signer.get()).or_else(|| self.call.as_ref()?.signer.get())
+    }
+
+    /// Every change pays for this, so it does not go through [`LoggedRequest::line`].
+    fn record(&self) -> AuditRecord {
+        let (facts, call, reply) = (self.facts.as_ref(), self.call.as_deref(), self.reply.as_ref());
+        let operation = facts.map(|facts| facts.operation.name()).or(self.website_error.as_ref().map(|_| "Website"));
+        let operation = operation.or_else(|| call?.action.get().copied());
+        let requester = facts.and_then(|facts| facts.requester.get()).or_else(|| call?.requester.get());
+        let error = self.website_error.as_deref().or_else(|| error_code(reply?.document.as_deref()?));
+        let VerifiedKey { access_key, parent_key } = self.signer().cloned().unwrap_or_default();
+        // A form announces only the most that its file may have.
+        let announcing = facts.filter(|facts| !matches!(facts.framing, Framing::Form { .. }));
+        let record = AuditRecord {
+            time_ms: time::wall_ms(),
+            request_id: facts.map_or_else(|| text(reply.and_then(|reply| reply.headers[0].as_ref())), |facts| facts.request_id.clone()),
+            source: self.source.to_string(),
+            requester: requester.cloned().unwrap_or_default(),
+            operation: operation.map_or_else(|| format!("{:.16}", self.request_line.0.as_str()), str::to_owned),
+            bucket: self.path.as_ref().and_then(|path| path.get_bucket_name()).unwrap_or_default().to_owned(),
+            key: self.path.as_ref().and_then(|path| path.get_object_key()).unwrap_or_default().to_owned(),
+            status: reply.map(|reply| reply.status),
+            error: error.unwrap_or_default().to_owned(),
+            request_bytes: announcing.map_or(0, |facts| facts.framing.length()),
+            sent_bytes: self.sent_bytes,
+            duration_us: time::since(self.begun).as_micros().try_into().unwrap_or(u64::MAX),
+            access_key,
+            parent_key,
+            version: self.named_version().map_or_else(|| text(reply.and_then(|reply| reply.version.as_ref())), str::to_owned),
+            user_agent: text(self.headers[1].as_ref()),
+            ..AuditRecord::default()
+        };
+        record.bounded()
+    }
+
+    fn named_version(&self) -> Option<&str> {
+        self.request_line.1.query()?.split('&').find_map(|pair| pair.strip_prefix("versionId="))
     }
 
     fn line(&self) -> Line {
@@ -154,7 +222,6 @@ impl LoggedRequest {
         let [referer, user_agent, host] = texts(&self.headers);
         let key = self.path.as_ref().and_then(|path| path.get_object_key());
         let operation = self.facts.as_ref().map(|facts| facts.operation);
-        let version = uri.query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("versionId="));
         let mut line = Line {
             source: self.source.to_string(),
             operation: operation_name(method, operation, key.is_some()),
@@ -164,7 +231,7 @@ impl LoggedRequest {
             protocol: format!("{protocol:?}"),
             sent_bytes: self.sent_bytes,
             total_ms: time::since(self.begun).as_millis(),
-            version: version.unwrap_or_default().to_owned(),
+            version: self.named_version().unwrap_or_default().to_owned(),
             referer,
             user_agent,
             host,
@@ -193,7 +260,13 @@ impl LoggedRequest {
 
 impl Drop for LoggedRequest {
     fn drop(&mut self) {
-        self.recorder.trace.record(|| self.traced());
+        if let Some(audit) = &self.recorder.audit {
+            self.audit(audit);
+        }
+        if self.is_of_command {
+            return;
+        }
+        self.recorder.trace.record(|| self.record());
         if let Some(figures) = &self.recorder.buckets {
             self.count_for_bucket(figures);
         }
@@ -215,6 +288,15 @@ impl Drop for LoggedRequest {
         for OtherKey { log, operation, key, version, status, error } in others {
             push(&log, &Line { operation: operation.to_owned(), key, version, status: Some(status), error, ..shared.clone() });
         }
+    }
+}
+
+fn effect_of(operation: Operation, has_key: bool) -> RequestEffect {
+    match operation {
+        Operation::CreateMultipartUpload | Operation::UploadPart | Operation::UploadPartCopy => RequestEffect::Minor,
+        _ if operation.only_reads() => RequestEffect::Minor,
+        _ if operation == Operation::DeleteObject || !has_key => RequestEffect::Deletion,
+        _ => RequestEffect::Change,
     }
 }
 
@@ -262,5 +344,9 @@ fn error_code(document: &[u8]) -> Option<&str> {
 }
 
 fn texts<const N: usize>(values: &[Option<HeaderValue>; N]) -> [String; N] {
-    values.each_ref().map(|value| value.as_ref().map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default())
+    values.each_ref().map(|value| text(value.as_ref()))
+}
+
+fn text(value: Option<&HeaderValue>) -> String {
+    value.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default()
 }

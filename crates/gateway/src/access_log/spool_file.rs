@@ -4,11 +4,11 @@
 
 use std::sync::Arc;
 
-use crc_fast::CrcAlgorithm;
 use protocol::wire;
 use runtime::disk::{self, Disk, Open};
 
 use crate::buckets::logging::LogObject;
+use crate::frames::{frame, take_frame};
 
 const FOLDER: &str = "access-logs";
 /// More than a full object and a full queue together.
@@ -81,15 +81,6 @@ fn write(disk: &dyn Disk, name: &str, how: Open, offset: u64, bytes: &[u8]) -> d
     file.sync()
 }
 
-fn frame(payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len()).expect("the queue is bounded");
-    [&length.to_be_bytes()[..], &checksum(payload), payload].concat()
-}
-
-fn checksum(payload: &[u8]) -> [u8; 8] {
-    crc_fast::checksum(CrcAlgorithm::Crc64Nvme, payload).to_be_bytes()
-}
-
 fn decode(mut bytes: &[u8]) -> (Option<(LogObject, Vec<u8>)>, bool) {
     let Some(object) = take_frame(&mut bytes).and_then(|first| wire::decode(first).ok()) else { return (None, false) };
     let mut lines = Vec::new();
@@ -97,17 +88,6 @@ fn decode(mut bytes: &[u8]) -> (Option<(LogObject, Vec<u8>)>, bool) {
         lines.extend_from_slice(more);
     }
     (Some((object, lines)), bytes.is_empty())
-}
-
-fn take_frame<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let (length, rest) = bytes.split_first_chunk::<4>()?;
-    let (expected, rest) = rest.split_first_chunk::<8>()?;
-    let (payload, rest) = rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
-    if payload.is_empty() || checksum(payload) != *expected {
-        return None;
-    }
-    *bytes = rest;
-    Some(payload)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 //! - Every temporary access key has a secret key, issued or not. It is [`Identities::caller`] that demands its token.
 
 use super::sessions::{self, SessionGrant, Sessions};
+use crate::audit::VerifiedKey;
 use access::{AccountId, Caller, Principal};
 use async_trait::async_trait;
 use control::{Directory, KeyUse, SignedApi};
@@ -132,6 +133,13 @@ impl Identities {
     /// Whether `access_key` counts only with a session token.
     pub(crate) fn is_temporary(&self, access_key: &str) -> bool {
         keys::secret_keys::is_temporary(access_key) && access_key != self.own.access_key()
+    }
+
+    /// What the audit stream says of a verified signature, which came with `token`.
+    pub(crate) fn verified_key(&self, access_key: &str, token: Option<&str>) -> VerifiedKey {
+        let grant = token.and_then(|token| self.sessions()?.keys.open(access_key, token));
+        let parent_key = grant.as_ref().and_then(SessionGrant::parent).map(|parent| parent.access_key.clone());
+        VerifiedKey { access_key: access_key.to_owned(), parent_key: parent_key.unwrap_or_default() }
     }
 
     /// Whether these credentials of a root are [a command's](sessions::operator_credentials), or an import's. Only an operator makes either.

@@ -20,6 +20,7 @@ use subtle::ConstantTimeEq;
 
 use super::Edge;
 use super::admin_port::AdminClient;
+use crate::access_log::logged_request::LoggedRequest;
 use crate::auth::identity::{Identity, rights_unknown};
 use crate::auth::sessions::{Origin, Parent, SessionGrant, SessionKeys, TOKEN_HEADER};
 use crate::buckets::REPLY_TIMEOUT;
@@ -227,7 +228,12 @@ impl ConsoleEntry {
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         let source = proxies::source(&[], peer.ip(), true, &HeaderMap::new());
         let facts = self.0.facts("command", peer, None, source, admitted, super::ConnectionTable::new(1).add(0), Arc::default());
-        Ok(Box::pin(self.0.call(head, Body::from(body), facts, None)).await)
+        let mut logged = self.0.recorder.clone().map(|recorder| LoggedRequest::of_command(recorder, &head, &facts));
+        let response = Box::pin(self.0.call(head, Body::from(body), facts, None)).await;
+        if let Some(logged) = &mut logged {
+            logged.answered(&response);
+        }
+        Ok(response)
     }
 
     /// The path and query of a presigned GET that `host` accepts for `expires_s` seconds, at most a week.

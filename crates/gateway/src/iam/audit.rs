@@ -1,4 +1,4 @@
-//! The audit log's line for a change through the IAM API. It has the form of the admin port's lines.
+//! The audit log's line for a change through the IAM API. The call's record in the audit stream gets the same text.
 //!
 //! Always holds: a change that may have been made has a line, also if its client has left. Texts are quoted and escaped. Only a call that
 //! was allowed and valid gets here, so its parameters are bounded, and none is a secret.
@@ -7,8 +7,11 @@ use std::net::IpAddr;
 
 use http::StatusCode;
 
+use crate::audit::log_change;
+use crate::sts::CallNotes;
+
 /// It is logged when dropped.
-pub(super) struct AuditedCall {
+pub(super) struct AuditedCall<'a> {
     pub author: String,
     pub source: IpAddr,
     /// The action and its parameters.
@@ -16,15 +19,16 @@ pub(super) struct AuditedCall {
     /// The access key that the call makes. After a leak, it must be found.
     pub issued_key: Option<String>,
     pub status: Option<StatusCode>,
+    pub notes: &'a CallNotes,
 }
 
-impl AuditedCall {
+impl AuditedCall<'_> {
     pub(super) fn end(mut self, status: StatusCode) {
         self.status = Some(status);
     }
 }
 
-impl Drop for AuditedCall {
+impl Drop for AuditedCall<'_> {
     fn drop(&mut self) {
         let outcome = match self.status {
             Some(StatusCode::OK) => "done".to_owned(),
@@ -33,6 +37,7 @@ impl Drop for AuditedCall {
         };
         let is_refused = self.status.is_some_and(|status| status.is_client_error());
         self.change.extend(self.issued_key.iter().filter(|_| !is_refused).map(|access_key| format!(" gave {access_key}")));
-        tracing::info!(target: "audit", author = ?self.author, source = self.source.to_string(), change = ?self.change, ?outcome);
+        log_change(&self.author, &self.source.to_string(), &self.change, &outcome);
+        self.notes.change.get_or_init(|| (std::mem::take(&mut self.change), outcome));
     }
 }

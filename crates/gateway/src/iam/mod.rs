@@ -117,7 +117,7 @@ impl Iam {
         connection: &ConnectionHandle,
         notes: &CallNotes,
     ) -> Result<String, Fault> {
-        let (signer, holder) = self.authenticate(signature, received.headers).await?;
+        let (signer, holder) = self.authenticate(signature, received.headers, notes).await?;
         let (account, arn) = (holder.account().expect("a signer has an account"), notes.requester.get_or_init(|| holder.principal.arn()));
         connection.keep();
         screen.charge(connection, Payer::Signer(account)).await?;
@@ -146,7 +146,7 @@ impl Iam {
             return Ok(result);
         }
         let _turn = timeout_at(deadline, self.turn.lock()).await.map_err(|_| of_change(control::Error::Busy))?;
-        let mut audited = received.audited(format!("access key {} of {arn}{}", signature.access_key, signer.origin()));
+        let mut audited = received.audited(format!("access key {} of {arn}{}", signature.access_key, signer.origin()), notes);
         let change = |directory: &Directory, edit: &mut Edit| {
             let changed = run(directory, edit, &[]);
             if let Ok((_, Some(KeyChange::Issue { access_key, .. }))) = &changed {
@@ -163,9 +163,15 @@ impl Iam {
         })
     }
 
-    async fn authenticate<'a>(&self, signature: &CallSignature<'a>, headers: &HeaderMap) -> Result<(Signer<'a>, Arc<Caller>), Fault> {
+    async fn authenticate<'a>(
+        &self,
+        signature: &CallSignature<'a>,
+        headers: &HeaderMap,
+        notes: &CallNotes,
+    ) -> Result<(Signer<'a>, Arc<Caller>), Fault> {
         let (access_key, token) = (signature.access_key, sessions::token_of(headers));
         signature.verify(self.identities.signer(access_key).await?.secret_key())?;
+        notes.signer.get_or_init(|| self.identities.verified_key(access_key, token));
         let holder = self.identities.caller(access_key, token, SignedApi::Iam).await?;
         let grant = self.identities.sessions().zip(token).and_then(|(sessions, token)| sessions.keys.open(access_key, token));
         Ok((grant.map_or(Signer::Key(access_key), |grant| Signer::Session(Box::new(grant))), holder))
@@ -222,9 +228,9 @@ impl<'a> Received<'a> {
         Ok((Received { action, parameters, headers: &head.headers, circumstances, now_ms }, signature))
     }
 
-    fn audited(&self, author: String) -> AuditedCall {
+    fn audited<'n>(&self, author: String, notes: &'n CallNotes) -> AuditedCall<'n> {
         let change = format!("iam:{} {}", self.action.name(), self.parameters.to_json());
-        AuditedCall { author, source: self.circumstances.source.address, change, issued_key: None, status: None }
+        AuditedCall { author, source: self.circumstances.source.address, change, issued_key: None, status: None, notes }
     }
 }
 

@@ -1,8 +1,9 @@
 //! The latest requests of a gateway, for `keepstone trace`.
 //!
 //! Always holds: nothing is recorded unless a reader has asked within [`READER_GONE`]. No request waits for a reader: a slow one is told
-//! how many it missed. No header and no query is recorded, so no secret is.
+//! how many it missed.
 
+use crate::audit::AuditRecord;
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -14,32 +15,6 @@ const READER_GONE: Duration = Duration::from_secs(10);
 /// Requests that are kept, and that one page holds.
 const KEPT_MAX: usize = 16_384;
 const PAGE_MAX: usize = 4096;
-
-/// A request that has ended. A text is empty if the request had no such part.
-#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[serde(default)]
-pub struct TracedRequest {
-    /// When it ended, in milliseconds since 1970.
-    pub time_ms: u64,
-    pub request_id: String,
-    /// The client's IP address.
-    pub source: String,
-    /// The ARN of the verified signer.
-    pub requester: String,
-    /// The S3 operation, `Website`, or else the HTTP method.
-    pub operation: String,
-    pub bucket: String,
-    pub key: String,
-    /// `None`: the client left before the answer.
-    pub status: Option<u16>,
-    /// S3's error code.
-    pub error: String,
-    /// The announced length of the request's body, and what was sent of the answer's.
-    pub request_bytes: u64,
-    pub sent_bytes: u64,
-    /// From the head of the request to the end of the answer.
-    pub duration_us: u64,
-}
 
 /// Which requests a reader wants. All parts must match. The default matches everything.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
@@ -55,7 +30,7 @@ pub struct TraceFilter {
 /// One read of a [`Trace`].
 #[derive(Default, Debug, Serialize, Deserialize)]
 pub struct TracePage {
-    pub requests: Vec<Arc<TracedRequest>>,
+    pub requests: Vec<Arc<AuditRecord>>,
     /// Where the next read begins.
     pub next: u64,
     /// Requests that were forgotten before this read, whether or not they match.
@@ -75,11 +50,11 @@ struct KeptRequests {
     /// The number of the next request. It begins at the clock in microseconds, so that no cursor is valid across a restart.
     end: u64,
     first: u64,
-    requests: VecDeque<Arc<TracedRequest>>,
+    requests: VecDeque<Arc<AuditRecord>>,
 }
 
 impl Trace {
-    pub(crate) fn record(&self, request: impl FnOnce() -> TracedRequest) {
+    pub(crate) fn record(&self, request: impl FnOnce() -> AuditRecord) {
         if !self.is_read.load(Ordering::Relaxed) {
             return;
         }
@@ -123,7 +98,7 @@ impl Trace {
 }
 
 impl TraceFilter {
-    fn matches(&self, request: &TracedRequest) -> bool {
+    fn matches(&self, request: &AuditRecord) -> bool {
         let has_status = |(least, greatest): &(u16, u16)| request.status.is_some_and(|status| (*least..=*greatest).contains(&status));
         self.bucket.as_ref().is_none_or(|bucket| *bucket == request.bucket)
             && self.account.as_deref().is_none_or(|account| request.requester.split(':').nth(4) == Some(account))
@@ -143,7 +118,7 @@ mod tests {
         trace.record(|| unreachable!("there is no reader"));
         let mut cursor = trace.read(None, &all).next;
         let numbers = 0..KEPT_MAX as u64 + 7;
-        numbers.clone().for_each(|duration_us| trace.record(|| TracedRequest { duration_us, ..TracedRequest::default() }));
+        numbers.clone().for_each(|duration_us| trace.record(|| AuditRecord { duration_us, ..AuditRecord::default() }));
         assert_eq!(trace.read(Some(cursor), &TraceFilter { duration_us_min: numbers.end - 2, ..all.clone() }).requests.len(), 2);
         let (mut seen, mut missed) = (Vec::new(), 0);
         for _ in 0..=KEPT_MAX / PAGE_MAX {

@@ -438,7 +438,8 @@ impl Operations {
     pub(super) async fn delete_objects(&self, req: S3Request<DeleteObjectsInput>) -> S3Result<S3Response<DeleteObjectsOutput>> {
         let S3Request { input, headers, extensions, .. } = req;
         let headers = &headers;
-        let notes = extensions.get::<BodyNotes>();
+        // The admin port passes notes of its own.
+        let notes = &extensions.get::<BodyNotes>().cloned().unwrap_or_default();
         let mut objects = input.delete.objects;
         if objects.is_empty() || objects.len() > DELETE_OBJECTS_MAX {
             return Err(s3_error!(
@@ -457,16 +458,15 @@ impl Operations {
         if objects.iter().any(|object| object.version_id.is_none() && may_delete(object)) {
             self.confirm_versioning(bucket).await?;
         }
-        if let Some(notes) = notes {
-            // For the admin port's audit log. The keys are noted first, as the request may be cancelled halfway.
-            notes.begin_deletions(&objects);
+        // The keys are noted first, as the request may be cancelled halfway.
+        notes.begin_deletions(&objects);
+        if let Some(facts) = self.permit.facts() {
+            facts.notes.batch.get_or_init(|| notes.clone());
         }
         let results = futures::stream::iter(objects.into_iter().enumerate().map(|(index, object)| async move {
             let operations = self.under(self.permit.for_deletion(&object.key, object.version_id.as_deref()));
             let result = operations.delete_one(bucket, &object, headers).await;
-            if let Some(notes) = notes {
-                notes.end_deletion(index, result.as_ref().err());
-            }
+            notes.end_deletion(index, result.as_ref().map(|done| done.version.as_deref().filter(|_| done.marker)));
             (object, result)
         }));
         // `buffered` keeps the results in the order of the request.
@@ -488,9 +488,6 @@ impl Operations {
         let mut deleted = Vec::new();
         let mut errors = Vec::new();
         for (object, result) in results {
-            if let Some(facts) = self.permit.facts() {
-                facts.notes.deletion(&view, &object.key, object.version_id.as_deref(), result.as_ref().err());
-            }
             match result {
                 Ok(done) => deleted.push(DeletedObject {
                     key: Some(xml_text::fit(&object.key)),

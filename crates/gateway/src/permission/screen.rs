@@ -78,6 +78,8 @@ impl Screen {
                 if !self.identities.is_temporary(access_key) {
                     facts.connection.keep();
                 }
+                // Before the look-up, which refuses an expired key. After a leak, its attempts matter too.
+                facts.notes.signer.get_or_init(|| self.identities.verified_key(access_key, token));
                 let caller = self.identities.caller(access_key, token, control::SignedApi::S3).await?;
                 facts.connection.keep();
                 facts.requester.get_or_init(|| caller.principal.arn());
@@ -169,6 +171,9 @@ impl Screen {
             _ if is_anonymous => return Err(error::access_denied()),
             (Some(_), None) => {}
             (None, _) => permit.screen_account()?,
+        }
+        if let Some(facts) = permit.facts() {
+            facts.notes.permitted.get_or_init(|| ());
         }
         extensions.insert(Arc::new(permit));
         Ok(())

@@ -1,4 +1,4 @@
-//! What the body of a request asked for, and what came of it, for the audit log of the admin port.
+//! What the body of a request asked for, and what came of it, for the audit stream and the access logs.
 
 use bytes::Bytes;
 use s3s::S3Error;
@@ -6,22 +6,26 @@ use s3s::dto::ObjectIdentifier;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// An extension of a request. The gateway fills it as it goes, so it also tells of a request that was interrupted. Clones share the notes.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, Debug)]
 pub struct BodyNotes(Arc<Mutex<State>>);
 
-#[derive(Default)]
+#[derive(Default, Debug)]
 struct State {
     document: Bytes,
     deletions: Vec<NotedDeletion>,
 }
 
 /// One entry of a DeleteObjects. Its texts are the client's, unchecked.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct NotedDeletion {
     pub key: String,
     pub version: Option<String>,
-    /// With S3's error code. `None`: not known, so it may have been deleted.
-    pub outcome: Option<Result<(), String>>,
+    /// The version id of the delete marker that it has made or removed.
+    pub marker: Option<String>,
+    /// 204 if it was deleted. `None`: not known, so it may have been.
+    pub status: Option<u16>,
+    /// S3's error code, or empty.
+    pub error: String,
 }
 
 impl BodyNotes {
@@ -40,16 +44,30 @@ impl BodyNotes {
     }
 
     pub(crate) fn begin_deletions(&self, objects: &[ObjectIdentifier]) {
-        let begun =
-            |object: &ObjectIdentifier| NotedDeletion { key: object.key.clone(), version: object.version_id.clone(), outcome: None };
+        let begun = |object: &ObjectIdentifier| NotedDeletion {
+            key: object.key.clone(),
+            version: object.version_id.clone(),
+            ..NotedDeletion::default()
+        };
         self.state().deletions = objects.iter().map(begun).collect();
     }
 
-    pub(crate) fn end_deletion(&self, index: usize, error: Option<&S3Error>) {
-        self.state().deletions[index].outcome = Some(error.map_or(Ok(()), |error| Err(error.code().as_str().to_owned())));
+    /// A success may name a delete marker.
+    pub(crate) fn end_deletion(&self, index: usize, outcome: Result<Option<&str>, &S3Error>) {
+        let (status, error) = status_and_code(204, outcome.err());
+        let deletion = &mut self.state().deletions[index];
+        deletion.marker = outcome.ok().flatten().map(str::to_owned);
+        deletion.status = Some(status);
+        deletion.error = error;
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().expect("nothing panics under this lock")
     }
+}
+
+/// How a part of a request has ended: with `success` and no code, or as `error` says.
+pub(super) fn status_and_code(success: u16, error: Option<&S3Error>) -> (u16, String) {
+    let Some(error) = error else { return (success, String::new()) };
+    (error.status_code().map_or(500, |status| status.as_u16()), error.code().as_str().to_owned())
 }

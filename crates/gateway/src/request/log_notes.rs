@@ -1,10 +1,12 @@
-//! What the screen and the operations tell the access log about a request. Nothing is noted for a bucket that is not logged.
+//! What the screen and the operations tell the access log and the audit stream about a request.
 
 use std::sync::{Mutex, OnceLock};
 
 use control::BucketView;
 use s3s::S3Error;
 
+use super::body_notes::{BodyNotes, status_and_code};
+use crate::audit::VerifiedKey;
 use crate::buckets::logging::Log;
 
 /// The notes of one request.
@@ -12,10 +14,15 @@ use crate::buckets::logging::Log;
 pub(crate) struct Notes {
     /// The log of the request's bucket, once that was looked up.
     pub(crate) log: OnceLock<Option<Log>>,
+    pub(crate) signer: OnceLock<VerifiedKey>,
+    /// Set once the request has passed the screen. Until then it has changed nothing.
+    pub(crate) permitted: OnceLock<()>,
+    /// Set once a DeleteObjects has begun with its keys.
+    pub(crate) batch: OnceLock<BodyNotes>,
     others: Mutex<Vec<OtherKey>>,
 }
 
-/// A key that a request names beside its own. It gets a line too.
+/// A key that a request names beside its own, in a bucket that is logged. It gets a line too.
 #[derive(Debug)]
 pub(crate) struct OtherKey {
     pub log: Log,
@@ -34,30 +41,28 @@ impl Notes {
 
     /// The request looked up the source of its copy.
     pub(crate) fn source(&self, view: &BucketView, key: &str, version: Option<&str>, error: Option<&S3Error>) {
-        self.other(("REST.COPY.OBJECT_GET", 200), view, key, version, error);
-    }
-
-    /// The request dealt with one key of its DeleteObjects.
-    pub(crate) fn deletion(&self, view: &BucketView, key: &str, version: Option<&str>, error: Option<&S3Error>) {
-        self.other(("BATCH.DELETE.OBJECT", 204), view, key, version, error);
-    }
-
-    fn other(
-        &self,
-        (operation, success): (&'static str, u16),
-        view: &BucketView,
-        key: &str,
-        version: Option<&str>,
-        error: Option<&S3Error>,
-    ) {
         let Some(log) = Log::of(view) else { return };
-        let status = error.map_or(success, |error| error.status_code().map_or(500, |status| status.as_u16()));
-        let error = error.map_or("", |error| error.code().as_str()).to_owned();
-        let other = OtherKey { log, operation, key: key.to_owned(), version: version.unwrap_or_default().to_owned(), status, error };
+        let (status, error) = status_and_code(200, error);
+        let version = version.unwrap_or_default().to_owned();
+        let other = OtherKey { log, operation: "REST.COPY.OBJECT_GET", key: key.to_owned(), version, status, error };
         self.others.lock().expect("no holder panics").push(other);
     }
 
+    /// The source of a copy, or the keys that a DeleteObjects has dealt with.
     pub(crate) fn take_others(&self) -> Vec<OtherKey> {
-        std::mem::take(&mut self.others.lock().expect("no holder panics"))
+        let mut others = std::mem::take(&mut *self.others.lock().expect("no holder panics"));
+        if let (Some(Some(log)), Some(batch)) = (self.log.get(), self.batch.get()) {
+            others.extend(batch.deletions().into_iter().filter_map(|deletion| {
+                Some(OtherKey {
+                    log: log.clone(),
+                    operation: "BATCH.DELETE.OBJECT",
+                    status: deletion.status?,
+                    key: deletion.key,
+                    version: deletion.version.unwrap_or_default(),
+                    error: deletion.error,
+                })
+            }));
+        }
+        others
     }
 }

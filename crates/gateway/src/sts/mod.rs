@@ -22,6 +22,7 @@ use runtime::time::now;
 use s3s::path::S3Path;
 use s3s::{Body, HttpResponse};
 
+use crate::audit::VerifiedKey;
 use crate::auth::identity::{Identities, Identity, rights_unknown};
 use crate::auth::sessions::{self, AssumedRole, Origin, Parent, SessionGrant, Sessions};
 use crate::body::BodyError;
@@ -46,12 +47,15 @@ pub(crate) struct Sts {
     refresher: Refresher,
 }
 
-/// What a call of STS or IAM has turned out to be, for the metrics and the trace.
+/// What a call of STS or IAM has turned out to be, for the metrics, the trace and the audit stream.
 #[derive(Default)]
 pub(crate) struct CallNotes {
     pub action: OnceLock<&'static str>,
     /// The caller's ARN, once its signature is verified.
     pub requester: OnceLock<String>,
+    pub signer: OnceLock<VerifiedKey>,
+    /// Of a change through IAM: its text and its outcome.
+    pub change: OnceLock<(String, String)>,
 }
 
 /// A call that was read.
@@ -193,8 +197,9 @@ impl Sts {
         let signature = CallSignature::of("sts", received.head, &received.query, &received.form, received.now_ms)?;
         let signer = self.identities.signer(signature.access_key).await?;
         signature.verify(signer.secret_key())?;
-        let caller =
-            self.identities.caller(signature.access_key, sessions::token_of(&received.head.headers), control::SignedApi::Sts).await?;
+        let token = sessions::token_of(&received.head.headers);
+        received.notes.signer.get_or_init(|| self.identities.verified_key(signature.access_key, token));
+        let caller = self.identities.caller(signature.access_key, token, control::SignedApi::Sts).await?;
         received.notes.requester.get_or_init(|| caller.principal.arn());
         Ok((signer, caller))
     }

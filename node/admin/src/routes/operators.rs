@@ -4,7 +4,7 @@
 //! another's password, so no token can turn itself into one.
 
 use super::sessions::{OpenedSession, SCOPE};
-use crate::audit::{self, AuditedChange};
+use crate::audit::{AuditedChange, ChangeAuthor};
 use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::Text;
@@ -21,15 +21,15 @@ pub(super) const OPERATOR: Fields = &[("name", Text), SCOPE, ("password_set_ms",
 pub(super) async fn log_in_with_password(call: &Call) -> Outcome<OpenedSession> {
     let Some(login) = authenticate(call, call.text("name").trim()).await? else {
         // Not the claimed name: it may be a password in the wrong field.
-        audit::log(audit::UNKNOWN, &call.source.to_string(), "login", "failed with 403");
+        ChangeAuthor::unknown(&call.state.audit, call.source).log("login", "failed with 403");
         return Err(Fault::forbidden("the name or the password is wrong"));
     };
-    audit::log(&format!("operator {}", login.name), &call.source.to_string(), "login", "done");
+    ChangeAuthor::operator(&call.state.audit, format!("operator {}", login.name), call.source).log("login", "done");
     Ok(OpenedSession::new(call, Credential::Login(login), None))
 }
 
 pub(super) async fn change_password(call: &Call) -> Outcome<OpenedSession> {
-    let audited = AuditedChange::begin(call.session().author(), call.source, "change of password".to_owned());
+    let audited = AuditedChange::begin(call.session().change_author(&call.state, call.source), "change of password".to_owned());
     let outcome = replace_password(call).await;
     audited.end(outcome.as_ref().map_or_else(|fault| fault.0, |_| StatusCode::OK));
     outcome

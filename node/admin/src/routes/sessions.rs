@@ -1,12 +1,13 @@
 //! Routes for logins and tokens.
 
+use crate::audit::{AuditedChange, ChangeAuthor};
 use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::{Object, OneOf, Secret, Text, Whole};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
 use crate::session::{Claim, Credential, Rights};
 use crate::state::ANSWER_WAIT;
-use crate::{audit, objects, sign_outs};
+use crate::{objects, sign_outs};
 use control::directory::accounts::{KeyOwner, User};
 use control::directory::roles::Role;
 use keys::admin_token::AdminToken;
@@ -92,11 +93,12 @@ pub(super) async fn log_in(call: &Call) -> Outcome<OpenedSession> {
     logins.admit(call.source, wall_ms())?;
     let Some(proof) = gateway.log_in(call.text("access_key").trim(), call.text("secret_key").trim()).await? else {
         // Not the claimed key: it may be a secret in the wrong field.
-        audit::log(audit::UNKNOWN, &call.source.to_string(), "login", "failed with 403");
+        ChangeAuthor::unknown(&call.state.audit, call.source).log("login", "failed with 403");
         return Err(Fault::forbidden("the access key or the secret key is wrong, or the key is disabled"));
     };
     logins.forgive(call.source);
-    audit::log(&format!("access key {}", proof.access_key()), &call.source.to_string(), "login", "done");
+    let name = format!("access key {}", proof.access_key());
+    ChangeAuthor::user(&call.state.audit, name, call.source, Some(proof.access_key())).log("login", "done");
     Ok(OpenedSession::new(call, Credential::Key(proof), None))
 }
 
@@ -106,7 +108,7 @@ pub(super) async fn log_in_with_token(call: &Call) -> Outcome<OpenedSession> {
     if session.id.is_some() {
         return Err(Fault::invalid("a session cannot begin another: send a stored token"));
     }
-    audit::log(&session.author(), &call.source.to_string(), "login", "done");
+    session.change_author(&call.state, call.source).log("login", "done");
     Ok(OpenedSession::new(call, session.credential.clone(), session.credential_ends_ms))
 }
 
@@ -114,7 +116,7 @@ pub(super) async fn log_out(call: &Call) -> Outcome<Done> {
     let session = call.session();
     let id = session.id.ok_or_else(|| Fault::invalid("a stored token is no session: `keepstone token remove` ends it"))?;
     call.state.logins.admit_change(&session.author(), wall_ms())?;
-    let audited = audit::AuditedChange::begin(session.author(), call.source, "logout".to_owned());
+    let audited = AuditedChange::begin(session.change_author(&call.state, call.source), "logout".to_owned());
     let outcome = done(sign_outs::end(call.operator().control(), &session.realm(), id).await);
     audited.end(outcome.as_ref().map_or_else(|fault| fault.0, |_| http::StatusCode::OK));
     outcome

@@ -5,7 +5,7 @@
 //! address of the sign-on that began its attempt.
 
 use super::sessions::{OpenedSession, SCOPE};
-use crate::audit;
+use crate::audit::ChangeAuthor;
 use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::{Flag, List, Object, OneOf, Secret, Text};
@@ -102,11 +102,16 @@ pub(crate) fn pass_answer(uri: &Uri) -> Option<HttpResponse> {
 }
 
 pub(crate) async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
-    let source = call.source.to_string();
     call.state.logins.admit(call.source, wall_ms())?;
-    let log_failure = |fault: &Fault| audit::log(audit::UNKNOWN, &source, "login", &format!("failed with {}", fault.0.as_u16()));
+    let log_failure =
+        |fault: &Fault| ChangeAuthor::unknown(&call.state.audit, call.source).log("login", &format!("failed with {}", fault.0.as_u16()));
     let SignedOnUser { name, subject, voucher, scope, roles, claim_names } = identify(call).await.inspect_err(log_failure)?;
-    let (author, mut sessions) = (session::signed_on_author(call.text("sign_on"), &name, &subject), Vec::new());
+    let author = session::signed_on_author(call.text("sign_on"), &name, &subject);
+    let author = match scope {
+        Some(_) => ChangeAuthor::operator(&call.state.audit, author, call.source),
+        None => ChangeAuthor::user(&call.state.audit, author, call.source, None),
+    };
+    let mut sessions = Vec::new();
     if let Some(scope) = scope {
         let login = Credential::Login(Login { name: name.clone(), scope, voucher, subject: Some(subject) });
         sessions.push(OfferedSession { scope: scope.name(), role: None, opened: OpenedSession::new(call, login, None) });
@@ -116,13 +121,13 @@ pub(crate) async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
         sessions.push(OfferedSession { scope: "user", role, opened: OpenedSession::new(call, Credential::Key(proof), ends_ms) });
     }
     if sessions.is_empty() {
-        audit::log(&author, &source, "login", &format!("failed with 403; claims: {claim_names}"));
+        author.log("login", &format!("failed with 403; claims: {claim_names}"));
         let advice = format!("Ask the store's operator. These claims arrived: {claim_names}");
         return Err(Fault::forbidden(&format!("the provider knows you as {name}, but no role here trusts you. {advice}")));
     }
     call.state.logins.forgive(call.source);
     let given = sessions.iter().map(|one| one.role.as_ref().map_or_else(|| format!("scope {}", one.scope), |role| format!("role {role}")));
-    audit::log(&author, &source, &format!("login gave {}", Vec::from_iter(given).join(", ")), "done");
+    author.log(&format!("login gave {}", Vec::from_iter(given).join(", ")), "done");
     Ok(OfferedSessions { sessions })
 }
 

@@ -18,6 +18,7 @@ use crate::monitoring::{self, ListenerState};
 use crate::splitting::Splitter;
 use control::partitions::SplitDesk;
 use control::{Bootstrap, DeletionDeferral, Heartbeat};
+use gateway::audit::AuditStream;
 use keys::secret_keys::SecretKeys;
 use metadata::Walks;
 use node_backup::{BackupClient, CopyKeeper};
@@ -57,6 +58,7 @@ pub(super) struct Launch<'a> {
     pub follower: Arc<MapFollower>,
     splitter: Splitter,
     missing_voters: watch::Sender<MissingVoters>,
+    pub audit: Arc<AuditStream>,
     pub tasks: Vec<Task<()>>,
 }
 
@@ -126,7 +128,14 @@ impl<'a> Launch<'a> {
         let splitter =
             Splitter::new(host.clone(), follower.control.clone(), desk, table_follower, follower.splits.clone(), stores.meters.clone());
         tasks.push(task::spawn(splitter.clone().run(job("split-partitions"))));
-        Launch { settings, stores, follower, splitter, missing_voters: found, tasks }
+        let audit = audit_stream(settings, &follower);
+        Launch { settings, stores, follower, splitter, missing_voters: found, audit, tasks }
+    }
+
+    /// Writes the audit stream. The task is not among the others, because it must outlive them at a stop.
+    pub(super) fn write_audit(&self) -> Task<()> {
+        let audit = self.audit.clone();
+        self.job("write-audit").spawn_vital(async move { audit.run().await })
     }
 
     /// Compares the notes `reached` with the groups, and keeps them current.
@@ -141,7 +150,9 @@ impl<'a> Launch<'a> {
         let (every, day_ms) = (self.settings.lifecycle_every, self.settings.gateway.day_ms);
         let drive_table = self.follower.drive_table.clone();
         let disks = move || drive_table.disks_for_notes();
-        let (walker, expiries) = repair::walk_for_expiry(self.control(), self.walks(), every, day_ms, self.led(), disks);
+        let audit = self.audit.clone();
+        let missed = move |since_ms| audit.note_missed_expiries(since_ms);
+        let (walker, expiries) = repair::walk_for_expiry(self.control(), self.walks(), every, day_ms, self.led(), disks, missed);
         self.tasks.push(walker);
         self.tasks.push(task::spawn(repair::seed_usage(self.control(), self.walks(), self.led())));
         if is_new_cluster {
@@ -215,6 +226,7 @@ impl<'a> Launch<'a> {
         self.tasks.push(storage::scrub(storage.clone(), settings.scrub_within, rounds.clone()));
         let reporter = Reporter::new(self.follower.drive_table.clone(), host, storage, repairer, rounds, take(&mut member.not_in_force));
         reporter.note_control(self.control());
+        reporter.note_audit(self.audit.clone());
         reporter.note_stand_ins(settings.stand_ins);
         reporter.note_state_folder(Arc::downgrade(&self.follower.state_folder));
         reporter.note_address_overrides(self.follower.addresses.overrides.clone());
@@ -363,7 +375,8 @@ impl<'a> Launch<'a> {
         let admissions = Admissions::start(self.follower.clone(), settings, held);
         let check =
             FingerprintCheck { control: self.control(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
-        let serving = serve_s3(settings.gateway.clone(), self.control(), host.client(), shards, keys, local, ready);
+        let gateway = gateway::Settings { audit: Some(self.audit.clone()), ..settings.gateway.clone() };
+        let serving = serve_s3(gateway, self.control(), host.client(), shards, keys, local, ready);
         let rising = self.stores.level_gate.has_base().then(|| self.control());
         self.tasks.push(self.job("serve-s3").spawn_vital(async move {
             if let Some(control) = rising {
@@ -404,6 +417,18 @@ impl<'a> Launch<'a> {
     fn led(&self) -> impl Fn() -> Vec<GroupId> + Clone + Send + Sync + use<> {
         self.splitter.led()
     }
+}
+
+/// A stream on the node's drives, and on its state folder if no drive has room.
+fn audit_stream(settings: &Settings, follower: &MapFollower) -> Arc<AuditStream> {
+    // Weak: a reader must not keep the folders of a stopped node locked.
+    let drive_table = Arc::downgrade(&follower.drive_table);
+    let state_folder = Arc::downgrade(&follower.state_folder);
+    Arc::new(AuditStream::new(settings.audit, move || {
+        let mut disks = drive_table.upgrade().map(|table| table.disks()).unwrap_or_default();
+        disks.extend(state_folder.upgrade().and_then(|folder| folder.disk()));
+        disks
+    }))
 }
 
 /// Keeps the report's list of ignored settings current: a command may bring the map into line with the file.

@@ -47,8 +47,9 @@ impl Bench {
     pub(super) async fn walks_with_rests(&mut self) -> Verdict {
         self.state().time_ms = START_MS;
         self.state().lifecycles.insert((PARTITIONS[0], BucketId(1)), Lifecycle { due: [0].into(), ..Lifecycle::default() });
-        self.tasks
-            .push(repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(1), DAY_MS, || vec![PARTITIONS[0]], Vec::new).0);
+        self.tasks.push(
+            repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(1), DAY_MS, || vec![PARTITIONS[0]], Vec::new, drop).0,
+        );
         for calls in 1..=3 {
             self.hold(Call::Walk).await?;
             // After a second the client would send the call again.
@@ -75,7 +76,16 @@ impl Bench {
             self.state().lifecycles.insert((partition, bucket), lifecycle);
         }
         self.tasks.push(
-            repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(EVERY), DAY_MS, move || vec![first, second], Vec::new).0,
+            repair::walk_for_expiry(
+                self.control.clone(),
+                self.walks.clone(),
+                secs(EVERY),
+                DAY_MS,
+                move || vec![first, second],
+                Vec::new,
+                drop,
+            )
+            .0,
         );
         // Each second makes one revision.
         for elapsed in 0..LASTS {

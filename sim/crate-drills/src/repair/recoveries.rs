@@ -23,7 +23,8 @@ impl Bench {
         self.state().time_ms = 1;
         self.state().lifecycles.insert(of, Lifecycle { due: [0].into(), ..Lifecycle::default() });
         self.recover(of.0);
-        self.tasks.push(repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(1), DAY_MS, move || vec![of.0], Vec::new).0);
+        self.tasks
+            .push(repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(1), DAY_MS, move || vec![of.0], Vec::new, drop).0);
         // While cluster time stands, a round takes 50 s.
         self.throughout(60, "nothing expires", |bench| !bench.state().lifecycles[&of].due.is_empty()).await?;
         self.lift_obstacles();

@@ -56,8 +56,9 @@ impl Bench {
         self.state().removed.push(removed);
 
         self.tasks.push(self.collector().run(move || vec![partition], BTreeSet::new));
-        self.tasks
-            .push(repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(1), DAY_MS, move || vec![partition], Vec::new).0);
+        self.tasks.push(
+            repair::walk_for_expiry(self.control.clone(), self.walks.clone(), secs(1), DAY_MS, move || vec![partition], Vec::new, drop).0,
+        );
         self.tasks.push(self.keeper.inventory().remove_volumes(self.keeper.losses().clone(), || true));
         self.audit(10, 4);
         self.keep(NEVER, NEVER).await;

@@ -144,6 +144,7 @@ fn node_settings(
         scrub_within: Duration::from_secs(86_400 * u64::from(config.file.repair.scrub_days.max(1))),
         collect_after: settings::collect_after(&config.file.repair)?,
         rpc_listen: config.file.rpc.listen,
+        audit: config.file.audit_settings(),
         auto_failover: config.file.auto_failover,
         single_copy_writes: config.file.single_copy_writes,
         ..folders.node_settings(config.secrets.clone(), cluster, gateway)

@@ -11,6 +11,7 @@ pub(crate) use key_flags::HiddenSecret;
 use crate::cli::commands::getting_started::apply::{self, Declaration, DeclaredBucket};
 use crate::cli::endpoint::served;
 use crate::cli::flags::admin_flags::{AdminFlags, NEEDS_TLS};
+use crate::cli::flags::audit_flags::AuditFlags;
 use crate::cli::flags::leniency::LeniencyFlags;
 use crate::cli::flags::mirror_flags::MirrorFlags;
 use crate::cli::flags::{duration, variables};
@@ -85,6 +86,8 @@ pub(crate) struct ServeFlags {
     pub leniency: LeniencyFlags,
     #[command(flatten)]
     mirror: MirrorFlags,
+    #[command(flatten)]
+    audit: AuditFlags,
     #[command(flatten)]
     websites: WebsiteFlags,
     /// Where others reach S3, for the links that the console shares. Default: the address of the S3 endpoint
@@ -376,6 +379,7 @@ impl Store {
             addresses,
             rpc_listen: self.flags.rpc_listen,
             zone: self.flags.zone.clone(),
+            audit: self.flags.audit.settings(),
             auto_failover: self.flags.mirror.fails_over_by_itself(),
             single_copy_writes: self.flags.mirror.takes_single_copies(),
             secret_keeper: watch.keeper.for_node(),

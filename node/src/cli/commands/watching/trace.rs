@@ -5,7 +5,8 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, output};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use gateway::admin::{TraceFilter, TracedRequest};
+use gateway::admin::TraceFilter;
+use gateway::audit::AuditRecord;
 use gateway::gate::signing::format_iso;
 use protocol::NodeId;
 use runtime::time::{now, sleep};
@@ -42,7 +43,7 @@ pub(crate) struct Flags {
 #[derive(Serialize)]
 struct TraceLine<'a> {
     #[serde(flatten)]
-    request: &'a TracedRequest,
+    request: &'a AuditRecord,
     node: NodeId,
 }
 
@@ -95,11 +96,11 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     Ok(())
 }
 
-fn line(node: NodeId, request: &TracedRequest, json: bool) -> String {
+fn line(node: NodeId, request: &AuditRecord, json: bool) -> String {
     if json {
         return output::json(&TraceLine { request, node });
     }
-    let TracedRequest { time_ms, request_id, source, requester, operation, bucket, key, request_bytes, sent_bytes, .. } = request;
+    let AuditRecord { time_ms, request_id, source, requester, operation, bucket, key, request_bytes, sent_bytes, .. } = request;
     let status = request.status.map_or("abandoned".to_owned(), |status| format!("{status} {}", request.error).trim_end().to_owned());
     let (time, ms) = (format_iso(*time_ms).replace('Z', &format!(".{:03}Z", time_ms % 1000)), request.duration_us as f64 / 1000.0);
     // Quoted: a client chose the key, and a terminal shows it.

@@ -1,0 +1,145 @@
+//! [`AuditStream`]: the audit stream of one node, as the rest of the node uses it.
+//!
+//! Always holds: only [`AuditStream::run`] writes. Readers and a stop ask it for a round and wait, so giving up loses nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use runtime::disk::Disk;
+use runtime::sync::{Semaphore, watch};
+use runtime::time::{timeout, wall_ms};
+
+use super::gap::{AuditGap, GapCause};
+use super::query::{AuditPage, AuditQuery};
+use super::queue::{AuditQueue, WriteRound};
+use super::reader::read_page;
+use super::record::AuditRecord;
+use super::ring::AuditRing;
+use super::settings::{AuditMode, AuditSettings};
+use super::writer::{AuditWriter, RingProgress};
+
+/// The pause after a round, which bounds the syncs of a busy node.
+const WRITE_EVERY: Duration = Duration::from_secs(1);
+/// Without new records, the next round comes after this long, or sooner if the last one has failed. Only one a day touches a drive.
+const IDLE_PAUSE: Duration = Duration::from_hours(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const READ_WAIT: Duration = Duration::from_secs(9);
+const STOP_WAIT: Duration = Duration::from_secs(5);
+/// Pages that are read at once. Others wait for their turn.
+const READERS_MAX: usize = 3;
+
+/// The drives of a node at present.
+type Disks = Box<dyn Fn() -> Vec<Arc<dyn Disk>> + Send + Sync>;
+
+/// It takes records from its creation on, and needs no other node.
+pub struct AuditStream {
+    settings: AuditSettings,
+    disks: Disks,
+    started_ms: u64,
+    queue: AuditQueue,
+    /// `None` until the first round has ended.
+    written: watch::Sender<Option<WrittenRound>>,
+    readers: Semaphore,
+}
+
+#[derive(Clone)]
+struct WrittenRound {
+    ticket: u64,
+    rings: [RingProgress; 3],
+}
+
+impl AuditStream {
+    /// The files go to the first of `disks` that has room. Nothing is written unless the stream is [run](Self::run).
+    pub fn new(settings: AuditSettings, disks: impl Fn() -> Vec<Arc<dyn Disk>> + Send + Sync + 'static) -> AuditStream {
+        AuditStream {
+            settings,
+            disks: Box::new(disks),
+            started_ms: wall_ms(),
+            queue: AuditQueue::default(),
+            written: watch::channel(None).0,
+            readers: Semaphore::new(READERS_MAX),
+        }
+    }
+
+    /// What is recorded. Every decision about a record asks here.
+    pub fn mode(&self) -> AuditMode {
+        self.settings.mode
+    }
+
+    /// Queues a record, unless its ring is off. Never waits.
+    pub fn record(&self, ring: AuditRing, record: AuditRecord) {
+        if ring.is_recorded(self.mode()) {
+            self.queue.push(ring, &record.bounded());
+        }
+    }
+
+    /// Lifecycle rules may have removed objects since `since_ms` that are in no record.
+    pub fn note_missed_expiries(&self, since_ms: u64) {
+        if AuditRing::Deletions.is_recorded(self.mode()) {
+            self.queue.push_gap(AuditRing::Deletions, AuditGap::between(since_ms, wall_ms(), GapCause::ExpiriesMissed));
+        }
+    }
+
+    /// Writes the records until the stream is [stopped](Self::stop). Call it once.
+    #[runtime::boxed]
+    pub async fn run(&self) {
+        let mut writer = AuditWriter::recover(self.settings, &self.open_disks(), &self.queue, self.started_ms).await;
+        loop {
+            let WriteRound { batches, ticket, is_last } = self.queue.take();
+            let off_since_ms = AuditRing::ALL.map(|ring| self.off_since_ms(ring));
+            writer.write(&self.open_disks(), &self.queue, batches, off_since_ms, is_last).await;
+            // After the last round, no caller has anything to wait for.
+            self.written.send_replace(Some(WrittenRound { ticket: if is_last { u64::MAX } else { ticket }, rings: writer.progress() }));
+            if is_last {
+                return;
+            }
+            let _ = timeout(WRITE_EVERY, self.queue.urgent.notified()).await;
+            let _ = timeout(if writer.is_behind() { RETRY_PAUSE } else { IDLE_PAUSE }, self.queue.filled.notified()).await;
+        }
+    }
+
+    /// Writes what waits, and notes that the node stops in order. Without this, its next start reports a gap. Later records are not kept.
+    pub async fn stop(&self) {
+        if timeout(STOP_WAIT, self.round(self.queue.ask_for_round(true))).await.is_err() {
+            tracing::warn!("the last audit records may be lost: their drive does not answer");
+        }
+    }
+
+    /// One page. A first page waits for the writer, so that it knows every request that has ended. The error is a text for the operator.
+    #[runtime::boxed]
+    pub async fn read(&self, query: &AuditQuery) -> Result<AuditPage, String> {
+        let read = async {
+            let ticket = if query.cursor.is_none() { self.queue.ask_for_round(false) } else { 0 };
+            let mut progress = self.round(ticket).await.rings[query.ring as usize].clone();
+            progress.gaps.extend(self.off_since_ms(query.ring).map(|since_ms| AuditGap::between(since_ms, wall_ms(), GapCause::Off)));
+            let _turn = self.readers.acquire().await.expect("the semaphore is never closed");
+            AuditPage { mode: self.mode(), ..read_page(&self.open_disks(), query, progress).await }
+        };
+        timeout(READ_WAIT, read).await.map_err(|_| "its audit records cannot be read now: a drive is slow, or has many readers".to_owned())
+    }
+
+    /// When this run last lost a record, or found at its start that the last run has. In milliseconds since 1970.
+    pub fn last_gap_ms(&self) -> Option<u64> {
+        self.queue.last_gap_ms()
+    }
+
+    /// The records that this run has dropped.
+    pub fn dropped(&self) -> u64 {
+        self.queue.dropped()
+    }
+
+    /// Waits for the end of a round that has at least this ticket.
+    async fn round(&self, ticket: u64) -> WrittenRound {
+        let mut rounds = self.written.subscribe();
+        let round = rounds.wait_for(|round| round.as_ref().is_some_and(|round| round.ticket >= ticket)).await;
+        round.expect("the sender is held here").clone().expect("waited for")
+    }
+
+    fn off_since_ms(&self, ring: AuditRing) -> Option<u64> {
+        (!ring.is_recorded(self.mode())).then_some(self.started_ms)
+    }
+
+    fn open_disks(&self) -> Vec<Arc<dyn Disk>> {
+        (self.disks)().into_iter().filter(|disk| disk.closed().is_none()).collect()
+    }
+}
