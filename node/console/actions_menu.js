@@ -1,7 +1,9 @@
 // What can be done to an object, a folder or a whole bucket, beyond the buttons of its row.
 
 /** @import { IconName } from "./icons.js" */
+import { isAdmin } from "./api.js";
 import { askToDownload } from "./archive.js";
+import { openAudit } from "./audit.js";
 import { askToEmpty } from "./deletion.js";
 import { openDialog } from "./dialogs.js";
 import { div, literal } from "./dom.js";
@@ -27,6 +29,7 @@ export function openActions(subject, reload) {
     choice("move", "Move", () => askToMove("Move", subject, reload)),
     choice("copy", "Copy", () => askToMove("Copy", subject, reload)),
     isFolder && choice("time", "Restore to a point in time", () => askToRestore(bucket, key, reload)),
+    isAdmin() && choice("overview", "Audit", () => openAudit(bucket, key, isFolder)),
     !key && choice("remove", "Empty bucket", () => askToEmpty(bucket, reload)),
   ];
   const dialog = openDialog(literal(key || bucket), div("tight", choices), "menu");

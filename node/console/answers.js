@@ -63,6 +63,11 @@
  *   keep: Maybe<number>, failure: Maybe<string>}} Backups
  * @typedef {{name: string, owner: string, url: string, buckets: string[]}} Remote
  *
+ * @typedef {{time_ms: number, node: number, source: string, requester: string, access_key: string, parent_key: string,
+ *   user_agent: string, operation: string, bucket: string, key: string, version: string, status: Maybe<number>, error: string,
+ *   change: string, outcome: string}} AuditRecord
+ * @typedef {{records: AuditRecord[], next: Maybe<string>, gaps: {text: string}[], reaches: {text: string}[]}} AuditAnswer
+ *
  * @typedef {{session: Session, status: Status, hardware: Hardware, traffic: Traffic, backups: Backups}} Answers
  * @typedef {{buckets: Bucket, accounts: Account, users: User, identities: Identity, roles: Role, policies: {name: string},
  *   tokens: Token, operators: Operator, replication: Link, remotes: Remote, keys: {name: string}}} Lists

@@ -2,6 +2,7 @@
 
 /** @import { Identity, User } from "./answers.js" */
 import { call, listAll, login, path } from "./api.js";
+import { auditButton } from "./audit.js";
 import { accountChoice, policyChoice } from "./choices.js";
 import { clientSettings } from "./client_settings.js";
 import { ask, copyable, openDialog } from "./dialogs.js";
@@ -65,6 +66,7 @@ function keyActions({ access_key, enabled, description }) {
     button(verb, () => ask({ title: `${verb} key ${access_key}?`, content: paragraph(effect), verb, danger: true, submit, done }), "quiet");
   const toggle = () => call("PATCH", route, { enabled: !enabled });
   return actions(
+    auditButton(`key ${access_key}`, { access_key }, "quiet"),
     describeButton(access_key, description, (text) => call("PUT", `${route}/description`, { description: text })),
     enabled
       ? asking("Disable", "Its requests are refused until you enable it again.", toggle, redraw)

@@ -1,6 +1,7 @@
 // One object: its facts, preview, tags and versions. Always holds: its bytes appear only as text, or as a raster image of a type set here.
 
 /** @import { Entry, Target } from "./s3.js" */
+import { auditButton } from "./audit.js";
 import { askToDelete, undelete } from "./deletion.js";
 import { ask, openDialog } from "./dialogs.js";
 import { div, element, literal, small } from "./dom.js";
@@ -38,7 +39,8 @@ export function openObject(bucket, { key, versionId, kind, latest }, changed) {
   });
   const parts =
     kind === "marker" ? [] : [loaded(() => summary(bucket, target, latest, reload)), element("h3", {}, "Tags"), tags(bucket, target)];
-  const dialog = openDialog(literal(key), [...parts, element("h3", {}, "Versions"), history], "drawer");
+  const versions = div("spread", element("h3", {}, "Versions"), auditButton(key, { bucket, key }));
+  const dialog = openDialog(literal(key), [...parts, versions, history], "drawer");
 }
 
 /** @param {string} bucket @param {Target} target @param {boolean} isCurrent @param {() => unknown} reload */

@@ -120,6 +120,8 @@ enum Command {
     Usage(watching::usage::Flags),
     /// Show S3 requests live, from all nodes. It runs until it is interrupted
     Trace(watching::trace::Flags),
+    /// Show who wrote or deleted an object, or what an access key did. Exits with 1 if the period has a gap
+    Audit(watching::audit::Flags),
     /// Ask one node whether it can serve objects. Exits with 0 only if it can; `status` judges the whole cluster
     Health(watching::health::Flags),
     /// Verify all stored data now, and repair damage. Exits with 0 only if all was read and nothing is damaged
@@ -269,6 +271,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Operator(command) => permissions::operator::run(command).await,
         Command::SignOn(command) => permissions::sign_on::run(command).await,
         Command::Trace(flags) => watching::trace::run(flags).await,
+        Command::Audit(flags) => watching::audit::run(flags).await,
         Command::Completions { shell } => manual::reference::completions(Cli::command(), shell),
         Command::Manual { folder: Some(folder), .. } => manual::reference::manual(Cli::command(), &folder),
         Command::Manual { checks: true, .. } => manual::reference::checks(),

@@ -14,6 +14,7 @@ pub(crate) const FILES: &[(&str, &[u8])] = embedded![
     "answers.js",
     "api.js",
     "archive.js",
+    "audit.js",
     "base.css",
     "browsers.js",
     "bucket_key.js",

@@ -105,6 +105,7 @@ async fn answer(state: &State, question: &[u8]) -> serde_json::Result<Vec<u8>> {
         AdminQuestion::Bucket { account, name, request } => {
             serde_json::to_vec(&bucket_requests::respond(state, account, &name, request).await)
         }
+        AdminQuestion::Records(query) => serde_json::to_vec(&state.audit.read(&query).await),
         AdminQuestion::Traffic => serde_json::to_vec(&*state.traffic()),
         AdminQuestion::Trace { cursor, filter } => {
             serde_json::to_vec(&state.endpoint().map(|served| served.figures.trace().read(cursor, &filter)).unwrap_or_default())

@@ -3,6 +3,7 @@
 use access::AccountId;
 use bytes::Bytes;
 use gateway::admin::TraceFilter;
+use gateway::audit::AuditQuery;
 use keys::admin_token::AdminScope;
 use protocol::NodeId;
 use runtime::rpc::{Class, Method, Rpc};
@@ -24,6 +25,8 @@ pub enum AdminQuestion {
     Trace { cursor: Option<u64>, filter: TraceFilter },
     /// Writes a line of the audit log. The answer is null.
     Audit { author: String, change: String, outcome: String },
+    /// Reads the audit stream. The answer is a `Result<AuditPage, String>`.
+    Records(AuditQuery),
     /// The answer is an [`S3Port`], or null while the node does not serve S3.
     S3Port,
     /// An S3 request of the root of `account`. The answer is a `Result<(), S3Refusal>`.
@@ -94,7 +97,8 @@ impl S3Port {
 impl AdminQuestion {
     /// The answer of `node`, or why there is none.
     pub async fn ask<T: DeserializeOwned>(&self, rpc: &Rpc, node: NodeId, deadline: Instant) -> Result<T, String> {
-        let class = if matches!(self, AdminQuestion::Trace { .. } | AdminQuestion::Traffic) { Class::Bulk } else { Class::Control };
+        let is_large = matches!(self, AdminQuestion::Trace { .. } | AdminQuestion::Traffic | AdminQuestion::Records(_));
+        let class = if is_large { Class::Bulk } else { Class::Control };
         ask(self, class, rpc, node, deadline).await
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod admin_rpc;
 pub mod answers;
+pub mod audit_search;
 pub mod auto_failover;
 pub mod bucket_restore;
 pub mod import;

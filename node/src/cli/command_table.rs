@@ -172,6 +172,7 @@ const ROWS: &[CommandRow] = &[
     // Watch and check
     row("usage", VIEW, Audit::Never).except(&[("prefix", ADMIN)]),
     row("trace", ADMIN, Audit::Never),
+    row("audit", ADMIN, Audit::Never),
     row("health", THIS_MACHINE, Audit::Never),
     row("scrub", ADMIN, Audit::UnlessPreview),
     // Manage data

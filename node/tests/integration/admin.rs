@@ -1,5 +1,6 @@
 //! The admin port, `keepstone trace` and the audit log. A debug build also checks each answer against its route's schema.
 
+mod audit_stream;
 pub(crate) mod port;
 mod tenants;
 
@@ -94,6 +95,7 @@ fn each_route_refuses_a_missing_or_lesser_token() {
                 assert_eq!(admin.with("").status(line), 401);
                 continue;
             }
+            "GET audit" => (false, false),
             "POST session/token" | "PUT session/password" => (false, true),
             "GET session" | "GET buckets" | "GET buckets/bucket" => (true, true),
             "POST tickets" | "POST shares" | "GET /s3/none" => (true, false),

@@ -357,7 +357,7 @@ mod slow {
         for (token, status) in [("", 401), ("wrong", 401), (keys["secret_key"].as_str().unwrap(), 401), (user.as_str(), 403)] {
             assert_eq!(store.post(token, "status").0, status, "{token}");
         }
-        for line in ["trace", "lost-objects list", "replication failed photos", "token create more --scope admin"] {
+        for line in ["trace", "audit", "lost-objects list", "replication failed photos", "token create more --scope admin"] {
             fails(&mut store.remote(&view, line), "needs the scope admin");
         }
         fails(&mut store.remote("wrong", "status"), "does not know the token");

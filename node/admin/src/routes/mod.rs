@@ -1,5 +1,6 @@
 //! The table of routes. Routing, authorization, the check of input, the audit log and the OpenAPI document all come from it.
 
+mod audit_records;
 mod buckets;
 mod classes;
 mod cluster;
@@ -92,6 +93,8 @@ pub(super) const ROUTES: &[Route] = routes! {
     GET "/recovery" View "The plan of `keepstone recover`, to read" recovery::get_recovery(NONE) -> recovery::PLAN;
     GET "/hardware" View "All drives, and what moves between them" cluster::get_hardware(NONE) -> cluster::HARDWARE;
     GET "/traffic" View "Requests, bytes and latency in the last hour" cluster::get_traffic(NONE) -> cluster::TRAFFIC;
+    GET "/audit" Admin "Search the audit stream of all nodes, the newest record first. Records may be missing if any page has `gaps`"
+        audit_records::search_audit(audit_records::QUESTION) -> audit_records::ANSWER;
     GET "/nodes" View "List the nodes" cluster::list_nodes(PAGED) -> Page(cluster::NODE);
     GET "/groups" View "List the metadata groups" cluster::list_groups(PAGED) -> Page(cluster::GROUP);
     GET "/partitions" View "List the metadata partitions with their sizes and splits"
@@ -192,7 +195,7 @@ impl Route {
         !matches!(self.method, "GET" | "DELETE") && !self.input.is_empty()
     }
 
-    /// Whether it changes the cluster or hands out access.
+    /// Whether it changes the cluster, hands out access or reads the audit stream.
     pub(crate) fn is_audited(&self) -> bool {
         matches!(self.audience, Audience::Admin | Audience::Objects)
     }

@@ -1,5 +1,6 @@
-//! The commands under "Watch and check": usage, live requests, the health of one node, and scrubs.
+//! The commands under "Watch and check": usage, live requests, the audit stream, the health of one node, and scrubs.
 
+pub(crate) mod audit;
 pub(crate) mod health;
 pub(crate) mod scrub;
 pub(crate) mod trace;
