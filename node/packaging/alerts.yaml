@@ -56,6 +56,10 @@ groups:
         expr: increase(keepstone_job_panics_total[1h]) > 0
         labels: {severity: warning}
         annotations: {summary: "The job {{ $labels.name }} has met a bug. Report it with the log of {{ $labels.instance }}."}
+      - alert: KeepstoneAuditGap
+        expr: keepstone_cluster_check{code="audit-complete"} == 0
+        labels: {severity: warning}
+        annotations: {summary: "A node has lost audit records. `keepstone audit --since 1h` says when and why."}
       - alert: KeepstoneNodeDown
         expr: up{job="keepstone"} == 0 or up{product="keepstone"} == 0
         for: 5m

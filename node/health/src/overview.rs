@@ -3,6 +3,7 @@
 //! Always holds: the cluster is well only if every required check in `table.rs` has passed. What could not be fetched is recorded as
 //! missing, never as a default.
 
+mod audit_checks;
 mod backups;
 mod capacity;
 mod classes;

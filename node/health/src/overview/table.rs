@@ -421,6 +421,10 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Nodes, Rows])
         .says("the metadata copy on the data drives is neither gone nor overdue", "run `keepstone backup copy`, or take a backup")
         .see("backup.md#the-metadata-copy"),
+    Check::new("audit-complete", Warning, EachNode(Overview::audit_gap))
+        .counts("such node")
+        .says("no node has had a gap in its audit stream in the last hour", "run `keepstone audit --since 1h` to see when and why")
+        .see("audit.md#gaps"),
     Check::new("session-names-unique", Warning, WithRoot(Overview::shared_session_names))
         .needs(&[Rows])
         .counts("such sign-on")

@@ -146,6 +146,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("file-system-supported", |seen| backing(seen, 0, "sda").risk = Some(why())),
     ("backup-held", |seen| root(seen).backups.age_s = Some(1)),
     ("metadata-copied", |seen| (root(seen).standing.level, report(seen, 2).running_s) = (9, 601)),
+    ("audit-complete", |seen| report(seen, 2).facts.audit_gap_ms = Some(u64::MAX)),
     ("session-names-unique", |seen| root(seen).session_names.push((why(), Default::default()))),
     ("address-recorded", |seen| root(seen).unrecorded_addresses = [(NODE, why())].into()),
     ("names-distinct", |seen| seen.map.nodes[0].zone = "Z1".into()),
@@ -270,6 +271,16 @@ fn every_check_has_its_own_code_a_remedy_and_a_fault() {
     assert_eq!(codes, FAULTS.iter().map(|(code, _)| *code).chain(["release-reports"]).collect(), "give each check a row in FAULTS");
     for row in well(6).checks() {
         assert!(row.result == CheckResult::Passed && !row.text.is_empty() && !row.remedy.is_empty(), "{row:?}");
+    }
+}
+
+#[test]
+fn the_warning_of_an_audit_gap_ends_after_an_hour() {
+    for (clock_ms, result) in [(3_600_999, CheckResult::Failed), (3_601_000, CheckResult::Passed)] {
+        let mut seen = well(6);
+        report(&mut seen, 2).facts.audit_gap_ms = Some(1000);
+        report(&mut seen, 2).clock_ms = clock_ms;
+        assert_eq!(judged(&seen, "audit-complete").result(), result);
     }
 }
 

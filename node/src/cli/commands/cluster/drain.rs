@@ -5,7 +5,7 @@ use crate::cli::flags::duration;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::output::json;
 use clap::Args;
-use control::MapDrive;
+use control::{LiveMap, MapDrive};
 use node_local::units::{lasting, size};
 use node_operator::answers::DrainEffect;
 use node_operator::operator::{Error, Hardware, MapChange, Remainder, Removal};
@@ -134,6 +134,7 @@ impl DrainFlags {
             }
             ("drained", format!("{hardware} is drained. Keep it running, and run `{}`", hardware.command("remove")))
         };
+        let text = if self.cancel { text } else { text + &audit_advice(&hardware, &change.after).unwrap_or_default() };
         flags.print(&text, DrainAnswer { effect: DrainEffect::from(&change), state });
         Ok(())
     }
@@ -144,6 +145,7 @@ impl RemoveFlags {
         let (flags, operator) = (&self.change, self.change.store.connect()?);
         // A cluster that does not answer at all is not waited for.
         let before = operator.control().seeded_map(now() + crate::cli::ANSWER_WAIT).await?;
+        let advice = audit_advice(&hardware, &before).filter(|_| !self.lost).unwrap_or_default();
         let not_removed = |left: Option<Remainder>| RemovalAnswer::Planned { removed: false, safe_to_wipe: false, left };
         if self.lost {
             operator.give_up(&hardware, self.accept_data_loss, flags.dry_run, step_end()).await?;
@@ -157,12 +159,14 @@ impl RemoveFlags {
         let mut progress = DrainProgress::new(&hardware, self.wait);
         let (text, value) = loop {
             match operator.remove(&hardware, self.accept_data_loss, flags.dry_run, step_end()).await {
-                Ok(Removal::Done(_)) if flags.dry_run => break (format!("{hardware} is removed at once"), not_removed(None)),
+                Ok(Removal::Done(_)) if flags.dry_run => break (format!("{hardware} is removed at once{advice}"), not_removed(None)),
                 Ok(Removal::Done(drives)) => {
                     let map = operator.control().known_map().expect("the removal has read it");
                     break removed(&hardware, &drives, hardware.reused_as(&map));
                 }
-                Ok(Removal::Pending(left)) if flags.dry_run => break (format!("the command waits: {left}"), not_removed(Some(left))),
+                Ok(Removal::Pending(left)) if flags.dry_run => {
+                    break (format!("the command waits: {left}{advice}"), not_removed(Some(left)));
+                }
                 Ok(Removal::Pending(left)) => progress.show(Ok(left)).await?,
                 Err(error) => progress.show(Err(error)).await?,
             }
@@ -170,6 +174,15 @@ impl RemoveFlags {
         flags.print(&text, value);
         Ok(())
     }
+}
+
+/// A further line for the operator that is about to remove nodes. `None` for a drive, whose node stays.
+fn audit_advice(hardware: &Hardware, map: &LiveMap) -> Option<String> {
+    let (nodes, _) = hardware.parts(map).ok()?;
+    let members = nodes.iter().filter(|node| !map.nodes[*node].removed);
+    let flags = members.map(|node| format!(" --node {node}")).collect::<Vec<_>>().concat();
+    (!flags.is_empty())
+        .then(|| format!("\nA removed node takes its audit records along. Save them first: `keepstone audit{flags} --json > FILE`"))
 }
 
 fn removed(hardware: &Hardware, drives: &[MapDrive], reused_as: Option<&MapDrive>) -> (String, RemovalAnswer) {
