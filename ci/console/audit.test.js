@@ -22,7 +22,7 @@ task("a deleted object's audit names the access key, and hostile texts stay text
   await tab.see("work/kept.txt");
   await tab.fill({ Key: key });
   await tab.field("Key").press("Enter");
-  await tab.row("kept.txt").waitFor({ state: "detached" });
+  await tab.row("kept.txt").first().waitFor({ state: "detached" });
   for (const text of [shownKey, access_key, `Client: ${MARKUP}`]) await tab.see(text, tab.row("DeleteObject"));
   await tab.see("CreateBucket");
   assert.equal(await tab.dialog.locator("img").count(), 0);

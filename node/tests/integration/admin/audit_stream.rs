@@ -45,10 +45,13 @@ fn a_deletion_at_a_full_quota_names_its_key_after_a_restart_and_only_a_kill_leav
 
     let up = Up::start(data);
     let of_object = records(data, &["work/plans/contract.pdf"]);
-    assert_eq!(texts(&of_object, "operation"), ["CreateBucket", "PutObject", "DeleteObject"]);
-    assert_eq!(of_object[2]["access_key"], access_key);
+    // What the operator did through the admin port has a second record, which names the operator.
+    let (of_operator, of_s3): (Vec<Value>, Vec<Value>) =
+        of_object.iter().cloned().partition(|record| record["operation"] == "Administration");
+    assert_eq!(texts(&of_s3, "operation"), ["CreateBucket", "PutObject", "DeleteObject"]);
+    assert_eq!((of_operator.len(), of_s3[2]["access_key"].as_str()), (2, Some(access_key)));
     assert_eq!(records(data, &["work/plans/", "--prefix"]), of_object);
-    assert_eq!(records(data, &["--access-key", access_key, "--since", "1h"]), of_object[2..]);
+    assert_eq!(records(data, &["--access-key", access_key, "--since", "1h"]), of_s3[2..]);
     assert!(records(data, &["work", "--since", "2999-01-01T00:00:00Z"]).is_empty());
     assert!(texts(&records(data, &["--only", "administration"]), "change").iter().any(|change| change.contains("team/quota")));
     assert!(!run(data, &["status"]).1.contains("audit stream"));

@@ -176,13 +176,14 @@ impl RemoveFlags {
     }
 }
 
-/// A further line for the operator that is about to remove nodes. `None` for a drive, whose node stays.
+/// A further line of output. A drain does not move audit records, and no command reads them from a drive that was removed.
 fn audit_advice(hardware: &Hardware, map: &LiveMap) -> Option<String> {
-    let (nodes, _) = hardware.parts(map).ok()?;
-    let members = nodes.iter().filter(|node| !map.nodes[*node].removed);
-    let flags = members.map(|node| format!(" --node {node}")).collect::<Vec<_>>().concat();
-    (!flags.is_empty())
-        .then(|| format!("\nA removed node takes its audit records along. Save them first: `keepstone audit{flags} --json > FILE`"))
+    let (mut nodes, drives) = hardware.parts(map).ok()?;
+    nodes.extend(drives.iter().map(|drive| map.drives[drive].node));
+    nodes.retain(|node| map.nodes.get(node).is_some_and(|mapped| !mapped.removed));
+    let flags = Vec::from_iter(BTreeSet::from_iter(nodes).into_iter().map(|node| format!(" --node {node}"))).concat();
+    let command = format!("keepstone audit{flags} --json > FILE");
+    (!flags.is_empty()).then(|| format!("\nAudit records are not moved. To keep them, run `{command}` before the removal"))
 }
 
 fn removed(hardware: &Hardware, drives: &[MapDrive], reused_as: Option<&MapDrive>) -> (String, RemovalAnswer) {

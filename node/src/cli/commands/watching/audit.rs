@@ -2,12 +2,12 @@
 //!
 //! Always holds: it succeeds only if the asked period has no gap. No text of a client reaches the terminal unescaped.
 
+use super::trace::precise_time;
 use crate::cli::flags::duration;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{Failure, output};
 use clap::ValueEnum;
 use gateway::audit::{AuditFilter, AuditRing};
-use gateway::gate::signing::format_iso;
 use node_local::plural::count;
 use node_operator::audit_search::{AuditQuestion, AuditSearch, MissingKind, NodeRecord};
 use protocol::NodeId;
@@ -89,7 +89,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
 }
 
 fn line(NodeRecord { record, node }: &NodeRecord) -> String {
-    let time = format_iso(record.time_ms).replace('Z', &format!(".{:03}Z", record.time_ms % 1000));
+    let time = precise_time(record.time_ms);
     let path = if record.key.is_empty() { record.bucket.clone() } else { format!("{}/{}", record.bucket, record.key) };
     let outcome = match record.status {
         _ if !record.outcome.is_empty() => record.outcome.clone(),

@@ -102,12 +102,18 @@ fn line(node: NodeId, request: &AuditRecord, json: bool) -> String {
     }
     let AuditRecord { time_ms, request_id, source, requester, operation, bucket, key, request_bytes, sent_bytes, .. } = request;
     let status = request.status.map_or("abandoned".to_owned(), |status| format!("{status} {}", request.error).trim_end().to_owned());
-    let (time, ms) = (format_iso(*time_ms).replace('Z', &format!(".{:03}Z", time_ms % 1000)), request.duration_us as f64 / 1000.0);
+    let time = precise_time(*time_ms);
+    let ms = request.duration_us as f64 / 1000.0;
     // Quoted: a client chose the key, and a terminal shows it.
     let path = if key.is_empty() { bucket.clone() } else { format!("{bucket}/{key}") };
     let who = if requester.is_empty() { "-" } else { requester };
     format!("{time}  node {node}  {operation} {path:?}  {status}  {ms:.1} ms  in {request_bytes} out {sent_bytes}  ")
         + &format!("{source}  {who}  {request_id}")
+}
+
+/// In UTC, with milliseconds.
+pub(super) fn precise_time(time_ms: u64) -> String {
+    format_iso(time_ms).replace('Z', &format!(".{:03}Z", time_ms % 1000))
 }
 
 fn statuses(text: &str) -> Result<(u16, u16), &'static str> {
