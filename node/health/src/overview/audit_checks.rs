@@ -12,8 +12,9 @@ const WARNING_TIME: Duration = Duration::from_hours(1);
 
 impl Overview {
     pub(super) fn audit_gap(&self, node: NodeId, report: &NodeReport) -> Option<Finding> {
+        let gap_ms = report.facts.audit_gap_ms.filter(|gap_ms| *gap_ms > 0)?;
         // Both times are by the node's own clock.
-        let age = Duration::from_millis(report.clock_ms.saturating_sub(report.facts.audit_gap_ms?));
+        let age = Duration::from_millis(report.clock_ms.saturating_sub(gap_ms));
         let advice = format!("`keepstone audit --node {node} --since 1h` says when and why");
         let text = format!("the audit stream of node {node} had a gap {} ago, so records may be missing: {advice}", lasting(age));
         (age < WARNING_TIME).then(|| Finding::failed(node, text))

@@ -276,9 +276,12 @@ fn every_check_has_its_own_code_a_remedy_and_a_fault() {
 
 #[test]
 fn the_warning_of_an_audit_gap_ends_after_an_hour() {
-    for (clock_ms, result) in [(3_600_999, CheckResult::Failed), (3_601_000, CheckResult::Passed)] {
+    // A node without a gap reports 0.
+    for (gap_ms, clock_ms, result) in
+        [(1, 3_600_000, CheckResult::Failed), (1, 3_600_001, CheckResult::Passed), (0, 1, CheckResult::Passed)]
+    {
         let mut seen = well(6);
-        report(&mut seen, 2).facts.audit_gap_ms = Some(1000);
+        report(&mut seen, 2).facts.audit_gap_ms = Some(gap_ms);
         report(&mut seen, 2).clock_ms = clock_ms;
         assert_eq!(judged(&seen, "audit-complete").result(), result);
     }
