@@ -335,6 +335,7 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         return match command {
             RootCommand::AcceptClock { .. }
             | RootCommand::NoteClockJump { .. }
+            | RootCommand::NoteClockStep { .. }
             | RootCommand::NoteKeyUses { .. }
             | RootCommand::ClaimInvitation { .. }
             | RootCommand::SkipVolumes { .. } => None,

@@ -13,6 +13,8 @@ pub const AHEAD_MS_MAX: u64 = 2 * 60_000;
 pub(crate) const STEP_MS_MAX: u64 = 5 * 60_000;
 /// Clocks that jump further ahead while the voters run are not followed.
 pub const JUMP_MS_MAX: u64 = DAY_MS;
+/// A shorter jump of at least this much is a *step*. Cluster time follows it, but it ends no lock for a day of running.
+pub const WITHHELD_STEP_MS_MIN: u64 = 15 * 60_000;
 
 /// Why cluster time stands still although most clocks agree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -33,7 +35,7 @@ pub struct ClockStatus {
     /// 0 before the first mark.
     pub cluster_ms: u64,
     /// What may end a lock, a hold or an object: cluster time, unless the clocks have shown less since. From level 10 on it then
-    /// rises by the rules of cluster time.
+    /// rises by the rules of cluster time. From level 11 on it also lacks the recent steps of the clocks.
     pub reached_ms: u64,
     /// The median of the root voters' clocks, if most of them agree. Without it there is no `doubt`.
     pub clocks_ms: Option<u64>,

@@ -10,5 +10,7 @@
 
 use crate::commands::LEVEL_11;
 
+/// A replication task records whether a change of tags or a resync has asked for it.
+pub const TASK_CAUSES: u32 = LEVEL_11;
 /// The row `settings` of the directory, which all nodes obey.
 pub const CLUSTER_SETTINGS: u32 = LEVEL_11;

@@ -5,6 +5,7 @@
 
 pub mod buckets;
 mod clock;
+mod clock_steps;
 pub mod drives;
 pub mod groups;
 pub mod identities;
@@ -146,6 +147,7 @@ impl StateMachine for Root {
     /// Cluster time is a lower bound, and catches up by itself.
     fn is_routine(&self, command: &[u8]) -> bool {
         matches!(wire::decode::<Command>(command), Ok(Command::MarkTime { .. }))
+            || matches!(RootCommand::decode(command), Some(RootCommand::NoteClockStep { expected_ms, shown_ms, .. }) if expected_ms == shown_ms)
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
@@ -205,6 +207,7 @@ fn answer_root_query(rows: &Rows<'_>, query: RootQuery) -> Result<RootReply, Err
         RootQuery::BucketsOf { account, after } => Ok(RootReply::Buckets(buckets::index::query_owned(rows, account, &after))),
         RootQuery::KeyUses { access_key } => Ok(RootReply::KeyUses(key_uses::query(rows, access_key.as_deref()))),
         RootQuery::RightsRevision => Ok(RootReply::RightsRevision(rights::query(rows))),
+        RootQuery::WithheldMs => Ok(RootReply::WithheldMs(clock_steps::withheld_ms(|key| rows.get(key)))),
         RootQuery::CatchUp => Ok(RootReply::CatchUp(clock::query_catch_up(rows))),
         RootQuery::Clock { clocks_ms } => Ok(RootReply::Clock(clock::query(rows, clocks_ms))),
     }
@@ -216,6 +219,9 @@ fn apply_root_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: 
         RootCommand::EnterTenthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_10).done()),
         RootCommand::EnterEleventhLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_11).done()),
         RootCommand::NoteClockJump { from_ms } => Ok(time::note_jump(rows, from_ms)),
+        RootCommand::NoteClockStep { expected_ms, shown_ms, is_confirmed } => {
+            Ok(clock_steps::note(rows, expected_ms, shown_ms, is_confirmed))
+        }
         RootCommand::AcceptClock { cluster_ms, clocks_ms } => clock::accept(rows, counters, cluster_ms, clocks_ms),
         RootCommand::NoteKeyUses { uses } => Ok(key_uses::note(rows, &uses)),
         RootCommand::SkipVolumes { horizon } => Ok(jumps::skip_volumes(counters, horizon)),

@@ -36,6 +36,9 @@ pub enum RootCommand {
     NoteKeyUses { uses: BTreeMap<String, KeyUse> },
     /// Raise the cluster to level 11. Repeating it changes nothing.
     EnterEleventhLevel,
+    /// The clocks show `shown_ms`, and would show `expected_ms` without a step. `is_confirmed`: a time service vouches for them.
+    /// [`RootReply::WithheldMs`]
+    NoteClockStep { expected_ms: u64, shown_ms: u64, is_confirmed: bool },
 }
 
 /// A read of the root group's state.
@@ -51,6 +54,8 @@ pub enum RootQuery {
     KeyUses { access_key: Option<String> },
     /// What the leader needs to know before it hurries cluster time. [`RootReply::CatchUp`]
     CatchUp,
+    /// The sum of the steps of the clocks that are withheld from the time that ends locks. [`RootReply::WithheldMs`]
+    WithheldMs,
 }
 
 /// The result of a [`RootCommand`] or a [`RootQuery`].
@@ -62,6 +67,7 @@ pub enum RootReply {
     RightsRevision(u64),
     KeyUses(BTreeMap<String, KeyUse>),
     CatchUp(CatchUp),
+    WithheldMs(u64),
 }
 
 /// The root group's revision, and the result. A refusal has the same bytes as in an [`Answer`](crate::commands::Answer).
@@ -74,7 +80,7 @@ impl RootCommand {
             RootCommand::EnterNinthLevel | RootCommand::AcceptClock { .. } | RootCommand::ClaimInvitation { .. } => VERSION_11,
             RootCommand::NoteClockJump { .. } | RootCommand::EnterTenthLevel | RootCommand::SkipVolumes { .. } => VERSION_12,
             RootCommand::NoteKeyUses { .. } => VERSION_12,
-            RootCommand::EnterEleventhLevel => VERSION_13,
+            RootCommand::EnterEleventhLevel | RootCommand::NoteClockStep { .. } => VERSION_13,
         }
     }
 

@@ -156,6 +156,8 @@ pub(crate) struct State {
     time_held: bool,
     /// Outlives terms.
     clock_watch: ClockWatch,
+    /// The root group withholds a step of the clocks from the time that ends locks.
+    withholds_steps: bool,
     /// Drives that were declared lost, as they were last read.
     pub lost: BTreeSet<DriveId>,
     pub healing: RebuildState,

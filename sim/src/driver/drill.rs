@@ -13,7 +13,7 @@ pub const HANDOVER_VICTIMS: u64 = 3;
 pub const HANDOVER_OPERATIONS: u64 = 128;
 
 /// The seeds of [`Drill::SmallLife`] from 1 to this one are its fixed stories.
-pub const SMALL_LIFE_STORIES: u64 = 10;
+pub const SMALL_LIFE_STORIES: u64 = 12;
 /// The seeds of [`Drill::Rise`] below this one run each of its trials once.
 pub const RISE_TRIALS: u64 = 10;
 

@@ -4,7 +4,7 @@
 
 use super::buckets::{access_row, settings};
 use super::time::{self, ClockRow};
-use super::{Counters, Verdict, invitations, recoveries, rule_levels, tables};
+use super::{Counters, Verdict, clock_steps, invitations, recoveries, rule_levels, tables};
 use crate::Error;
 use crate::catch_up::{CatchUp, NotedReadings};
 use crate::clock::{ClockAcceptance, ClockDoubt, ClockStatus};
@@ -31,6 +31,7 @@ pub(super) fn accept(rows: &mut RowsMut<'_>, counters: &Counters, cluster_ms: u6
         // An accepted jump counts as downtime. Otherwise nothing would ever expire on a machine that is suspended each weekend.
         _ => status.acceptance,
     };
+    clock_steps::release(rows);
     time::set(rows, next_ms, &ClockRow { clocks_ms: (clocks_ms > next_ms).then_some(clocks_ms), acceptance });
     Ok(Verdict::Changed(RootReply::Done))
 }
@@ -41,7 +42,8 @@ pub(super) fn query(rows: &Rows<'_>, clocks_ms: Option<u64>) -> ClockStatus {
     let status = time::status(|key| rows.get(key), clocks_ms);
     let measured = if level >= rule_levels::CLOCK_JUMPS { status } else { status.by_cluster_time() };
     let judged = measured.judged(time::jumped_from_ms(|key| rows.get(key)), || level >= rule_levels::CLOCK_ACCEPTANCE && has_deadlines());
-    ClockStatus { doubt: judged.doubt, ..status }
+    let reached_ms = status.reached_ms.min(clock_steps::reached_ms_max(|key| rows.get(key)).unwrap_or(u64::MAX));
+    ClockStatus { doubt: judged.doubt, reached_ms, ..status }
 }
 
 pub(super) fn query_catch_up(rows: &Rows<'_>) -> CatchUp {

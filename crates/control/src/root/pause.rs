@@ -29,6 +29,7 @@ pub fn passes_pause(command: &[u8]) -> bool {
                 // Reads wait for the base level. If the store goes on from the absent drive, that one rises in its turn.
                 RootCommand::EnterTenthLevel
                     | RootCommand::NoteClockJump { .. }
+                    | RootCommand::NoteClockStep { .. }
                     | RootCommand::NoteKeyUses { .. }
                     | RootCommand::ClaimInvitation { .. }
             )

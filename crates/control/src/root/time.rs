@@ -29,6 +29,8 @@ const TIME: &[u8] = b"time";
 const CLOCK: &[u8] = b"clock";
 /// What the clocks would have shown when they jumped, for as long as that jump stops time.
 const JUMP: &[u8] = b"clock-jump";
+/// The [steps of the clocks](super::clock_steps) that end no lock yet.
+pub(super) const STEPS: &[u8] = b"clock-steps";
 
 /// How often the leader advances cluster time, counted in its own ticks.
 pub const MARK_EVERY: Duration = Duration::from_secs(10);
@@ -53,7 +55,7 @@ pub(super) struct ClockRow {
 
 /// Whether the row `key` changes by the mere passing of time.
 pub fn is_ticking(key: &[u8]) -> bool {
-    key == TIME || key == super::COUNTERS
+    key == TIME || key == STEPS || key == super::COUNTERS
 }
 
 /// Take in what the voters' clocks showed; `None` for one that was not heard.

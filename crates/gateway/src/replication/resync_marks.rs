@@ -1,8 +1,8 @@
 //! Tells the replication tasks that a resync has asked for from those that clients and backfills make.
 //!
-//! After a recovery, only a resync may put this side's past over what a plain remote has. But a task does not say what made it: a resync
-//! and a change of a lock leave the same row. A link numbers its changes, so the resync notes in the directory which numbers the link
-//! gave out while it ran.
+//! After a recovery, only a resync may put this side's past over what a plain remote has. Below level 11 a task does not say what made it:
+//! a resync and a change of a lock leave the same row. A link numbers its changes, so the resync notes in the directory which numbers the
+//! link gave out while it ran.
 //!
 //! Always holds: a mark counts for one link of one partition, and ends with that partition's next recovery. Without a mark the worker
 //! sends less, so a lost one does no harm. Older releases ignore the row.

@@ -11,8 +11,8 @@ use crate::machine::replication::RemovedVersion;
 use crate::machine::replication::ReplicationRules;
 use crate::machine::replication::rows::{LinkRef, Queue, VersionPlace};
 use crate::machine::replication::{
-    Assignment, BATCH_MAX, FailedTask, LinkPage, LinkStatus, LinkUpdate, QueuedTask, ReplicationCommand, ReplicationQuery, TaskReport,
-    VersionState,
+    Assignment, BATCH_MAX, FailedTask, LinkPage, LinkStatus, LinkUpdate, QueuedTask, ReplicationCommand, ReplicationQuery, TaskCauses,
+    TaskReport, VersionState,
 };
 use crate::{BucketRef, Client, Error, Partitions, Range, Visit, Walks};
 
@@ -208,6 +208,18 @@ impl Walks {
     #[runtime::boxed]
     pub async fn is_task_due(&self, partition: GroupId, link: LinkRef, place: VersionPlace, deadline: Instant) -> Result<bool, Error> {
         self.ask_links(partition, ReplicationQuery::IsDue { link, place }, deadline).await
+    }
+
+    /// See [`ReplicationQuery::Causes`].
+    #[runtime::boxed]
+    pub async fn task_causes(
+        &self,
+        partition: GroupId,
+        link: LinkRef,
+        place: VersionPlace,
+        deadline: Instant,
+    ) -> Result<TaskCauses, Error> {
+        self.ask_links(partition, ReplicationQuery::Causes { link, place }, deadline).await
     }
 
     /// Record what became of up to [`BATCH_MAX`] tasks.

@@ -304,11 +304,29 @@ pub fn decode_with<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<(Ext
     if key.first() == Some(&keys::GARBAGE) {
         return Ok((Extra::default(), decode_garbage(key, value)?.1));
     }
+    if matches!(key, [keys::PENDING_TASKS | keys::FAILED_TASKS, ..]) {
+        return Ok((Extra::default(), decode_task(key, value)?.1));
+    }
     prefixed::decode(value).map_err(|error| unreadable(key, &error.to_string()))
 }
 
 /// An entry of the garbage queue, and its object key unless it is older than command version 6.
 pub(crate) fn decode_garbage<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<(Option<String>, T), Error> {
+    prefixed::decode(value).map_err(|error| unreadable(key, &error.to_string()))
+}
+
+/// The changes of a replication task that let a worker replace what a plain remote has got since a recovery.
+/// Tasks have them from command version 9 on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct TaskCauses {
+    /// The last change by which a client or an import set the tags.
+    pub tags: Option<u64>,
+    /// The last change that a resync made.
+    pub resync: Option<u64>,
+}
+
+/// A replication task, and its causes.
+pub(crate) fn decode_task<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<(TaskCauses, T), Error> {
     prefixed::decode(value).map_err(|error| unreadable(key, &error.to_string()))
 }
 

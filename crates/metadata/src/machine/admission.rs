@@ -165,6 +165,7 @@ fn scope_of_query(query: &Query) -> Scope<'_> {
         Usage { .. } | UsageCounts { .. } | UnseededUsage { .. } | Weights { .. } | UnseededWeights { .. } => Scope::Partition,
         UnnotedReads { .. } | TiersDue { .. } | ColdAmounts { .. } | Transitions | HasOldRows { .. } | Catalog { .. } => Scope::Partition,
         Backlog | Events { .. } | EventsWithForeignIds { .. } | RecoveryMark | RestoreMark | Holds | Split(_) => Scope::Partition,
+        Replication(Causes { .. }) => Scope::Partition,
         Replication(Links { .. } | Queued { .. } | Failed { .. } | Assignment { .. } | IsDue { .. } | States { .. } | Rules { .. }) => {
             Scope::Partition
         }

@@ -45,7 +45,7 @@ pub(crate) fn version(
         tiers::note_lock(rows, &own, extra.lock)?;
     }
     if replicated != (extra.tags_rank(), extra.lock) {
-        replication::note(rows, bucket, &own, VersionChange::Amended)?;
+        replication::note(rows, bucket, &own, VersionChange::Amended { has_new_tags: replicated.0 != extra.tags_rank() })?;
     }
     Ok(TaggedVersion { revision, version: versions::shown(&row, &extra, &version) })
 }

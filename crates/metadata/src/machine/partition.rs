@@ -462,6 +462,7 @@ fn answer_replication(rows: &OwnedRows<'_, Rows<'_>>, query: ReplicationQuery) -
         ReplicationQuery::Failed { link, after } => answered(rows, replication::failed_tasks(rows, link, after)),
         ReplicationQuery::Assignment { link, key, retry } => answered(rows, replication::assignment(rows, link, &key, retry)),
         ReplicationQuery::IsDue { link, place } => answered(rows, replication::is_due(rows, link, &place)),
+        ReplicationQuery::Causes { link, place } => answered(rows, replication::task_causes(rows, link, &place)),
         ReplicationQuery::States { bucket, remote, versions } => {
             answered(rows, replication::version_states(rows, bucket, &remote, &versions))
         }

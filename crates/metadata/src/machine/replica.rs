@@ -273,7 +273,12 @@ impl ReplicaWrite<'_> {
                     crate::machine::tiers::note_lock(rows, &own, extra.lock)?;
                 }
                 if replica.is_import {
-                    replication::note(rows, bucket, &own, VersionChange::Amended)?;
+                    replication::note(
+                        rows,
+                        bucket,
+                        &own,
+                        VersionChange::Amended { has_new_tags: held_extra.tags_rank() != extra.tags_rank() },
+                    )?;
                 }
             }
             ReplicaEffect::Unchanged => {}

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::error::{UNKNOWN_COMMAND, malformed};
-use crate::format::command_versions::{VERSION_3, VERSION_4};
+use crate::format::command_versions::{VERSION_3, VERSION_4, VERSION_8, VERSION_9};
 use crate::format::keys;
 use crate::machine::events::{Event, EventKind, EventRule, EventRules};
 use crate::{
@@ -221,6 +221,18 @@ fn the_age_of_an_upload_counts_from_its_last_part_whatever_its_number() {
     assert_eq!(end_at(170, 200), ["idle"], "the new parts have no age yet");
     assert!(end_at(269, 269).is_empty());
     assert_eq!(end_at(270, 270), ["added", "replaced"]);
+}
+
+#[test]
+fn from_command_version_9_a_part_that_commits_after_the_query_saves_its_upload() {
+    for (version, ended) in [(VERSION_8, &["idle", "resumed"][..]), (VERSION_9, &["idle"][..])] {
+        let mut machine = Machine::open_at(version);
+        (1..).zip(["idle", "resumed"]).for_each(|(id, key)| machine.create_upload(key, id).unwrap());
+        machine.mark(100);
+        let due = ending(&machine, 170, Some(70));
+        machine.put_part("resumed", 2, part(1, 1, &[])).unwrap();
+        assert_eq!(end(&mut machine, &due), ended);
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Replication tasks: what makes and ends them, and their stored bytes.
 
 use super::*;
-use crate::format::command_versions::{VERSION_5, VERSION_6};
+use crate::format::command_versions::{VERSION_5, VERSION_6, VERSION_8, VERSION_9};
 use crate::format::keys;
 use crate::machine::replication::*;
 use crate::{AppliedWrite, Cursor, ExpiryStep, Replica, Terms};
@@ -285,6 +285,29 @@ fn the_version_that_a_deletion_by_id_uncovers_remembers_it() {
     source.set_rules(&[]);
     source.apply(ReplicationCommand::Sweep);
     assert_eq!(b"QV".map(|family| source.0.family(family).len()), [0, 0]);
+}
+
+#[test]
+fn from_command_version_9_a_task_keeps_the_changes_of_tags_and_resyncs_that_asked_for_it() {
+    for (version, expected, head) in
+        [(VERSION_8, TaskCauses::default(), &[1][..]), (VERSION_9, TaskCauses { tags: Some(2), resync: Some(3) }, &[2, 1, 2, 1, 3][..])]
+    {
+        let mut source = Source::at(version, &[plain()]);
+        let id = source.put("k");
+        let place = source.next("k").unwrap().place;
+        let causes =
+            |source: &Source| source.ask::<TaskCauses>(ReplicationQuery::Causes { link: source.link().link(), place: place.clone() });
+        assert_eq!(causes(&source), TaskCauses::default());
+        source.tag("k");
+        source.resync("k", id, false);
+        let row = source.link().id.row(keys::PENDING_TASKS, &place);
+        assert!(source.0.rows.rows().get(&row).unwrap().starts_with(head), "the stored bytes");
+        source.send("k", failure());
+        assert_eq!(causes(&source), expected);
+        source.resync("k", id, false);
+        source.send("k", DONE);
+        assert_eq!(causes(&source), TaskCauses::default());
+    }
 }
 
 #[test]

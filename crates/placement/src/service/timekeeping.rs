@@ -1,15 +1,16 @@
-//! The root leader's part in cluster time: it proposes the marks, stores a jump of the clocks, and [hurries](control::catch_up) after a stop.
+//! The root leader's part in cluster time: it proposes the marks, stores steps and jumps of the clocks, and
+//! [hurries](control::catch_up) after a stop.
 //!
 //! Always holds: all of this runs in the leader's tick, one step after the other. So a jump that the watch has seen is stored before any
 //! further mark is proposed.
 
 use super::{RootLeader, State, WORK};
-use crate::soft_state::clock_watch::Uptime;
+use crate::soft_state::clock_watch::{SteppedReading, Uptime};
 use consensus::ReplicaPlace;
 use control::Error;
 use control::catch_up::{CatchUp, HurriedMarks, WatchedClocks};
 use control::clock::{AHEAD_MS_MAX, FLOOR_MS};
-use control::commands::{Command, Query, Reply, VERSION_12, decoded};
+use control::commands::{Command, Query, Reply, VERSION_12, VERSION_13, decoded};
 use control::directory::Writes;
 use control::level::BASE_LEVEL;
 use control::messages::leader::error_of;
@@ -28,6 +29,8 @@ pub(super) struct Timekeeping {
     current_ms: Option<u64>,
     /// `None`: the catching up is reviewed at the next tick.
     next_review: Option<Instant>,
+    /// The leader has asked whether its predecessor left a withheld step.
+    knows_steps: bool,
 }
 
 impl State {
@@ -52,6 +55,9 @@ impl RootLeader {
             kept.led = Duration::ZERO;
             let marked_ms = self.mark_time().await;
             kept.current_ms = kept.current_ms.and(marked_ms);
+            if let Err(error) = self.tend_withheld_steps(kept).await {
+                tracing::debug!(%error, "the running time of the withheld steps was not counted");
+            }
         }
         let Some(clocks) = self.state().clock_watch.watched() else { return };
         // Clocks that are further back make the time that ends locks fall behind cluster time, which no mark's reply shows.
@@ -97,8 +103,37 @@ impl RootLeader {
         }
     }
 
-    /// If the clocks have come to their last reading by a jump, store that.
+    /// While the root group withholds a step, tell it the reading of the clocks, by which it counts the running time.
+    async fn tend_withheld_steps(&self, kept: &mut Timekeeping) -> Result<(), Error> {
+        if self.version() < Some(VERSION_13) {
+            return Ok(());
+        }
+        if !kept.knows_steps {
+            let answer = self.groups.read(ROOT, RootQuery::WithheldMs.encode().into(), now() + WORK).await.map_err(error_of)?;
+            let (_, reply): (u64, RootReply) = decoded(&answer)?;
+            self.state().withholds_steps = reply != RootReply::WithheldMs(0);
+            kept.knows_steps = true;
+        }
+        let reading = self.state().clock_watch.stepped_reading();
+        let Some(reading) = reading.filter(|_| self.state().withholds_steps) else { return Ok(()) };
+        self.note_clock_step(reading).await
+    }
+
+    async fn note_clock_step(&self, SteppedReading { shown_ms, step_ms }: SteppedReading) -> Result<(), Error> {
+        let command = RootCommand::NoteClockStep { expected_ms: shown_ms - step_ms, shown_ms, is_confirmed: is_confirmed(shown_ms) };
+        let (_, reply) = self.propose_root(command, now() + WORK).await?;
+        let mut state = self.state();
+        state.clock_watch.pass_step(step_ms);
+        state.withholds_steps = reply != RootReply::WithheldMs(0);
+        Ok(())
+    }
+
+    /// If the clocks have come to their last reading by a step or a jump, store that.
     async fn note_clock_jump(&self) -> Result<(), Error> {
+        let stepped = self.state().clock_watch.stepped_reading().filter(|reading| reading.step_ms > 0);
+        if let Some(reading) = stepped.filter(|_| self.version() >= Some(VERSION_13)) {
+            self.note_clock_step(reading).await?;
+        }
         let Some(from_ms) = self.state().clock_watch.jumped_from_ms() else { return Ok(()) };
         // The tick runs before the rise too. Such a group is below the level that stores jumps, and need not be asked at each tick.
         if self.version().is_some_and(|version| version < VERSION_12) {
@@ -122,7 +157,7 @@ impl RootLeader {
             kept.current_ms = Some(catch_up.status.cluster_ms);
             return Ok(());
         }
-        clocks.is_synchronised = is_wall_clock_synchronised() && wall_ms().abs_diff(clocks.shown_ms) <= AGREE_MS;
+        clocks.is_synchronised = is_confirmed(clocks.shown_ms);
         // A mirror refuses the edit while its writes are paused. That is no reason not to hurry.
         if let Err(error) = self.note_readings(&catch_up, &clocks).await {
             tracing::debug!(%error, "the reading of the clocks was not noted");
@@ -176,6 +211,11 @@ impl RootLeader {
         let state = self.state();
         Some(members.voters.iter().map(|voter| (voter.replica, state.liveness.clock_ms(voter.node))).collect())
     }
+}
+
+/// Whether a time service vouches for this node's clock, and that clock agrees with `shown_ms`.
+fn is_confirmed(shown_ms: u64) -> bool {
+    is_wall_clock_synchronised() && wall_ms().abs_diff(shown_ms) <= AGREE_MS
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //! [`WatchedClocks::steady_ms`], until their jump is stored in the root group.
 
 use control::catch_up::WatchedClocks;
-use control::clock::JUMP_MS_MAX;
+use control::clock::{JUMP_MS_MAX, WITHHELD_STEP_MS_MIN};
 use control::root::time::AGREE_MS;
 use protocol::limits::SUSPECT_AFTER;
 use runtime::time::Instant;
@@ -34,6 +34,8 @@ pub(crate) struct Uptime {
 pub(crate) struct ClockWatch {
     /// The lowest offset so far, so that several small jumps add up.
     baseline_offset_ms: Option<i128>,
+    /// The offset before the step that is not stored yet, or else the last one. So each step is judged alone.
+    step_offset_ms: Option<i128>,
     /// The last reading and its time. `None` while no majority of the clocks agrees.
     last: Option<(u64, Uptime)>,
     /// The last reading that there was.
@@ -44,6 +46,14 @@ pub(crate) struct ClockWatch {
     stale_until: Option<Instant>,
     /// The offset that the clocks have kept, and since when.
     steady: Option<(i128, Instant)>,
+}
+
+/// A reading of the clocks, and by how much a step that is not stored yet has raised it.
+#[derive(Clone, Copy)]
+pub(crate) struct SteppedReading {
+    pub shown_ms: u64,
+    /// 0 without such a step.
+    pub step_ms: u64,
 }
 
 impl Uptime {
@@ -81,6 +91,9 @@ impl ClockWatch {
         if is_fresh && self.baseline_offset_ms.is_none_or(|baseline_ms| offset_ms < baseline_ms) {
             self.baseline_offset_ms = Some(offset_ms);
         }
+        if is_fresh && self.step_offset_ms.is_none_or(|before_ms| offset_ms - before_ms < i128::from(WITHHELD_STEP_MS_MIN)) {
+            self.step_offset_ms = Some(offset_ms);
+        }
     }
 
     fn notice_resume(&mut self, at: Uptime) {
@@ -101,6 +114,21 @@ impl ClockWatch {
         let (shown_ms, at) = self.last?;
         let expected_ms = at.shown_ms(self.baseline_offset_ms?);
         (shown_ms.saturating_sub(expected_ms) > JUMP_MS_MAX).then_some(expected_ms)
+    }
+
+    /// `None` while no majority of the clocks agrees.
+    pub(crate) fn stepped_reading(&self) -> Option<SteppedReading> {
+        let (shown_ms, at) = self.last?;
+        let step_ms = shown_ms.saturating_sub(at.shown_ms(self.step_offset_ms?));
+        Some(SteppedReading { shown_ms, step_ms: if step_ms < WITHHELD_STEP_MS_MIN { 0 } else { step_ms } })
+    }
+
+    /// The root group knows of this step. Unless it is a jump by itself, it no longer adds up to one, and cluster time may hurry across it.
+    pub(crate) fn pass_step(&mut self, step_ms: u64) {
+        self.step_offset_ms = self.step_offset_ms.map(|offset_ms| offset_ms + i128::from(step_ms));
+        if step_ms <= JUMP_MS_MAX {
+            self.baseline_offset_ms = self.baseline_offset_ms.map(|offset_ms| offset_ms + i128::from(step_ms));
+        }
     }
 
     /// The jump of the last reading is stored: watch for the next one.
@@ -185,6 +213,26 @@ mod tests {
         assert!(machine.watch.watched().is_none());
         machine.watch.restart();
         assert_eq!(machine.watch.jumped_from_ms(), None);
+    }
+
+    #[test]
+    fn each_step_is_judged_alone_and_a_stored_one_adds_up_to_no_jump() {
+        let mut machine = Machine::start();
+        machine.suspend(9 * HOUR);
+        machine.run(30);
+        for (set_ms, step_ms) in
+            [(0, 0), (HOUR / 6, 0), (HOUR / 6, 0), (HOUR / 4, HOUR / 4), (14 * HOUR, 14 * HOUR), (14 * HOUR, 14 * HOUR)]
+        {
+            machine.wall_ms += set_ms;
+            machine.run(2);
+            assert_eq!(machine.watch.stepped_reading().unwrap().step_ms, step_ms);
+            machine.watch.pass_step(step_ms);
+            assert_eq!(machine.watch.jumped_from_ms(), None);
+        }
+        machine.wall_ms += 2 * DAY;
+        machine.run(1);
+        machine.watch.pass_step(2 * DAY);
+        assert!(machine.watch.jumped_from_ms().is_some());
     }
 
     #[test]

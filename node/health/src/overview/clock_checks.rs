@@ -48,6 +48,12 @@ impl Overview {
             let lag_ms = clocks_ms.checked_sub(status.reached_ms).filter(|lag_ms| *lag_ms > LAG_MS_MAX)?;
             let lag = lasting(Duration::from_millis(lag_ms));
             let shown = remote::format_time(clocks_ms);
+            if status.cluster_ms.saturating_sub(status.reached_ms) > LAG_MS_MAX {
+                return Some(format!(
+                    "the time that ends locks is {lag} behind the clocks, which were set while the store ran. Expiry and the ends of locks \
+                     are late for up to a day of running. If {shown} is not the true time, set the clocks now: locks would then end early"
+                ));
+            }
             Some(format!(
                 "cluster time is {lag} behind the clocks, as after a stop, and catches up at 30 times real speed or faster. Expiry and the \
                  ends of locks are late until then. If {shown} is not the true time, set the clocks now: locks would end early"

@@ -1,17 +1,19 @@
 //! What an overview says about the level, and about going back to the earlier release. A store whose level waits is well.
 
 use super::Root;
-use control::level::{HOLD_VARIABLE, LEVEL_9, LEVEL_10};
+use control::level::{HOLD_VARIABLE, LEVEL_9, LEVEL_10, LEVEL_11};
 use std::fmt;
 
 /// What guards data only from a level on.
-const PROTECTIONS: [(u32, &str); 6] = [
+const PROTECTIONS: [(u32, &str); 8] = [
     (LEVEL_9, "the metadata copy"),
     (LEVEL_9, "lasting records of lost objects"),
     (LEVEL_10, "stopping deletions on evidence of lost writes"),
     (LEVEL_10, "repair of objects that lack shards"),
     (LEVEL_10, "ids that differ after a snapshot"),
     (LEVEL_10, "locks that outlast a jump of all clocks"),
+    (LEVEL_11, "locks that outlast a step of the clocks of under a day"),
+    (LEVEL_11, "settings that are the same on all nodes"),
 ];
 
 impl Root {

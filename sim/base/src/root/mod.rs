@@ -206,7 +206,7 @@ impl RootModel {
         let (revision, said): RootAnswer = wire::decode(answer).map_err(|error| format!("the answer to {command:?}: {error}"))?;
         let before = std::mem::replace(&mut self.revision, revision);
         let since = match command {
-            RootCommand::EnterEleventhLevel => 13,
+            RootCommand::EnterEleventhLevel | RootCommand::NoteClockStep { .. } => 13,
             RootCommand::EnterTenthLevel => 12,
             _ => 11,
         };

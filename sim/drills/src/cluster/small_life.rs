@@ -211,6 +211,7 @@ impl LifeTrial {
                     sleep(RETRY_PAUSE / 10).await;
                 }
             }
+            Ending::Pause => {}
             Ending::Kill => self.machine().kill(),
             Ending::PowerCut => self.store.cluster.cut_power(0, &mut self.store.random),
             Ending::Suspension => side::suspend(&[self.machine().clone(), self.clients.clone()], run.then_off),

@@ -5,7 +5,7 @@
 //!
 //! Always holds, for a version from before the recovery:
 //! - It is sent only over a copy of itself or of an older version.
-//! - Unless a [resync](ResyncMarks) has asked for it, it changes no metadata of its copy, and creates no key at a remote without versions.
+//! - Unless a resync has asked for it, it changes no metadata of its copy, and creates no key at a remote without versions.
 //!   That holds on every link, also on one that is newer than the recovery.
 //! - It changes the tags of its copy only if a resync has asked for that, or if a client has set them since the recovery.
 
@@ -15,9 +15,10 @@ use super::headers;
 use super::sender::{LinkSender, REPLY_TIMEOUT};
 use crate::buckets::reference;
 use crate::replication::{DigestReader, RecoveredLink, ResyncMarks, link_row_name};
+use control::feature;
 use http::HeaderMap;
 use keys::object_keys::ObjectName;
-use metadata::replication::{Assignment, VersionState};
+use metadata::replication::{Assignment, TaskCauses, VersionState};
 use metadata::{ListedVersion, Lock, VersionQuery};
 use protocol::{RankedId, Record, Version, VersionId};
 use runtime::time::now;
@@ -42,6 +43,8 @@ struct RestoredTask<'a> {
     assignment: &'a Assignment,
     lock: Lock,
     link: RecoveredLink,
+    /// `None` while the level is held at 10. The date of the tags and the [`ResyncMarks`] then stand in for them.
+    causes: Option<TaskCauses>,
 }
 
 /// Fails with [`SendFault::Version`] if sending might hide, destroy or undo something newer. `lock` is the one that the task sends.
@@ -60,7 +63,12 @@ pub(super) async fn check(
     let status = links.into_iter().find(|link| link.id == sender.link.id).ok_or(metadata::Error::StaleAttempt)?;
     let recovery_number = walks.last_recovery(sender.partition, now() + REPLY_TIMEOUT).await?.ok_or(metadata::Error::StaleAttempt)?;
     let link = RecoveredLink { partition: sender.partition, recovery_number, status };
-    Box::pin(RestoredTask { sender, destination, key, assignment, lock, link }.check()).await
+    let causes = if sender.resources.cluster.control.level() >= feature::TASK_CAUSES {
+        Some(walks.task_causes(sender.partition, link.status.link(), assignment.place.clone(), now() + REPLY_TIMEOUT).await?)
+    } else {
+        None
+    };
+    Box::pin(RestoredTask { sender, destination, key, assignment, lock, link, causes }.check()).await
 }
 
 impl RestoredTask<'_> {
@@ -120,18 +128,29 @@ impl RestoredTask<'_> {
         Err(refusal(MAY_BE_AMENDED))
     }
 
-    /// Whether a client has set the tags since the recovery. A task does not say whether tags or lock have changed, so the date of the
-    /// tags must tell. That date is from a gateway's clock, so the task must show a change since the recovery too.
+    /// Whether `cause` is a change since the recovery. The causes were read after the assignment, so one may be too new for it.
+    fn is_since_recovery(&self, cause: Option<u64>) -> bool {
+        cause.is_some_and(|change| change <= self.assignment.task.change && !self.link.status.may_be_outdated(change))
+    }
+
+    /// Whether a client has set the tags since the recovery.
     fn has_new_tags(&self) -> bool {
         let Assignment { task, extra, .. } = self.assignment;
+        if let Some(causes) = self.causes {
+            return self.is_since_recovery(causes.tags);
+        }
+        // The date of the tags is from a gateway's clock, so the task must show a change since the recovery too.
         let is_amended = !self.link.status.may_be_outdated(task.change) && task.body_since != Some(task.change);
         // The number of a recovery is the second in which it was decided.
         let recovered_ms = self.link.recovery_number.saturating_add(1).saturating_mul(1000);
         is_amended && extra.tags_rank() >= RankedId::rank_at(recovered_ms)
     }
 
-    /// Whether a resync has made the task's last change.
+    /// Whether a resync has asked for the task since the recovery.
     async fn is_asked_by_resync(&self) -> Result<bool, SendFault> {
+        if let Some(causes) = self.causes {
+            return Ok(self.is_since_recovery(causes.resync));
+        }
         let (status, change) = (&self.link.status, self.assignment.task.change);
         if status.may_be_outdated(change) {
             return Ok(false);

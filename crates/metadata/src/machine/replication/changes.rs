@@ -22,7 +22,9 @@ use crate::{Error, VersionSource};
 pub(crate) enum VersionChange {
     Added,
     /// A client or an import changed its tags or lock.
-    Amended,
+    Amended {
+        has_new_tags: bool,
+    },
     Removed,
 }
 
@@ -48,6 +50,9 @@ pub(crate) fn note(rows: &mut RowsMut<'_>, bucket: BucketId, row: &[u8], change:
                 note_added(rows, link, &rules, &version);
             } else {
                 note_amended(rows, link, &rules, &version)?;
+            }
+            if matches!(change, VersionChange::Amended { has_new_tags: true }) {
+                link.note_cause(rows, &version.place, |causes| &mut causes.tags)?;
             }
         }
     }

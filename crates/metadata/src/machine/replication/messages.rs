@@ -52,6 +52,8 @@ pub enum ReplicationQuery {
     Removed { bucket: BucketId, remote: String, key: String, version: VersionId },
     /// Whether the version that a plain remote has under this id is known to have been removed here. `bool`
     WasRemoved { bucket: BucketId, remote: String, key: String, remote_version: Option<String> },
+    /// What has asked for the version's task; nothing if it has none. From level 11 on. [`super::TaskCauses`]
+    Causes { link: LinkRef, place: VersionPlace },
 }
 
 /// What a worker found out about one task. It carries no record, so it cannot undo a change.

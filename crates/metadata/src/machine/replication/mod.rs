@@ -19,6 +19,7 @@ pub mod rows;
 mod rules;
 mod status;
 
+pub use crate::format::rows::TaskCauses;
 pub use crate::machine::recovery_mark::predates_recovery;
 pub(crate) use changes::{VersionChange, backfill, note};
 pub(crate) use links::{forget, pause_after_recovery, set_paused, set_rules, sweep, update};
@@ -28,7 +29,7 @@ pub use messages::{
 };
 pub use notes::RemovedVersion;
 pub(crate) use pruning::{forget_sent, prune_discarded, prune_one, prune_outcome};
-pub(crate) use queries::{assignment, failed_tasks, has_task, is_due, link_page, queued_tasks, status_of};
+pub(crate) use queries::{assignment, failed_tasks, has_task, is_due, link_page, queued_tasks, status_of, task_causes};
 pub(crate) use reports::report;
 pub(crate) use resync::{enqueue, enqueue_changes, removed_over, version_states, was_removed};
 pub use rows::{LinkId, LinkRef, PauseCause, Queue, RemoteUpload, TaskCounts, VersionPlace};

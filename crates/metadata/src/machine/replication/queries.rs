@@ -12,7 +12,7 @@ use super::rows::{
 };
 use super::status::ReplicationStatus;
 use crate::format::keys;
-use crate::format::rows::{Read, decode, unreadable};
+use crate::format::rows::{Read, TaskCauses, decode, unreadable};
 use crate::{Error, Extra, VersionSource};
 
 /// Whether the version in `row` has a pending or failed task, or awaits one from a backfill. Then no lifecycle may expire it.
@@ -172,6 +172,10 @@ pub(crate) fn is_due(rows: &impl Read, link: LinkRef, place: &VersionPlace) -> R
     let link = find(rows, link)?;
     let needs_body = link.task(rows, place)?.is_some_and(|task| task.body_since.is_some());
     Ok(needs_body && link.paused.is_none() && !is_superseded(rows, &link, place)?)
+}
+
+pub(crate) fn task_causes(rows: &impl Read, link: LinkRef, place: &VersionPlace) -> Result<TaskCauses, Error> {
+    Ok(find(rows, link)?.task(rows, place)?.map(|task| task.causes).unwrap_or_default())
 }
 
 /// Whether a plain link is already past a newer version of the key.

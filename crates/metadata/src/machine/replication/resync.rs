@@ -53,6 +53,7 @@ pub(crate) fn enqueue(
             let Some(version) = chosen(rows, bucket, key, *id)? else { continue };
             if rule_for(link, &rules, &version, with_replicas).is_some() && may_send_body(rows, link, &version) {
                 queue(rows, link, &version, true)?;
+                link.note_cause(rows, &version.place, |causes| &mut causes.resync)?;
                 queued += 1;
             }
         }
@@ -76,6 +77,7 @@ pub(crate) fn enqueue_changes(
             let has_address = !link.is_plain || matches!(link.outcome(rows, &version.place)?, Some(Outcome::Completed(_)));
             if has_address && version.tags().is_some() && rules.covers(remote, key) {
                 queue(rows, link, &version, false)?;
+                link.note_cause(rows, &version.place, |causes| &mut causes.resync)?;
                 queued += 1;
             }
         }

@@ -10,8 +10,9 @@ use protocol::{BucketId, Version};
 use serde::{Deserialize, Serialize};
 
 use super::rules::ReplicationRules;
-use crate::format::keys;
-use crate::format::rows::{Read, unreadable, write};
+use crate::format::command_versions::VERSION_9;
+use crate::format::rows::{Read, TaskCauses, decode_task, unreadable, write};
+use crate::format::{keys, prefixed};
 use crate::{Error, Extra};
 
 /// Bytes of a row key's family and first number.
@@ -91,6 +92,9 @@ pub struct Task {
     /// When it last failed, in milliseconds since 1970, and why.
     pub failure: Option<(u64, String)>,
     pub upload: Option<RemoteUpload>,
+    /// The prefix of its row. It does not travel with the task, because workers of level 10 could not read that.
+    #[serde(skip)]
+    pub(crate) causes: TaskCauses,
 }
 
 /// A multipart upload that is open at the remote.
@@ -240,13 +244,32 @@ impl Link {
 
     pub(super) fn task(&self, rows: &impl Read, place: &VersionPlace) -> Result<Option<Task>, Error> {
         for (queue, counts) in [(Queue::Pending, self.pending), (Queue::Failed, self.failed)] {
-            if counts.versions > 0
-                && let Some(task) = rows.row(&self.id.row(queue.tasks(), place))?
-            {
-                return Ok(Some(task));
+            if counts.versions == 0 {
+                continue;
+            }
+            let row = self.id.row(queue.tasks(), place);
+            if let Some(value) = rows.bytes(&row) {
+                let (causes, task) = decode_task::<Task>(&row, &value)?;
+                return Ok(Some(Task { causes, ..task }));
             }
         }
         Ok(None)
+    }
+
+    /// Record the last change of the version's task, if it has one, as the cause that `which` selects.
+    pub(super) fn note_cause(
+        &mut self,
+        rows: &mut RowsMut<'_>,
+        place: &VersionPlace,
+        which: fn(&mut TaskCauses) -> &mut Option<u64>,
+    ) -> Result<(), Error> {
+        if rows.version() >= VERSION_9
+            && let Some(mut task) = self.remove(rows, place)?
+        {
+            *which(&mut task.causes) = Some(task.change);
+            self.insert(rows, place, &task);
+        }
+        Ok(())
     }
 
     pub(super) fn outcome(&self, rows: &impl Read, place: &VersionPlace) -> Result<Option<Outcome>, Error> {
@@ -259,7 +282,7 @@ impl Link {
 
     /// Store the task of a version that has none.
     pub(super) fn insert(&mut self, rows: &mut RowsMut<'_>, place: &VersionPlace, task: &Task) {
-        write(rows, &self.id.row(task.queue().tasks(), place), task);
+        rows.put(&self.id.row(task.queue().tasks(), place), &prefixed::encode(&task.causes, task));
         write(rows, &self.id.index_row(task.queue(), task.sequence), place);
         self.counts(task.queue()).count(task.bytes);
     }

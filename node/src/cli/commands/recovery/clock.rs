@@ -44,7 +44,9 @@ pub(crate) async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> R
     };
     match (status.doubt, status.after_acceptance_ms()) {
         (None, _) => {
-            if status.cluster_ms > 0 && clocks_ms.saturating_sub(status.reached_ms) > STEP_MS_MAX {
+            if status.cluster_ms.saturating_sub(status.reached_ms) > STEP_MS_MAX {
+                outln!("The clocks were set while the store ran. The time that ends locks catches up by itself, within a day of running.");
+            } else if status.cluster_ms > 0 && clocks_ms.saturating_sub(status.reached_ms) > STEP_MS_MAX {
                 outln!("Cluster time catches up by itself, in about {} or less.", catching_up(status.reached_ms));
             }
             let idle = "there is nothing to accept: cluster time is not in doubt";

@@ -50,7 +50,7 @@ impl MirrorTrial<'_> {
     async fn is_undoubted_at(&self, level: u32) -> Verdict {
         let operator = self.store.cluster.operator();
         let standing = repeated("the level", || operator.control().standing(soon())).await?;
-        same("the level", standing.level, level)?;
+        same("the level, up to the base", standing.level.min(BASE_LEVEL), level)?;
         let status = operator.overview(now() + PAUSE * 2).await;
         let is_in_doubt = ["metadata-trusted", "replicas-agree", "permissions-confirmed"].iter().any(|code| fails(&status, code));
         demand(!is_in_doubt, || format!("the rise has raised a doubt:\n{status}"))

@@ -79,6 +79,8 @@ pub(super) enum Ending {
     Kill,
     PowerCut,
     Suspension,
+    /// The host pauses the virtual machine. Only its wall clock shows that time has passed.
+    Pause,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -91,6 +93,8 @@ pub(super) enum Trouble {
     SlotsReadOnly,
     /// The clock is off by so many days in this run. It is so from the start, or `jumps` while the node runs.
     WrongClock { days: i64, jumps: bool },
+    /// The clock is wrongly set ahead by less than a day while the node runs.
+    ClockStep { hours: i64 },
 }
 
 impl Life {

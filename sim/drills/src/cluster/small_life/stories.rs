@@ -21,6 +21,8 @@ const STORIES: [Story; SMALL_LIFE_STORIES as usize] = [
     ("lifecycle rules on a laptop that is never restarted", 1, 200, daily_resume),
     ("lifecycle rules on a store that is always one stop behind", 1, 200, always_behind),
     ("short runs after an accepted stop", 1, 200, short_runs_after_acceptance),
+    ("the clock is set past the end of a lock", 1, 200, stepped_clock),
+    ("a virtual machine is paused every night", 1, 200, nightly_pause),
 ];
 
 /// `None` for the seeds that draw their life.
@@ -87,4 +89,15 @@ fn short_runs_after_acceptance() -> Vec<Run> {
     let short = Run::new(&[], 3 * MINUTE, 16 * DAY);
     let full = |chores| Run::new(chores, 10 * MINUTE, 4 * DAY);
     [vec![Run::new(&lock, BRIEFLY, 31 * DAY)], vec![short; 3], vec![full(&[]), full(&lock), full(&[]), full(&[])]].concat()
+}
+
+/// The lock has four hours left when the clock is set. It must also outlast the restart that follows.
+fn stepped_clock() -> Vec<Run> {
+    let stepped = Run { trouble: Some(Trouble::ClockStep { hours: 23 }), ..Run::new(&[], 8 * MINUTE, MINUTE) };
+    vec![Run::new(&[Lock { days: Some(1) }], MINUTE, 20 * HOUR), stepped]
+}
+
+/// Two pauses add up to over a day, which as one jump would need an acceptance.
+fn nightly_pause() -> Vec<Run> {
+    vec![Run { ending: Ending::Pause, ..Run::new(&[Lock { days: None }], 4 * MINUTE, 14 * HOUR) }; 4]
 }

@@ -2,7 +2,7 @@
 
 use super::chores::{LOGS, VAULT};
 use super::due::Due;
-use super::life::{DAY, MINUTE, Run, Trouble};
+use super::life::{DAY, HOUR, MINUTE, Run, Trouble};
 use super::{HONEST, Judged, LifeTrial, STOP_MAX, is_passing, require};
 use jepsen_like::s3::{Content, Request};
 use node_health::check::CheckResult;
@@ -27,7 +27,7 @@ impl LifeTrial {
         match run.trouble {
             Some(Trouble::WrongClock { jumps: true, .. }) => {}
             Some(Trouble::WrongClock { days, jumps: false }) => {
-                self.set_clock(days);
+                self.set_clock(days * DAY.as_millis() as i64);
                 // A clock that is fast by under 30 days at a start cannot be told from downtime.
                 self.early_ms = u64::try_from(self.clock_offset_ms).ok().filter(|ms| *ms <= STOP_MAX.as_millis() as u64).unwrap_or(0);
             }
@@ -53,11 +53,17 @@ impl LifeTrial {
                 self.is_drive_failing = true;
                 self.probe().await
             }
+            Trouble::ClockStep { hours } => {
+                // By then cluster time has caught up with the last stop.
+                self.idle(3 * MINUTE).await?;
+                self.set_clock(hours * HOUR.as_millis() as i64);
+                Ok(())
+            }
             Trouble::WrongClock { jumps: false, .. } => Ok(()),
             Trouble::WrongClock { days, jumps: true } => {
                 // The store must have seen the right clock first, or the jump would be part of the stop.
                 self.idle(MINUTE).await?;
-                self.set_clock(days);
+                self.set_clock(days * DAY.as_millis() as i64);
                 Ok(())
             }
         }
@@ -115,8 +121,7 @@ impl LifeTrial {
         self.ledger.dues().for_each(|due| due.begin_again(now_ms));
     }
 
-    fn set_clock(&mut self, days: i64) {
-        let offset_ms = days * DAY.as_millis() as i64;
+    fn set_clock(&mut self, offset_ms: i64) {
         if offset_ms != 0 {
             self.upset_time();
         }

@@ -16,15 +16,17 @@ impl History {
     /// The backup has a queued change of an older version's tags, and the plain remote gets newer ones. A change of the lock does not
     /// take those back, before or after a resync. Tags that a client sets are sent.
     pub(super) async fn restore_queued_tags(&mut self) -> Finding {
-        // The date of tags tells whether they are newer than a restore.
-        self.stage.sites[SOURCE].cluster.machines.iter().for_each(|machine| machine.set_clock(Clock::default()));
+        self.set_clocks(0);
         self.put(SOURCE, TAGGED).await?;
         self.put(SOURCE, TAGGED).await?;
         let id = versions(&inventory::fetch(&self.stage.sites[SOURCE], false).await?, TAGGED)[1].id.clone();
         let version = Request::object("PUT", BUCKET, TAGGED).query("versionId", &id);
         self.settle().await?;
         self.set_paused(true).await?;
+        // Their date is later than the restore, and must not make them pass for new.
+        self.set_clocks(100_000);
         self.set_tag(&version, "older").await?;
+        self.set_clocks(0);
         self.back_up().await?;
         self.set_tag(&version, "newer").await?;
         self.settle().await?;
@@ -66,6 +68,10 @@ impl History {
         self.demand_key("changes of lock and tags", false).await?;
         self.resync(SOURCE).await?;
         self.demand_key("a resync", true).await
+    }
+
+    fn set_clocks(&self, offset_ms: i64) {
+        self.stage.sites[SOURCE].cluster.machines.iter().for_each(|machine| machine.set_clock(Clock { offset_ms, ..Clock::default() }));
     }
 
     async fn set_tag(&self, version: &Request, tag: &str) -> Finding {
