@@ -18,6 +18,7 @@ use node_local::config::{ClusterFile, ClusterNode};
 use node_local::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
 use node_local::notes::map_note::MapNote;
 use node_local::settings;
+use node_local::stated_settings::StatedSettings;
 use node_operator::operator::Operator;
 use protocol::{DriveId, NodeId};
 use rand::RngExt;
@@ -199,9 +200,8 @@ impl Cluster {
                 metrics: node_local::config::MetricsAddress::Address(site.address(index, METRICS_PORT)),
                 consensus: consensus_settings(knobs),
                 lifecycle_every: knobs.day_ms.map_or(settings::LIFECYCLE_EVERY, |day_ms| Duration::from_millis(day_ms / WALKS_A_DAY)),
-                rebuild_after: Duration::from_millis(knobs.rebuild_after_ms).into(),
+                stated: stated_settings(knobs),
                 scrub_within: Duration::from_millis(knobs.scrub_within_ms),
-                collect_after: Duration::from_millis(knobs.collect_after_ms),
                 audit_after: Duration::from_millis(knobs.audit_after_ms),
                 machine: if chores.restore.is_some() { tap::machine } else { node_local::raft_groups::machine },
                 ..settings::Settings::new(
@@ -317,7 +317,8 @@ impl Cluster {
 
     /// How long the root leader waits for a drive that is away, by the settings of the first start.
     pub fn rebuild_after(&self) -> placement::RebuildDelays {
-        self.settings[0].rebuild_after
+        let values = &self.settings[0].stated.values;
+        placement::RebuildDelays { drive: values.rebuild_after, zone: values.zone_delay() }
     }
 
     /// How often a node began to start on a machine.
@@ -499,7 +500,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         seat.stop = stop.clone();
         seat.retune.iter().for_each(|change| change(&mut settings));
         settings.auto_failover = seat.mirror_rules.auto_failover;
-        settings.single_copy_writes = seat.mirror_rules.single_copy_writes;
+        settings.stated.values.single_copy_writes = seat.mirror_rules.single_copy_writes;
         if seat.upgraded {
             settings.machine = next::machine;
         }
@@ -648,16 +649,25 @@ fn edited(site: Site, file: &ClusterFile, random: &mut ChaCha12Rng) -> EditedCon
     EditedConfig { configured, drives_reversed: random.random() }
 }
 
-fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> gateway::Settings {
-    let (access_key, secret_key) = site.keys();
-    gateway::Settings {
-        bytes_max: knobs.gateway_bytes_max,
-        connections_max: knobs.connections_max,
+fn stated_settings(knobs: &Knobs) -> StatedSettings {
+    let values = control::settings::Behaviour {
         domains: vec![DOMAIN.to_string()],
         trusted_proxies: [Outsider::Clients, Outsider::Balancer]
             .iter()
             .filter_map(|proxy| access::Network::parse(&proxy.address().to_string()))
             .collect(),
+        rebuild_after: Duration::from_millis(knobs.rebuild_after_ms),
+        collect_after: Duration::from_millis(knobs.collect_after_ms),
+        ..Default::default()
+    };
+    StatedSettings { values, ..StatedSettings::default() }
+}
+
+fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> gateway::Settings {
+    let (access_key, secret_key) = site.keys();
+    gateway::Settings {
+        bytes_max: knobs.gateway_bytes_max,
+        connections_max: knobs.connections_max,
         inline_bytes_max: knobs.inline_bytes_max,
         // Small, so that small objects have several blobs.
         blob_bytes: knobs.blob_bytes,

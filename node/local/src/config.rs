@@ -51,6 +51,9 @@ pub struct NodeFile {
     /// Take writes while only one drive is left.
     #[serde(default)]
     pub single_copy_writes: bool,
+    /// See [`control::settings::Behaviour::like_minio`].
+    #[serde(default)]
+    pub like_minio: bool,
     /// What the audit stream records.
     #[serde(default)]
     pub audit: AuditMode,
@@ -154,7 +157,7 @@ pub fn metrics_at(text: &str) -> Result<MetricsAddress, String> {
     if text == "off" { Ok(MetricsAddress::Nowhere) } else { listen_address(text).map(MetricsAddress::Address) }
 }
 
-/// The `[repair]` section. Set it alike on every node: the leader of a group uses its own values.
+/// The `[repair]` section. All keys but `scrub_days` are settings of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Repair {
@@ -201,6 +204,9 @@ pub struct S3 {
     pub tls_certificate: Option<PathBuf>,
     /// PEM file with the certificate's private key, private, relative to the node's file.
     pub tls_key: Option<PathBuf>,
+    /// Begin to serve plain HTTP although other nodes have certificates.
+    #[serde(default)]
+    pub plain: bool,
     /// Base domains of virtual-host style requests (`bucket.domain`); all others are path style. Each is read by [`domain`].
     #[serde(default)]
     pub domains: Vec<String>,

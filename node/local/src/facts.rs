@@ -161,6 +161,10 @@ pub struct NodeFacts {
     pub dropped_log_lines: Option<RecentDrops>,
     /// The addresses that it uses whatever the map says: `[rpc] peers`.
     pub address_overrides: Option<Vec<(NodeId, String)>>,
+    /// The revision of the cluster's settings that it has in force and has noted; 0 before the first.
+    pub settings_revision: Option<u64>,
+    /// Why it keeps its S3 and website ports closed, if the TLS rule is the reason.
+    pub plain_refusal: Option<Option<String>>,
     /// Whether it has `[s3] drop_leading_slash`.
     pub drops_leading_slash: Option<bool>,
     /// The scan that this setting needs. Without the setting it never begins.

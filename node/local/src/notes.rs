@@ -9,6 +9,7 @@ pub mod map_note;
 pub mod mirror_note;
 pub mod reached_note;
 pub mod refill;
+pub mod settings_note;
 pub mod state_memory;
 pub mod table_note;
 pub(crate) mod text_notes;

@@ -13,6 +13,7 @@ use crate::facts::{DriveBacking, NodeFacts};
 use crate::state_folder::StateFolder;
 use bytes::Bytes;
 use control::policy::stand_in::StandIns;
+use control::settings::{LiveSettings, SettingKey, SettingValue};
 use gateway::audit::AuditStream;
 use gateway::{Figures, RequestOutcomes, SlashScan};
 use keys::transit::TransitKeys;
@@ -232,6 +233,8 @@ pub struct Reporter {
     repairer: Weak<repair::SlotRepairer>,
     rounds: Arc<storage::Rounds>,
     not_in_force: Mutex<Vec<String>>,
+    /// The settings in force, and the lines of the node's own configuration.
+    statement: OnceLock<(LiveSettings, BTreeMap<SettingKey, SettingValue>)>,
     unapplied: Mutex<Vec<String>>,
     /// `None` until the secret was compared.
     store_secret: Mutex<Option<Result<(), String>>>,
@@ -271,6 +274,7 @@ impl Reporter {
             repairer,
             rounds,
             not_in_force: Mutex::new(not_in_force),
+            statement: OnceLock::new(),
             unapplied: Mutex::default(),
             store_secret: Mutex::default(),
             stand_ins: OnceLock::new(),
@@ -295,6 +299,23 @@ impl Reporter {
     /// Sets the settings that the report names as not in force.
     pub fn note_not_in_force(&self, ignored: Vec<String>) {
         *self.not_in_force.lock().expect("nothing panics under this lock") = ignored;
+    }
+
+    /// Sets the source of the facts about the cluster's settings, once. The report names the `lines` that are not in force.
+    pub fn note_statement(&self, live: LiveSettings, lines: BTreeMap<SettingKey, SettingValue>) {
+        self.statement.get_or_init(|| (live, lines));
+    }
+
+    fn not_in_force(&self) -> Vec<String> {
+        let mut ignored = self.not_in_force.lock().expect("nothing panics under this lock").clone();
+        if let Some((live, lines)) = self.statement.get() {
+            let in_force = live.in_force();
+            for key in in_force.row.overrides(lines) {
+                let (own, used) = (key.print(&lines[&key]), key.print(&in_force.behaviour.get(key)));
+                ignored.push(format!("`{key}` is {own:?} there, but {used:?} in the cluster. Change it with `keepstone settings set`"));
+            }
+        }
+        ignored
     }
 
     /// Serves reports and samples the rebuild rate until the task is dropped.
@@ -387,6 +408,8 @@ impl Reporter {
             slash_scan: Some(self.slash_scan.get().map(|scan| scan.borrow().clone()).unwrap_or_default()),
             audit_gap_ms: Some(self.audit().and_then(AuditStream::last_gap_ms).unwrap_or(0)),
             are_writes_paused: Some(self.control.get().is_some_and(control::Client::are_writes_paused)),
+            settings_revision: Some(self.statement.get().map_or(0, |(live, _)| live.confirmed())),
+            plain_refusal: Some(self.statement.get().and_then(|(live, _)| live.in_force().plain_refusal.clone())),
             unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
             hidden_limits: Some(limits.map(|(drive, cause)| (drive, cause == LimitCause::Inodes)).collect()),
             least_sync_us: Some(least_syncs.collect()),
@@ -518,7 +541,7 @@ impl Reporter {
             found_damaged,
             wrong_store_secret: self.store_secret.lock().expect("nothing panics under this lock").clone().and_then(Result::err),
             stand_ins: self.stand_ins.get().copied(),
-            not_in_force: self.not_in_force.lock().expect("nothing panics under this lock").clone(),
+            not_in_force: self.not_in_force(),
             lost: repairer.as_ref().map(|repairer| lost(repairer.losses().told())).unwrap_or_default(),
             held_orphans: repairer.as_ref().map_or(0, |repairer| repairer.losses().held_orphans()),
             seeks_lost: repairer.is_some_and(|repairer| repairer.losses().is_seeking()),

@@ -1,13 +1,14 @@
 //! Validated settings. Values are checked against each other before anything starts.
 
-use crate::config::{ClusterFile, MetricsAddress, Repair};
+use crate::config::{ClusterFile, MetricsAddress};
 use crate::discovery::AddressBook;
 use crate::drives::{OpenFolder, SecretKeeper};
 use crate::secrets::Secrets;
 use crate::state_folder::StateOpener;
+use crate::stated_settings::StatedSettings;
 use consensus::StateMachine;
 use control::Bootstrap;
-use placement::RebuildDelays;
+use control::settings::Behaviour;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
 use runtime::disk::Disk;
 use std::collections::BTreeSet;
@@ -19,21 +20,13 @@ use std::time::Duration;
 pub const LIFECYCLE_EVERY: Duration = Duration::from_hours(1);
 
 /// The delay before the slots of an unavailable drive are rebuilt elsewhere. Most reboots take less.
-pub const REBUILD_AFTER: Duration = Duration::from_mins(10);
-
-/// The longest delay for a zone that an operator may set: 30 days.
-const ZONE_AFTER_MINUTES_MAX: u32 = 30 * 1440;
+pub const REBUILD_AFTER: Duration = Behaviour::REBUILD_AFTER;
 
 /// Within this time every shard on a drive is read and verified.
 pub const SCRUB_WITHIN: Duration = Duration::from_hours(14 * 24);
 
-/// The default of [`Settings::collect_after`].
-pub const COLLECT_AFTER: Duration = Duration::from_secs(60);
-
-/// The age of the oldest read reaches the collector in two messages, and each may be 10 s late. A configured delay must cover both.
-const RECLAIM_AFTER_SECONDS_MIN: u32 = 30;
-/// The delay starts over with each new partition leader, so a much longer one might never end.
-const RECLAIM_AFTER_SECONDS_MAX: u32 = 86_400;
+/// The default of [`Behaviour::collect_after`].
+pub const COLLECT_AFTER: Duration = Behaviour::COLLECT_AFTER;
 
 /// An orphan blob is deleted if it is still unreferenced this long after it was found. An upload that takes longer may be refused.
 pub const AUDIT_AFTER: Duration = Duration::from_hours(24);
@@ -64,14 +57,10 @@ pub struct Settings {
     pub consensus: consensus::Settings,
     /// How often lifecycle rules are applied: [`LIFECYCLE_EVERY`], except in tests.
     pub lifecycle_every: Duration,
-    /// The delays before the slots of a closed drive or a silent node are rebuilt elsewhere. The root group's leader uses its own values.
-    pub rebuild_after: RebuildDelays,
-    /// The schemes that may stand in for the class during an outage. The root group's leader uses its own value.
-    pub stand_ins: control::policy::stand_in::StandIns,
+    /// What its configuration says about the settings of the cluster. Those in force may differ.
+    pub stated: StatedSettings,
     /// Within this time every shard on its drives is read and verified.
     pub scrub_within: Duration,
-    /// The minimum delay before the space of deleted objects is reclaimed. Reads in progress extend it.
-    pub collect_after: Duration,
     /// An orphan blob is deleted if it is still unreferenced this long after it was found.
     pub audit_after: Duration,
     /// Reopens a drive folder, which may hold a replacement request by now.
@@ -92,9 +81,6 @@ pub struct Settings {
     pub device_of: Option<fn(&str) -> Option<u64>>,
     /// A node with both drives of a mirror goes on from one of them by itself, and then serves reads. On by default.
     pub auto_failover: bool,
-    /// Take all writes while only one drive is online, unless [`Settings::stand_ins`] demands full parity. The root group's leader uses
-    /// its own value.
-    pub single_copy_writes: bool,
     /// Keeps the store secret beside the drives. By default no drive gets it.
     pub secret_keeper: Option<SecretKeeper>,
     /// Keeps the cluster from rising above this level, one of [`control::level::HOLD_LEVELS`]. By default the level rises by itself.
@@ -121,10 +107,8 @@ impl Settings {
             metrics: MetricsAddress::default(),
             consensus: consensus::Settings::default(),
             lifecycle_every: LIFECYCLE_EVERY,
-            rebuild_after: REBUILD_AFTER.into(),
-            stand_ins: Default::default(),
+            stated: StatedSettings::default(),
             scrub_within: SCRUB_WITHIN,
-            collect_after: COLLECT_AFTER,
             audit_after: AUDIT_AFTER,
             open_folder,
             machine: crate::raft_groups::machine,
@@ -135,7 +119,6 @@ impl Settings {
             folder_count: None,
             device_of: None,
             auto_failover: true,
-            single_copy_writes: false,
             secret_keeper: None,
             hold_level: None,
             has_base_level: true,
@@ -166,35 +149,6 @@ pub enum Error {
     TooFewDrives { scheme: Scheme, needs: usize, has: usize },
     #[error("{0}")]
     Unsound(String),
-    #[error("`[repair] zone_after_minutes` is {zone}, but must be at least `after_minutes` ({drive}): a zone waits no less than a drive")]
-    ZoneBeforeDrive { zone: u32, drive: u32 },
-    #[error("`[repair] zone_after_minutes` is {0}, but must be at most {ZONE_AFTER_MINUTES_MAX} (30 days)")]
-    ZoneTooLate(u32),
-    #[error("`[repair] reclaim_after_seconds` is {0}, but must be at least {RECLAIM_AFTER_SECONDS_MIN}, or reads under way could fail")]
-    ReclaimTooSoon(u32),
-    #[error("`[repair] reclaim_after_seconds` is {0}, but must be at most {RECLAIM_AFTER_SECONDS_MAX} (a day)")]
-    ReclaimTooLate(u32),
-}
-
-/// Validates the delays before a rebuild. An `after_minutes` of 0 counts as 1.
-pub fn rebuild_after(repair: &Repair) -> Result<RebuildDelays, Error> {
-    let minutes = |count: u32| Duration::from_secs(60 * u64::from(count));
-    let drive = repair.after_minutes.max(1);
-    match repair.zone_after_minutes {
-        None => Ok(minutes(drive).into()),
-        Some(zone) if zone < drive => Err(Error::ZoneBeforeDrive { zone, drive }),
-        Some(zone) if zone > ZONE_AFTER_MINUTES_MAX => Err(Error::ZoneTooLate(zone)),
-        Some(zone) => Ok(RebuildDelays { drive: minutes(drive), zone: minutes(zone) }),
-    }
-}
-
-/// Validates the delay before deleted space is reclaimed.
-pub fn collect_after(repair: &Repair) -> Result<Duration, Error> {
-    match repair.reclaim_after_seconds {
-        seconds if seconds < RECLAIM_AFTER_SECONDS_MIN => Err(Error::ReclaimTooSoon(seconds)),
-        seconds if seconds > RECLAIM_AFTER_SECONDS_MAX => Err(Error::ReclaimTooLate(seconds)),
-        seconds => Ok(Duration::from_secs(u64::from(seconds))),
-    }
 }
 
 /// Parse a cluster id of 32 hex digits.
@@ -306,36 +260,6 @@ mod tests {
                 })
                 .collect(),
         }
-    }
-
-    fn repair(text: &str) -> Repair {
-        crate::config::parse(std::path::Path::new("node.toml"), text).unwrap()
-    }
-
-    #[test]
-    fn a_zone_waits_six_times_as_long_as_a_drive_unless_it_has_its_own_delay() {
-        let minutes = |text: &str| rebuild_after(&repair(text)).map(|after| (after.drive.as_secs() / 60, after.zone.as_secs() / 60));
-        assert_eq!(rebuild_after(&repair("")), Ok(REBUILD_AFTER.into()));
-        assert_eq!(minutes(""), Ok((10, 60)));
-        assert_eq!(minutes("after_minutes = 15"), Ok((15, 90)));
-        assert_eq!(minutes("after_minutes = 0"), Ok((1, 6)));
-        assert_eq!(minutes("after_minutes = 100000"), Ok((100_000, 600_000)));
-        assert_eq!(minutes("zone_after_minutes = 10"), Ok((10, 10)));
-        assert_eq!(minutes("zone_after_minutes = 43200"), Ok((10, 43_200)));
-        assert_eq!(minutes("zone_after_minutes = 9"), Err(Error::ZoneBeforeDrive { zone: 9, drive: 10 }));
-        assert_eq!(minutes("after_minutes = 0\nzone_after_minutes = 0"), Err(Error::ZoneBeforeDrive { zone: 0, drive: 1 }));
-        assert_eq!(minutes("zone_after_minutes = 43201"), Err(Error::ZoneTooLate(43_201)));
-    }
-
-    #[test]
-    fn the_delay_for_deleted_space_is_settable_within_safe_bounds() {
-        let after = |seconds: u32| collect_after(&repair(&format!("reclaim_after_seconds = {seconds}")));
-        assert_eq!(collect_after(&repair("")), Ok(COLLECT_AFTER));
-        assert_eq!(after(30), Ok(Duration::from_secs(30)));
-        assert_eq!(after(86_400), Ok(Duration::from_hours(24)));
-        assert_eq!(after(86_401), Err(Error::ReclaimTooLate(86_401)));
-        let error = after(29).unwrap_err().to_string();
-        assert!(error.contains("`[repair] reclaim_after_seconds` is 29, but must be at least 30"), "{error}");
     }
 
     #[test]

@@ -44,6 +44,7 @@ use node_local::progress_watch::{FoundNotes, ProgressWatch};
 use node_local::report::Reporter;
 use node_local::secrets::Secrets;
 use node_local::settings::Settings;
+use node_local::settings_keeper::SettingsKeeper;
 use node_local::state_folder::StateFolder;
 use protocol::NodeId;
 use runtime::rpc::Rpc;
@@ -77,6 +78,8 @@ pub struct Roles {
     /// Drives whose log was damaged at the start. Their shards are served.
     pub without_replicas: Vec<RefusedDrive>,
     pub ready: Readiness,
+    /// The settings of the cluster, as they are in force on this node.
+    pub live_settings: control::settings::LiveSettings,
     pub audit: Arc<AuditStream>,
     reporter: Arc<Reporter>,
     metrics: watch::Receiver<ListenerState>,
@@ -150,6 +153,8 @@ impl Roles {
         }
         let mut member = Membership::establish(&mut settings, drives).await?;
         let mark = member.note.as_ref().and_then(|note| note.map.head.mark);
+        let keeper = SettingsKeeper::open(&settings, member.mounted.iter().map(|drive| drive.disk.clone()).collect(), mark).await;
+        let live = keeper.live();
         let reached = FoundNotes::read(&member.mounted, settings.state.as_ref(), mark).await;
         let state_folder = StateFolder::new(settings.state.clone(), settings.state_opener.clone());
         // The note `mirror` goes on writing to this handle, whose timer shows whether the folder hangs.
@@ -177,7 +182,8 @@ impl Roles {
         );
 
         let (sender, ready) = watch::channel(None);
-        let mut launch = Launch::follow_cluster(&settings, state_folder, &mut member, &stores, service.split_desk(), mirror);
+        let mut launch = Launch::follow_cluster(&settings, state_folder, &mut member, &stores, service.split_desk(), mirror, live.clone());
+        launch.keep_settings(keeper);
         if let Some(keeper) = settings.secret_keeper.clone() {
             launch.follower.drive_table.set_secret_keeper(keeper);
         }
@@ -214,6 +220,7 @@ impl Roles {
             refused,
             without_replicas,
             ready,
+            live_settings: live,
             audit,
             reporter,
             metrics,

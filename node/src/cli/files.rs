@@ -223,6 +223,8 @@ pub(crate) struct NodeConfig {
     pub file: NodeFile,
     /// Whether the file sets `[s3] bytes_max`. The default in `file` cannot know of the drives that were added later.
     pub sets_body_memory: bool,
+    /// The settings of the cluster that have a line in one of the two files.
+    pub written: std::collections::BTreeSet<control::settings::SettingKey>,
     pub cluster: ClusterFile,
     pub secrets: Secrets,
     pub secret_files: SecretFiles,
@@ -273,10 +275,13 @@ fn read_node_config_with(path: &Path, read_secrets: fn(&SecretFiles) -> Result<S
             return Err(Error::Content { path: path.to_path_buf(), reason });
         }
     };
-    let sets_body_memory = config::parse::<toml::Table>(path, &text)?.get("s3").is_some_and(|s3| s3.get("bytes_max").is_some());
+    let lines: toml::Table = config::parse(path, &text)?;
+    let written = node_local::stated_settings::written_keys(&[&lines, &config::parse(&cluster_path, &cluster_text)?]);
+    let sets_body_memory = lines.get("s3").is_some_and(|s3| s3.get("bytes_max").is_some());
     Ok(NodeConfig {
         file,
         sets_body_memory,
+        written,
         cluster,
         secrets,
         secret_files,

@@ -34,6 +34,8 @@ struct State {
     settled: u32,
     /// The level of the last permit, and when it came.
     permit: Option<(u32, Instant)>,
+    /// The root group has yet to store what the node states about the settings of the cluster.
+    awaits_statement: bool,
 }
 
 impl LevelGate {
@@ -42,7 +44,11 @@ impl LevelGate {
         let lowest = *HOLD_LEVELS.start();
         // Permits need a founded cluster, and founding a large one needs later commands. No node can object to these.
         let settled = if noted < LEVEL_2 { lowest } else { noted };
-        LevelGate { hold: hold.map(|hold| hold.max(lowest)), has_base: false, state: Arc::new(Mutex::new(State { settled, permit: None })) }
+        LevelGate {
+            hold: hold.map(|hold| hold.max(lowest)),
+            has_base: false,
+            state: Arc::new(Mutex::new(State { settled, ..State::default() })),
+        }
     }
 
     /// The same gate for a node that rises to the [base level](BASE_LEVEL), which then needs no permit and yields to no hold.
@@ -81,8 +87,25 @@ impl LevelGate {
         permit.map_or(state.settled, |(level, _)| level.min(agreed))
     }
 
-    /// The highest level that this node agrees to. A hold that comes too late must not keep a recovered root group below the others.
+    /// Until [`note_statement`](Self::note_statement), the node does not agree to the level at which statements are settled.
+    pub fn await_statement(&self) {
+        self.state().awaits_statement = true;
+    }
+
+    /// The root group has stored the node's statement.
+    pub fn note_statement(&self) {
+        self.state().awaits_statement = false;
+    }
+
+    /// The highest level that this node agrees to.
     pub fn agreed_level(&self) -> u32 {
+        let held = self.held_level();
+        let state = self.state();
+        if state.awaits_statement { held.min(state.settled.max(crate::feature::CLUSTER_SETTINGS - 1)) } else { held }
+    }
+
+    /// The highest level that its hold allows. A hold that comes too late must not keep a recovered root group below the others.
+    pub fn held_level(&self) -> u32 {
         self.hold.map_or(LEVEL, |hold| hold.max(self.state().settled).min(LEVEL))
     }
 
@@ -114,5 +137,15 @@ mod tests {
                 assert_eq!((limits(&gate), gate.agreed_level()), ([u32::MAX; 2], LEVEL));
             }
         });
+    }
+
+    #[test]
+    fn a_node_agrees_to_the_level_of_the_settings_only_after_its_statement() {
+        let below = crate::feature::CLUSTER_SETTINGS - 1;
+        let gate = LevelGate::new(below, None);
+        gate.await_statement();
+        assert_eq!((gate.agreed_level(), gate.held_level()), (below, LEVEL));
+        gate.note_statement();
+        assert_eq!(gate.agreed_level(), LEVEL);
     }
 }

@@ -32,8 +32,8 @@ impl RootLeader {
             HEARTBEAT => self.heartbeat(&request),
             KNOWN_LEVEL => Ok(LeaderReply::KnownLevel(self.level_gate.agreed_level())),
             HELD_LEVEL => {
-                let agreed = self.level_gate.agreed_level();
-                Ok(if agreed < control::level::LEVEL { LeaderReply::KnownLevel(agreed) } else { LeaderReply::Done })
+                let held = self.level_gate.held_level();
+                Ok(if held < control::level::LEVEL { LeaderReply::KnownLevel(held) } else { LeaderReply::Done })
             }
             PERMIT_LEVEL => match wire::decode(&request.meta) {
                 Ok(level) => {

@@ -7,6 +7,7 @@ use control::directory::iam::{EntityKind, KeyExpiry};
 use control::directory::imported_keys::{GENERATION, ImportedKey, ImportedSecret};
 use control::directory::roles::{Role, SessionMark};
 use control::directory::tenants::{Quota, RateLimit};
+use control::settings::SettingsRow;
 use control::{Account, Directory, Holder, Identity, KeyDescription, RingKey, Row};
 use keys::imported_keys;
 use keys::oidc::{Provider, SessionNames, SignOn, TokenFile};
@@ -19,7 +20,7 @@ const KNOWN_TABLES: &str = "account admin-token backup import-source imported-se
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
     trust-binding upload-expiry user account-policy group key-description key-expiry profile \
     counted-orphans declared-key diverged-replica doubt first-login metadata-copy moving-key operator session-names sign-on sign-out \
-    acknowledged-loss clock-readings key-obstacle quota-baseline";
+    acknowledged-loss clock-readings key-obstacle quota-baseline settings stated";
 
 impl Planner<'_> {
     /// Decides which account here each of the backup's becomes. Fails if a name in `same_accounts` is not in both clusters.
@@ -312,6 +313,16 @@ impl Planner<'_> {
             self.note(format!(
                 "not taken over: the sign-on {name}. Its `keepstone sign-on put` needs `--session-names {rule}` to keep each aws:userid"
             ));
+        }
+        // Settings belong to a site: its domains and proxies need not be this one's.
+        let own = SettingsRow::of(&self.here.directory);
+        for (key, theirs) in SettingsRow::of(&saved.directory).values {
+            if own.values.get(&key).map_or_else(|| key.default_value(), |own| own.value.clone()) != theirs.value {
+                self.note(format!(
+                    "not taken over: a setting. To have it here, run `keepstone settings set '{key}={}'`",
+                    key.print(&theirs.value)
+                ));
+            }
         }
         let is_known = |table: &str| table.starts_with("link-") || KNOWN_TABLES.split(' ').any(|known| known == table);
         for table in saved.directory.tables().into_iter().filter(|table| !is_known(table)) {

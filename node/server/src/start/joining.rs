@@ -10,6 +10,7 @@ pub(crate) use admission::Admissions;
 pub use token::Token;
 
 use control::policy::stand_in::StandIns;
+use control::settings::{SettingKey, SettingValue};
 use node_local::config::{Credentials, Repair};
 use node_local::notes::map_note::MapNote;
 use node_local::secrets::Secrets;
@@ -30,6 +31,7 @@ use std::time::Duration;
 /// The note in the state folder that holds the nonce.
 pub const NONCE_NOTE: &str = "join";
 pub(crate) const NONCE: Note<u128> = Note::framed(NONCE_NOTE, note::first);
+const TERMS_TAG: [u8; 32] = [0xff; 32];
 /// Between two rounds over the token's addresses.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -55,6 +57,7 @@ pub struct Welcome {
     pub seeds: BTreeMap<NodeId, String>,
     /// Those of the answering node, so that clients' keys work on the new one.
     pub credentials: Credentials,
+    /// This and `stand_ins` count only while the cluster has no values of its own.
     pub repair: Repair,
     pub stand_ins: StandIns,
     cluster_secret: Vec<u8>,
@@ -84,11 +87,31 @@ struct RejoinRequest {
     dry_run: bool,
 }
 
+/// A machine asks for the [`JoinTerms`]. A node of 0.5.0 refuses this, because it cannot read it.
+#[derive(Serialize, Deserialize)]
+struct TermsRequest {
+    /// [`TERMS_TAG`], where a [`JoinRequest`] has its secret.
+    tag: [u8; 32],
+    secret: [u8; 32],
+}
+
+/// What a machine should know of the cluster's settings before it spends its invitation.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct JoinTerms {
+    /// A node that has a certificate.
+    pub certified_node: Option<NodeId>,
+    /// Whether the cluster has the level at which files may have the keys that 0.5.0 refuses, and at which the TLS rule applies.
+    pub has_settings: bool,
+    /// The answering node's values of the keys that the cluster has none for, unless they are the defaults.
+    pub unsettled: BTreeMap<SettingKey, SettingValue>,
+}
+
 #[derive(Serialize, Deserialize)]
 enum JoinReply {
     Joined(Box<Welcome>),
     WouldJoin { zone: String },
     WouldRejoin { note: Box<MapNote>, seeds: BTreeMap<NodeId, String> },
+    Terms(JoinTerms),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -130,6 +153,16 @@ pub async fn check(token: &Token, applicant: &Applicant, deadline: Instant) -> R
     match send(token, &request, deadline).await? {
         JoinReply::WouldJoin { zone } => Ok(zone),
         _ => Err("the cluster took the check for a join".to_owned()),
+    }
+}
+
+/// Changes nothing. After a refusal the terms are empty: an earlier release has none, and the join itself reports any other cause.
+#[runtime::boxed]
+pub async fn fetch_terms(token: &Token, deadline: Instant) -> Result<JoinTerms, String> {
+    match ask_each(token, &TermsRequest { tag: TERMS_TAG, secret: token.secret }, deadline).await {
+        Ok(JoinReply::Terms(terms)) => Ok(terms),
+        Err(error) if now() >= deadline => Err(error),
+        _ => Ok(JoinTerms::default()),
     }
 }
 
@@ -241,6 +274,10 @@ mod tests {
 
         let (reply, note) = (|reply: &Result<JoinReply, JoinFailure>| wire::encode(reply), crate::tests::note());
         assert_eq!(reply(&Ok(JoinReply::WouldJoin { zone: "b".into() })), [1, 0, 1, 1, b'b']);
+        assert_eq!(wire::encode(&TermsRequest { tag: TERMS_TAG, secret: [7; 32] }), [&[1][..], &[0xff; 32], &[7; 32]].concat());
+        let unsettled = [(SettingKey::AnyRegion, SettingValue::Flag(true))].into();
+        let terms = JoinTerms { certified_node: Some(NodeId(2)), has_settings: true, unsettled };
+        assert_eq!(reply(&Ok(JoinReply::Terms(terms))), [1, 0, 3, 1, 2, 1, 1, 3, 0, 1]);
         assert_eq!(reply(&Err(JoinFailure::Passing("p".into()))), [1, 1, 0, 1, b'p']);
         assert_eq!(reply(&Err(JoinFailure::Refused("r".into()))), [1, 1, 1, 1, b'r']);
         let checked = JoinReply::WouldRejoin { note: Box::new(note.clone()), seeds: [(NodeId(1), "s".into())].into() };

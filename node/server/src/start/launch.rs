@@ -17,6 +17,7 @@ use crate::endpoint::{Readiness, S3Endpoint};
 use crate::monitoring::{self, ListenerState};
 use crate::splitting::Splitter;
 use control::partitions::SplitDesk;
+use control::settings::LiveSettings;
 use control::{Bootstrap, DeletionDeferral, Heartbeat};
 use gateway::audit::AuditStream;
 use keys::secret_keys::SecretKeys;
@@ -35,6 +36,7 @@ use node_local::notes::mirror_note::MirrorNote;
 use node_local::progress_watch::{FoundNotes, ProgressWatch};
 use node_local::report::Reporter;
 use node_local::settings::Settings;
+use node_local::settings_keeper::SettingsKeeper;
 use node_local::state_folder::StateFolder;
 use node_local::table_follower::TableFollower;
 use protocol::{GroupId, NodeId};
@@ -56,6 +58,7 @@ pub(super) struct Launch<'a> {
     stores: &'a Stores,
     /// It also holds the clients, the table of drives and the bootstrap record.
     pub follower: Arc<MapFollower>,
+    pub live: LiveSettings,
     splitter: Splitter,
     missing_voters: watch::Sender<MissingVoters>,
     pub audit: Arc<AuditStream>,
@@ -71,6 +74,7 @@ impl<'a> Launch<'a> {
         stores: &'a Stores,
         desk: SplitDesk,
         mirror: MirrorNote,
+        live: LiveSettings,
     ) -> Launch<'a> {
         let Stores { host, storage, without_replicas, noted, .. } = stores;
         let control = control::Client::new(member.rpc.clone(), host.client());
@@ -129,7 +133,12 @@ impl<'a> Launch<'a> {
             Splitter::new(host.clone(), follower.control.clone(), desk, table_follower, follower.splits.clone(), stores.meters.clone());
         tasks.push(task::spawn(splitter.clone().run(job("split-partitions"))));
         let audit = audit_stream(settings, &follower);
-        Launch { settings, stores, follower, splitter, missing_voters: found, audit, tasks }
+        Launch { settings, stores, follower, live, splitter, missing_voters: found, audit, tasks }
+    }
+
+    /// Stores the node's statement, and follows the settings of the cluster.
+    pub(super) fn keep_settings(&mut self, keeper: SettingsKeeper) {
+        self.tasks.push(self.job("follow-map").spawn_vital(keeper.run(self.follower.clone(), self.stores.level_gate.clone())));
     }
 
     /// Writes the audit stream. The task is not among the others, because it must outlive them at a stop.
@@ -228,6 +237,7 @@ impl<'a> Launch<'a> {
         reporter.note_control(self.control());
         reporter.note_audit(self.audit.clone());
         reporter.note_stand_ins(settings.stand_ins);
+        reporter.note_statement(self.live.clone(), settings.stated.lines());
         reporter.note_state_folder(Arc::downgrade(&self.follower.state_folder));
         reporter.note_address_overrides(self.follower.addresses.overrides.clone());
         self.tasks.push(reporter.run(&member.rpc));
@@ -372,11 +382,16 @@ impl<'a> Launch<'a> {
         };
         let joined = member.founded.map.node(settings.node).is_none().then(|| (self.follower.clone(), member.pending.clone()));
         let held = keys::object_keys::StoreKey::new(&keys).fingerprint();
-        let admissions = Admissions::start(self.follower.clone(), settings, held);
+        let admissions = Admissions::start(self.follower.clone(), settings, self.live.clone(), held);
         let check =
             FingerprintCheck { control: self.control(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
         let gateway = gateway::Settings { audit: Some(self.audit.clone()), ..settings.gateway.clone() };
         let serving = serve_s3(gateway, self.control(), host.client(), shards, keys, local, ready);
+        let live = self.live.clone();
+        let serving = async move {
+            live.until_serving().await;
+            serving.await;
+        };
         let rising = self.stores.level_gate.has_base().then(|| self.control());
         self.tasks.push(self.job("serve-s3").spawn_vital(async move {
             if let Some(control) = rising {

@@ -110,6 +110,7 @@ impl Membership {
             tracing::warn!(level, "the cluster is already above {HOLD_VARIABLE}, and cannot go back: remove the variable");
         }
         let gate = LevelGate::new(self.level, hold);
+        gate.await_statement();
         if self.has_base_level { gate.with_base() } else { gate }
     }
 

@@ -14,18 +14,7 @@ pub(crate) struct LeniencyFlags {
     /// Serve the key `/a/b` as `a/b`, as MinIO does. Give it to all nodes or none
     #[arg(long)]
     pub drop_leading_slash: bool,
-    /// See [`gateway::Leniency::like_minio`]. Only `server` sets it.
+    /// See [`control::settings::Behaviour::like_minio`]. Only `server` sets it.
     #[arg(skip)]
     pub like_minio: bool,
-}
-
-impl LeniencyFlags {
-    pub(crate) fn leniency(&self) -> gateway::Leniency {
-        gateway::Leniency {
-            any_region: self.any_region,
-            cors_origins: self.cors_origin.clone(),
-            like_minio: self.like_minio,
-            drop_leading_slash: self.drop_leading_slash,
-        }
-    }
 }

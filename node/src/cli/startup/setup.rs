@@ -67,6 +67,15 @@ pub(crate) struct SetupFlags {
     pub json: bool,
 }
 
+/// What `node join` adds to the node file: whole lines for its top and for two sections, and the files of a certificate.
+#[derive(Default)]
+pub(crate) struct MoreLines {
+    pub top: String,
+    pub s3: String,
+    pub metrics: String,
+    pub certificate: Option<(PathBuf, PathBuf)>,
+}
+
 #[derive(Serialize)]
 struct ExistingNode<'a> {
     changed: bool,
@@ -178,6 +187,7 @@ impl SetupFlags {
         folders: &NodeFolders,
         repair: &Repair,
         seeds: &BTreeMap<NodeId, String>,
+        more: &MoreLines,
     ) -> Result<(), Failure> {
         let drives = folders.listed.iter().map(|folder| quoted(folder.display())).collect::<Vec<_>>().join(", ");
         let rpc_listen = self.rpc_listen.map_or("# listen = \":7100\"".to_owned(), |listen| format!("listen = \"{listen}\""));
@@ -189,19 +199,23 @@ impl SetupFlags {
         let state = self.state.as_ref().map_or(String::new(), |_| format!("state = {}\n", quoted(folders.state.display())));
         let seeds: String = seeds.iter().map(|(node, address)| format!("seeds.{node} = {}\n", quoted(address))).collect();
         let (node, listen, admin, repair) = (folders.node, self.listen, self.admin.text(), toml::to_string(repair)?);
+        let MoreLines { top, s3, metrics: more_metrics, certificate } = more;
+        let certificate = match certificate {
+            Some((chain, key)) => format!("tls_certificate = {}\ntls_key = {}", quoted(chain.display()), quoted(key.display())),
+            None => "# tls_certificate = \"s3.crt\"\n# tls_key = \"s3.key\"".to_owned(),
+        };
         let text = format!(
             r#"# This machine's settings. Restart the node after a change.
 cluster_file = "{CLUSTER_FILE}"
 node = {node}
 # `keepstone drive add FOLDER` adds a drive without a change here.
 drives = [{drives}]
-{state}
+{state}{top}
 [s3]
 listen = "{listen}"
 credentials_file = "{CREDENTIALS}"
-# Without these two, S3 is plain HTTP.
-# tls_certificate = "s3.crt"
-# tls_key = "s3.key"
+{s3}# Without these two, S3 is plain HTTP.
+{certificate}
 
 [admin]
 # The console and the admin API. Beyond loopback they need the certificate above, or `plain = true`.
@@ -209,9 +223,9 @@ credentials_file = "{CREDENTIALS}"
 
 [metrics]
 {metrics}
-
+{more_metrics}
 [repair]
-# Keep these alike on all nodes.
+# An edit of a delay changes it for the whole cluster.
 {repair}
 [rpc]
 # By default the node listens at its address, or on all interfaces if that is a host name.

@@ -41,8 +41,8 @@ const TOLD: usize = 5;
 fn hasten(settings: &mut Settings) {
     settings.scrub_within = Duration::from_secs(8);
     settings.audit_after = Duration::from_secs(3);
-    settings.collect_after = Duration::from_millis(500);
-    settings.rebuild_after = Duration::from_secs(2).into();
+    settings.stated.values.collect_after = Duration::from_millis(500);
+    settings.stated.values.rebuild_after = Duration::from_secs(2);
 }
 
 impl Judge {
@@ -108,7 +108,7 @@ impl Judge {
     pub(super) fn longest_short_delay(&self) -> Duration {
         let mut settings = self.cluster.first_settings(0).clone();
         hasten(&mut settings);
-        settings.scrub_within.max(settings.audit_after).max(settings.collect_after).max(settings.rebuild_after.zone)
+        settings.scrub_within.max(settings.audit_after).max(settings.stated.values.collect_after).max(settings.stated.values.zone_delay())
     }
 
     /// Waits until the garbage queues are empty, and the drives have no orphan, stray slot or unfinished file.

@@ -58,9 +58,9 @@ impl Default for Behaviour {
             like_minio: false,
             stand_ins: StandIns::Any,
             single_copy_writes: false,
-            rebuild_after: Duration::from_mins(10),
+            rebuild_after: Behaviour::REBUILD_AFTER,
             rebuild_zone_after: None,
-            collect_after: Duration::from_secs(60),
+            collect_after: Behaviour::COLLECT_AFTER,
             metrics_buckets: 0,
             audit: AuditMode::Changes,
             audit_days: 90,
@@ -69,6 +69,11 @@ impl Default for Behaviour {
 }
 
 impl Behaviour {
+    /// The default of [`Behaviour::rebuild_after`].
+    pub const REBUILD_AFTER: Duration = Duration::from_mins(10);
+    /// The default of [`Behaviour::collect_after`].
+    pub const COLLECT_AFTER: Duration = Duration::from_secs(60);
+
     /// The value of `key`, as it is stored and compared.
     pub fn get(&self, key: SettingKey) -> SettingValue {
         match key {

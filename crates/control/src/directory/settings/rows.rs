@@ -67,6 +67,8 @@ pub struct Statement {
     pub has_certificate: bool,
     /// Whether it has `[s3] plain = true`.
     pub is_plain: bool,
+    /// A node without a website port has no say on the domains of websites.
+    pub serves_websites: bool,
     /// A keyed fingerprint of its root key.
     pub root_key: Option<[u8; 32]>,
 }
@@ -107,6 +109,15 @@ impl SettingsRow {
         }
     }
 
+    /// Those of a node's `lines` for which the cluster has another value.
+    pub fn overrides(&self, lines: &BTreeMap<SettingKey, SettingValue>) -> Vec<SettingKey> {
+        lines
+            .iter()
+            .filter(|(key, value)| self.values.get(key).is_some_and(|stored| stored.value != **value))
+            .map(|(key, _)| *key)
+            .collect()
+    }
+
     pub(super) fn put(&mut self, key: SettingKey, setting: StoredSetting) {
         if key == SettingKey::DropLeadingSlash && self.values.get(&key).is_none_or(|stored| stored.value != setting.value) {
             self.slash_check = SlashCheck::Checking;
@@ -119,6 +130,11 @@ impl Statement {
     /// The value that the node would use by itself.
     pub fn value(&self, key: SettingKey) -> SettingValue {
         self.values.get(&key).cloned().unwrap_or_else(|| key.default_value())
+    }
+
+    /// Whether `key` can only be settled on this node's value.
+    pub(super) fn has_say(&self, key: SettingKey) -> bool {
+        key != SettingKey::WebsiteDomains || self.serves_websites || self.values.contains_key(&key)
     }
 }
 
@@ -154,7 +170,7 @@ mod tests {
         assert_eq!(wire::encode(&row), parts.concat());
         let values = BTreeMap::from([(SettingKey::LikeMinio, SettingValue::Flag(true))]);
         let statement = Statement { revision: 5, values, has_certificate: true, ..Statement::default() };
-        assert_eq!(wire::encode(&statement), [1, 5, 1, 7, 0, 1, 1, 0, 0]);
+        assert_eq!(wire::encode(&statement), [1, 5, 1, 7, 0, 1, 1, 0, 0, 0]);
     }
 
     #[test]

@@ -126,9 +126,11 @@ impl SettingsTables {
 
     /// The keys on which the nodes behave differently.
     pub fn unsettled(&self) -> Vec<UnsettledSetting> {
-        let differs =
-            |key: &SettingKey| !self.row.values.contains_key(key) && !self.statements.is_empty() && self.agreed_value(*key).is_none();
-        let values = |key| self.statements.iter().map(|(node, statement)| (*node, statement.value(key))).collect();
+        let differs = |key: &SettingKey| !self.row.values.contains_key(key) && self.agreed_value(*key).is_none();
+        let values = |key| {
+            let with_say = self.statements.iter().filter(|(_, statement)| statement.has_say(key));
+            with_say.map(|(node, statement)| (*node, statement.value(key))).collect()
+        };
         SettingKey::ALL.into_iter().filter(differs).map(|key| UnsettledSetting { key, values: values(key) }).collect()
     }
 
@@ -139,8 +141,7 @@ impl SettingsTables {
 
     /// The keys for which `node` has a line, and the cluster another value.
     pub fn overridden(&self, node: NodeId) -> Vec<SettingKey> {
-        let lines = self.statements.get(&node).into_iter().flat_map(|statement| &statement.values);
-        lines.filter(|(key, value)| self.row.values.get(key).is_some_and(|stored| stored.value != **value)).map(|(key, _)| *key).collect()
+        self.statements.get(&node).map(|statement| self.row.overrides(&statement.values)).unwrap_or_default()
     }
 
     /// If `node` would begin to serve plain HTTP by `statement`, without saying so: another node that has a certificate.
@@ -171,8 +172,8 @@ impl SettingsTables {
     }
 
     fn agreed_value(&self, key: SettingKey) -> Option<SettingValue> {
-        let mut values = self.statements.values().map(|statement| statement.value(key));
-        let first = values.next()?;
+        let mut values = self.statements.values().filter(|statement| statement.has_say(key)).map(|statement| statement.value(key));
+        let first = values.next().unwrap_or_else(|| key.default_value());
         values.all(|value| value == first).then_some(first)
     }
 }

@@ -4,9 +4,12 @@
 //! group has entered the newcomer, or to the one machine that has claimed the invitation of a silent member.
 
 use super::JoinFailure::{Passing, Refused};
-use super::{Applicant, JoinFailure, JoinReply, JoinRequest, RejoinRequest, Token, Welcome, dial_back_proof, token};
+use super::{
+    Applicant, JoinFailure, JoinReply, JoinRequest, JoinTerms, RejoinRequest, TERMS_TAG, TermsRequest, Token, Welcome, dial_back_proof,
+    token,
+};
 use crate::start::returning;
-use control::policy::stand_in::StandIns;
+use control::settings::{LiveSettings, SettingKey};
 use control::{Error, LiveMap, Newcomer};
 use futures::FutureExt;
 use node_local::config::{Credentials, Repair};
@@ -37,33 +40,27 @@ pub(crate) struct Admissions {
     pub secrets: watch::Sender<Secrets>,
     fingerprint: Fingerprint,
     credentials: Credentials,
-    repair: Repair,
-    stand_ins: StandIns,
+    live: LiveSettings,
+    scrub_within: Duration,
 }
 
 impl Admissions {
     /// `fingerprint` is that of the store secret in `settings`.
-    pub(crate) fn start(follower: Arc<MapFollower>, settings: &Settings, fingerprint: Fingerprint) -> Arc<Admissions> {
-        let whole = |time: Duration, unit_s: u64| u32::try_from(time.as_secs().div_ceil(unit_s)).unwrap_or(u32::MAX);
-        let delays = settings.rebuild_after;
-        let repair = Repair {
-            after_minutes: whole(delays.drive, 60),
-            zone_after_minutes: (delays != delays.drive.into()).then(|| whole(delays.zone, 60)),
-            reclaim_after_seconds: whole(settings.collect_after, 1),
-            scrub_days: whole(settings.scrub_within, 86_400),
-        };
+    pub(crate) fn start(follower: Arc<MapFollower>, settings: &Settings, live: LiveSettings, fingerprint: Fingerprint) -> Arc<Admissions> {
         let secret_key = String::from_utf8_lossy(&settings.gateway.secret_key.0).into_owned();
         let credentials = Credentials { access_key: settings.gateway.access_key.clone(), secret_key };
         let secrets = watch::channel(settings.secrets.clone()).0;
-        let admissions = Arc::new(Admissions { follower, secrets, fingerprint, credentials, repair, stand_ins: settings.stand_ins });
+        let admissions = Arc::new(Admissions { follower, secrets, fingerprint, credentials, live, scrub_within: settings.scrub_within });
         let weak = Arc::downgrade(&admissions);
         let serve = move |request: Request| {
             let admissions = weak.upgrade();
             let answering = async move {
                 let rejoin = wire::decode::<RejoinRequest>(&request.meta).ok().filter(|asked| asked.tag == [0; 32]);
-                let outcome = match (admissions, rejoin, wire::decode(&request.meta)) {
-                    (Some(admissions), Some(asked), _) => admissions.readmit(asked, request.deadline).await,
-                    (Some(admissions), None, Ok(asked)) => admissions.admit(asked, request.deadline).await,
+                let terms = wire::decode::<TermsRequest>(&request.meta).ok().filter(|asked| asked.tag == TERMS_TAG);
+                let outcome = match (admissions, terms, rejoin, wire::decode(&request.meta)) {
+                    (Some(admissions), Some(asked), ..) => admissions.terms(asked.secret, request.deadline).await,
+                    (Some(admissions), None, Some(asked), _) => admissions.readmit(asked, request.deadline).await,
+                    (Some(admissions), None, None, Ok(asked)) => admissions.admit(asked, request.deadline).await,
                     (None, ..) => Err(Passing("the node is stopping".to_owned())),
                     (.., Err(_)) => Err(Refused("its request cannot be read: use the cluster's release".to_owned())),
                 };
@@ -73,6 +70,23 @@ impl Admissions {
         };
         admissions.follower.rpc.register(JOIN.0.to_be_bytes()[0], Arc::new(serve));
         admissions
+    }
+
+    async fn terms(&self, secret: [u8; 32], deadline: Instant) -> Result<JoinReply, JoinFailure> {
+        let control = &self.follower.control;
+        let hash = token::invitation_hash(&secret, &self.follower.rpc.public_key());
+        let unanswered = |_| Passing("the root group does not answer".to_owned());
+        if control.invitation(hash, deadline).await.map_err(unanswered)?.is_none_or(|invitation| invitation.expires_ms <= wall_ms()) {
+            return Err(Refused("the invitation has expired".to_owned()));
+        }
+        let tables = control.settings(deadline).await.map_err(unanswered)?;
+        let behaviour = self.live.behaviour();
+        let open = SettingKey::ALL.into_iter().filter(|key| !tables.row.values.contains_key(key));
+        Ok(JoinReply::Terms(JoinTerms {
+            certified_node: tables.statements.iter().find(|(_, statement)| statement.has_certificate).map(|(node, _)| *node),
+            has_settings: tables.is_open(),
+            unsettled: open.map(|key| (key, behaviour.get(key))).filter(|(key, value)| *value != key.default_value()).collect(),
+        }))
     }
 
     async fn admit(&self, request: JoinRequest, deadline: Instant) -> Result<JoinReply, JoinFailure> {
@@ -145,13 +159,21 @@ impl Admissions {
     fn welcome(&self, node: NodeId, note: MapNote, own_address: String) -> Welcome {
         let (rpc, secrets) = (&self.follower.rpc, self.secrets.borrow());
         let seeds = rpc.peer_addresses().into_iter().chain([(rpc.node(), own_address)]);
+        let whole = |time: Duration, unit_s: u64| u32::try_from(time.as_secs().div_ceil(unit_s)).unwrap_or(u32::MAX);
+        let behaviour = self.live.behaviour();
+        let repair = Repair {
+            after_minutes: whole(behaviour.rebuild_after, 60),
+            zone_after_minutes: behaviour.rebuild_zone_after.map(|_| whole(behaviour.zone_delay(), 60)),
+            reclaim_after_seconds: whole(behaviour.collect_after, 1),
+            scrub_days: whole(self.scrub_within, 86_400),
+        };
         Welcome {
             node,
             seeds: seeds.filter(|(id, address)| note.map.nodes.contains_key(id) && check_address(address).is_ok()).collect(),
             note,
             credentials: self.credentials.clone(),
-            repair: self.repair.clone(),
-            stand_ins: self.stand_ins,
+            repair,
+            stand_ins: behaviour.stand_ins,
             cluster_secret: secrets.cluster.0.to_vec(),
             second_secret: secrets.second.as_ref().map(|second| second.0.to_vec()),
             store_secret: secrets.store.0.to_vec(),

@@ -69,7 +69,7 @@ pub(crate) fn run(init: &Init) -> Result<(), Failure> {
         }
         files::write_secret(&setup.beside(CREDENTIALS), &files::new_credentials())?;
         first_login::make(&setup.beside(first_login::FILE))?;
-        setup.finish(COMMAND, &folders, &Repair::default(), &BTreeMap::new())?;
+        setup.finish(COMMAND, &folders, &Repair::default(), &BTreeMap::new(), &Default::default())?;
     }
     for warning in folders.disk_warnings() {
         errln!("keepstone: {warning}");

@@ -4,14 +4,17 @@ use crate::cli::commands::cluster::drive_add::DriveFlags;
 use crate::cli::flags::duration;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::output::json;
+use crate::cli::startup::certificate::CertificateFiles;
 use crate::cli::startup::node_folders::NodeFolders;
-use crate::cli::startup::setup::{self, CLUSTER_FILE, CREDENTIALS, SetupFlags};
+use crate::cli::startup::setup::{self, CLUSTER_FILE, CREDENTIALS, MoreLines, SetupFlags};
 use crate::cli::{Failure, files};
 use clap::value_parser;
 use control::LiveMap;
+use control::settings::SettingKey;
 use node_local::plural::count;
+use node_local::stated_settings;
 use node_local::units::lasting;
-use node_server::start::joining::{self, Applicant, Token, Welcome};
+use node_server::start::joining::{self, Applicant, JoinTerms, Token, Welcome};
 use protocol::NodeId;
 use runtime::time::now;
 use serde::Serialize;
@@ -71,6 +74,15 @@ pub(crate) struct Join {
     /// Exit once the files are written. Start `keepstone node` within a day: it adds the drives
     #[arg(long)]
     no_serve: bool,
+    /// The PEM file with the certificate chain for S3
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_certificate: Option<PathBuf>,
+    /// The PEM file with its private key
+    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
+    tls_key: Option<PathBuf>,
+    /// Serve plain HTTP although other nodes have certificates
+    #[arg(long, conflicts_with = "tls_certificate")]
+    plain: bool,
     /// Stop trying to reach the cluster after this time
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration::between(duration::or_seconds, "1s", "1d"))]
     wait: Duration,
@@ -145,6 +157,7 @@ impl Join {
         let folders = setup.check(COMMAND, &self.folders)?;
         setup::check_empty(&folders)?;
         let token = read_token(&self.token_file)?;
+        let certificate = self.certificate()?;
         for warning in folders.disk_warnings() {
             errln!("keepstone: {warning}");
         }
@@ -154,6 +167,7 @@ impl Join {
         let (cluster, drives) = (token.cluster.to_string(), count(self.folders.len() as u64, "drive"));
         let deadline = now() + self.wait;
         if setup.dry_run {
+            self.check_tls(&joining::fetch_terms(&token, deadline).await?)?;
             let zone = joining::check(&token, &applicant, deadline).await?;
             let text = format!("nothing was changed; this machine would join cluster {cluster} in zone {zone}, with {drives}");
             setup.report(&text, &JoinAnswer::Planned { changed: false, cluster: &cluster, zone: &zone });
@@ -162,6 +176,8 @@ impl Join {
         let state = setup.begin(COMMAND, &folders)?;
         // Before the invitation is spent: a folder may be unwritable, or in use.
         let disks = folders.listed.iter().map(|folder| runtime::disk::open_folder(folder)).collect::<Result<Vec<_>, _>>()?;
+        let terms = joining::fetch_terms(&token, deadline).await?;
+        self.check_tls(&terms)?;
         let welcome = joining::join(&token, &applicant, &state, deadline).await?;
         let (node, mut map): (_, LiveMap) = (welcome.node, welcome.note.map.clone());
         for disk in &disks {
@@ -172,7 +188,7 @@ impl Join {
             map = map.edited(&request.edit(node, disk.label().to_owned(), disk.space()?.total))?;
             node_local::drives::addition::request(disk, &request)?;
         }
-        self.write_files(&welcome, &NodeFolders { node, ..folders })?;
+        self.write_files(&welcome, &NodeFolders { node, ..folders }, &MoreLines { certificate, ..self.more_lines(&terms) })?;
         let (zone, waiting) = (map.nodes.get(&node).map_or("", |row| &row.zone), map.waiting_advice());
         let joined = format!("this machine is node {node} of cluster {cluster}, in zone {zone}, with {drives}");
         let lines = [Some(joined), waiting.clone(), self.no_serve.then(|| format!("start the node with: {}", setup.start_command()))];
@@ -181,7 +197,61 @@ impl Join {
         Ok(())
     }
 
-    fn write_files(&self, welcome: &Welcome, folders: &NodeFolders) -> Result<(), Failure> {
+    /// The files of chain and key, by absolute paths. Fails if the node could not start with them.
+    fn certificate(&self) -> Result<Option<(PathBuf, PathBuf)>, Failure> {
+        let (Some(chain), Some(key)) = (&self.tls_certificate, &self.tls_key) else { return Ok(None) };
+        CertificateFiles::open(chain, key)?;
+        Ok(Some((std::path::absolute(chain)?, std::path::absolute(key)?)))
+    }
+
+    /// Below the level of the settings, the node would serve as before, so this only warns.
+    fn check_tls(&self, terms: &JoinTerms) -> Result<(), Failure> {
+        let Some(node) = terms.certified_node.filter(|_| self.tls_certificate.is_none() && !self.plain) else { return Ok(()) };
+        let fault = format!("node {node} serves S3 over TLS, and this machine has no certificate");
+        if !terms.has_settings {
+            errln!("keepstone: {fault}, so it will serve plain HTTP");
+        } else if self.no_serve {
+            errln!("keepstone: {fault}. Its S3 port stays closed until `[s3]` has `tls_certificate` and `tls_key`, or `plain = true`");
+        } else {
+            return Err(format!("{fault}. Give --tls-certificate and --tls-key, or --plain. The invitation was not used").into());
+        }
+        Ok(())
+    }
+
+    /// The lines by which this node behaves as the one that admitted it, where the cluster has no value.
+    fn more_lines(&self, terms: &JoinTerms) -> MoreLines {
+        let mut more = MoreLines::default();
+        if self.plain && terms.has_settings {
+            more.s3 += "plain = true\n";
+        }
+        for (key, value) in &terms.unsettled {
+            let section = match key {
+                // The welcome has the first four, and this node has no website port.
+                SettingKey::StandIns
+                | SettingKey::RebuildAfter
+                | SettingKey::RebuildZoneAfter
+                | SettingKey::CollectAfter
+                | SettingKey::WebsiteDomains => continue,
+                SettingKey::LikeMinio | SettingKey::Audit | SettingKey::AuditDays if !terms.has_settings => {
+                    errln!("keepstone: the inviting node has `{key}`, and this one has not: release 0.5.0 could not read that line");
+                    continue;
+                }
+                SettingKey::LikeMinio | SettingKey::Audit | SettingKey::AuditDays | SettingKey::SingleCopyWrites => &mut more.top,
+                SettingKey::MetricsBuckets => &mut more.metrics,
+                SettingKey::Domains
+                | SettingKey::TrustedProxies
+                | SettingKey::PresignedV2
+                | SettingKey::AnyRegion
+                | SettingKey::CorsOrigins
+                | SettingKey::DropLeadingSlash => &mut more.s3,
+            };
+            section.extend(stated_settings::line(*key, value).map(|line| line + "\n"));
+            errln!("keepstone: the cluster has no value for `{key}`, so this node takes {:?} from the inviting node", key.print(value));
+        }
+        more
+    }
+
+    fn write_files(&self, welcome: &Welcome, folders: &NodeFolders, more: &MoreLines) -> Result<(), Failure> {
         let (setup, secrets) = (&self.setup, welcome.secrets());
         setup::secret_texts(&secrets).iter().try_for_each(|(name, text)| files::write_secret(&setup.beside(name), text))?;
         files::write_secret(&setup.beside(CREDENTIALS), &toml::to_string(&welcome.credentials)?)?;
@@ -190,7 +260,7 @@ impl Join {
         // A machine that takes this one's place has only these files, and must know where to listen.
         let mut seeds = welcome.seeds.clone();
         seeds.insert(welcome.node, setup.address.clone());
-        setup.finish(COMMAND, folders, &welcome.repair, &seeds)
+        setup.finish(COMMAND, folders, &welcome.repair, &seeds, more)
     }
 }
 

@@ -12,6 +12,7 @@ use crate::cli::{Failure, journal, startup};
 use control::Bootstrap;
 use node_local::discovery::Contacts;
 use node_local::settings::{self, Settings};
+use node_local::stated_settings::{self, StatedSettings};
 use protocol::NodeId;
 use runtime::process::stop_requested;
 use std::path::{Path, PathBuf};
@@ -110,26 +111,12 @@ fn node_settings(
     cluster: Bootstrap,
     faults: Vec<settings::Error>,
     certificate: Option<&CertificateFiles>,
-) -> Result<Settings, settings::Error> {
+) -> Result<Settings, stated_settings::Error> {
     let s3 = &config.file.s3;
-    // Earlier releases start with any text here, so an invalid one must not stop an upgrade.
-    let domain = |text: &String| {
-        node_local::config::domain(text).inspect_err(|fault| tracing::warn!("ignoring a part of `[s3] domains`: {fault}")).ok()
-    };
     let gateway = gateway::Settings {
         tls: certificate.map(CertificateFiles::acceptor),
-        presigned_v2: s3.presigned_v2,
         bytes_max: s3.bytes_max,
         connections_max: s3.connections_max,
-        domains: s3.domains.iter().filter_map(domain).collect(),
-        trusted_proxies: s3.trusted_proxies.clone(),
-        leniency: gateway::Leniency {
-            any_region: s3.any_region,
-            cors_origins: s3.cors_origins.clone(),
-            like_minio: false,
-            drop_leading_slash: s3.drop_leading_slash,
-        },
-        metrics_buckets_max: config.file.metrics.buckets,
         ..gateway::Settings::new(s3.listen, &cluster.region, &config.credentials.access_key, &config.credentials.secret_key)
     };
     if config.file.repair.scrub_days == 0 {
@@ -139,14 +126,11 @@ fn node_settings(
         faults,
         metrics: config.file.metrics.listen,
         consensus: consensus::Settings::within(config.file.metadata.bytes_max),
-        rebuild_after: settings::rebuild_after(&config.file.repair)?,
-        stand_ins: config.cluster.stand_ins,
+        stated: StatedSettings::of_files(&config.file, &config.cluster, config.written.clone())?,
         scrub_within: Duration::from_secs(86_400 * u64::from(config.file.repair.scrub_days.max(1))),
-        collect_after: settings::collect_after(&config.file.repair)?,
         rpc_listen: config.file.rpc.listen,
         audit: config.file.audit_settings(),
         auto_failover: config.file.auto_failover,
-        single_copy_writes: config.file.single_copy_writes,
         ..folders.node_settings(config.secrets.clone(), cluster, gateway)
     })
 }

@@ -25,6 +25,7 @@ use crate::cli::startup::{first_login, minio_drives, wide_scheme};
 use crate::cli::{Failure, author, files, output};
 use banner::{Circumstances, Endpoint, banner};
 use clap::Args;
+use control::settings::Behaviour;
 use key_flags::KeyFlags;
 use keys::admin_token::AdminScope;
 use node::Node;
@@ -34,6 +35,7 @@ use node_local::drives;
 use node_local::notes::map_note::MapNote;
 use node_local::notes::state_memory;
 use node_local::settings::{self, ListenPolicy, Settings};
+use node_local::stated_settings::StatedSettings;
 use node_local::store_folders::address::ADDRESS;
 use node_local::store_folders::layout::{self, FOLDERS_MAX, IDENTITY, Layout, STATE};
 use node_local::store_folders::{FOLDER_WAIT, FolderKeeper, StoreFolders, StoreIdentity};
@@ -74,6 +76,9 @@ pub(crate) struct Up {
 pub(crate) struct ServeFlags {
     #[command(flatten)]
     pub tls: TlsFlags,
+    /// Begin to serve plain HTTP although other nodes of the cluster have certificates
+    #[arg(long)]
+    plain: bool,
     #[command(flatten)]
     pub keys: KeyFlags,
     /// Create this bucket if it is missing, before clients are served. With `:public`, anybody may read its objects. May be repeated
@@ -354,18 +359,30 @@ impl Store {
         }
         let gateway = gateway::Settings {
             tls: certificate.as_ref().map(CertificateFiles::acceptor),
-            presigned_v2: !self.flags.no_presigned_v2,
             bytes_max: node_local::memory::DefaultMemory::of_node(slots.len()).body_bytes,
             connections_max: self.flags.connections_max,
-            domains: self.flags.domains,
-            trusted_proxies: self.flags.trusted_proxies,
             day_ms: self.flags.test_day_ms,
-            leniency: self.flags.leniency.leniency(),
             starts_closed: true,
-            metrics_buckets_max: self.flags.metrics_buckets,
             ..gateway::Settings::new(self.listen, &identity.region, &credentials.access_key, &credentials.secret_key)
         };
         let website = self.flags.websites.section();
+        let audit = self.flags.audit.settings();
+        let values = Behaviour {
+            domains: self.flags.domains,
+            trusted_proxies: self.flags.trusted_proxies,
+            presigned_v2: !self.flags.no_presigned_v2,
+            any_region: self.flags.leniency.any_region,
+            cors_origins: self.flags.leniency.cors_origin.clone(),
+            drop_leading_slash: self.flags.leniency.drop_leading_slash,
+            website_domains: website.iter().flat_map(|website| website.domains.clone()).collect(),
+            like_minio: self.flags.leniency.like_minio,
+            single_copy_writes: self.flags.mirror.takes_single_copies(),
+            metrics_buckets: self.flags.metrics_buckets,
+            audit: audit.mode,
+            audit_days: audit.days,
+            ..Behaviour::default()
+        };
+        let stated = StatedSettings { values, is_plain: self.flags.plain, serves_websites: website.is_some(), ..StatedSettings::default() };
         let admin = node_admin::Settings::new(&self.admin, &gateway, self.flags.public_url, website.as_ref().map(|one| one.listen));
         let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls()).with_notice_at(self.admin_notice_ip);
         let admin = first_login::add_to(admin, &self.data.join(first_login::FILE));
@@ -379,9 +396,9 @@ impl Store {
             addresses,
             rpc_listen: self.flags.rpc_listen,
             zone: self.flags.zone.clone(),
-            audit: self.flags.audit.settings(),
+            audit,
             auto_failover: self.flags.mirror.fails_over_by_itself(),
-            single_copy_writes: self.flags.mirror.takes_single_copies(),
+            stated,
             secret_keeper: watch.keeper.for_node(),
             hold_level,
             ..folders.node_settings(secrets, bootstrap.clone(), gateway)

@@ -202,7 +202,7 @@ async fn old_garbage_yields(store: &mut Store) -> Verdict {
 async fn fill(store: &mut Store) -> Result<BlobId, String> {
     done("turning copies off", store.cluster.operator().set_metadata_copy(false).await)?;
     store.cluster.retune(|settings| {
-        settings.collect_after = Duration::from_secs(4);
+        settings.stated.values.collect_after = Duration::from_secs(4);
         settings.scrub_within = Duration::from_hours(14 * 24);
         settings.audit_after = Duration::from_hours(24);
     });

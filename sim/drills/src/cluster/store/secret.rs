@@ -16,7 +16,7 @@ const TRIES: usize = 20;
 fn edit(settings: &mut Settings) {
     match settings.node {
         NodeId(1) => settings.secrets.store = Secret(b"the secret of some other store, too".as_slice().into()),
-        _ => settings.gateway.presigned_v2 = false,
+        _ => settings.stated.values.presigned_v2 = false,
     }
 }
 

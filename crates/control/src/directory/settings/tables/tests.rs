@@ -126,3 +126,15 @@ fn only_a_node_that_begins_to_serve_plain_http_beside_a_certificate_is_refused()
     tables.level -= 1;
     assert_eq!(tables.certified_peer(NodeId(2), None, &plain), None);
 }
+
+#[test]
+fn a_node_without_a_website_port_does_not_keep_the_domains_of_websites_unsettled() {
+    let (key, domains) = (SettingKey::WebsiteDomains, SettingValue::list(&["web.test"]));
+    for serves_websites in [false, true] {
+        let mut tables = after(&[]);
+        tables.state(NodeId(1), None, Statement { values: [(key, domains.clone())].into(), serves_websites: true, ..Statement::default() });
+        tables.state(NodeId(2), None, Statement { serves_websites, ..Statement::default() });
+        tables.settle(&[NodeId(1), NodeId(2)].into());
+        assert_eq!(tables.row.values.get(&key).map(|stored| &stored.value), (!serves_websites).then_some(&domains));
+    }
+}

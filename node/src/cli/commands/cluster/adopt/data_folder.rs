@@ -7,6 +7,7 @@ use crate::cli::startup::setup::CREDENTIALS;
 use crate::cli::{Failure, files};
 use node_local::config::AdminSection;
 use node_local::discovery::AddressBook;
+use node_local::notes::settings_note::NEW_FILES;
 use node_local::secrets::Secrets;
 use node_local::store_folders::layout::{self, IDENTITY, IDENTITY_COPY};
 use runtime::disk::Disk;
@@ -44,6 +45,7 @@ impl AdoptionRun<'_> {
             return Ok(false);
         }
         let state = self.list_drives(&data)?;
+        NEW_FILES.keep(&state, ()).await?;
         let secret = match source {
             SecretSource::Files(secret) => secret,
             SecretSource::Invitation(token) => self.found.fetch_welcome(&token, &state, now() + INVITED_WAIT).await?.secrets().store,

@@ -6,6 +6,7 @@ use crate::cli::startup::setup::{self, CLUSTER_FILE, CLUSTER_SECRET, CREDENTIALS
 use crate::cli::{Failure, files};
 use node_local::discovery::{AddressBook, default_listen};
 use node_local::notes::map_note::MAP;
+use node_local::notes::settings_note::NEW_FILES;
 use node_local::secrets::Secrets;
 use node_local::settings;
 use protocol::NodeId;
@@ -48,6 +49,7 @@ impl AdoptionRun<'_> {
         self.write(&setup, folders, source, addresses).await?;
         self.notes.extend([
             format!("TLS and all other local settings are lost: S3 listens on {} without TLS", setup.listen),
+            "if other nodes have certificates, S3 stays closed until `[s3]` has one too, or `plain = true`".to_owned(),
             format!("check {} and `stand_ins` in {CLUSTER_FILE}", setup.node_file().display()),
             format!("start the node with: {}", setup.start_command()),
         ]);
@@ -135,6 +137,7 @@ impl AdoptionRun<'_> {
                 (welcome.secrets(), Some(welcome))
             }
         };
+        NEW_FILES.keep(&state, ()).await?;
         if note.map.head.mark.is_some() {
             MAP.keep(&state, note.clone()).await?;
         }
@@ -157,7 +160,7 @@ impl AdoptionRun<'_> {
             let apart = name_apart(former, &folders.listed, &[&folders.state, &setup.node_file()]);
             folders.listed.extend(apart);
         }
-        setup.finish(COMMAND, &folders, &repair, &addresses)
+        setup.finish(COMMAND, &folders, &repair, &addresses, &Default::default())
     }
 
     /// The cluster file's nodes. Only a founder's lists any, and their addresses are taken out of `addresses`.
