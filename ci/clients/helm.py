@@ -71,6 +71,7 @@ REFUSALS: list[tuple[Document, str]] = [
     ({"region": "eu-west-1"}, "cannot change them"),
     ({"ingress": {"className": "nginx"}}, "Set ingress.host"),
     ({"persistence": {"enabled": False}}, "persistence"),
+    ({"plainHttp": True, "tlsSecret": "tls"}, "either HTTPS or plain HTTP"),
     ({"domains": ['a"b']}, "domains"),
 ]
 

@@ -1,4 +1,4 @@
-// A bucket's lock, encryption, CORS, website, replication and public access block; and the screens of backups, links and tokens.
+// A bucket's lock, encryption, CORS, website, replication and public access block; and the screens of backups, links, tokens and the cluster.
 
 import assert from "node:assert/strict";
 import { chmodSync } from "node:fs";
@@ -137,4 +137,23 @@ task("a token is made, shown once and removed", link, async (tab) => {
   await tab.press("Remove", tab.row("grafana"));
   await tab.confirm("Remove");
   await eventually(async () => assert.equal((await session()).status, 401));
+});
+
+task("a setting of the cluster is changed, refused and reset", link, async (tab) => {
+  const stored = async () => JSON.parse(await keepstone("settings", "--json")).settings["s3.domains"];
+  await tab.follow("Cluster");
+  await tab.press("Change s3.domains");
+  await tab.fill({ Value: MARKUP });
+  await tab.press("Save");
+  await tab.dialog.getByRole("alert").filter({ hasText: "s3.domains" }).waitFor();
+  await tab.confirm("Save", { Value: "b.example, a.example" });
+  await tab.see("a.example, b.example", tab.row("s3.domains"));
+  await tab.see("Command", tab.row("s3.domains"));
+  await tab.screenshots("cluster-settings");
+  assert.equal((await stored()).value, "a.example,b.example");
+  await tab.press("Change s3.domains");
+  await tab.field("Return to the default: none").check();
+  await tab.confirm("Save");
+  await tab.see("Default", tab.row("s3.domains"));
+  assert.equal((await stored()).value, "");
 });

@@ -70,7 +70,8 @@
  *
  * @typedef {{session: Session, status: Status, hardware: Hardware, traffic: Traffic, backups: Backups}} Answers
  * @typedef {{buckets: Bucket, accounts: Account, users: User, identities: Identity, roles: Role, policies: {name: string},
- *   tokens: Token, operators: Operator, replication: Link, remotes: Remote, keys: {name: string}}} Lists
+ *   tokens: Token, operators: Operator, replication: Link, remotes: Remote, keys: {name: string}, settings: Setting}} Lists
+ * @typedef {{key: string, value?: string | null, source: string, default: string, nodes: Record<string, string>}} Setting
  */
 
 export {};

@@ -9,6 +9,7 @@ const PATHS = {
   drive: "M3 13l3-8h12l3 8v6H3zM3 13h18M16 16h2",
   bucket: "M4 6c0-4 16-4 16 0S4 10 4 6l2 13c1 3 11 3 12 0l2-13",
   key: "M3 16a4.5 4.5 0 1 0 9 0 4.5 4.5 0 1 0-9 0M11 13l9-9M17 7l3 3",
+  sliders: "M4 7h16M4 17h16M9 4v6M15 14v6",
   folder: "M3 5h6l2 3h10v11H3z",
   file: "M6 3h8l5 5v13H6zM14 3v5h5",
   upload: "M12 15V4M7 9l5-5 5 5M4 16v4h16v-4",

@@ -4,6 +4,7 @@
 import { access } from "./access.js";
 import { callAs, isUser, login, Refusal, rememberedToken, setToken, token } from "./api.js";
 import { buckets } from "./buckets.js";
+import { clusterSettings } from "./cluster_settings.js";
 import { copies } from "./copies.js";
 import { ask, openDialog } from "./dialogs.js";
 import { div, element, fill, paragraph, small } from "./dom.js";
@@ -22,6 +23,7 @@ const SCREENS = /** @type {const} */ ([
   { name: "overview", title: "Overview", icon: "overview", draw: overview, forUsers: false },
   { name: "hardware", title: "Hardware", icon: "node", draw: hardware, forUsers: false },
   { name: "copies", title: "Copies", icon: "copy", draw: copies, forUsers: false },
+  { name: "cluster", title: "Cluster", icon: "sliders", draw: clusterSettings, forUsers: false },
   { name: "buckets", title: "Buckets", icon: "bucket", draw: buckets, forUsers: true },
   { name: "access", title: "Access", icon: "key", draw: access, forUsers: true },
 ]);

@@ -74,7 +74,7 @@ enum Command {
     /// List and split the partitions of the metadata
     #[command(subcommand)]
     Partition(cluster::partition::PartitionCommand),
-    /// Print the cluster-wide settings, and say where this node's files differ
+    /// Print or change the settings of the cluster, and say where this node's files differ
     Settings(cluster::settings::Flags),
     /// Format the drives of a NEW cluster with hand-written files. Run it once on each node, before its first start; `init` is simpler
     Bootstrap {

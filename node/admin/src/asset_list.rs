@@ -24,6 +24,7 @@ pub(crate) const FILES: &[(&str, &[u8])] = embedded![
     "bulk.js",
     "choices.js",
     "client_settings.js",
+    "cluster_settings.js",
     "copies.js",
     "crc32.js",
     "deletion.js",

@@ -32,6 +32,7 @@ mod readability;
 mod reference;
 mod replication;
 mod request_checks;
+mod setting_checks;
 mod slash_checks;
 mod space;
 mod spares;
@@ -176,6 +177,7 @@ struct Root {
     /// The metadata copy is turned off.
     is_copy_off: bool,
     splits: splits::PartitionSurvey,
+    settings: control::settings::SettingsTables,
 }
 
 /// The drives that can be read now, and what is wrong on them.

@@ -31,6 +31,8 @@ partitions: 4
 
 # A Secret of type kubernetes.io/tls. With it, the S3 port serves only HTTPS.
 tlsSecret: ""
+# Set it when you remove tlsSecret. Without it, a pod keeps its S3 port closed while others still have a certificate.
+plainHttp: false
 # Base domains for requests to BUCKET.DOMAIN.
 domains: []
 # Addresses or networks whose X-Forwarded-For and X-Forwarded-Proto count, such as those of the ingress controller.

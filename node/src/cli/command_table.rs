@@ -122,6 +122,9 @@ const ROWS: &[CommandRow] = &[
     row("partition list", VIEW, Audit::Never).except(&[("ranges", ADMIN)]),
     row("partition split", ADMIN, Audit::UnlessPreview),
     row("settings", VIEW, Audit::Never),
+    row("settings set", ADMIN, Audit::UnlessPreview),
+    row("settings reset", ADMIN, Audit::UnlessPreview),
+    row("settings take root-key", ADMIN, Audit::UnlessPreview),
     row("bootstrap", THIS_MACHINE, Audit::Never),
     row("secret", THIS_MACHINE, Audit::Never),
     // Accounts, permissions and limits

@@ -12,6 +12,7 @@ mod permissions;
 mod recovery;
 mod replication;
 mod sessions;
+mod settings;
 pub(super) mod sign_ons;
 mod tenants;
 
@@ -107,6 +108,9 @@ pub(super) const ROUTES: &[Route] = routes! {
     POST "/drains" Admin "Begin or cancel the drain of exactly one drive, node or zone"
         cluster::drain(cluster::DRAIN) -> Object(&[("changed", Flag), ("moving_bytes", COUNT), ("side_effects", TEXTS)]);
     PUT "/balance" Admin "Pause or resume optional moves" cluster::set_balance(&[("paused", Flag)]) -> DONE;
+    GET "/settings" View "List the settings of the cluster with their sources" settings::list_settings(PAGED) -> Page(settings::SETTING);
+    PATCH "/settings" Admin "Change settings, by the texts that `keepstone settings set` takes. Null resets one"
+        settings::change_settings(settings::CHANGE) -> settings::CHANGED;
     GET "/classes" View "List the storage classes" classes::list_classes(PAGED) -> Page(classes::CLASS);
     PATCH "/classes/{class}" Admin "Define a class, as `keepstone class set` does. Stored objects follow"
         classes::change_class(classes::CHANGE) -> classes::CHANGED;

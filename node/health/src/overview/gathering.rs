@@ -209,6 +209,7 @@ impl ClusterView {
             classes: classes::ClassSurvey::fetch(&self.control, &live, deadline).await?,
             backups: BackupSummary::default(),
             is_copy_off: node_backup::CopySetting::of(&directory).is_off,
+            settings: control::settings::SettingsTables::read(&directory),
             splits: self.survey_partitions(&groups, &table, nodes, deadline).await?,
         };
         // The survey of followers may have fetched newer facts.

@@ -70,7 +70,7 @@ impl Overview {
 
     pub(super) fn differing_single_copy(&self) -> Vec<Finding> {
         let with = |value| self.facts().find(|(_, facts)| facts.allows_single_copy == Some(value)).map(|(node, _)| node);
-        let effect = "so writes during an outage depend on which node leads: set it alike on all nodes, and restart them";
+        let effect = "so writes during an outage depend on which node leads: see `keepstone settings`";
         Finding::of_cluster(
             with(true).zip(with(false)).map(|(on, off)| format!("node {on} has `single_copy_writes` and node {off} has not, {effect}")),
         )
@@ -78,7 +78,7 @@ impl Overview {
 
     pub(super) fn differing_stand_ins(&self) -> Vec<Finding> {
         let allowing = |stand_ins| self.reports().find(|(_, report, _)| report.stand_ins == Some(stand_ins)).map(|(node, ..)| node);
-        let effect = "so either value may apply: give all nodes the same cluster file, and restart them";
+        let effect = "so either value may apply: see `keepstone settings`";
         let pair = allowing(StandIns::FullParity).zip(allowing(StandIns::Any));
         Finding::of_cluster(pair.map(|(strict, lenient)| format!("`stand_ins` differs between nodes {strict} and {lenient}, {effect}")))
     }

@@ -17,8 +17,8 @@ impl Overview {
             return Vec::new();
         }
         Finding::of_cluster([format!(
-            "`drop_leading_slash` is on for {} and off for {}, so the key /a names another object on each: set it alike on all nodes, \
-             and restart them. An older release has it off until it is upgraded",
+            "`drop_leading_slash` is on for {} and off for {}, so the key /a names another object on each: see `keepstone settings`. \
+             An older release has it off until it is upgraded",
             named(&on),
             named(&off)
         )])

@@ -288,15 +288,43 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such node")
         .says("no node has started without a state folder", "give the node a folder that it can write to, and restart it")
         .see("drives.md#the-state-folder"),
-    Check::new("single-copy-agrees", Warning, Whole(Overview::differing_single_copy))
-        .needs(&[Nodes])
-        .says("all nodes have the same `single_copy_writes`", "set it alike in all node files, and restart the nodes"),
-    Check::new("stand-ins-agree", Problem, Whole(Overview::differing_stand_ins))
-        .needs(&[Nodes])
-        .says("all nodes have the same `stand_ins`", "give all nodes the same cluster file, and restart them"),
+    Check::new("settings-agree", Problem, WithRoot(Overview::unsettled_settings))
+        .needs(&[Rows])
+        .counts("unsettled setting")
+        .says(
+            "each setting, and the root key, has one value on all nodes",
+            "choose the value with `keepstone settings set` or `keepstone settings take`",
+        )
+        .see("settings.md#when-the-nodes-differ"),
+    Check::new("s3-ports-open", Problem, EachNode(Overview::closed_s3_port))
+        .counts("such node")
+        .says(
+            "no node keeps its S3 port closed for lack of a certificate",
+            "give the node a certificate or `[s3] plain = true`, and restart it",
+        )
+        .see("tls.md#nodes-without-a-certificate"),
+    Check::new("tls-everywhere", Warning, WithRoot(Overview::plain_nodes))
+        .needs(&[Rows])
+        .counts("such node")
+        .says(
+            "if one node has a certificate, each has one or says `[s3] plain = true`",
+            "give the node a certificate or `[s3] plain = true`, and restart it",
+        )
+        .see("tls.md#nodes-without-a-certificate"),
+    Check::new("single-copy-agrees", Warning, Whole(Overview::differing_single_copy)).needs(&[Nodes]).says(
+        "all nodes have the same `single_copy_writes`",
+        "run `keepstone settings set`; during an upgrade, make the files alike and restart the nodes",
+    ),
+    Check::new("stand-ins-agree", Problem, Whole(Overview::differing_stand_ins)).needs(&[Nodes]).says(
+        "all nodes have the same `stand_ins`",
+        "run `keepstone settings set`; during an upgrade, make the files alike and restart the nodes",
+    ),
     Check::new("leading-slash-agrees", Problem, Whole(Overview::differing_slash_rules))
         .needs(&[Nodes])
-        .says("all nodes have the same `drop_leading_slash`", "set it alike on all nodes, and restart them")
+        .says(
+            "all nodes have the same `drop_leading_slash`",
+            "run `keepstone settings set`; during an upgrade, make the files alike and restart the nodes",
+        )
         .see("leading-slash.md#several-nodes"),
     Check::new("leading-slash-served", Problem, Whole(Overview::unserved_slashes))
         .needs(&[Nodes])
@@ -305,7 +333,7 @@ pub(super) static CHECKS: &[Check] = &[
             "every node with `drop_leading_slash` has found no stored key or policy with a leading slash",
             "rename or remove what it names, and restart the node",
         )
-        .see("leading-slash.md#the-scan-at-the-start"),
+        .see("leading-slash.md#the-scan"),
     Check::new("clock-near-median", Problem, Whole(Overview::wild_clocks))
         .needs(&[Nodes])
         .counts("such clock")

@@ -85,6 +85,7 @@ fn well(nodes: u64) -> Overview {
         backups: BackupSummary::default(),
         is_copy_off: false,
         splits: Default::default(),
+        settings: Default::default(),
         layout: Availability::new(&map, &nodes).layout(&map, "rs(4,2)".parse().unwrap(), &nodes, &[]),
         health,
     };

@@ -16,6 +16,9 @@
 {{- if and (eq (len $zones) 1) (gt (int .Values.nodesPerZone) 1) -}}
   {{- fail "nodesPerZone: several nodes need at least three zones. If your machines have no zones, list three without a nodeSelector: no two pods share a machine." -}}
 {{- end -}}
+{{- if and .Values.plainHttp .Values.tlsSecret -}}
+  {{- fail "plainHttp: the pods serve either HTTPS or plain HTTP. Remove tlsSecret or plainHttp." -}}
+{{- end -}}
 {{- with .Values.ingress -}}
   {{- if and (not .host) (or .className .tlsSecret .annotations) -}}
     {{- fail "ingress: there is no Ingress without a host. Set ingress.host." -}}

@@ -4,6 +4,7 @@
   {{- if .Values.tlsSecret -}}
     {{- $s3 = dict "tls_certificate" "/tls/tls.crt" "tls_key" "/tls/tls.key" -}}
   {{- end -}}
+  {{- if .Values.plainHttp }}{{ $_ := set $s3 "plain" true }}{{ end -}}
   {{- with .Values.domains }}{{ $_ := set $s3 "domains" . }}{{ end -}}
   {{- with .Values.trustedProxies }}{{ $_ := set $s3 "trusted_proxies" . }}{{ end -}}
   {{- with .Values.ingress.host -}}

@@ -5,6 +5,7 @@ use crate::check::CheckResult;
 use crate::overview::table::CHECKS;
 use crate::partition_list::PartitionRow;
 use control::partitions::{Border, ChildRow};
+use control::settings::{SettingKey, SettingValue, Statement};
 use node_local::report::{DriveComparison, LostObjects, NodeSurvey};
 use node_replication::LinkSummary;
 use protocol::ClassName;
@@ -112,6 +113,9 @@ const FAULTS: &[(&str, Change)] = &[
     ("cluster-time-trusted", |seen| root(seen).clock = Default::default()),
     ("cluster-time-current", |seen| (root(seen).clock.reached_ms, root(seen).clock.clocks_ms) = (1, Some(1 << 30))),
     ("clocks-agree", |seen| root(seen).health.cluster_time_held = true),
+    ("settings-agree", |seen| state_on_one_node(seen, |stated| stated.values = [(SettingKey::Domains, SettingValue::list(&["a"]))].into())),
+    ("s3-ports-open", |seen| report(seen, 2).facts.plain_refusal = Some(Some(why()))),
+    ("tls-everywhere", |seen| state_on_one_node(seen, |stated| stated.has_certificate = true)),
     ("single-copy-agrees", |seen| (1..=2).for_each(|id| report(seen, id).facts.allows_single_copy = Some(id == 1))),
     ("stand-ins-agree", |seen| (report(seen, 1).stand_ins, report(seen, 2).stand_ins) = (Some(StandIns::Any), Some(StandIns::FullParity))),
     // The other nodes report no such fact, as those of an older release.
@@ -173,6 +177,7 @@ const GAPS: &[(&str, Change)] = &[
     ("rows-decoded", |seen| {
         seen.undecodable.insert(why());
         seen.root.iter_mut().for_each(|root| (root.moving_keys, root.key_obstacles, root.acknowledged_undecryptable) = Default::default());
+        seen.root.iter_mut().for_each(|root| root.settings = Default::default());
         seen.links.iter_mut().flatten().for_each(|link| link.differing_keys = None);
         seen.root.iter_mut().for_each(|root| (root.session_names, root.diverged, root.doubts) = Default::default());
         seen.root.iter_mut().for_each(|root| (root.missed_restores, root.keys_of_lost_secrets, root.backups) = Default::default());
@@ -192,6 +197,13 @@ const GAPS: &[(&str, Change)] = &[
     ("replication-read", |seen| seen.links = None),
     ("replication-read", |seen| link(seen).all_counted = false),
 ];
+
+/// Node 1 states what `change` makes of the defaults, and node 2 the defaults.
+fn state_on_one_node(seen: &mut Overview, change: fn(&mut Statement)) {
+    let mut stated = Statement::default();
+    change(&mut stated);
+    root(seen).settings.statements = [(NodeId(1), stated.into()), (NODE, Statement::default().into())].into();
+}
 
 fn fail_transit(seen: &mut Overview, is_held: bool) {
     let failures = serde_json::json!([{ "key": "s3", "cause": "why", "is_held": is_held }]);

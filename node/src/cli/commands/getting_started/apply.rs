@@ -11,6 +11,7 @@ mod events;
 mod inputs;
 mod plan;
 mod quota;
+mod settings;
 mod start;
 mod step;
 
@@ -32,7 +33,7 @@ use std::path::PathBuf;
 /// docs/operating/apply.md describes the file
 #[derive(clap::Args)]
 pub(crate) struct Flags {
-    /// TOML with the tables `[[bucket]]`, `[[user]]`, `[[key]]`, `[[policy]]`, `[[webhook]]` and `[[account]]`
+    /// TOML with the tables `[[bucket]]`, `[[user]]`, `[[key]]`, `[[policy]]`, `[[webhook]]`, `[[account]]` and `[settings]`
     file: PathBuf,
     /// Check and say what would happen, but change nothing
     #[arg(long)]

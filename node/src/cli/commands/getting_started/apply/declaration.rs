@@ -6,9 +6,11 @@ use super::bucket::DeclaredBucket;
 use super::events::DeclaredWebhook;
 use super::inputs::{Inputs, require};
 use super::quota::DeclaredQuota;
+use super::settings;
 use crate::cli::Failure;
 use crate::cli::files::syntax;
 use access::{Kind, Policy};
+use control::settings::{SettingKey, SettingValue};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -26,6 +28,11 @@ pub(crate) struct Declaration {
     pub(super) key: Vec<DeclaredKey>,
     pub(super) bucket: Vec<DeclaredBucket>,
     pub(super) webhook: Vec<DeclaredWebhook>,
+    #[serde(rename = "settings")]
+    settings_table: toml::Table,
+    /// What `settings_table` says.
+    #[serde(skip)]
+    pub(super) settings: BTreeMap<SettingKey, SettingValue>,
     /// `None` if flags and variables alone have made it.
     #[serde(skip)]
     pub(super) file: Option<PathBuf>,
@@ -114,7 +121,7 @@ impl Declaration {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.tables() == 0
+        self.tables() == 0 && self.settings.is_empty()
     }
 
     fn tables(&self) -> usize {
@@ -125,6 +132,7 @@ impl Declaration {
         if self.tables() > TABLES_MAX {
             return Err(format!("it declares more than {TABLES_MAX} things: divide it"));
         }
+        self.settings = settings::resolve(&self.settings_table).map_err(|why| format!("[settings]: {why}"))?;
         let mut seen = BTreeSet::new();
         let mut once = |subject: String, checked: Result<(), Failure>| match checked {
             Ok(()) if seen.insert(subject.clone()) => Ok(()),

@@ -22,6 +22,7 @@ use ::keys::event_target::Target;
 use access::AccountId;
 use control::directory::accounts::User;
 use control::directory::tenants::Quota;
+use control::settings::SettingsRow;
 use control::{Directory, Identity};
 use node_operator::operator::Operator;
 use runtime::time::now;
@@ -81,6 +82,7 @@ impl<'a> Plan<'a> {
             directory: operator.control().directory_now(now() + ANSWER_WAIT).await?,
             identities: identities.into_iter().map(|identity| (identity.access_key.clone(), identity)).collect(),
         };
+        plan.add_cluster_settings();
         declaration.account.iter().for_each(|account| plan.add_account(account));
         declaration.policy.iter().for_each(|policy| plan.add_policy(policy));
         for user in &declaration.user {
@@ -135,6 +137,21 @@ impl<'a> Plan<'a> {
 
     fn prunes(&self) -> bool {
         self.occasion == Occasion::Command { prunes: true }
+    }
+
+    /// One step for all keys, because some limit each other. It comes first, so a cluster whose level is too low changes nothing.
+    fn add_cluster_settings(&mut self) {
+        let row = SettingsRow::of(&self.directory);
+        let (mut words, mut changes) = (Vec::new(), Vec::new());
+        for (key, value) in &self.declaration.settings {
+            if row.values.get(key).is_none_or(|stored| stored.value != *value) {
+                words.push(format!("{key} to {:?}", key.print(value)));
+                changes.push((*key, Some(value.clone())));
+            }
+        }
+        if !changes.is_empty() {
+            self.steps.push((format!("set {}", words.join(", ")), Step::ChangeClusterSettings(changes)));
+        }
     }
 
     fn add_account(&mut self, account: &'a DeclaredAccount) {

@@ -6,11 +6,13 @@ use super::document::{element, leaves};
 use super::events::{self, DeclaredEventRule, DeclaredWebhook};
 use crate::cli::endpoint::served;
 use crate::cli::{ANSWER_WAIT, Failure};
+use control::settings::{SettingKey, SettingValue};
 use control::{Directory, Edit, KeyChange};
 use node_operator::operator::{AccountChange, ExistingKeys, Operator, QuotaTarget, RequestedOwner, SettingsGateway};
 use runtime::time::now;
 
 pub(super) enum Step<'a> {
+    ChangeClusterSettings(Vec<(SettingKey, Option<SettingValue>)>),
     CreateAccount(&'a DeclaredAccount),
     LimitAccount(&'a DeclaredAccount),
     PutPolicy(&'a DeclaredPolicy),
@@ -71,6 +73,11 @@ impl Step<'_> {
     pub(super) async fn take(&self, operator: &Operator, gateway: &mut ChosenGateway<'_>) -> Result<(), Failure> {
         let id = async |account: Option<&str>| operator.account_id(account, now() + ANSWER_WAIT).await;
         match self {
+            Step::ChangeClusterSettings(changes) => {
+                if let Some(warning) = operator.change_settings(changes, ANSWER_WAIT).await?.warning() {
+                    errln!("keepstone: {warning}");
+                }
+            }
             Step::CreateAccount(account) => {
                 _ = operator.create_account(&account.name, &AccountChange::default(), now() + ANSWER_WAIT).await?
             }
