@@ -133,7 +133,7 @@ impl Statement {
     }
 
     /// Whether `key` can only be settled on this node's value.
-    pub(super) fn has_say(&self, key: SettingKey) -> bool {
+    pub fn has_say(&self, key: SettingKey) -> bool {
         key != SettingKey::WebsiteDomains || self.serves_websites || self.values.contains_key(&key)
     }
 }
