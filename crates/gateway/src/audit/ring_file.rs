@@ -1,4 +1,4 @@
-//! The folder `audit` of a drive, and the files of the rings in it.
+//! The folder `audit-records` of a drive, and the files of the rings in it.
 //!
 //! A ring's files may lie on several drives, any of which may be missing. So each file's name says where the ring ended before it. A
 //! reader that finds less there knows of a gap. The next name cannot tell of a ring's newest files. For those, each start leaves an empty
@@ -16,7 +16,8 @@ use runtime::disk::{self, Disk, Entry, Open, Space};
 use super::frame::SEQUENCE_MAX;
 use super::ring::AuditRing;
 
-const FOLDER: &str = "audit";
+/// Not `audit`, which is the name of a note at the root of each drive.
+const FOLDER: &str = "audit-records";
 const RUN_MARK: &str = "run-";
 /// More than any file that was written.
 const READ_BYTES_MAX: u64 = 2 << 20;
@@ -76,6 +77,7 @@ impl AuditFolder {
         let may_sync = takes_syncs(self.space);
         let disk = self.disk.clone();
         let write = move || {
+            disk.verify()?;
             // Also on a full drive: the mark is then the only sign of a run whose records were all dropped.
             match old {
                 Some(old) => disk.rename(&old, &new)?,
@@ -117,6 +119,8 @@ impl RingFile {
     pub(super) async fn create(disk: Arc<dyn Disk>, name: RingFileName, frame: Vec<u8>) -> disk::Result<RingFile> {
         let file = RingFile { disk, name, bytes: frame.len() as u64 };
         let create = move |disk: &dyn Disk, path: &str| {
+            // No file must appear in a folder that was just emptied for a replacement.
+            disk.verify()?;
             check_room(disk)?;
             disk.create_folder(FOLDER)?;
             write(disk, path, Open::New, 0, &frame).inspect_err(|_| drop(disk.remove(path)))?;

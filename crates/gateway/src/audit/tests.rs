@@ -55,8 +55,8 @@ impl Machine {
 
     /// The paths and lengths of the ring's files on the first drive.
     fn files(&self) -> Vec<(String, u64)> {
-        let entries = self.disks[0].list("audit").unwrap().into_iter().filter(|entry| entry.name.starts_with(RING.name()));
-        entries.map(|entry| (format!("audit/{}", entry.name), entry.bytes)).collect()
+        let entries = self.disks[0].list("audit-records").unwrap().into_iter().filter(|entry| entry.name.starts_with(RING.name()));
+        entries.map(|entry| (format!("audit-records/{}", entry.name), entry.bytes)).collect()
     }
 }
 
@@ -129,6 +129,19 @@ fn pages_give_each_record_once_in_both_directions_across_frames_files_and_restar
         let of_key = AuditFilter { key: Some(all[500].clone()), ..AuditFilter::default() };
         assert_eq!(keys(&run.read_with(AuditQuery { filter: of_key, ..query() }).await), [&all[500]]);
         assert_eq!(keys(&run.read_with(AuditQuery { cursor: Some(end), ..query() }).await), ["later"]);
+    });
+}
+
+#[test]
+fn the_rings_lie_beside_the_note_of_cut_uploads() {
+    let machine = Machine::new();
+    for disk in &machine.disks {
+        disk.open("audit", Open::New).unwrap();
+    }
+    block_on(async {
+        machine.run_once("kept").await;
+        let page = machine.start().read().await;
+        assert_eq!((keys(&page), causes(&page)), (vec!["kept"], vec![]));
     });
 }
 
