@@ -90,9 +90,14 @@ pub async fn send_permits(rpc: &Rpc, cluster: &Bootstrap, level: u32) {
 
 /// The level below [`LEVEL`] that `node` holds, if it answers so.
 pub(crate) async fn fetch_hold(rpc: &Rpc, node: NodeId, until: Instant) -> Option<u32> {
+    fetch_held_level(rpc, node, until).await.filter(|held| *held < LEVEL)
+}
+
+/// The highest level that the hold of `node` allows. An earlier release answers only if it has a hold.
+pub(crate) async fn fetch_held_level(rpc: &Rpc, node: NodeId, until: Instant) -> Option<u32> {
     let received = rpc.call(node, Class::Control, HELD_LEVEL, 0, Bytes::new(), Vec::new(), until).await.ok()?;
     match wire::decode::<Result<LeaderReply, Refusal>>(&received.meta) {
-        Ok(Ok(LeaderReply::KnownLevel(held))) if held < LEVEL => Some(held),
+        Ok(Ok(LeaderReply::KnownLevel(held))) => Some(held),
         _ => None,
     }
 }

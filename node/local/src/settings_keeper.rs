@@ -272,16 +272,19 @@ impl MemberList {
 async fn keep_notes(follower: &MapFollower, mut notes: watch::Receiver<Option<SettingsNote>>, live: LiveSettings) {
     let mut writes = VersionedWrites::new();
     let mut version = 0;
+    let mut last: Option<SettingsNote> = None;
     loop {
         let note = notes.borrow_and_update().clone();
-        if let Some(note) = note {
+        if note != last {
+            version += 1;
+            last = note;
+        }
+        if let Some(note) = &last {
             let due = follower.note_folders().into_iter().map(|(folder, disk)| (folder, note.clone().keep(disk).boxed())).collect();
             writes.round(version, due, FOLDER_WAIT).await;
             live.confirm(note.row.revision);
         }
-        if timeout(NOTE_INTERVAL, notes.changed()).await.is_ok() {
-            version += 1;
-        }
+        let _ = timeout(NOTE_INTERVAL, notes.changed()).await;
     }
 }
 

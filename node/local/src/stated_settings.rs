@@ -129,7 +129,7 @@ pub fn parse_value(key: SettingKey, text: &str) -> Result<SettingValue, String> 
 
 fn parse(key: SettingKey, text: &str) -> Result<SettingValue, String> {
     let number = |least: u32, most: u32| {
-        let number = text.parse().ok().filter(|number| (least..=most).contains(number));
+        let number = text.parse::<u32>().ok().filter(|number| (least..=most).contains(number));
         number.ok_or_else(|| format!("{text:?} is not a whole number from {least} to {most}"))
     };
     let delay = |delay: Result<Duration, Error>| delay.map(|delay| SettingValue::Delay(Some(delay))).map_err(|error| error.to_string());
@@ -142,7 +142,7 @@ fn parse(key: SettingKey, text: &str) -> Result<SettingValue, String> {
         | SettingKey::DropLeadingSlash
         | SettingKey::LikeMinio
         | SettingKey::SingleCopyWrites => {
-            text.parse().map(SettingValue::Flag).map_err(|_| format!("{text:?} is neither `true` nor `false`"))
+            text.parse::<bool>().map(SettingValue::Flag).map_err(|_| format!("{text:?} is neither `true` nor `false`"))
         }
         SettingKey::StandIns if matches!(text, "any" | "full-parity") => Ok(SettingValue::Word(text.to_owned())),
         SettingKey::StandIns => Err(format!("{text:?} is neither `any` nor `full-parity`")),

@@ -4,7 +4,7 @@ use super::{Client, pause};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::directory::ClusterStanding;
-use crate::level::{BASE_LEVEL, HOLD_VARIABLE, LEVEL, Obstacle, UpgradeStatus, all_groups, fetch_hold, obstacle};
+use crate::level::{BASE_LEVEL, HOLD_VARIABLE, LEVEL, Obstacle, UpgradeStatus, all_groups, fetch_held_level, obstacle};
 use runtime::time::{Instant, now, sleep_until};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -48,12 +48,14 @@ impl Client {
     pub async fn require_level_of(&self, level: u32, deadline: Instant) -> Result<(), Error> {
         while self.level() < level && self.standing(deadline).await?.level < level {
             let why = match self.obstacle_to(level, deadline).await? {
-                Some(older @ Obstacle::Older(node)) => {
-                    return Err(Error::Refused(match fetch_hold(self.inner.leader.rpc(), node, deadline).await {
-                        Some(held) => format!("node {node} holds level {held}, and this needs {level}: restart it without {HOLD_VARIABLE}"),
-                        None => older.to_string(),
-                    }));
-                }
+                Some(older @ Obstacle::Older(node)) => match fetch_held_level(self.inner.leader.rpc(), node, deadline).await {
+                    Some(held) if held >= level => format!("the root group has not stored the settings of node {node} yet"),
+                    Some(held) => {
+                        let advice = format!("restart it without {HOLD_VARIABLE}");
+                        return Err(Error::Refused(format!("node {node} holds level {held}, and this needs {level}: {advice}")));
+                    }
+                    None => return Err(Error::Refused(older.to_string())),
+                },
                 Some(other) => other.to_string(),
                 None => "the cluster level is being raised: try again shortly".to_owned(),
             };

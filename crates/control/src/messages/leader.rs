@@ -49,7 +49,7 @@ pub const DIAL: Method = Method(0x0313);
 pub const PARTITION_REPORTS: Method = Method(0x0314);
 /// A level: tells any node that all agree to it, so that the groups which it leads may raise their command versions.
 pub const PERMIT_LEVEL: Method = Method(0x0320);
-/// Asks any node whether its answer to [`KNOWN_LEVEL`] comes from a hold: it repeats that answer, or else says `Done`.
+/// Asks any node for the highest level that its hold allows. Without a hold, release 0.5.0 says `Done`.
 pub const HELD_LEVEL: Method = Method(0x0321);
 /// The service of a node's repairer. Its one method answers with an [`Inventory`](crate::messages::movement::Inventory).
 pub(crate) const INVENTORY_SERVICE: u8 = 8;

@@ -31,10 +31,7 @@ impl RootLeader {
         let answer = match request.method {
             HEARTBEAT => self.heartbeat(&request),
             KNOWN_LEVEL => Ok(LeaderReply::KnownLevel(self.level_gate.agreed_level())),
-            HELD_LEVEL => {
-                let held = self.level_gate.held_level();
-                Ok(if held < control::level::LEVEL { LeaderReply::KnownLevel(held) } else { LeaderReply::Done })
-            }
+            HELD_LEVEL => Ok(LeaderReply::KnownLevel(self.level_gate.held_level())),
             PERMIT_LEVEL => match wire::decode(&request.meta) {
                 Ok(level) => {
                     self.level_gate.permit(level);

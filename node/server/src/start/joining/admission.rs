@@ -10,7 +10,7 @@ use super::{
 };
 use crate::start::returning;
 use control::settings::{LiveSettings, SettingKey};
-use control::{Error, LiveMap, Newcomer};
+use control::{Error, LiveMap, Newcomer, feature};
 use futures::FutureExt;
 use node_local::config::{Credentials, Repair};
 use node_local::discovery::is_loopback;
@@ -25,13 +25,15 @@ use runtime::io::AsyncReadExt;
 use runtime::net::{TcpStream, check_address};
 use runtime::rpc::{JOIN, Reply, Request};
 use runtime::sync::watch;
-use runtime::time::{Instant, timeout, timeout_at, wall_ms};
+use runtime::time::{Instant, now, timeout, timeout_at, wall_ms};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// For the connection to a newcomer, and again for its proof.
 const DIAL_BACK_WAIT: Duration = Duration::from_secs(3);
+/// For a level that is being raised.
+const LEVEL_WAIT: Duration = Duration::from_secs(2);
 
 /// Answers requests to join for as long as it lives.
 pub(crate) struct Admissions {
@@ -79,6 +81,8 @@ impl Admissions {
         if control.invitation(hash, deadline).await.map_err(unanswered)?.is_none_or(|invitation| invitation.expires_ms <= wall_ms()) {
             return Err(Refused("the invitation has expired".to_owned()));
         }
+        // A new cluster is about to reach this level, and below it the newcomer could not take all values. A held one stays where it is.
+        let _ = control.require_level_of(feature::CLUSTER_SETTINGS, deadline.min(now() + LEVEL_WAIT)).await;
         let tables = control.settings(deadline).await.map_err(unanswered)?;
         let behaviour = self.live.behaviour();
         let open = SettingKey::ALL.into_iter().filter(|key| !tables.row.values.contains_key(key));
