@@ -32,6 +32,7 @@ mod finishing;
 mod long_copy;
 mod minio;
 pub(crate) mod reply;
+mod rules;
 mod spelling;
 mod website;
 
@@ -40,9 +41,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use ::control::settings::LiveSettings;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::stream::FuturesUnordered;
@@ -73,6 +75,7 @@ use crate::gate::canonical::SignedHead;
 use crate::gate::framing::Framing;
 use crate::gate::refusal::Refusal;
 use crate::gate::signing::{MISMATCH, Mechanism};
+use crate::gate::target::Hosts;
 use crate::gate::{AdmittedRequest, Gate};
 use crate::health::{self, Health, Question};
 use crate::iam::{self, Iam};
@@ -87,10 +90,11 @@ use crate::request::proxies::{self, Source};
 use crate::stopping::{OrderlyStop, StopPhase};
 use crate::sts::{self, CallNotes, Circumstances, Sts};
 use crate::tenants::Tenants;
-use crate::website::port::{SiteDomains, WebsitePort};
+use crate::website::port::WebsitePort;
 use answer::Answer;
 use dispatch::Dispatch;
 use finishing::{OriginalRequest, RouteOutcome, is_forbidden_as};
+use rules::RequestRules;
 
 /// Limits and timeouts for client connections.
 #[derive(Clone, Copy, Debug)]
@@ -139,12 +143,16 @@ const LAST_HANDSHAKE_WAIT: Duration = Duration::from_secs(1);
 /// Pause after a failed `accept`, which usually means that descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// An accepted connection, its peer, and the domains if it came to the website port.
-type AcceptedConnection = (TcpStream, SocketAddr, Option<Arc<SiteDomains>>);
+/// An accepted connection, its peer, and whether it came to the website port.
+type AcceptedConnection = (TcpStream, SocketAddr, bool);
 
 /// The HTTP server: all that lies between a client's socket and the S3 operations.
 pub struct Edge {
+    /// Only for its identities and its region. A request is admitted by the gate of its [`RequestRules`].
     gate: Gate,
+    /// `None`: the rules never change.
+    live: Option<LiveSettings>,
+    latest_rules: Mutex<Arc<RequestRules>>,
     dispatch: Dispatch,
     sts: Sts,
     iam: Iam,
@@ -155,11 +163,9 @@ pub struct Edge {
     stop: OrderlyStop,
     /// Where the CORS rules and websites of buckets come from.
     control: Option<::control::Client>,
-    leniency: crate::Leniency,
     slash_rule: Option<Arc<SlashRule>>,
     recorder: Option<Arc<Recorder>>,
     tls: Option<Acceptor>,
-    trusted_proxies: Vec<access::Network>,
     figures: Figures,
     websites: Arc<WebsitePort>,
     /// Identifies this run of the gateway in responses.
@@ -170,7 +176,7 @@ pub struct Edge {
 
 impl Edge {
     /// A server of plain HTTP that passes what `gate` admits to `operations`.
-    pub fn new(gate: Gate, operations: impl S3, limits: Limits) -> Edge {
+    pub fn new(gate: Gate, operations: impl S3 + Clone, limits: Limits) -> Edge {
         let host_id = BASE64.encode([runtime::entropy::u64(), runtime::entropy::u64()].map(u64::to_be_bytes).concat());
         let reports = Reports::default();
         let figures = Figures::default();
@@ -179,6 +185,8 @@ impl Edge {
         Edge {
             sts: Sts::new(gate.identities.clone()),
             iam: Iam::new(gate.identities.clone(), gate.region.clone()),
+            live: None,
+            latest_rules: Mutex::new(RequestRules::new(Arc::default(), gate.clone(), &dispatch)),
             gate,
             dispatch,
             budgets,
@@ -187,11 +195,9 @@ impl Edge {
             health: None,
             stop: OrderlyStop::default(),
             control: None,
-            leniency: crate::Leniency::default(),
             slash_rule: None,
             recorder: None,
             tls: None,
-            trusted_proxies: Vec::new(),
             figures,
             websites: Arc::default(),
             host_id,
@@ -214,12 +220,13 @@ impl Edge {
         Edge { recorder: Some(Arc::new(recorder)), ..self }
     }
 
-    pub(crate) fn with_leniency(self, leniency: crate::Leniency) -> Edge {
-        Edge { leniency, ..self }
+    /// Follow these settings, also in place of the gate's own domains and its rule for signature version 2.
+    pub fn with_settings(self, live: LiveSettings) -> Edge {
+        Edge { live: Some(live), ..self }
     }
 
-    pub(crate) fn with_slash_rule(self, slash_rule: Option<Arc<SlashRule>>) -> Edge {
-        Edge { slash_rule, ..self }
+    pub(crate) fn with_slash_rule(self, slash_rule: Arc<SlashRule>) -> Edge {
+        Edge { slash_rule: Some(slash_rule), ..self }
     }
 
     /// Also count the requests that fail before they reach their operation.
@@ -233,9 +240,16 @@ impl Edge {
         Edge { tls, ..self }
     }
 
-    /// Believe `X-Forwarded-For` and `X-Forwarded-Proto` from peers in these networks.
-    pub fn with_trusted_proxies(self, trusted_proxies: Vec<access::Network>) -> Edge {
-        Edge { trusted_proxies, ..self }
+    /// The snapshot for a request that begins now.
+    fn rules(&self) -> Arc<RequestRules> {
+        let mut latest = self.latest_rules.lock().expect("nothing panics under this lock");
+        if let Some(behaviour) = self.live.as_ref().map(LiveSettings::behaviour)
+            && !Arc::ptr_eq(&behaviour, &latest.behaviour)
+        {
+            let gate = Gate { hosts: Hosts::new(&behaviour.domains), presigned_v2: behaviour.presigned_v2, ..self.gate.clone() };
+            *latest = RequestRules::new(behaviour, gate, &self.dispatch);
+        }
+        latest.clone()
     }
 
     /// The metrics of this gateway.
@@ -310,13 +324,13 @@ impl Edge {
     /// The next connection of either port. S3 clients go first.
     async fn accept(&self, listener: &TcpListener) -> std::io::Result<AcceptedConnection> {
         runtime::select! {
-            client = listener.accept() => client.map(|(stream, peer)| (stream, peer, None)),
-            visitor = self.websites.accept() => visitor.map(|(stream, peer, domains)| (stream, peer, Some(domains))),
+            client = listener.accept() => client.map(|(stream, peer)| (stream, peer, false)),
+            visitor = self.websites.accept() => visitor.map(|(stream, peer)| (stream, peer, true)),
         }
     }
 
     /// Serve the requests of one connection until it ends, is evicted, or the gateway stops.
-    async fn serve_connection(self: Arc<Edge>, (stream, peer, sites): AcceptedConnection, handle: Arc<ConnectionHandle>) {
+    async fn serve_connection(self: Arc<Edge>, (stream, peer, is_website): AcceptedConnection, handle: Arc<ConnectionHandle>) {
         // Whether the last request was read to its end. If not, the socket lingers before it closes.
         let is_clean = Arc::new(AtomicBool::new(true));
         let limits = self.limits;
@@ -333,15 +347,15 @@ impl Edge {
             let body = Arc::<BodyWatch>::default();
             // Outside the future: hyper checks for EOF before it first polls that, and `HalfClose` must know of the request by then.
             let under_way = handle.begin(body.clone());
-            let sites = sites.clone();
             async move {
                 let stop = edge.stop.clone();
-                let (mut response, read_whole, logged) = match sites {
-                    Some(domains) => Box::pin(edge.respond_as_website(request, &domains, peer, tls_version, handle)).await,
-                    None if long_copy::may_be_copy(&request) => {
-                        Box::pin(edge.respond_to_copy(request, peer, tls_version, handle, body)).await
-                    }
-                    None => edge.respond(request, peer, tls_version, handle, body).await,
+                let rules = edge.rules();
+                let (mut response, read_whole, logged) = if is_website {
+                    Box::pin(edge.respond_as_website(&rules, request, peer, tls_version, handle)).await
+                } else if long_copy::may_be_copy(&request) {
+                    Box::pin(edge.respond_to_copy(rules, request, peer, tls_version, handle, body)).await
+                } else {
+                    edge.respond(&rules, request, peer, tls_version, handle, body).await
                 };
                 // A load balancer routes only new connections elsewhere, so a gateway that stops makes its clients reconnect.
                 if stop.has_reached(StopPhase::Unready) {
@@ -402,6 +416,7 @@ impl Edge {
     /// Route one request of the S3 port. Also returns whether its body was read to the end, and its entry for the access log.
     async fn respond(
         &self,
+        rules: &RequestRules,
         request: Request<Incoming>,
         peer: SocketAddr,
         tls_version: Option<&'static str>,
@@ -412,12 +427,12 @@ impl Edge {
         let (mut head, incoming) = request.into_parts();
         // Health checks bypass the gate, and appear in neither request metrics nor access logs.
         if let Some(health) = &self.health
-            && let Some(question) = Question::of(&head, &self.gate.hosts)
+            && let Some(question) = Question::of(&head, &rules.gate.hosts)
         {
             return (health::response(health.answer(question).await), incoming.is_end_stream(), None);
         }
         // MinIO's health paths are also valid keys in a bucket named `minio`. If that bucket exists, the request is first tried as S3.
-        let minio_check = self.health.as_ref().zip(minio::question(&head, &self.gate.hosts));
+        let minio_check = self.health.as_ref().zip(minio::question(&head, &rules.gate.hosts));
         if let Some((health, question)) = minio_check
             && !Box::pin(minio::has_bucket(self.control.as_ref(), &self.dispatch.screen)).await
         {
@@ -429,13 +444,13 @@ impl Edge {
         let original = OriginalRequest::of(&head, peer, begun);
         let request_id = original.request_id.as_str();
 
-        let is_sts_or_iam = sts::is_call(&head, &self.gate.hosts);
-        let source = proxies::source(&self.trusted_proxies, peer.ip(), tls_version.is_some(), &head.headers);
+        let is_sts_or_iam = sts::is_call(&head, &rules.gate.hosts);
+        let source = proxies::source(&rules.behaviour.trusted_proxies, peer.ip(), tls_version.is_some(), &head.headers);
         let mut logged = self.recorder.clone().map(|recorder| LoggedRequest::begin(recorder, &head, source.address, begun));
         let is_empty = incoming.is_end_stream();
         let mut call_notes: Option<Arc<CallNotes>> = None;
         let cross_origin =
-            self.control.as_ref().and_then(|control| CrossOrigin::of(&head, &self.gate.hosts, control, &self.dispatch.screen));
+            self.control.as_ref().and_then(|control| CrossOrigin::of(&head, &rules.gate.hosts, control, &self.dispatch.screen));
         // `Err` is any response that needs no S3 operation, even a success of STS, IAM or a CORS preflight. Rare paths are boxed, as
         // their state would otherwise enlarge the future of every request.
         let admitted = match &cross_origin {
@@ -450,24 +465,28 @@ impl Edge {
                     Err(Box::pin(self.sts.answer(&head, body, circumstances, &handle, notes, request_id)).await)
                 }
             }
-            Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight(&self.leniency.cors_origins).await),
-            _ => self.admit(&mut head, incoming, &watch, source).await.map_err(Refusal::into_response),
+            Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight(&rules.behaviour.cors_origins).await),
+            _ => self.admit(rules, &mut head, incoming, &watch, source).await.map_err(Refusal::into_response),
         };
         let (mut response, operation, read_whole) = match admitted {
             Err(answered) => {
                 if let Some(logged) = &mut logged {
-                    logged.stopped(&head, &self.gate.hosts);
+                    logged.stopped(&head, &rules.gate.hosts);
                 }
                 (answered, None, is_empty || (is_sts_or_iam && watch.is_read_whole()))
             }
             Ok((mut admitted, body, success)) => {
-                let slashes = self.slash_rule.as_ref().and_then(|rule| SlashedRequest::of(rule, &head, &mut admitted));
-                let facts = RequestFacts { slashes, ..self.facts(request_id, peer, tls_version, source, admitted, handle, watch.clone()) };
+                let rule = self.slash_rule.as_ref();
+                let is_dropping = rules.behaviour.drop_leading_slash;
+                let slashes = rule.filter(|_| is_dropping).and_then(|rule| SlashedRequest::of(rule, &head, &mut admitted));
+                let literal_write = rule.filter(|_| !is_dropping).and_then(|rule| rule.begin_literal_write(&admitted));
+                let facts = self.facts(request_id, peer, tls_version, source, (rules, admitted), handle, watch.clone());
+                let facts = RequestFacts { slashes, literal_write, ..facts };
                 let operation = facts.operation;
                 if let Some(logged) = &mut logged {
                     logged.admitted(&facts);
                 }
-                (self.call(head, body, facts, success).await, Some(operation), watch.is_read_whole())
+                (Edge::call(rules, head, body, facts, success).await, Some(operation), watch.is_read_whole())
             }
         };
         // If the bucket `minio` has no such object for this caller, the request was a health check after all.
@@ -476,7 +495,7 @@ impl Edge {
             response = Box::pin(question.answer(health)).await;
         }
         if let Some(cross_origin) = cross_origin {
-            cross_origin.complete(&mut response, &self.leniency.cors_origins).await;
+            cross_origin.complete(&mut response, &rules.behaviour.cors_origins).await;
         }
 
         let action = call_notes.and_then(|notes| notes.action.get().copied());
@@ -488,7 +507,17 @@ impl Edge {
     }
 
     /// Run the operation of an admitted request. Websites and the console enter here too. `success` is how a POST form wants its answer.
-    async fn call(&self, mut head: request::Parts, body: Body, facts: RequestFacts, success: Option<Success>) -> HttpResponse {
+    async fn call(
+        rules: &RequestRules,
+        mut head: request::Parts,
+        body: Body,
+        facts: RequestFacts,
+        success: Option<Success>,
+    ) -> HttpResponse {
+        if facts.literal_write.as_ref().is_some_and(|write| write.is_too_late) {
+            return Refusal::new(S3ErrorCode::ServiceUnavailable, "The store has just begun to drop leading slashes. Please try again.")
+                .into_response();
+        }
         // s3s consumes the head, which is needed afterwards to explain a wrong signature.
         let signed = SignedHead::of(&head);
         let mechanism = facts.mechanism;
@@ -497,7 +526,7 @@ impl Edge {
         // `spawn` does not pass it on by itself: a task that many requests share would log under the first one's id.
         let span = tracing::info_span!("request", request_id = facts.request_id.as_str());
         head.extensions.insert(facts);
-        let mut response = self.dispatch.call(Request::from_parts(head, body)).instrument(span).await;
+        let mut response = Dispatch::call(&rules.service, Request::from_parts(head, body)).instrument(span).await;
         if let Some(success) = success {
             success.complete(&mut response);
         }
@@ -517,25 +546,26 @@ impl Edge {
     /// Pass the gate, and guard the body. A form becomes a PutObject here, and tells how its success is answered.
     async fn admit(
         &self,
+        rules: &RequestRules,
         head: &mut request::Parts,
         incoming: Incoming,
         watch: &Arc<BodyWatch>,
         source: Source,
     ) -> Result<(AdmittedRequest, Body, Option<Success>), Refusal> {
         // A form has its key and signature in the body, so the gate cannot decide by the head alone.
-        if let Some(form) = Form::of(head, &self.gate.hosts)? {
+        if let Some(form) = Form::of(head, &rules.gate.hosts)? {
             let body = self.guarded_unverified(incoming, &form.framing(), watch, source);
-            let upload = form.open(&self.gate, &self.leniency, head, body, watch.clone(), self.tls.is_some()).await?;
+            let upload = form.open(&rules.gate, &rules.behaviour, head, body, watch.clone(), self.tls.is_some()).await?;
             // The fields are verified, and the file is admitted like the bytes of any object.
             watch.claim_received_bytes(None);
             return Ok((upload.admitted, upload.file, Some(upload.success)));
         }
-        let admitted = self.gate.admit_with(head, time::wall_ms(), self.leniency.any_region)?;
+        let admitted = rules.gate.admit_with(head, time::wall_ms(), rules.behaviour.any_region)?;
         if admitted.may_need_resigning {
-            Box::pin(self.gate.resign(head, &admitted)).await?;
+            Box::pin(rules.gate.resign(head, &admitted)).await?;
         }
         // A signature may cover headers that the request lacks. s3s verifies it again, and needs them for that.
-        head.headers.extend(self.gate.verified_headers(&admitted).await?);
+        head.headers.extend(rules.gate.verified_headers(&admitted).await?);
         let mut body = self.guarded(incoming, &admitted.framing, watch);
         // s3s decodes aws-chunked and checks `x-amz-content-sha256` only for signed requests.
         if admitted.mechanism == Mechanism::Anonymous {
@@ -563,7 +593,7 @@ impl Edge {
         peer: SocketAddr,
         tls_version: Option<&'static str>,
         source: Source,
-        admitted: AdmittedRequest,
+        (rules, admitted): (&RequestRules, AdmittedRequest),
         handle: Arc<ConnectionHandle>,
         body: Arc<BodyWatch>,
     ) -> RequestFacts {
@@ -580,7 +610,7 @@ impl Edge {
             source: source.address,
             is_secure: source.is_secure,
             is_local: peer.ip().to_canonical().is_loopback() || self.address.get() == Some(&Some(peer.ip())),
-            is_like_minio: self.leniency.like_minio,
+            behaviour: rules.behaviour.clone(),
             requester: Arc::default(),
             notes: Arc::default(),
             body,
@@ -591,6 +621,7 @@ impl Edge {
             restated,
             connection: handle,
             slashes: None,
+            literal_write: None,
         }
     }
 }

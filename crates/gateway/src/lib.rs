@@ -48,7 +48,7 @@ pub use buckets::replication as replication_setting;
 pub use buckets::restoring::restoring_commands;
 pub use buckets::takeover;
 pub use health::Health;
-pub use leading_slash::rule::SlashScan;
+pub use leading_slash::rule::{SlashRule, SlashScan};
 pub use metrics::Figures;
 pub use metrics::buckets::{BucketFigures, BucketTraffic, TrafficByBucket};
 pub use metrics::drops::RecentDrops;
@@ -59,9 +59,8 @@ pub use stopping::OrderlyStop;
 pub use values::version::{parse_version_id, shown as version_id};
 pub use website::port::WebsitePort;
 
-use access::Network;
+use control::settings::LiveSettings;
 use keys::secret_keys::SecretKeys;
-use leading_slash::rule::SlashRule;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -75,28 +74,19 @@ pub struct Settings {
     /// Access key and secret of this gateway's own identity, which exists beside those in the root group.
     pub access_key: String,
     pub secret_key: runtime::rpc::Secret,
-    /// Accept presigned queries of signature version 2.
-    pub presigned_v2: bool,
     /// Most bytes of object bodies held at once.
     pub bytes_max: usize,
     /// Most connections of clients at once; less if the process may not open as many files.
     pub connections_max: usize,
-    /// Virtual-host style base domains; others are path style.
-    pub domains: Vec<String>,
-    /// Peers whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed.
-    pub trusted_proxies: Vec<Network>,
     /// Objects up to this size are stored inline in their record.
     pub inline_bytes_max: usize,
     pub blob_bytes: usize,
     /// Length of a lifecycle day in milliseconds: [`protocol::lifecycle::DAY_MS`], except in tests.
     pub day_ms: u64,
-    pub leniency: Leniency,
+    /// The settings of the cluster. A change counts from the next request on.
+    pub live: LiveSettings,
     /// Leave clients waiting, and be unready, until [`Health::open`]. Commands and the console are served meanwhile.
     pub starts_closed: bool,
-    /// The most buckets that the metrics name. With 0, nothing is counted by bucket.
-    pub metrics_buckets_max: u16,
-    /// The root leader's rules for writing during an outage. The cluster's health check for writes applies them.
-    pub stand_ins: control::policy::stand_in::StandInRules,
     /// Takes the records of requests and expiries. Without it there are none.
     pub audit: Option<Arc<audit::AuditStream>>,
 }
@@ -110,36 +100,16 @@ impl Settings {
             region: region.to_owned(),
             access_key: access_key.to_owned(),
             secret_key: runtime::rpc::Secret(Arc::from(secret_key.as_bytes())),
-            presigned_v2: true,
             bytes_max: protocol::limits::GATEWAY_BYTES_MAX,
             connections_max: http::CONNECTIONS_MAX,
-            domains: Vec::new(),
-            trusted_proxies: Vec::new(),
             inline_bytes_max: protocol::limits::INLINE_BYTES_MAX,
             blob_bytes: protocol::limits::BLOB_BYTES,
             day_ms: protocol::lifecycle::DAY_MS,
-            leniency: Leniency::default(),
+            live: LiveSettings::default(),
             starts_closed: false,
-            metrics_buckets_max: 0,
-            stand_ins: Default::default(),
             audit: None,
         }
     }
-}
-
-/// What a gateway accepts from clients although S3 would not. By default nothing.
-#[derive(Clone, Debug, Default)]
-pub struct Leniency {
-    /// Accept signatures and new buckets for any region. Answers and policies still see [`Settings::region`].
-    pub any_region: bool,
-    /// The origins that a bucket without CORS rules allows, each with at most one `*`.
-    pub cors_origins: Vec<String>,
-    /// Follow MinIO where S3 refuses. Where ACLs are off, an upload or CreateBucket may state any ACL, which is not stored, and
-    /// PutBucketAcl accepts `private`. A caller without `s3:ListAllMyBuckets` gets the buckets that it may list.
-    pub like_minio: bool,
-    /// Serve the key `/a//b` as `a/b`, as MinIO does, in paths, copy sources, DeleteObjects and forms. Such keys are refused until the
-    /// gateway has [scanned](Gateway::slash_scan) the store and found no key or policy with a leading slash.
-    pub drop_leading_slash: bool,
 }
 
 /// The clients of the services below.
@@ -169,7 +139,8 @@ pub struct Gateway {
     audit: Option<Arc<audit::AuditStream>>,
     websites: Arc<WebsitePort>,
     console: Arc<admin::ConsoleEntry>,
-    slash_rule: Option<Arc<SlashRule>>,
+    slash_rule: Arc<SlashRule>,
+    _own_scan: runtime::task::Task<()>,
 }
 
 /// The memory that requests hold for bodies.
@@ -192,7 +163,7 @@ impl Gateway {
     pub async fn start(settings: Settings, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;
         let health = Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.control.clone());
-        let health = Arc::new(health.with_probe(health::ClusterProbe::new(cluster.clone(), settings.stand_ins)));
+        let health = Arc::new(health.with_probe(health::ClusterProbe::new(cluster.clone(), settings.live.clone())));
         health.is_closed.send_replace(settings.starts_closed);
         let control = cluster.control.clone();
         let operations = Operations::new(settings.clone(), cluster.clone());
@@ -205,19 +176,22 @@ impl Gateway {
         let address = listener.local_addr()?;
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
-        let figures = edge.figures().with_buckets(settings.metrics_buckets_max);
-        let slash_rule = settings.leniency.drop_leading_slash.then(|| leading_slash::scan::start(&cluster));
-        let edge = edge.with_leniency(settings.leniency).with_slash_rule(slash_rule.clone()).with_outcomes(log_writer.outcomes().clone());
+        let buckets = Arc::new(BucketFigures::new(settings.live.clone()));
+        let figures = edge.figures().with_buckets(buckets.clone());
+        let slash_rule = Arc::new(SlashRule::new(settings.live.clone()));
+        let own_scan = control.job("scan-leading-slashes").spawn_vital(leading_slash::scan::for_node(cluster.clone(), slash_rule.clone()));
+        let edge =
+            edge.with_settings(settings.live.clone()).with_slash_rule(slash_rule.clone()).with_outcomes(log_writer.outcomes().clone());
         let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
         let recorder = access_log::logged_request::Recorder {
             queue: log_lines.clone(),
             trace: figures.trace().clone(),
             audit: settings.audit.clone(),
-            buckets: figures.buckets().cloned(),
+            buckets,
             control: control.clone(),
             cluster: cluster.secret_keys.cluster().0.to_be_bytes(),
         };
-        let edge = Arc::new(edge.with_access_logs(recorder).with_control(control).with_trusted_proxies(settings.trusted_proxies));
+        let edge = Arc::new(edge.with_access_logs(recorder).with_control(control));
         let memory = BodyMemory { admission, budgets: edge.budgets().clone() };
         let delivery = Arc::new(background::events::Delivery { cluster, region: settings.region, figures: figures.events.clone() });
         Ok(Gateway {
@@ -234,6 +208,7 @@ impl Gateway {
             log_writer,
             audit: settings.audit,
             slash_rule,
+            _own_scan: own_scan,
         })
     }
 
@@ -248,11 +223,12 @@ impl Gateway {
             return Err(invalid("the region must not be empty and must have no slash"));
         }
         let own = identity::Identity::new(&settings.access_key, secret_key);
+        let behaviour = settings.live.behaviour();
         Ok(gate::Gate {
             identities: identity::Identities::new(own, cluster.control.clone(), cluster.secret_keys.clone()),
             region: settings.region.clone(),
-            hosts: gate::target::Hosts::new(&settings.domains),
-            presigned_v2: settings.presigned_v2,
+            hosts: gate::target::Hosts::new(&behaviour.domains),
+            presigned_v2: behaviour.presigned_v2,
         })
     }
 
@@ -280,6 +256,16 @@ impl Gateway {
     #[runtime::boxed]
     pub async fn log_expiries(&self, expiries: runtime::sync::Receiver<(protocol::BucketId, Vec<metadata::ExpiredItem>)>) {
         access_log::expiries::log(&self.delivery.cluster, &self.log_lines, self.audit.as_deref(), expiries).await;
+    }
+
+    /// Scan the store for leading slashes whenever the cluster's settings demand it, and store the result, for ever. `ask_nodes` gets a
+    /// revision of the settings. It must succeed only if all nodes have that revision and take no key literally, and else say why not.
+    pub async fn scan_for_cluster<F: Future<Output = Result<(), String>>>(
+        &self,
+        leads_root: impl Fn() -> bool,
+        ask_nodes: impl Fn(u64) -> F,
+    ) {
+        leading_slash::scan::for_cluster(&self.delivery.cluster, &self.slash_rule, leads_root, ask_nodes).await;
     }
 
     /// Keep the keys of OIDC providers up to date while `leads_root` says so, for ever.
@@ -346,9 +332,9 @@ impl Gateway {
         &self.console
     }
 
-    /// Follows the scan that [`Leniency::drop_leading_slash`] needs. `None` without that option.
-    pub fn slash_scan(&self) -> Option<runtime::sync::watch::Receiver<SlashScan>> {
-        self.slash_rule.as_ref().map(|rule| rule.scan())
+    /// The rule that drops the slash before a key, whether or not it is on.
+    pub fn slash_rule(&self) -> &Arc<SlashRule> {
+        &self.slash_rule
     }
 
     /// The address that is served.

@@ -131,9 +131,9 @@ impl Default for Figures {
 }
 
 impl Figures {
-    /// The same figures, with counts for up to `named_max` buckets.
-    pub(crate) fn with_buckets(&self, named_max: u16) -> Figures {
-        Figures { buckets: (named_max > 0).then(|| Arc::new(BucketFigures::new(named_max.into()))), ..self.clone() }
+    /// The same figures, with counts by bucket.
+    pub(crate) fn with_buckets(&self, buckets: Arc<BucketFigures>) -> Figures {
+        Figures { buckets: Some(buckets), ..self.clone() }
     }
 
     /// A request is answered `took` after its head came.
@@ -163,9 +163,9 @@ impl Figures {
         Traffic { errors: self.errors.get(), received_bytes, sent_bytes, latencies: latencies.collect() }
     }
 
-    /// Requests by bucket, unless [`Settings::metrics_buckets_max`](crate::Settings::metrics_buckets_max) is 0.
+    /// Requests by bucket, unless the setting `metrics.buckets` is 0.
     pub fn buckets(&self) -> Option<&Arc<BucketFigures>> {
-        self.buckets.as_ref()
+        self.buckets.as_ref().filter(|buckets| buckets.is_on())
     }
 
     /// The latest requests.

@@ -51,8 +51,8 @@ use control::messages::leader::{FULL, LeaderClient, Refusal, SERVICE, WATCH, err
 use control::partitions::SplitDesk;
 use control::policy::replicas::locations;
 use control::policy::scheme_choice::Exclusion;
-use control::policy::stand_in::StandInRules;
 use control::root_messages::{RootCommand, RootReply};
+use control::settings::{Behaviour, LiveSettings};
 use control::{Bootstrap, Error, Membership};
 use following::StoredCluster;
 use healing::{RebuildState, heal};
@@ -78,6 +78,8 @@ const FIRST_TICK: Duration = Duration::from_millis(20);
 const REFRESH_IDLE: Duration = Duration::from_secs(30);
 /// The longest that the leader waits for its own group in its own work.
 const WORK: Duration = Duration::from_secs(2);
+/// The delay before a rebuild while the node has not loaded the settings. Its own file may have a shorter one than the cluster.
+const UNTIL_LOADED: Duration = Duration::from_hours(24 * 365);
 /// Seals proposed at a time.
 const SEALS_AT_ONCE: usize = 16;
 
@@ -89,18 +91,17 @@ pub struct Service {
 
 /// A node's choices for its [`Service`].
 pub struct ServiceOptions {
-    /// Slots on drives that are away for this long are rebuilt on others.
-    pub rebuild_after: RebuildDelays,
-    /// The stand-in schemes that this node allows while it leads.
-    pub stand_ins: StandInRules,
+    /// The delays before a rebuild, and the stand-in schemes that this node allows while it leads.
+    pub live: LiveSettings,
     /// The gate from which the node's host takes its [version limit](consensus::HostMemory::version_limit).
     pub level_gate: LevelGate,
 }
 
 impl ServiceOptions {
-    /// With a gate that holds no level.
-    pub fn new(rebuild_after: RebuildDelays, stand_ins: StandInRules) -> ServiceOptions {
-        ServiceOptions { rebuild_after, stand_ins, level_gate: LevelGate::default() }
+    /// With fixed settings, and a gate that holds no level.
+    pub fn new(RebuildDelays { drive, zone }: RebuildDelays) -> ServiceOptions {
+        let behaviour = Behaviour { rebuild_after: drive, rebuild_zone_after: Some(zone), ..Behaviour::default() };
+        ServiceOptions { live: LiveSettings::fixed(behaviour), level_gate: LevelGate::default() }
     }
 }
 
@@ -130,9 +131,7 @@ pub(crate) struct RootLeader {
     place_freed: Notify,
     /// The base level was entered, so the map can be seeded.
     base_entered: Notify,
-    /// How long a drive may be away before its slots are rebuilt elsewhere.
-    pub rebuild_after: RebuildDelays,
-    stand_ins: StandInRules,
+    live: LiveSettings,
     level_gate: LevelGate,
 }
 
@@ -220,7 +219,7 @@ impl Service {
     /// Register RPC service 3 and start the leader's tasks. Proposes `bootstrap` if the root group is empty, and logs an error if the
     /// stored cluster differs. The root replicas on this node must feed `changes`.
     pub fn start(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, options: ServiceOptions) -> Service {
-        let ServiceOptions { rebuild_after, stand_ins, level_gate } = options;
+        let ServiceOptions { live, level_gate } = options;
         let root_leader = Arc::new(RootLeader {
             rpc: rpc.clone(),
             groups: host.client(),
@@ -237,8 +236,7 @@ impl Service {
             wake: Notify::new(),
             place_freed: Notify::new(),
             base_entered: Notify::new(),
-            rebuild_after,
-            stand_ins,
+            live,
             level_gate,
         });
         // Weak: the registry outlives this service, and must not keep it and its host alive.
@@ -338,7 +336,7 @@ impl RootLeader {
             let closed = state.liveness.closed();
             state.volumes.close_drives(&closed, true);
             if let Some(founded) = state.founded.clone() {
-                let gone = state.gone(&founded, self.rebuild_after);
+                let gone = state.gone(&founded, self.rebuild_delays());
                 let gone: Vec<_> = gone.into_iter().map(|drive| (drive, "it is lost or has been away for too long".to_owned())).collect();
                 state.volumes.close_drives(&gone, false);
                 state.volumes.vacate(&founded.shedding);
@@ -389,7 +387,7 @@ impl RootLeader {
                 for (node, at) in state.heard.clone() {
                     state.liveness.heard_before_term(node, now().saturating_duration_since(at));
                 }
-                state.volumes = OpenVolumes::with_rules(self.stand_ins);
+                state.volumes = OpenVolumes::default();
                 state.slot_moves = slot_moves::SlotMoveState::default();
                 state.healing = RebuildState::default();
                 state.reopening = ReopenState::default();
@@ -400,7 +398,19 @@ impl RootLeader {
                 (state.complained, state.time_held) = (false, false);
             }
         }
+        if state.volumes.follow_rules(self.live.behaviour().stand_in_rules()) {
+            state.choices.clear();
+        }
         term
+    }
+
+    /// How long a drive may be away before its slots are rebuilt elsewhere.
+    fn rebuild_delays(&self) -> RebuildDelays {
+        let settings = self.live.in_force();
+        if !settings.is_loaded {
+            return UNTIL_LOADED.into();
+        }
+        RebuildDelays { drive: settings.behaviour.rebuild_after, zone: settings.behaviour.zone_delay() }
     }
 
     /// The leader, according to the local replica.
@@ -413,7 +423,7 @@ impl RootLeader {
     pub(crate) fn with_gone<T>(&self, choose: impl FnOnce(&mut State, &ClusterMap, &BTreeSet<DriveId>) -> T) -> Result<T, Error> {
         let mut state = self.state();
         let founded = state.founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
-        let gone = state.gone(&founded, self.rebuild_after);
+        let gone = state.gone(&founded, self.rebuild_delays());
         Ok(choose(&mut state, &founded.bootstrap.map, &gone))
     }
 
@@ -426,7 +436,8 @@ impl RootLeader {
     pub(crate) fn out_of_reach(&self) -> BTreeSet<DriveId> {
         let state = self.state();
         let Some(founded) = &state.founded else { return BTreeSet::new() };
-        let after = if self.rebuild_after.drive < CLOSED_MAX { CLOSED_MAX.into() } else { self.rebuild_after };
+        let delays = self.rebuild_delays();
+        let after = if delays.drive < CLOSED_MAX { CLOSED_MAX.into() } else { delays };
         state.liveness.out(&founded.in_service, &state.lost, after)
     }
 

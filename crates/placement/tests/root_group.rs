@@ -90,13 +90,8 @@ async fn start_with(node: NodeId, bootstrap: &Bootstrap, folder: &Path, groups: 
             .await;
     assert!(failed.is_empty(), "{failed:?}");
     let host = Arc::new(host);
-    let service = Service::start(
-        rpc.clone(),
-        host.clone(),
-        bootstrap.clone(),
-        changes,
-        ServiceOptions::new(Duration::from_mins(10).into(), Default::default()),
-    );
+    let service =
+        Service::start(rpc.clone(), host.clone(), bootstrap.clone(), changes, ServiceOptions::new(Duration::from_mins(10).into()));
     let client = Client::new(rpc, host.client());
     let closed = Arc::new(Mutex::new(None::<String>));
     let (said, speaking) = (closed.clone(), host.clone());

@@ -19,6 +19,7 @@
 use crate::grace_period::{GracePeriod, RevisionSample, RevisionSamples};
 use crate::loss_survey::fetch_recorded_losses;
 use crate::record_check::RecordCheck;
+use control::settings::{Behaviour, LiveSettings};
 use control::trust::{Basis, Distrust, Purpose, Trust};
 use futures::StreamExt;
 use futures::stream::iter;
@@ -57,8 +58,8 @@ pub struct Collector {
     pub control: control::Client,
     pub storage: storage::Client,
     pub walks: Walks,
-    /// The shortest grace period, which applies even without reads.
-    pub after: Duration,
+    /// Its `collect_after` is the shortest grace period, which applies even without reads.
+    pub live: LiveSettings,
     /// The node's check of the records.
     pub check: Arc<RecordCheck>,
 }
@@ -98,6 +99,10 @@ impl LedPartition {
     }
 }
 
+fn round_interval(behaviour: &Behaviour) -> Duration {
+    (behaviour.collect_after / ROUNDS_PER_GRACE_PERIOD).min(ROUND_INTERVAL_MAX)
+}
+
 impl Collector {
     /// Collect in the partitions that `led_partitions` returns, until the task is dropped. Those that `recovered_groups` returns are
     /// skipped. After a loss that is not confirmed, only blobs that were written since are collected.
@@ -106,10 +111,23 @@ impl Collector {
         led_partitions: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
         recovered_groups: impl Fn() -> BTreeSet<GroupId> + Send + Sync + 'static,
     ) -> Task<()> {
+        let collector = Arc::new(self);
+        let partitions = Arc::new(move || collectable(&recovered_groups(), led_partitions()));
+        spawn(async move {
+            // The node's own file may have a shorter grace period than the cluster.
+            collector.live.until_loaded().await;
+            loop {
+                let interval = round_interval(&collector.live.behaviour());
+                let _rounds = collector.clone().run_rounds(interval, partitions.clone());
+                collector.live.until(move |settings| round_interval(&settings.behaviour) != interval).await;
+            }
+        })
+    }
+
+    fn run_rounds(self: Arc<Self>, interval: Duration, partitions: Arc<impl Fn() -> Vec<GroupId> + Send + Sync + 'static>) -> Task<()> {
         let job = self.control.job(JOB);
-        let pace = JobPace::every((self.after / ROUNDS_PER_GRACE_PERIOD).min(ROUND_INTERVAL_MAX));
-        spawn(job.repeat(pace, async move |states: &mut BTreeMap<GroupId, LedPartition>| {
-            let partitions = collectable(&recovered_groups(), led_partitions());
+        spawn(job.repeat(JobPace::every(interval), async move |states: &mut BTreeMap<GroupId, LedPartition>| {
+            let partitions = partitions();
             let mut outcome = Ok(());
             // A sample stays true under another leader, and a partition whose leaders change faster than the grace period passes needs it.
             states.iter_mut().filter(|(partition, _)| !partitions.contains(partition)).for_each(|(_, led)| led.was_deferred = None);
@@ -155,7 +173,7 @@ impl Collector {
     async fn fetch_grace_period(&self) -> Result<GracePeriod, String> {
         let asked = now();
         let holds = self.control.garbage_holds(asked + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-        Ok(GracePeriod { holds, asked, margin: self.after })
+        Ok(GracePeriod { holds, asked, margin: self.live.behaviour().collect_after })
     }
 
     /// Collect the entries that are due, at most [`PAGES_PER_ROUND`] pages. Each pass over the queue takes one step of each entry.

@@ -40,6 +40,6 @@ pub use reattachment::Reattachment;
 pub use record_check::RecordCheck;
 pub use review::LossReview;
 pub use seal::{Error, SealedVolume, seal};
-pub use slot_repairer::{CheckAccess, ComparisonProgress, ComparisonSchedule, SlotRepairer};
+pub use slot_repairer::{CheckAccess, ComparisonProgress, SlotRepairer};
 pub use slot_repairer::{LossFinding, UnreadableObject, Waste};
 pub use usage_seeding::seed_usage;

@@ -31,6 +31,7 @@ use crate::losses::Losses;
 use crate::record_check::RecordCheck;
 use chunk_budget::ChunkBudget;
 use control::messages::garbage_holds::ReadReport;
+use control::settings::LiveSettings;
 use control::{DriveRoom, Error, RoomySlot, Work};
 use fill_error::FillError;
 use futures::future::join;
@@ -50,7 +51,6 @@ use std::time::Duration;
 pub use passes::ComparisonProgress;
 pub use proving::listing::{LossFinding, UnreadableObject};
 pub use proving::long_check::CheckAccess;
-pub use schedule::ComparisonSchedule;
 pub use vacuum::Waste;
 
 /// How often the root's leader is asked for work.
@@ -145,8 +145,8 @@ impl SlotRepairer {
         (self.reading)().reads.oldest()
     }
 
-    /// Carry out work, and compare slots on `schedule`, until the task is dropped.
-    pub fn run(self: &Arc<SlotRepairer>, schedule: ComparisonSchedule) -> Task<()> {
+    /// Carry out work, and compare each slot once in a `round`, until the task is dropped. A stray slot stays for the delay of a rebuild.
+    pub fn run(self: &Arc<SlotRepairer>, round: Duration, live: LiveSettings) -> Task<()> {
         // Before the first request for work, which tells the other nodes whether they may delete.
         let deferral = self.control.defer_deletions();
         let repairer = self.clone();
@@ -155,7 +155,7 @@ impl SlotRepairer {
             let _looking = spawn(repairer.clone().look_for_damage());
             let rechecker = repairer.clone();
             let _rechecking = spawn(repairer.control.job("find-damage").keep(move || rechecker.clone().recheck_beyond_repair()));
-            let _comparing = repairer.control.job("compare-slots").spawn_vital(repairer.clone().compare_slots(schedule, deferral));
+            let _comparing = repairer.control.job("compare-slots").spawn_vital(repairer.clone().compare_slots(round, live, deferral));
             let _telling = spawn(repairer.clone().tell_room());
             let _waste = spawn(repairer.clone().tell_waste());
             let _removed = spawn(repairer.clone().delete_removed_slots());

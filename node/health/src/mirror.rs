@@ -6,6 +6,7 @@
 
 use consensus::{Members, ReplicaPlace, ReplicaStatus};
 use control::level::LEVEL_9;
+use control::settings::LiveSettings;
 use node_local::map_follower::MapFollower;
 use node_local::notes::failover_notes::{
     FAILOVERS, Failovers, can_vouch, due_confirmations, has_closed_a_drive, is_state_away, keep_recoveries, known_recoveries,
@@ -60,8 +61,8 @@ const IN_DOUBT: &str = "the store has stopped, and the file `failovers` on a dri
 pub struct FailoverAlarm {
     /// The node's map, for as long as a failover is due.
     pub due: watch::Receiver<Option<Arc<MapNote>>>,
-    /// The operator has chosen writes on one drive, so none are paused.
-    pub takes_writes: bool,
+    /// They say whether the operator has chosen writes on one drive, so that none are paused.
+    pub live: LiveSettings,
     /// The drive to change to, if the failover is due because a paused mirror runs on an old copy of the other one.
     pub newer_drive: watch::Receiver<Option<DriveId>>,
 }
@@ -69,14 +70,15 @@ pub struct FailoverAlarm {
 impl FailoverAlarm {
     /// The alarm that a watch with these `orders` raises.
     pub fn of(orders: &MirrorOrders) -> FailoverAlarm {
-        FailoverAlarm { due: orders.due.subscribe(), takes_writes: orders.single_copy, newer_drive: orders.newer_drive.subscribe() }
+        FailoverAlarm { due: orders.due.subscribe(), live: orders.live.clone(), newer_drive: orders.newer_drive.subscribe() }
     }
 }
 
 /// What the operator has chosen, and where the watch raises its [alarm](FailoverAlarm).
 pub struct MirrorOrders {
     pub auto_failover: bool,
-    pub single_copy: bool,
+    /// Without a quorum, they are those that the node remembers, with the edits of its own file.
+    pub live: LiveSettings,
     pub due: watch::Sender<Option<Arc<MapNote>>>,
     pub newer_drive: watch::Sender<Option<DriveId>>,
 }
@@ -116,8 +118,9 @@ impl MirrorWatch {
             return Err(CHANGES_SIDES);
         }
         let stopped = stopped_groups(follower, &replicas, voters);
+        let single_copy = orders.live.behaviour().stand_in_rules().allows_single_copy();
         if stopped.is_empty()
-            && let Err(error) = Self::keep_note(follower, &mut mirror, &note, &replicas, orders.single_copy).await
+            && let Err(error) = Self::keep_note(follower, &mut mirror, &note, &replicas, single_copy).await
         {
             tracing::warn!(error, "the node cannot write the note `mirror`");
         }

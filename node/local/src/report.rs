@@ -13,15 +13,14 @@ use crate::facts::{DriveBacking, NodeFacts};
 use crate::state_folder::StateFolder;
 use bytes::Bytes;
 use control::policy::stand_in::StandIns;
-use control::settings::{LiveSettings, SettingKey, SettingValue};
+use control::settings::{Behaviour, LiveSettings, SettingKey, SettingValue};
 use gateway::audit::AuditStream;
-use gateway::{Figures, RequestOutcomes, SlashScan};
+use gateway::{Figures, RequestOutcomes, SlashRule};
 use keys::transit::TransitKeys;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId, WriterId};
 use runtime::disk::limit::LimitCause;
 use runtime::jobs::{JobPace, JobStatus};
 use runtime::rpc::{Method, Reply, Request, Rpc};
-use runtime::sync::watch;
 use runtime::task::{Task, spawn};
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
@@ -238,15 +237,12 @@ pub struct Reporter {
     unapplied: Mutex<Vec<String>>,
     /// `None` until the secret was compared.
     store_secret: Mutex<Option<Result<(), String>>>,
-    stand_ins: OnceLock<StandIns>,
-    single_copy: OnceLock<bool>,
     writer: OnceLock<WriterId>,
     state_folder: OnceLock<Weak<StateFolder>>,
-    drops_leading_slash: OnceLock<bool>,
     outcomes: OnceLock<Arc<RequestOutcomes>>,
     figures: OnceLock<Figures>,
     audit: OnceLock<Arc<AuditStream>>,
-    slash_scan: OnceLock<watch::Receiver<SlashScan>>,
+    slash_rule: OnceLock<Arc<SlashRule>>,
     address_overrides: OnceLock<Vec<(NodeId, String)>>,
     control: OnceLock<control::Client>,
     copies: OnceLock<CopySource>,
@@ -277,15 +273,12 @@ impl Reporter {
             statement: OnceLock::new(),
             unapplied: Mutex::default(),
             store_secret: Mutex::default(),
-            stand_ins: OnceLock::new(),
-            single_copy: OnceLock::new(),
             writer: OnceLock::new(),
             state_folder: OnceLock::new(),
-            drops_leading_slash: OnceLock::new(),
             outcomes: OnceLock::new(),
             figures: OnceLock::new(),
             audit: OnceLock::new(),
-            slash_scan: OnceLock::new(),
+            slash_rule: OnceLock::new(),
             address_overrides: OnceLock::new(),
             control: OnceLock::new(),
             copies: OnceLock::new(),
@@ -392,7 +385,7 @@ impl Reporter {
             is_counting_orphans: Some(self.repairer.upgrade().is_some_and(|repairer| repairer.losses().is_counting_orphans())),
             writers: Some(self.writer.get().copied().into_iter().collect()),
             fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
-            allows_single_copy: Some(self.single_copy.get() == Some(&true)),
+            allows_single_copy: Some(self.behaviour().is_some_and(|behaviour| behaviour.stand_in_rules().allows_single_copy())),
             vacuum_due_bytes: Some(waste.due_bytes),
             scattered_bytes: Some(waste.scattered_bytes),
             pinned_waste_bytes: Some(waste.pinned_bytes),
@@ -401,11 +394,11 @@ impl Reporter {
             kept_page_bytes: Some(free_pages.iter().map(|(drive, bytes)| (drive.0, bytes.kept)).collect()),
             oldest_read_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.oldest_read().as_secs())),
             names_read_keys: Some(true),
-            drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),
+            drops_leading_slash: Some(self.behaviour().is_some_and(|behaviour| behaviour.drop_leading_slash)),
             failing_requests: Some(self.outcomes.get().map(|outcomes| outcomes.failing()).unwrap_or_default()),
             dropped_events: Some(self.figures.get().map(Figures::dropped_events).unwrap_or_default()),
             dropped_log_lines: Some(self.figures.get().map(Figures::dropped_log_lines).unwrap_or_default()),
-            slash_scan: Some(self.slash_scan.get().map(|scan| scan.borrow().clone()).unwrap_or_default()),
+            slash_scan: Some(self.slash_rule.get().map(|rule| rule.scan()).unwrap_or_default()),
             audit_gap_ms: Some(self.audit().and_then(AuditStream::last_gap_ms).unwrap_or(0)),
             are_writes_paused: Some(self.control.get().is_some_and(control::Client::are_writes_paused)),
             settings_revision: Some(self.statement.get().map_or(0, |(live, _)| live.confirmed())),
@@ -451,11 +444,6 @@ impl Reporter {
         self.state_folder.get_or_init(|| folder);
     }
 
-    /// Sets [`NodeFacts::allows_single_copy`], once.
-    pub fn note_single_copy(&self, is_allowed: bool) {
-        self.single_copy.get_or_init(|| is_allowed);
-    }
-
     /// A write is waiting for space. See [`NodeFacts::has_refused_writes`].
     pub fn note_refused_write(&self) {
         self.refusals.lock().expect("nothing panics under this lock").note(time::now());
@@ -464,11 +452,6 @@ impl Reporter {
     /// Sets [`NodeFacts::writers`], once.
     pub fn note_writer(&self, writer: WriterId) {
         self.writer.get_or_init(|| writer);
-    }
-
-    /// Sets [`NodeFacts::drops_leading_slash`], once.
-    pub fn note_drops_leading_slash(&self, is_set: bool) {
-        self.drops_leading_slash.get_or_init(|| is_set);
     }
 
     /// Sets the source of [`NodeFacts::failing_requests`], once.
@@ -492,8 +475,8 @@ impl Reporter {
     }
 
     /// Sets the source of [`NodeFacts::slash_scan`], once.
-    pub fn note_slash_scan(&self, scan: watch::Receiver<SlashScan>) {
-        self.slash_scan.get_or_init(|| scan);
+    pub fn note_slash_rule(&self, rule: Arc<SlashRule>) {
+        self.slash_rule.get_or_init(|| rule);
     }
 
     /// Sets [`NodeFacts::address_overrides`], once.
@@ -501,9 +484,8 @@ impl Reporter {
         self.address_overrides.get_or_init(|| Vec::from_iter(overrides));
     }
 
-    /// Sets [`NodeReport::stand_ins`], once.
-    pub fn note_stand_ins(&self, stand_ins: StandIns) {
-        self.stand_ins.get_or_init(|| stand_ins);
+    fn behaviour(&self) -> Option<Arc<Behaviour>> {
+        self.statement.get().map(|(live, _)| live.behaviour())
     }
 
     /// Sets the client through which the node reads the root group's rows, once.
@@ -540,7 +522,7 @@ impl Reporter {
             scrubbed_bytes,
             found_damaged,
             wrong_store_secret: self.store_secret.lock().expect("nothing panics under this lock").clone().and_then(Result::err),
-            stand_ins: self.stand_ins.get().copied(),
+            stand_ins: self.behaviour().map(|behaviour| behaviour.stand_ins),
             not_in_force: self.not_in_force(),
             lost: repairer.as_ref().map(|repairer| lost(repairer.losses().told())).unwrap_or_default(),
             held_orphans: repairer.as_ref().map_or(0, |repairer| repairer.losses().held_orphans()),

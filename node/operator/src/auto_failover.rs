@@ -19,11 +19,13 @@ pub fn attach(roles: &mut Roles) {
     roles.adopt(runtime::task::spawn(job.clone().keep(move || answer(job.clone(), view.clone(), alarm.clone()))));
 }
 
-async fn answer(job: Job, view: ClusterView, FailoverAlarm { mut due, takes_writes, newer_drive }: FailoverAlarm) {
-    let (kind, mut pauses) = (if takes_writes { FailoverKind::Checked } else { FailoverKind::ForReads }, PAUSES);
+async fn answer(job: Job, view: ClusterView, FailoverAlarm { mut due, live, newer_drive }: FailoverAlarm) {
+    let mut pauses = PAUSES;
     loop {
         let note = due.wait_for(Option::is_some).await.ok().and_then(|note| note.clone());
         let Some(note) = note.map(Arc::unwrap_or_clone) else { return };
+        let takes_writes = live.behaviour().stand_in_rules().allows_single_copy();
+        let kind = if takes_writes { FailoverKind::Checked } else { FailoverKind::ForReads };
         let kind = newer_drive.borrow().map_or(kind, FailoverKind::ToNewer);
         let outcome = failover::run_on(&view, note, kind, None, &mut |line| tracing::warn!("automatic failover: {line}")).await;
         let outcome = outcome.map_err(|why| format!("the node's own `drive failover` failed: {why}"));

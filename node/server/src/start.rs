@@ -164,14 +164,13 @@ impl Roles {
         consensus::restore::merge_fences(&mut member.fences, fences);
         let stores = Stores::open(&settings, &mut member, mirror.record(), &reached.latest).await;
         mirror.enforce(&stores.host);
-        let stand_ins = control::policy::stand_in::StandInRules::new(settings.stand_ins, settings.single_copy_writes);
-        if settings.single_copy_writes && !stand_ins.allows_single_copy() {
+        let behaviour = live.behaviour();
+        if behaviour.single_copy_writes && !behaviour.stand_in_rules().allows_single_copy() {
             tracing::warn!("ignoring `single_copy_writes`: `stand_ins = \"full-parity\"` overrides it");
         }
-        settings.gateway.stand_ins = stand_ins;
         member.listen_with_replicas(settings.listens).await?;
         let level_gate = stores.level_gate.clone();
-        let service_options = placement::ServiceOptions { rebuild_after: settings.rebuild_after, stand_ins, level_gate };
+        let service_options = placement::ServiceOptions { live: live.clone(), level_gate };
         // On every node: a replica of the root group may come to any.
         let service = placement::Service::start(
             member.rpc.clone(),
@@ -193,9 +192,7 @@ impl Roles {
         let expiries = launch.walk_partitions(member.is_new_cluster);
         let (repairer, shards) = launch.keep_slots(&member, &ready);
         let (reporter, view, metrics) = launch.report(&mut member, &repairer, &ready).await;
-        reporter.note_single_copy(stand_ins.allows_single_copy());
-        reporter.note_drops_leading_slash(settings.gateway.leniency.drop_leading_slash);
-        let alarm = launch.watch_mirror(settings.auto_failover, stand_ins.allows_single_copy());
+        let alarm = launch.watch_mirror(settings.auto_failover);
         launch.watch_state_folder();
         launch.rejoin_drives(skipped, &repairer);
         launch.close_unwritable_drives(&view);
@@ -251,7 +248,7 @@ impl Roles {
         self.ready().await?;
         let port = self.ready.borrow().iter().flatten().find_map(|served| served.websites.upgrade());
         let port = port.ok_or_else(|| Error::Gateway("it has stopped".to_owned()))?;
-        let opened = port.open(website.listen, &website.domains).await;
+        let opened = port.open(website.listen).await;
         opened.map_err(|error| Error::Listen { address: website.listen, reason: error.to_string() })
     }
 

@@ -80,7 +80,7 @@ pub(crate) async fn serve(arguments: &[String]) -> Outcome<()> {
     let slots = own.drives.iter().map(|drive| (drive.id, Vec::new())).collect();
     let mut node = MadeUpNode::listen(rpc.clone(), host.client(), slots).await?;
     next_line()?;
-    let _service = Service::start(rpc, Arc::new(host), founding, changes, ServiceOptions::new(DELAYS, Default::default()));
+    let _service = Service::start(rpc, Arc::new(host), founding, changes, ServiceOptions::new(DELAYS));
     node.start();
     let _ = next_line();
     Ok(())

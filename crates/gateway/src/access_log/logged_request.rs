@@ -34,7 +34,7 @@ pub(crate) struct Recorder {
     pub queue: Arc<Queue>,
     pub trace: Arc<Trace>,
     pub audit: Option<Arc<AuditStream>>,
-    pub buckets: Option<Arc<BucketFigures>>,
+    pub buckets: Arc<BucketFigures>,
     pub control: control::Client,
     pub cluster: [u8; 16],
 }
@@ -267,8 +267,8 @@ impl Drop for LoggedRequest {
             return;
         }
         self.recorder.trace.record(|| self.record());
-        if let Some(figures) = &self.recorder.buckets {
-            self.count_for_bucket(figures);
+        if self.recorder.buckets.is_on() {
+            self.count_for_bucket(&self.recorder.buckets);
         }
         let (log, others) = (self.log(), self.facts.as_ref().map(|facts| facts.notes.take_others()).unwrap_or_default());
         if log.is_none() && others.is_empty() {

@@ -1,26 +1,11 @@
 //! [`AuditSettings`]: what a node records, and for how long.
 
-use std::fmt;
-use std::str::FromStr;
-
-use serde::{Deserialize, Serialize};
+pub use control::settings::AuditMode;
 
 const DAYS_MAX: u32 = 3650;
 const BYTES_MIN: u64 = 1 << 20;
 /// A reader lists all files for each page, and a file has at most 1 MiB.
 const BYTES_MAX: u64 = 16 << 30;
-
-/// What a node records.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum AuditMode {
-    /// Only what operators do.
-    Off,
-    #[default]
-    Changes,
-    /// Also reads, parts of uploads, and requests without a verified signature.
-    All,
-}
 
 /// The keys `audit`, `audit_days` and `audit_bytes` of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,24 +38,5 @@ impl AuditSettings {
 impl Default for AuditSettings {
     fn default() -> AuditSettings {
         AuditSettings { mode: AuditMode::default(), days: AuditSettings::DAYS, bytes: None }
-    }
-}
-
-impl fmt::Display for AuditMode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            AuditMode::Off => "off",
-            AuditMode::Changes => "changes",
-            AuditMode::All => "all",
-        })
-    }
-}
-
-impl FromStr for AuditMode {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<AuditMode, &'static str> {
-        let modes = [AuditMode::Off, AuditMode::Changes, AuditMode::All];
-        modes.into_iter().find(|mode| mode.to_string() == text).ok_or("expected `changes`, `all` or `off`")
     }
 }

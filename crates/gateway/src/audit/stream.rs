@@ -2,7 +2,7 @@
 //!
 //! Always holds: only [`AuditStream::run`] writes. Readers and a stop ask it for a round and wait, so giving up loses nothing.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use runtime::disk::Disk;
@@ -33,13 +33,26 @@ type Disks = Box<dyn Fn() -> Vec<Arc<dyn Disk>> + Send + Sync>;
 
 /// It takes records from its creation on, and needs no other node.
 pub struct AuditStream {
-    settings: AuditSettings,
+    recording: Mutex<Recording>,
     disks: Disks,
     started_ms: u64,
     queue: AuditQueue,
     /// `None` until the first round has ended.
     written: watch::Sender<Option<WrittenRound>>,
     readers: Semaphore,
+}
+
+#[derive(Clone, Copy)]
+struct Recording {
+    settings: AuditSettings,
+    /// Since when the mode has been what it is, in this run.
+    since_ms: u64,
+}
+
+impl Recording {
+    fn off_since_ms(self, ring: AuditRing) -> Option<u64> {
+        (!ring.is_recorded(self.settings.mode)).then_some(self.since_ms)
+    }
 }
 
 #[derive(Clone)]
@@ -51,10 +64,11 @@ struct WrittenRound {
 impl AuditStream {
     /// The files go to the first of `disks` that has room. Nothing is written unless the stream is [run](Self::run).
     pub fn new(settings: AuditSettings, disks: impl Fn() -> Vec<Arc<dyn Disk>> + Send + Sync + 'static) -> AuditStream {
+        let started_ms = wall_ms();
         AuditStream {
-            settings,
+            recording: Mutex::new(Recording { settings, since_ms: started_ms }),
             disks: Box::new(disks),
-            started_ms: wall_ms(),
+            started_ms,
             queue: AuditQueue::default(),
             written: watch::channel(None).0,
             readers: Semaphore::new(READERS_MAX),
@@ -63,7 +77,23 @@ impl AuditStream {
 
     /// What is recorded. Every decision about a record asks here.
     pub fn mode(&self) -> AuditMode {
-        self.settings.mode
+        self.recording().settings.mode
+    }
+
+    /// Records by `mode` from now on, and keeps records for `days`. The time in which a ring was off stays a gap.
+    pub fn change(&self, mode: AuditMode, days: u32) {
+        let mut recording = self.recording();
+        recording.settings.days = days;
+        if recording.settings.mode == mode {
+            return;
+        }
+        let now_ms = wall_ms();
+        for ring in AuditRing::ALL.into_iter().filter(|ring| ring.is_recorded(mode) != ring.is_recorded(recording.settings.mode)) {
+            // For a ring that is turned off the gap is empty. It still makes the writer store that the ring is off, in case of a crash.
+            self.queue.push_gap(ring, AuditGap::between(recording.off_since_ms(ring).unwrap_or(now_ms), now_ms, GapCause::Off));
+        }
+        recording.settings.mode = mode;
+        recording.since_ms = now_ms;
     }
 
     /// Queues a record, unless its ring is off. Never waits.
@@ -83,10 +113,16 @@ impl AuditStream {
     /// Writes the records until the stream is [stopped](Self::stop). Call it once.
     #[runtime::boxed]
     pub async fn run(&self) {
-        let mut writer = AuditWriter::recover(self.settings, &self.open_disks(), &self.queue, self.started_ms).await;
+        let settings = self.recording().settings;
+        let mut writer = AuditWriter::recover(settings, &self.open_disks(), &self.queue, self.started_ms).await;
         loop {
-            let WriteRound { batches, ticket, is_last } = self.queue.take();
-            let off_since_ms = AuditRing::ALL.map(|ring| self.off_since_ms(ring));
+            // Under one lock, so that a change of the mode and its gap get into the same round.
+            let (WriteRound { batches, ticket, is_last }, recording) = {
+                let recording = self.recording();
+                (self.queue.take(), *recording)
+            };
+            let off_since_ms = AuditRing::ALL.map(|ring| recording.off_since_ms(ring));
+            writer.keep_days(recording.settings.days);
             writer.write(&self.open_disks(), &self.queue, batches, off_since_ms, is_last).await;
             // After the last round, no caller has anything to wait for.
             self.written.send_replace(Some(WrittenRound { ticket: if is_last { u64::MAX } else { ticket }, rings: writer.progress() }));
@@ -111,9 +147,11 @@ impl AuditStream {
         let read = async {
             let ticket = if query.cursor.is_none() { self.queue.ask_for_round(false) } else { 0 };
             let mut progress = self.round(ticket).await.rings[query.ring as usize].clone();
-            progress.gaps.extend(self.off_since_ms(query.ring).map(|since_ms| AuditGap::between(since_ms, wall_ms(), GapCause::Off)));
+            let off_since_ms = self.recording().off_since_ms(query.ring);
+            progress.gaps.extend(off_since_ms.map(|since_ms| AuditGap::between(since_ms, wall_ms(), GapCause::Off)));
             let _turn = self.readers.acquire().await.expect("the semaphore is never closed");
-            AuditPage { mode: self.mode(), ..read_page(&self.open_disks(), query, progress).await }
+            let mode = self.mode();
+            AuditPage { mode, ..read_page(&self.open_disks(), query, progress).await }
         };
         timeout(READ_WAIT, read).await.map_err(|_| "its audit records cannot be read now: a drive is slow, or has many readers".to_owned())
     }
@@ -135,8 +173,8 @@ impl AuditStream {
         round.expect("the sender is held here").clone().expect("waited for")
     }
 
-    fn off_since_ms(&self, ring: AuditRing) -> Option<u64> {
-        (!ring.is_recorded(self.mode())).then_some(self.started_ms)
+    fn recording(&self) -> MutexGuard<'_, Recording> {
+        self.recording.lock().expect("nothing panics under this lock")
     }
 
     fn open_disks(&self) -> Vec<Arc<dyn Disk>> {

@@ -264,3 +264,19 @@ fn the_time_in_which_the_stream_was_off_is_a_gap_that_raises_no_alarm() {
         assert!(covers(page.gaps[0], unrecorded_ms) && run.stream.last_gap_ms().is_none());
     });
 }
+
+#[test]
+fn a_change_of_the_mode_counts_at_once_and_leaves_a_gap_for_the_time_without_records() {
+    let machine = Machine::new();
+    block_on(async {
+        let run = machine.start();
+        run.stream.change(AuditMode::Off, AuditSettings::DAYS);
+        let unrecorded_ms = run.record("unrecorded");
+        run.stream.change(AuditMode::Changes, AuditSettings::DAYS);
+        run.record("recorded");
+        let page = run.read().await;
+        assert_eq!(keys(&page), ["recorded"]);
+        assert!(page.gaps.iter().any(|gap| gap.cause == GapCause::Off && covers(*gap, unrecorded_ms)), "{:?}", page.gaps);
+        assert!(run.stream.last_gap_ms().is_none());
+    });
+}

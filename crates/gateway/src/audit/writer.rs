@@ -129,6 +129,11 @@ impl AuditWriter {
         join_all(writes).await;
     }
 
+    /// It counts when a ring begins its next file, which is within a day.
+    pub(super) fn keep_days(&mut self, days: u32) {
+        self.rings.iter_mut().for_each(|writer| writer.settings.days = days);
+    }
+
     pub(super) fn progress(&self) -> [RingProgress; 3] {
         self.rings.each_ref().map(|writer| writer.progress.clone())
     }

@@ -100,7 +100,7 @@ impl Form {
     pub(crate) async fn open(
         self,
         gate: &Gate,
-        leniency: &crate::Leniency,
+        behaviour: &control::settings::Behaviour,
         head: &mut request::Parts,
         body: Body,
         watch: Arc<BodyWatch>,
@@ -115,7 +115,7 @@ impl Form {
         if key.is_empty() {
             return Err(invalid("key", "User key must have a length greater than 0."));
         }
-        let mechanism = authenticate(gate, leniency.any_region, &fields, head).await?;
+        let mechanism = authenticate(gate, behaviour.any_region, &fields, head).await?;
         if fields.get("bucket").is_some_and(|named| named != self.bucket) {
             return Err(Refusal::new(S3ErrorCode::AccessDenied, "The bucket field does not match the bucket in the form's URL."));
         }
@@ -133,7 +133,7 @@ impl Form {
         // Anybody may claim this: it changes only the URL that they are told.
         let scheme = if is_tls || head.headers.get("x-forwarded-proto").is_some_and(|proto| proto == "https") { "https" } else { "http" };
         // The policy has judged the key as it was sent. The answer names the object, whose key may lack the leading slash.
-        let stored_key = leading_slash::key::rewritten(&key).ok().flatten().filter(|_| leniency.drop_leading_slash).unwrap_or(key);
+        let stored_key = leading_slash::key::rewritten(&key).ok().flatten().filter(|_| behaviour.drop_leading_slash).unwrap_or(key);
         let location = format!("{scheme}://{host}{}", path_of(&stored_key));
         fields.set("key", stored_key);
         let success = Success::of(&fields, location);

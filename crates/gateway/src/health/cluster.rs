@@ -7,7 +7,7 @@ use std::sync::Mutex;
 
 use control::messages::tally::{ReadableDrive, TallyRequest, VolumeTally};
 use control::policy::scheme_choice::Exclusion;
-use control::policy::stand_in::StandInRules;
+use control::settings::LiveSettings;
 use control::{Error, LiveMap, MapDrive, Membership};
 use metadata::{Partitions, Visit};
 use protocol::{ClassName, DriveId, VolumeId};
@@ -30,7 +30,7 @@ pub(crate) enum Ability {
 /// Asks the root group and all partitions.
 pub(crate) struct ClusterProbe {
     cluster: crate::Cluster,
-    stand_ins: StandInRules,
+    live: LiveSettings,
     last_scan: Mutex<Option<VolumeScan>>,
 }
 
@@ -43,8 +43,8 @@ struct VolumeScan {
 }
 
 impl ClusterProbe {
-    pub(crate) fn new(cluster: crate::Cluster, stand_ins: StandInRules) -> ClusterProbe {
-        ClusterProbe { cluster, stand_ins, last_scan: Mutex::new(None) }
+    pub(crate) fn new(cluster: crate::Cluster, live: LiveSettings) -> ClusterProbe {
+        ClusterProbe { cluster, live, last_scan: Mutex::new(None) }
     }
 
     /// Fails if the root group does not answer.
@@ -69,7 +69,7 @@ impl ClusterProbe {
     /// By the root leader's rules. Asking the leader for a volume instead would make it create one.
     fn can_place_volume(&self, map: &LiveMap, offline: &BTreeSet<DriveId>) -> bool {
         let unusable = offline.union(&map.lost()).map(|drive| (*drive, Exclusion::Drive("offline".to_owned()))).collect();
-        self.stand_ins.choose(&map.for_class(ClassName::Standard), map.head.class.scheme, &unusable).is_ok()
+        self.live.behaviour().stand_in_rules().choose(&map.for_class(ClassName::Standard), map.head.class.scheme, &unusable).is_ok()
     }
 
     /// Anybody can ask, and must not keep the root leader scanning while it repairs.

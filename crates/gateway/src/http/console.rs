@@ -133,7 +133,7 @@ impl ConsoleEntry {
 
     /// The client's address, and the condition keys that follow from its connection.
     pub fn circumstances(&self, client: &AdminClient, headers: &HeaderMap) -> (IpAddr, GivenValues) {
-        let source = proxies::source(&self.0.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
+        let source = proxies::source(&self.0.rules().behaviour.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
         let text = |name| Some(headers.get(name)?.to_str().ok()?.to_owned());
         let mut values = GivenValues::default();
         for (key, value) in [
@@ -161,7 +161,9 @@ impl ConsoleEntry {
         let (mut head, body) = request.into_parts();
         self.signer(caller, REQUEST_S).await?.sign(&mut head, at)?;
         let (figures, length) = (self.0.figures.clone(), http_body::Body::size_hint(&body).lower());
-        let answer = self.0.respond(Request::from_parts(head, body), client.peer, client.tls_version, client.connection, client.body);
+        let rules = self.0.rules();
+        let answer =
+            self.0.respond(&rules, Request::from_parts(head, body), client.peer, client.tls_version, client.connection, client.body);
         let (response, read_whole, mut logged) = Box::pin(answer).await;
         if read_whole {
             figures.received(usize::try_from(length).unwrap_or(0));
@@ -189,7 +191,9 @@ impl ConsoleEntry {
         let signer = self.signer(caller, REQUEST_S).await?;
         let scope = format!("{:.8}/{}/iam/aws4_request", signer.date, self.0.gate.region);
         Signer { scope, payload: NO_PAYLOAD, ..signer }.sign_head(&mut head)?;
-        let answer = self.0.respond(Request::from_parts(head, body), client.peer, client.tls_version, client.connection, client.body);
+        let rules = self.0.rules();
+        let answer =
+            self.0.respond(&rules, Request::from_parts(head, body), client.peer, client.tls_version, client.connection, client.body);
         Ok(Box::pin(answer).await.0)
     }
 
@@ -205,13 +209,15 @@ impl ConsoleEntry {
         head.method = Method::HEAD;
         head.headers.extend(headers.get(header::USER_AGENT).map(|agent| (header::USER_AGENT, agent.clone())));
         self.signer(caller, REQUEST_S).await?.sign(&mut head, at)?;
-        let admitted = match self.0.gate.admit(&mut head, wall_ms()) {
+        let rules = self.0.rules();
+        let admitted = match rules.gate.admit(&mut head, wall_ms()) {
             Ok(admitted) => admitted,
             Err(refusal) => return Ok(refusal.into_response()),
         };
-        let source = proxies::source(&self.0.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
-        let facts = self.0.facts("console", client.peer, client.tls_version, source, admitted, client.connection.clone(), Arc::default());
-        Ok(Box::pin(self.0.call(head, Body::empty(), facts, None)).await)
+        let source = proxies::source(&rules.behaviour.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
+        let facts =
+            self.0.facts("console", client.peer, client.tls_version, source, (&rules, admitted), client.connection.clone(), Arc::default());
+        Ok(Box::pin(Edge::call(&rules, head, Body::empty(), facts, None)).await)
     }
 
     /// The answer to a request with a small body, which a command makes as the root of `account`. The command's connection to the node is
@@ -221,15 +227,16 @@ impl ConsoleEntry {
         let (mut head, body) = request.into_parts();
         head.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
         self.signer(&ConsoleCaller::Operator { account, token: None }, REQUEST_S).await?.sign(&mut head, at)?;
-        let admitted = match self.0.gate.admit(&mut head, wall_ms()) {
+        let rules = self.0.rules();
+        let admitted = match rules.gate.admit(&mut head, wall_ms()) {
             Ok(admitted) => admitted,
             Err(refusal) => return Ok(refusal.into_response()),
         };
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         let source = proxies::source(&[], peer.ip(), true, &HeaderMap::new());
-        let facts = self.0.facts("command", peer, None, source, admitted, super::ConnectionTable::new(1).add(0), Arc::default());
+        let facts = self.0.facts("command", peer, None, source, (&rules, admitted), super::ConnectionTable::new(1).add(0), Arc::default());
         let mut logged = self.0.recorder.clone().map(|recorder| LoggedRequest::of_command(recorder, &head, &facts));
-        let response = Box::pin(self.0.call(head, Body::from(body), facts, None)).await;
+        let response = Box::pin(Edge::call(&rules, head, Body::from(body), facts, None)).await;
         if let Some(logged) = &mut logged {
             logged.answered(&response);
         }

@@ -63,7 +63,7 @@ impl ConsoleEntry {
         {
             tracing::warn!(issuer = sign_on.issuer, %error, "cannot read UserInfo of an OIDC provider, so only the ID token counts");
         }
-        let source = proxies::source(&self.0.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
+        let source = proxies::source(&self.0.rules().behaviour.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
         let circumstances = Circumstances { source, tls_version: client.tls_version, region: &self.0.gate.region };
         let prove = |grant: SessionGrant| {
             let Origin::Web(_, _, role) = &grant.origin else { unreachable!("a provider's token began it") };

@@ -58,9 +58,12 @@ use crate::values::text;
 /// has under way.
 const PAGE_BYTES: usize = 512 << 10;
 
-/// The s3s service, with the hooks that screen and rewrite its requests.
+/// Makes and runs s3s services, with the hooks that screen and rewrite their requests.
 pub(crate) struct Dispatch {
-    service: S3Service,
+    /// Begins a service that calls the operations.
+    builder: Box<dyn Fn() -> S3ServiceBuilder + Send + Sync>,
+    listings: FairBudget,
+    documents: FairBudget,
     /// Identifies callers and gives their requests permits.
     pub screen: Arc<Screen>,
 }
@@ -84,20 +87,29 @@ struct UnsizedBody(Arc<Mutex<Body>>);
 struct QueryHeaders(HeaderMap);
 
 impl Dispatch {
-    /// A service that calls `operations`. It takes keys and host names from `gate`, so that both read a request alike.
-    pub(crate) fn new(operations: impl S3, gate: &Gate, tenants: Tenants, budgets: &RequestBudgets) -> Dispatch {
-        let mut builder = S3ServiceBuilder::new(operations);
+    /// Its services call `operations`.
+    pub(crate) fn new(operations: impl S3 + Clone, gate: &Gate, tenants: Tenants, budgets: &RequestBudgets) -> Dispatch {
+        Dispatch {
+            builder: Box::new(move || S3ServiceBuilder::new(operations.clone())),
+            listings: budgets.listings.clone(),
+            documents: budgets.documents.clone(),
+            screen: Arc::new(Screen::new(gate, tenants)),
+        }
+    }
+
+    /// A service that takes keys and host names from `gate`, so that both read a request alike.
+    pub(crate) fn service(&self, gate: &Gate) -> S3Service {
+        let mut builder = (self.builder)();
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config(gate)))));
         builder.set_auth(SecretKeyHook(gate.identities.clone()));
         builder.set_host(gate.hosts.clone());
-        let screen = Arc::new(Screen::new(gate, tenants));
-        builder.set_access(AccessHook { screen: screen.clone(), listings: budgets.listings.clone() });
-        builder.set_route(RewriteRoute { screen: screen.clone(), documents: budgets.documents.clone() });
-        Dispatch { service: builder.build(), screen }
+        builder.set_access(AccessHook { screen: self.screen.clone(), listings: self.listings.clone() });
+        builder.set_route(RewriteRoute { screen: self.screen.clone(), documents: self.documents.clone() });
+        builder.build()
     }
 
     /// Serve an admitted request, which must carry its [`RequestFacts`]. Every failure becomes an S3 error response.
-    pub(crate) async fn call(&self, mut request: HttpRequest) -> HttpResponse {
+    pub(crate) async fn call(service: &S3Service, mut request: HttpRequest) -> HttpResponse {
         if request.extensions().get::<RequestFacts>().is_some_and(RequestFacts::is_unsized) {
             let body = std::mem::take(request.body_mut());
             request.extensions_mut().insert(UnsizedBody(Arc::new(Mutex::new(body))));
@@ -108,11 +120,11 @@ impl Dispatch {
         if let Some(headers) = restated.take_query_headers(request.headers_mut()) {
             request.extensions_mut().insert(QueryHeaders(headers));
         }
-        let mut response = self.run_s3s(request).await;
+        let mut response = Dispatch::run_s3s(service, request).await;
         if let Some(second) = response.extensions_mut().remove::<SecondPass>() {
             let request = second.0.lock().expect("no holder panics").take().expect("the first pass left it here, once");
             let document = request.body().bytes();
-            response = self.run_s3s(request).await;
+            response = Dispatch::run_s3s(service, request).await;
             if let Some(document) = document.filter(|_| response.status().is_client_error()) {
                 diagnosis::explain(&mut response, &document);
             }
@@ -141,9 +153,9 @@ impl Dispatch {
         }
     }
 
-    async fn run_s3s(&self, request: HttpRequest) -> HttpResponse {
+    async fn run_s3s(service: &S3Service, request: HttpRequest) -> HttpResponse {
         let is_head = request.method() == Method::HEAD;
-        match self.service.call(request).await {
+        match service.call(request).await {
             Ok(response) if is_head => with_error_document(response),
             Ok(mut response) => {
                 details::take_summary(response.headers_mut());

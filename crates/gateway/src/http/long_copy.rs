@@ -16,6 +16,7 @@
 
 use super::Edge;
 use super::answer::finish;
+use super::rules::RequestRules;
 use crate::access_log::logged_request::LoggedRequest;
 use crate::body::BodyWatch;
 use crate::connection::table::ConnectionHandle;
@@ -58,6 +59,7 @@ impl Edge {
     /// As [`Edge::respond`], but returns an early answer if the operation offers one and is still running when that is due.
     pub(super) async fn respond_to_copy(
         self: Arc<Edge>,
+        rules: Arc<RequestRules>,
         request: Request<Incoming>,
         peer: SocketAddr,
         tls_version: Option<&'static str>,
@@ -70,12 +72,13 @@ impl Edge {
         let (sender, mut offers) = runtime::sync::channel::<EarlyAnswer>(1);
         head.extensions.insert(EarlyAnswerSender(sender));
         let cross_origin =
-            self.control.as_ref().and_then(|control| CrossOrigin::of(&head, &self.gate.hosts, control, &self.dispatch.screen));
+            self.control.as_ref().and_then(|control| CrossOrigin::of(&head, &rules.gate.hosts, control, &self.dispatch.screen));
         let mut responding = {
             let edge = self.clone();
+            let rules = rules.clone();
             let handle = handle.clone();
             let watch = watch.clone();
-            async move { edge.respond(Request::from_parts(head, incoming), peer, tls_version, handle, watch).await }.boxed()
+            async move { edge.respond(&rules, Request::from_parts(head, incoming), peer, tls_version, handle, watch).await }.boxed()
         };
         let early = async {
             time::sleep(self.limits.closed_wait).await;
@@ -94,7 +97,7 @@ impl Edge {
             *response.headers_mut() = offer.headers;
             response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
             if let Some(cross_origin) = &cross_origin {
-                cross_origin.complete(&mut response, &self.leniency.cors_origins).await;
+                cross_origin.complete(&mut response, &rules.behaviour.cors_origins).await;
             }
             finish(&mut response, &Method::PUT, &[]);
             self.add_connection_headers(&mut response, &offer.request_id, watch.is_read_whole());

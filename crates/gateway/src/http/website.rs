@@ -18,6 +18,7 @@ use s3s::{Body, HttpResponse, s3_error};
 
 use super::Edge;
 use super::answer::finish;
+use super::rules::RequestRules;
 use crate::access_log::logged_request::LoggedRequest;
 use crate::connection::table::ConnectionHandle;
 use crate::cors::CrossOrigin;
@@ -41,6 +42,7 @@ const OPERATION: &str = "Website";
 
 struct PageRequest<'a> {
     edge: &'a Edge,
+    rules: &'a RequestRules,
     head: &'a request::Parts,
     id: &'a str,
     peer: SocketAddr,
@@ -53,8 +55,8 @@ impl Edge {
     /// As [`Edge::respond`], on the website port.
     pub(super) async fn respond_as_website(
         &self,
+        rules: &RequestRules,
         request: Request<Incoming>,
-        domains: &SiteDomains,
         peer: SocketAddr,
         tls_version: Option<&'static str>,
         connection: Arc<ConnectionHandle>,
@@ -62,10 +64,12 @@ impl Edge {
         let (begun, read_whole) = (time::now(), request.body().is_end_stream());
         let (head, _unread) = request.into_parts();
         let id = format!("{:016X}", runtime::entropy::u64());
-        let source = proxies::source(&self.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
-        let asked = read_address(&head, domains, source);
+        let source = proxies::source(&rules.behaviour.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
+        let asked = read_address(&head, &rules.sites, source);
         let mut response = match (&asked, self.health.as_ref().zip(Question::at(head.uri.path()))) {
-            (Ok(asked), _) => PageRequest { edge: self, head: &head, id: &id, peer, tls_version, source, connection }.answer(asked).await,
+            (Ok(asked), _) => {
+                PageRequest { edge: self, rules, head: &head, id: &id, peer, tls_version, source, connection }.answer(asked).await
+            }
             (Err(_), Some((health, question))) => return (health::response(health.answer(question).await), read_whole, None),
             (Err(error), None) => error.clone().into_page(),
         };
@@ -109,7 +113,7 @@ impl PageRequest<'_> {
         let cross_origin = CrossOrigin::at(self.head, S3Path::object(&asked.bucket, &asked.key), control, &self.edge.dispatch.screen);
         let answered = match self.fetch_website(control, &asked.bucket).await {
             Err(error) => return error.into_page(),
-            Ok(_) if cross_origin.is_preflight() => return cross_origin.preflight(&self.edge.leniency.cors_origins).await,
+            Ok(_) if cross_origin.is_preflight() => return cross_origin.preflight(&self.rules.behaviour.cors_origins).await,
             Ok(_) if !matches!(self.head.method, Method::GET | Method::HEAD) => {
                 Err(s3_error!(MethodNotAllowed, "A website can only be read. Send S3 requests to the S3 port.").into())
             }
@@ -117,7 +121,7 @@ impl PageRequest<'_> {
             Ok(Website::Hosted(site)) => self.page(asked, &site).await,
         };
         let mut response = answered.unwrap_or_else(PageError::into_page);
-        cross_origin.complete(&mut response, &self.edge.leniency.cors_origins).await;
+        cross_origin.complete(&mut response, &self.rules.behaviour.cors_origins).await;
         response
     }
 
@@ -177,7 +181,7 @@ impl PageRequest<'_> {
     /// What the S3 port would answer the visitor, without credentials, for the current version of `key`.
     async fn read(&self, method: &Method, bucket: &str, key: &str, headers: &[&'static str]) -> HttpResponse {
         match self.admit(method, bucket, key, headers) {
-            Ok((head, facts)) => Box::pin(self.edge.call(head, Body::empty(), facts, None)).await,
+            Ok((head, facts)) => Box::pin(Edge::call(self.rules, head, Body::empty(), facts, None)).await,
             Err(refusal) => refusal.into_response(),
         }
     }
@@ -198,8 +202,16 @@ impl PageRequest<'_> {
                 head.headers.append(*name, value.clone());
             }
         }
-        let admitted = self.edge.gate.admit(&mut head, time::wall_ms())?;
-        let facts = self.edge.facts(self.id, self.peer, self.tls_version, self.source, admitted, self.connection.clone(), Arc::default());
+        let admitted = self.rules.gate.admit(&mut head, time::wall_ms())?;
+        let facts = self.edge.facts(
+            self.id,
+            self.peer,
+            self.tls_version,
+            self.source,
+            (self.rules, admitted),
+            self.connection.clone(),
+            Arc::default(),
+        );
         Ok((head, facts))
     }
 }

@@ -1,4 +1,4 @@
-//! The optional rule that drops the slash before a key: [`Leniency::drop_leading_slash`](crate::Leniency::drop_leading_slash).
+//! The optional rule that drops the slash before a key: the setting `s3.drop_leading_slash`.
 //!
 //! In S3, `/media/a.jpg` and `media/a.jpg` are two keys. MinIO serves both as the second, and applications come to rely on that. A
 //! gateway with the rule does the same. A request's key is rewritten once, and permissions and the operation both see the result.

@@ -1,4 +1,4 @@
-//! The scan for stored keys and policies with a leading slash, which a gateway runs once after its start.
+//! The scan for stored keys and policies with a leading slash. [`rule`](super::rule) says which node runs it, and when.
 //!
 //! Keys are sorted, so one short listing with the prefix `/` answers for a bucket of any size. The partitions first count what a thousand
 //! buckets hold in one query, and empty buckets are not listed. The root group is asked once for each bucket's settings.
@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::Bucket;
+use control::settings::{SettingsInForce, SlashCheck};
 use futures::StreamExt;
 use metadata::usage::UsageCounts;
 use metadata::{ListedVersion, UploadQuery, VersionQuery};
 use protocol::{BucketId, GroupId};
-use runtime::sync::watch;
-use runtime::time::{Backoff, Instant, now, sleep};
+use runtime::time::{Backoff, Instant, now, since, sleep};
 
 use super::policies;
-use super::rule::{SlashRule, SlashScan};
+use super::rule::{SCAN_WAIT, SlashRule, is_own, is_own_check_in_force};
 use crate::Cluster;
 use crate::buckets::logging::Log;
 use crate::buckets::reference;
@@ -29,6 +29,9 @@ const PAGE_BUCKETS_MAX: u32 = 1000;
 const CONCURRENT_BUCKETS_MAX: usize = 16;
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
+/// The other nodes leave the cluster's scan to the root leader for this long. Its own S3 port may be closed.
+const LEADER_WAIT: Duration = Duration::from_secs(60);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why a try ended before the last bucket.
 enum ScanStop {
@@ -36,38 +39,110 @@ enum ScanStop {
     Failed(String),
 }
 
-/// Begins the scan, and returns the rule that waits for it.
-pub(crate) fn start(cluster: &Cluster) -> Arc<SlashRule> {
-    let (progress, scan) = watch::channel(SlashScan::default());
-    let scanning = cluster.control.job("scan-leading-slashes").spawn_vital(run(cluster.clone(), progress));
-    Arc::new(SlashRule::new(scan, scanning))
+/// Scans for this node alone whenever it has the setting and the cluster has none, for ever.
+pub(crate) async fn for_node(cluster: Cluster, rule: Arc<SlashRule>) {
+    loop {
+        rule.live.until(is_own).await;
+        let scanning = async {
+            let check = Box::pin(scan(&cluster, &rule)).await;
+            rule.own_check.send_replace(check);
+            std::future::pending::<()>().await;
+        };
+        runtime::select! {
+            () = rule.live.until(|settings| !is_own_check_in_force(settings)) => {}
+            () = scanning => {}
+        }
+        rule.own_check.send_replace(SlashCheck::Checking);
+        rule.failure.send_replace(None);
+    }
 }
 
-/// Scans until it has an answer, and tells `progress` of each try.
-async fn run(cluster: Cluster, progress: watch::Sender<SlashScan>) {
+/// See [`Gateway::scan_for_cluster`](crate::Gateway::scan_for_cluster). Each write of the settings makes it begin anew, because the setting
+/// may have been off in between.
+pub(crate) async fn for_cluster<F: Future<Output = Result<(), String>>>(
+    cluster: &Cluster,
+    rule: &SlashRule,
+    leads_root: impl Fn() -> bool,
+    ask_nodes: impl Fn(u64) -> F,
+) {
+    // A start also looks again at a stored finding, which the operator may have mended.
+    let first_revision = rule.live.in_force().row.revision;
+    let is_due = |settings: &SettingsInForce| match settings.row.slash_check {
+        _ if !settings.behaviour.drop_leading_slash || is_own(settings) => false,
+        SlashCheck::Checking => true,
+        SlashCheck::Found(_) => settings.row.revision == first_revision,
+        SlashCheck::Passed => false,
+    };
+    loop {
+        let settings = rule.live.in_force();
+        let revision = settings.row.revision;
+        let scanning = async {
+            if is_due(&settings) {
+                let begun = now();
+                while !leads_root() && since(begun) < LEADER_WAIT {
+                    sleep(LEADER_POLL_INTERVAL).await;
+                }
+                Box::pin(scan_and_store(cluster, rule, revision, &ask_nodes)).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        runtime::select! {
+            () = rule.live.until(|settings| settings.row.revision != revision) => {}
+            () = scanning => {}
+        }
+        rule.failure.send_replace(None);
+    }
+}
+
+/// Waits for the nodes' literal writes, scans, and stores the result unless the settings have changed since `revision`.
+async fn scan_and_store<F: Future<Output = Result<(), String>>>(
+    cluster: &Cluster,
+    rule: &SlashRule,
+    revision: u64,
+    ask_nodes: &impl Fn(u64) -> F,
+) {
+    let begun = now();
+    let mut pauses = RETRY_PAUSES;
+    while let Err(awaited) = ask_nodes(revision).await {
+        // The nodes need a moment to confirm, and requests should wait for that instead of failing.
+        if since(begun) >= SCAN_WAIT {
+            note_failure(rule, awaited);
+        }
+        sleep(pauses.next_pause()).await;
+    }
+    let check = scan(cluster, rule).await;
+    while let Err(error) = cluster.control.store_slash_check(revision, &check, deadline()).await {
+        note_failure(rule, format!("cannot store its result: {error}"));
+        sleep(pauses.next_pause()).await;
+    }
+}
+
+/// Scans until it has an answer.
+async fn scan(cluster: &Cluster, rule: &SlashRule) -> SlashCheck {
     let mut clean_buckets = BTreeSet::new();
     let mut pauses = RETRY_PAUSES;
-    let ended = loop {
-        match scan_store(&cluster, &mut clean_buckets).await {
+    loop {
+        match scan_store(cluster, &mut clean_buckets).await {
             Ok(()) => {
-                tracing::info!(buckets = clean_buckets.len(), "no key or policy has a leading slash, so this node drops it from requests");
-                break SlashScan { is_clean: true, ..SlashScan::default() };
+                tracing::info!(buckets = clean_buckets.len(), "no key or policy has a leading slash, so it is dropped from requests");
+                return SlashCheck::Passed;
             }
             Err(ScanStop::Found(found)) => {
                 tracing::error!("refusing requests for keys with a leading slash, because {found}. See `keepstone status`");
-                break SlashScan { found: Some(found), ..SlashScan::default() };
+                return SlashCheck::Found(found);
             }
-            Err(ScanStop::Failed(failure)) => {
-                // An outage is logged once. `keepstone status` has the latest cause.
-                if progress.borrow().failure.is_none() {
-                    tracing::warn!("requests for keys with a leading slash get 503 until the scan for such keys succeeds: {failure}");
-                }
-                progress.send_replace(SlashScan { failure: Some(failure), ..SlashScan::default() });
-            }
+            Err(ScanStop::Failed(failure)) => note_failure(rule, failure),
         }
         sleep(pauses.next_pause()).await;
-    };
-    progress.send_replace(ended);
+    }
+}
+
+/// An outage is logged once. `keepstone status` has the latest cause.
+fn note_failure(rule: &SlashRule, failure: String) {
+    if rule.failure.borrow().is_none() {
+        tracing::warn!("requests for keys with a leading slash get 503 until the scan for such keys succeeds: {failure}");
+    }
+    rule.failure.send_replace(Some(failure));
 }
 
 /// One try. It skips `clean_buckets`, and adds to them.

@@ -7,9 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 
+use control::settings::LiveSettings;
+
 /// The requests of one gateway, by bucket.
 pub struct BucketFigures {
-    named_max: usize,
+    live: LiveSettings,
     counts: Mutex<TrafficByBucket>,
 }
 
@@ -38,14 +40,18 @@ pub struct BucketTraffic {
 }
 
 impl BucketFigures {
-    pub(crate) fn new(named_max: usize) -> BucketFigures {
-        BucketFigures { named_max, counts: Mutex::default() }
+    pub(crate) fn new(live: LiveSettings) -> BucketFigures {
+        BucketFigures { live, counts: Mutex::default() }
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.named_max() > 0
     }
 
     /// Counts one request. While there is room, a bucket is named at once, so that its first requests are not missed.
     pub(crate) fn count(&self, bucket: &str, exists: impl FnOnce() -> bool, status: Option<u16>, received_bytes: u64, sent_bytes: u64) {
         let TrafficByBucket { named, rest } = &mut *self.lock();
-        if named.len() < self.named_max && !named.contains_key(bucket) && exists() {
+        if named.len() < self.named_max() && !named.contains_key(bucket) && exists() {
             named.insert(bucket.to_owned(), BucketTraffic::default());
         }
         let traffic = named.get_mut(bucket).unwrap_or(rest);
@@ -58,7 +64,7 @@ impl BucketFigures {
 
     /// Names the first of these existing buckets, as many as the limit allows, and forgets the counts of all others.
     pub fn name_first<'a>(&self, ranked: impl IntoIterator<Item = &'a str>) {
-        let chosen = BTreeSet::from_iter(ranked.into_iter().take(self.named_max));
+        let chosen = BTreeSet::from_iter(ranked.into_iter().take(self.named_max()));
         let mut counts = self.lock();
         counts.named.retain(|name, _| chosen.contains(name.as_str()));
         for name in chosen {
@@ -71,8 +77,17 @@ impl BucketFigures {
         self.lock().clone()
     }
 
+    fn named_max(&self) -> usize {
+        self.live.behaviour().metrics_buckets.into()
+    }
+
+    /// Forgets the buckets beyond a limit that was lowered.
     fn lock(&self) -> MutexGuard<'_, TrafficByBucket> {
-        self.counts.lock().expect("nothing panics under this lock")
+        let mut counts = self.counts.lock().expect("nothing panics under this lock");
+        for _ in self.named_max()..counts.named.len() {
+            counts.named.pop_last();
+        }
+        counts
     }
 }
 
@@ -80,10 +95,12 @@ impl BucketFigures {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
+    use control::settings::Behaviour;
 
     #[test]
     fn only_a_few_existing_buckets_are_named_and_no_count_moves() {
-        let figures = BucketFigures::new(2);
+        let limit = |metrics_buckets| LiveSettings::fixed(Behaviour { metrics_buckets, ..Behaviour::default() });
+        let figures = BucketFigures::new(limit(2));
         let named = || Vec::from_iter(figures.read().named.iter().map(|(name, traffic)| format!("{name} {}", traffic.requests)));
         figures.count("invented", || false, Some(404), 0, 0);
         for bucket in ["a", "b", "c", "a"] {
@@ -94,5 +111,7 @@ mod tests {
         assert_eq!(named(), ["a 2", "c 0"]);
         let rest = figures.read().rest;
         assert_eq!((rest.requests, rest.client_errors, rest.server_errors), (2, 1, 1));
+        figures.live.publish((*limit(1).in_force()).clone());
+        assert_eq!(named(), ["a 2"]);
     }
 }

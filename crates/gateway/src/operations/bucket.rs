@@ -38,8 +38,9 @@ impl Operations {
             if configuration.bucket.is_some() || configuration.location.is_some() {
                 return Err(not_implemented("directory buckets"));
             }
+            let any_region = self.permit.has_setting(|behaviour| behaviour.any_region);
             let constraint =
-                configuration.location_constraint.as_ref().filter(|_| !self.any_region).map_or("", |constraint| constraint.as_str());
+                configuration.location_constraint.as_ref().filter(|_| !any_region).map_or("", |constraint| constraint.as_str());
             // Only S3's first region knows the others.
             let is_like_a_region =
                 constraint == "EU" || constraint.rsplit_once('-').is_some_and(|(_, number)| number.parse::<u8>().is_ok());

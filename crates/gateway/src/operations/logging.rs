@@ -41,7 +41,7 @@ impl Operations {
     async fn permitted_logging(&self, source: &BucketView, asked: LoggingEnabled) -> S3Result<Logging> {
         let format = key_format(asked.target_object_key_format)?;
         // No client could read or delete the log objects.
-        if self.drops_leading_slash && asked.target_prefix.starts_with('/') {
+        if self.permit.has_setting(|behaviour| behaviour.drop_leading_slash) && asked.target_prefix.starts_with('/') {
             return Err(s3_error!(InvalidArgument, "This store drops the slash before a key, so TargetPrefix cannot begin with one."));
         }
         let invalid = || s3_error!(InvalidTargetBucketForLogging, "The target bucket must exist and belong to the same account.");

@@ -87,6 +87,7 @@ const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 /// S3 over the services of the cluster, under one permit. Each call runs on a value of its own, with the permit of its request.
 ///
 /// A call that brings none may do nothing, unless the value came from [`Operations::on_behalf_of`].
+#[derive(Clone)]
 pub struct Operations {
     store: Arc<Store>,
     permit: Arc<Permit>,
@@ -103,8 +104,6 @@ impl std::ops::Deref for Operations {
 /// What all calls share.
 pub struct Store {
     region: String,
-    any_region: bool,
-    drops_leading_slash: bool,
     /// Length of the days of lifecycles, in milliseconds.
     day_ms: u64,
     cluster: Cluster,
@@ -138,13 +137,11 @@ impl Operations {
         let store_key = StoreKey::new(&cluster.secret_keys);
         let master_keys = MasterKeys::of_node(&cluster.secret_keys, &cluster.control);
         let buckets = Buckets::new(&cluster);
-        let Settings { region, day_ms, leniency, .. } = settings;
+        let Settings { region, day_ms, .. } = settings;
         let store = Store {
             quotas: Quotas::new(cluster.control.clone(), cluster.metadata.walks()),
             read_notes: ReadNotes::new(cluster.control.clone(), cluster.metadata.walks(), day_ms),
             region,
-            any_region: leniency.any_region,
-            drops_leading_slash: leniency.drop_leading_slash,
             day_ms,
             cluster,
             admission,

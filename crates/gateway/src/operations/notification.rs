@@ -38,7 +38,8 @@ impl Operations {
         let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let rules = configuration::stored(&view.access)?.rules;
         self.buckets.finish_spreading(view).await?;
-        Ok(S3Response::new(xml_text::fit_element(configuration::to_document(rules, &self.region, self.any_region))))
+        let any_region = self.permit.has_setting(|behaviour| behaviour.any_region);
+        Ok(S3Response::new(xml_text::fit_element(configuration::to_document(rules, &self.region, any_region))))
     }
 
     /// 400 unless each target exists and, with `sends_test`, accepts a test event. Only the node's log says why it did not.

@@ -143,9 +143,14 @@ impl Permit {
             .is_some_and(|Client { head, .. }| head.facts.operation != Operation::ListObjects && head.query.get("metadata") == Some("true"))
     }
 
-    /// See [`crate::Leniency::like_minio`].
+    /// Whether a setting of the cluster was on when the request began. For the store's own calls none is.
+    pub(crate) fn has_setting(&self, is_on: fn(&control::settings::Behaviour) -> bool) -> bool {
+        self.facts().is_some_and(|facts| is_on(&facts.behaviour))
+    }
+
+    /// See [`control::settings::Behaviour::like_minio`].
     pub(crate) fn is_like_minio(&self) -> bool {
-        self.facts().is_some_and(|facts| facts.is_like_minio)
+        self.has_setting(|behaviour| behaviour.like_minio)
     }
 
     /// The same caller, deleting one key of its DeleteObjects.

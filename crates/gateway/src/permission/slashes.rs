@@ -1,6 +1,6 @@
 //! Decides whether a request may have [the slash before its keys dropped](crate::leading_slash).
 //!
-//! Permissions see only the rewritten key, so a Deny of `bucket//private/*` would never apply. The scan at the gateway's start cannot
+//! Permissions see only the rewritten key, so a Deny of `bucket//private/*` would never apply. The scan of the store cannot
 //! rule that out for a policy that is put later, or for that of a session.
 //!
 //! Always holds: no key is rewritten while a policy that could judge the request names a key with a leading slash. Nor is one rewritten

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
+use control::settings::Behaviour;
 use s3s::path::S3Path;
 
 use crate::body::BodyWatch;
@@ -13,6 +14,7 @@ use crate::gate::operation::{Content, Operation};
 use crate::gate::restated::Restatement;
 use crate::gate::signing::Mechanism;
 use crate::leading_slash::request::SlashedRequest;
+use crate::leading_slash::rule::LiteralWrite;
 use crate::request::log_notes::Notes;
 
 /// What the edge knows about a request; in the extensions of the request that the operation gets.
@@ -36,8 +38,8 @@ pub struct RequestFacts {
     pub body: Arc<BodyWatch>,
     /// Whether `peer` is this machine.
     pub(crate) is_local: bool,
-    /// See [`crate::Leniency::like_minio`].
-    pub(crate) is_like_minio: bool,
+    /// The settings of the cluster when the request began.
+    pub(crate) behaviour: Arc<Behaviour>,
     pub(crate) content: Content,
     pub(crate) framing: Framing,
     pub(crate) mechanism: Mechanism,
@@ -47,6 +49,8 @@ pub struct RequestFacts {
     pub(crate) notes: Arc<Notes>,
     /// Set if the gateway [drops leading slashes](crate::leading_slash), and that concerns this request.
     pub(crate) slashes: Option<Arc<SlashedRequest>>,
+    /// Set if it does not, and the request could store what a scan for such slashes must find.
+    pub(crate) literal_write: Option<LiteralWrite>,
 }
 
 impl RequestFacts {

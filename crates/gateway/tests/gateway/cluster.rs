@@ -1,6 +1,7 @@
 //! A whole cluster in this process: one node with six folders, every service, and the operations of S3 on top.
 
 use bytes::Bytes;
+use control::settings::{Behaviour, LiveSettings};
 use control::{Bootstrap, DriveHealth, Heartbeat};
 use futures::{Stream, StreamExt};
 use gateway::gate::Gate;
@@ -34,6 +35,11 @@ const DRIVES: u16 = 6;
 /// Blobs are small here, so that small bodies have several.
 pub(crate) const BLOB_BYTES: usize = 1 << 20;
 pub(crate) const INLINE_BYTES: usize = 8 << 10;
+
+/// The settings of a [`Cluster`].
+pub(crate) fn behaviour() -> Behaviour {
+    Behaviour { domains: vec!["s3.test".to_owned()], website_domains: vec!["sites.test".to_owned()], ..Behaviour::default() }
+}
 
 pub(crate) struct Cluster {
     pub operations: Operations,
@@ -133,7 +139,7 @@ impl Cluster {
             Arc::new(host),
             bootstrap,
             changes,
-            placement::ServiceOptions::new(Duration::from_mins(10).into(), Default::default()),
+            placement::ServiceOptions::new(Duration::from_mins(10).into()),
         );
         let control = control::Client::new(rpc.clone(), groups.clone());
         let clock_lag_ms = Arc::new(AtomicU64::new(0));
@@ -170,7 +176,7 @@ impl Cluster {
         };
         let settings = Settings {
             bytes_max: 64 << 20,
-            domains: vec!["s3.test".to_owned()],
+            live: LiveSettings::fixed(behaviour()),
             inline_bytes_max: INLINE_BYTES,
             blob_bytes: BLOB_BYTES,
             ..Settings::new("127.0.0.1:0".parse().unwrap(), "us-east-1", "key", "secret")
@@ -282,11 +288,12 @@ pub(crate) async fn served_with_websites() -> (Client, Arc<gateway::WebsitePort>
 /// The same for a cluster that the caller has started.
 pub(crate) async fn serve(cluster: Cluster) -> (Client, Arc<gateway::WebsitePort>, Task<()>) {
     let identities = gateway::identity::Identities::new(Identity::new("key", "secret"), cluster.control.clone(), secret_keys());
-    let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::new(&["s3.test".to_owned()]), presigned_v2: true };
+    let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();
     let operations = cluster.operations.on_behalf_of(access::AccountId::FIRST);
-    let edge = Arc::new(Edge::new(gate, operations, Limits::default()).with_control(cluster.control.clone()));
+    let edge = Edge::new(gate, operations, Limits::default()).with_settings(cluster.parts.0.live.clone());
+    let edge = Arc::new(edge.with_control(cluster.control.clone()));
     let websites = edge.websites().clone();
     let server = runtime::task::spawn(async move {
         // The rest of it goes on until the end of this task.

@@ -4,6 +4,7 @@ use crate::cluster::{BLOB_BYTES, Cluster, INLINE_BYTES, noise, served};
 use crate::unset::expect;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use control::settings::{Behaviour, LiveSettings};
 use hmac::{Hmac, KeyInit, Mac};
 use jepsen_like::s3::{Auth, Checksum, Client, Credentials, Request};
 use runtime::process::block_on;
@@ -78,7 +79,7 @@ fn the_policy_of_a_form_sees_the_slash_that_its_key_then_loses() {
         let cluster = Cluster::start().await;
         cluster.create_bucket("bucket").await.unwrap();
         let mut settings = cluster.parts.0.clone();
-        settings.leniency.drop_leading_slash = true;
+        settings.live = LiveSettings::fixed(Behaviour { drop_leading_slash: true, ..crate::cluster::behaviour() });
         let gateway = gateway::Gateway::start(settings, cluster.parts.1.clone()).await.unwrap();
         let client = Client::new(gateway.address(), Credentials::new("key", "secret"), "us-east-1");
         let form = |key, start| Form::signed(&[("key", key), ("success_action_status", "201")], &[json!(["starts-with", "$key", start])]);

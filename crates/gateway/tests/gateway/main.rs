@@ -22,6 +22,7 @@ mod lock;
 mod operations;
 mod permissions;
 mod quotas;
+mod settings;
 mod slow_clients;
 mod stack;
 mod transit;

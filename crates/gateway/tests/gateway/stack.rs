@@ -141,6 +141,7 @@ fn the_nodes_own_identity_wins_over_a_row_and_rows_are_taken_as_they_stand() {
 }
 
 /// Operations that do nothing. A request that reaches them was authenticated.
+#[derive(Clone)]
 struct NoOperations;
 
 impl s3s::S3 for NoOperations {}

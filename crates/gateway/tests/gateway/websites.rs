@@ -83,7 +83,7 @@ fn rules(rules: &[(&str, &str)]) -> String {
 fn a_website_serves_what_is_public_as_its_configuration_says() {
     block_on(async {
         let (owner, port, _server) = served_with_websites().await;
-        let address = port.open("127.0.0.1:0".parse().unwrap(), &["sites.test".to_owned()]).await.unwrap();
+        let address = port.open("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let site =
             Site { owner, visitor: Client::new(address, Credentials::new("key", "secret"), "us-east-1").with_host("bucket.sites.test") };
         for key in ["index.html", "error", "a ü/index.html", "/other.test/index.html", "private/index.html", "health/live"] {

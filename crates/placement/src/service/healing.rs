@@ -148,8 +148,9 @@ impl RootLeader {
             self.not_filled(work.volume, work.attempt, &refusal, now() + STEP).await?;
         }
         self.state().end_late_reopenings();
-        self.state().seal_idle_stand_ins(self.stand_ins);
-        self.state().watch_outages(self.stand_ins);
+        let stand_ins = self.live.behaviour().stand_in_rules();
+        self.state().seal_idle_stand_ins(stand_ins);
+        self.state().watch_outages(stand_ins);
         self.end_hindering_vacuums().await?;
         // Last copies go first, because objects are unreadable until then. Where work keeps failing, the kinds take turns at going first:
         // any of them may be the one that can succeed.

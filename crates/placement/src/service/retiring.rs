@@ -114,7 +114,7 @@ impl RootLeader {
             let class = cluster.class(used.class);
             let survived = *survived.entry(volume.scheme).or_insert_with(|| survived_by(&cluster.bootstrap.map, volume.scheme));
             let facts = self.state().retiring.facts(counted, files.has_shards(volume.id), volume, used, survived < class.survives);
-            let retired = retirement(cluster, volume, facts, self.rebuild_after.zone.clamp(CALM_MIN, CALM_MAX));
+            let retired = retirement(cluster, volume, facts, self.rebuild_delays().zone.clamp(CALM_MIN, CALM_MAX));
             if retired == used.retired {
                 continue;
             }

@@ -85,11 +85,12 @@ pub enum Decision {
 impl OpenVolumes {
     /// An empty view, whose decisions use these stand-in schemes.
     pub fn new(stand_ins: StandIns) -> OpenVolumes {
-        OpenVolumes::with_rules(StandInRules::new(stand_ins, false))
+        OpenVolumes { stand_ins: StandInRules::new(stand_ins, false), ..OpenVolumes::default() }
     }
 
-    pub(crate) fn with_rules(stand_ins: StandInRules) -> OpenVolumes {
-        OpenVolumes { stand_ins, ..OpenVolumes::default() }
+    /// Chooses schemes by these rules from now on. Returns whether they are new.
+    pub(crate) fn follow_rules(&mut self, stand_ins: StandInRules) -> bool {
+        std::mem::replace(&mut self.stand_ins, stand_ins) != stand_ins
     }
 
     /// Take over what a query returned, unless something newer is known.

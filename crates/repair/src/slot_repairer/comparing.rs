@@ -17,6 +17,7 @@ use super::holders::Holders;
 use super::schedule::{ComparisonSchedule, DriveSchedule, POLL_INTERVAL, SlotFinding, why_kept};
 use super::suspects::SuspectBlobs;
 use control::root::volumes::FIRST;
+use control::settings::LiveSettings;
 use control::trust::Distrust;
 use control::{DeletionDeferral, Error};
 use futures::future::join_all;
@@ -46,7 +47,7 @@ const LOOK_MAX: Duration = Duration::from_mins(10);
 impl SlotRepairer {
     /// Compare the slots of this node's drives with the others of their volumes, each drive by itself, as long as it is polled.
     /// `at_start` is held until the drives that are open now have deferrals of their own.
-    pub(crate) async fn compare_slots(self: Arc<SlotRepairer>, schedule: ComparisonSchedule, at_start: DeletionDeferral) {
+    pub(crate) async fn compare_slots(self: Arc<SlotRepairer>, round: Duration, live: LiveSettings, at_start: DeletionDeferral) {
         let mut at_start = Some(at_start);
         let mut under_way: BTreeMap<DriveId, (Weak<Drive>, Task<()>)> = BTreeMap::new();
         loop {
@@ -57,7 +58,8 @@ impl SlotRepairer {
                 if !is_known {
                     let here = SlotPlace { node: self.node, drive: id };
                     let (known, repairer) = (Arc::downgrade(&drive), self.clone());
-                    let start = move || repairer.clone().compare_drive(drive.clone(), here, schedule);
+                    let live = live.clone();
+                    let start = move || repairer.clone().compare_drive(drive.clone(), here, round, live.clone());
                     under_way.insert(id, (known, spawn(self.control.job("compare-slots").keep(start))));
                 }
             }
@@ -67,7 +69,7 @@ impl SlotRepairer {
     }
 
     /// Ends when the drive closes, to release all references to it.
-    async fn compare_drive(self: Arc<SlotRepairer>, drive: Arc<Drive>, here: SlotPlace, schedule: ComparisonSchedule) {
+    async fn compare_drive(self: Arc<SlotRepairer>, drive: Arc<Drive>, here: SlotPlace, round: Duration, live: LiveSettings) {
         let mut looked = DriveSchedule::default();
         let (mut absent, mut never_made) = (BTreeSet::new(), BTreeMap::new());
         let (mut walked, mut pass, mut pauses) = (None::<VolumeId>, None, TURN_PAUSES);
@@ -88,6 +90,7 @@ impl SlotRepairer {
             }
             let undecided = self.look_for_absent(&drive, here, &mut absent, &mut never_made, &mut looked).await;
             let is_shedding = self.followed().shedding.contains(&here.drive);
+            let schedule = ComparisonSchedule { round, strays_stay: live.behaviour().rebuild_after };
             let schedule = if is_shedding { looked.hasten(schedule) } else { schedule };
             for (at, slot) in looked.due(&drive) {
                 if drive.disk().closed().is_some() {

@@ -24,7 +24,7 @@ const AWAITED_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), PAUSE_
 
 /// How often slots are compared.
 #[derive(Clone, Copy, Debug)]
-pub struct ComparisonSchedule {
+pub(super) struct ComparisonSchedule {
     /// Each slot is compared once in this time, and soon after its drive is mounted.
     pub round: Duration,
     /// A stray slot stays for at least this long after it was found.

@@ -53,6 +53,8 @@ struct Round<'a> {
 impl CopyKeeper {
     /// Never ends. With `holds_garbage`, deleted objects keep their data while the copies reference it.
     pub async fn lead_rounds(self: Arc<Self>, leads_root: impl Fn() -> bool, holds_garbage: bool, is_new_cluster: bool) {
+        // An earlier call may have held garbage.
+        self.client.groups.annex::<CopyHold>().set(None);
         let hold: Arc<CopyHold> = if holds_garbage { self.client.groups.annex() } else { Arc::default() };
         // Until this node has led a round. What it learns there only grows older, so it stays safe for a later term.
         hold.set(Some(Duration::MAX));

@@ -30,11 +30,11 @@ impl Overview {
         let finding = |(node, scan): (NodeId, gateway::SlashScan)| {
             let name = self.node_name(node);
             if let Some(found) = scan.found {
-                let advice = "Restart it without `drop_leading_slash`, rename or remove all such keys and policies, and set it again";
+                let advice = "Turn `drop_leading_slash` off, rename or remove all such keys and policies, and turn it on again";
                 return Finding::failed(node, format!("{name} refuses keys with a leading slash, because {found}. {advice}"));
             }
             let cause = scan.failure.unwrap_or_else(|| "wait, and run the command again".to_owned());
-            Finding::unknown(node, format!("{name} answers 503 for keys with a leading slash until it has scanned the store: {cause}"))
+            Finding::unknown(node, format!("{name} answers 503 for keys with a leading slash until the store is scanned: {cause}"))
         };
         unserved.filter(|(_, scan)| !scan.is_clean).map(finding).collect()
     }

@@ -331,7 +331,7 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such node")
         .says(
             "every node with `drop_leading_slash` has found no stored key or policy with a leading slash",
-            "rename or remove what it names, and restart the node",
+            "turn the setting off, rename or remove what it names, and turn it on again",
         )
         .see("leading-slash.md#the-scan"),
     Check::new("clock-near-median", Problem, Whole(Overview::wild_clocks))

@@ -106,13 +106,7 @@ impl OnlyNode {
             Host::open(settings, rpc.clone(), drives, node_local::raft_groups::groups(&bootstrap), HostMemory::default(), machine).await;
         assert!(failed.is_empty(), "{failed:?}");
         let host = Arc::new(host);
-        let service = Service::start(
-            rpc.clone(),
-            host.clone(),
-            bootstrap,
-            changes,
-            ServiceOptions::new(Duration::from_mins(10).into(), Default::default()),
-        );
+        let service = Service::start(rpc.clone(), host.clone(), bootstrap, changes, ServiceOptions::new(Duration::from_mins(10).into()));
         let (control, walks) = (control::Client::new(rpc.clone(), host.client()), Walks::new(host.client()));
         let heartbeats = control.heartbeat(move || {
             let drives = vec![DriveHealth { drive, closed: None, without_replicas: false, free_bytes: 1 << 40, total_bytes: 1 << 41 }];

@@ -17,9 +17,9 @@ use crate::endpoint::{Readiness, S3Endpoint};
 use crate::monitoring::{self, ListenerState};
 use crate::splitting::Splitter;
 use control::partitions::SplitDesk;
-use control::settings::LiveSettings;
+use control::settings::{LiveSettings, SettingsInForce};
 use control::{Bootstrap, DeletionDeferral, Heartbeat};
-use gateway::audit::AuditStream;
+use gateway::audit::{AuditSettings, AuditStream};
 use keys::secret_keys::SecretKeys;
 use metadata::Walks;
 use node_backup::{BackupClient, CopyKeeper};
@@ -132,7 +132,8 @@ impl<'a> Launch<'a> {
         let splitter =
             Splitter::new(host.clone(), follower.control.clone(), desk, table_follower, follower.splits.clone(), stores.meters.clone());
         tasks.push(task::spawn(splitter.clone().run(job("split-partitions"))));
-        let audit = audit_stream(settings, &follower);
+        let audit = audit_stream(settings, &live, &follower);
+        tasks.push(job("write-audit").spawn_vital(follow_audit_settings(audit.clone(), live.clone())));
         Launch { settings, stores, follower, live, splitter, missing_voters: found, audit, tasks }
     }
 
@@ -213,10 +214,9 @@ impl<'a> Launch<'a> {
         let failed_reads = move || served.borrow().iter().flatten().flat_map(|served: &S3Endpoint| served.reads.take_failed()).collect();
         self.tasks.push(repairer.check_failed_reads(failed_reads));
         let check = repairer.record_check().clone();
-        let collector = repair::Collector { control: self.control(), storage: shards.clone(), walks, after: settings.collect_after, check };
+        let collector = repair::Collector { control: self.control(), storage: shards.clone(), walks, live: self.live.clone(), check };
         self.tasks.push(collector.run(self.led(), BTreeSet::new));
-        self.tasks
-            .push(repairer.run(repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after.drive }));
+        self.tasks.push(repairer.run(settings.scrub_within, self.live.clone()));
         self.tasks
             .push(self.job("check-identity").spawn_vital(member.identity.clone().run(self.follower.clone(), Arc::downgrade(&repairer))));
         self.tasks.push(repairer.follow_map(consensus::inspect::stored_replicas));
@@ -236,7 +236,6 @@ impl<'a> Launch<'a> {
         let reporter = Reporter::new(self.follower.drive_table.clone(), host, storage, repairer, rounds, take(&mut member.not_in_force));
         reporter.note_control(self.control());
         reporter.note_audit(self.audit.clone());
-        reporter.note_stand_ins(settings.stand_ins);
         reporter.note_statement(self.live.clone(), settings.stated.lines());
         reporter.note_state_folder(Arc::downgrade(&self.follower.state_folder));
         reporter.note_address_overrides(self.follower.addresses.overrides.clone());
@@ -252,9 +251,9 @@ impl<'a> Launch<'a> {
     }
 
     /// Watches over the two drives of a mirror.
-    pub(super) fn watch_mirror(&mut self, auto_failover: bool, single_copy: bool) -> mirror::FailoverAlarm {
+    pub(super) fn watch_mirror(&mut self, auto_failover: bool) -> mirror::FailoverAlarm {
         let (due, _) = watch::channel(None);
-        let orders = mirror::MirrorOrders { auto_failover, single_copy, due, newer_drive: watch::channel(None).0 };
+        let orders = mirror::MirrorOrders { auto_failover, live: self.live.clone(), due, newer_drive: watch::channel(None).0 };
         let alarm = mirror::FailoverAlarm::of(&orders);
         self.tasks.push(task::spawn(mirror::watch(self.job(mirror::JOB), self.follower.clone(), orders)));
         alarm
@@ -344,11 +343,10 @@ impl<'a> Launch<'a> {
         }));
         let watcher = keeper.clone();
         let counter = keeper.clone();
-        // An operator who has shortened this delay wants the space back sooner than any copy would allow.
-        let holds_garbage = self.settings.collect_after >= node_local::settings::COLLECT_AFTER;
         let (leader, leads) = (keeper.clone(), leads_root(host));
         self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || keeper.clone().run())));
-        let lead_rounds = move || leader.clone().lead_rounds(leads.clone(), holds_garbage, is_new_cluster);
+        let live = self.live.clone();
+        let lead_rounds = move || lead_copy_rounds(leader.clone(), leads.clone(), live.clone(), is_new_cluster);
         self.tasks.push(task::spawn(self.job("copy-metadata").keep(lead_rounds)));
         self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || watcher.clone().watch_copies())));
         self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || counter.clone().count_held_bytes(check.clone()))));
@@ -385,7 +383,7 @@ impl<'a> Launch<'a> {
         let admissions = Admissions::start(self.follower.clone(), settings, self.live.clone(), held);
         let check =
             FingerprintCheck { control: self.control(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
-        let gateway = gateway::Settings { audit: Some(self.audit.clone()), ..settings.gateway.clone() };
+        let gateway = gateway::Settings { audit: Some(self.audit.clone()), live: self.live.clone(), ..settings.gateway.clone() };
         let serving = serve_s3(gateway, self.control(), host.client(), shards, keys, local, ready);
         let live = self.live.clone();
         let serving = async move {
@@ -435,15 +433,42 @@ impl<'a> Launch<'a> {
 }
 
 /// A stream on the node's drives, and on its state folder if no drive has room.
-fn audit_stream(settings: &Settings, follower: &MapFollower) -> Arc<AuditStream> {
+fn audit_stream(settings: &Settings, live: &LiveSettings, follower: &MapFollower) -> Arc<AuditStream> {
     // Weak: a reader must not keep the folders of a stopped node locked.
     let drive_table = Arc::downgrade(&follower.drive_table);
     let state_folder = Arc::downgrade(&follower.state_folder);
-    Arc::new(AuditStream::new(settings.audit, move || {
+    let behaviour = live.behaviour();
+    Arc::new(AuditStream::new(AuditSettings { mode: behaviour.audit, days: behaviour.audit_days, ..settings.audit }, move || {
         let mut disks = drive_table.upgrade().map(|table| table.disks()).unwrap_or_default();
         disks.extend(state_folder.upgrade().and_then(|folder| folder.disk()));
         disks
     }))
+}
+
+/// Leads the rounds of metadata copies, and begins anew whenever the copies are to hold garbage or to stop holding it.
+async fn lead_copy_rounds(keeper: Arc<CopyKeeper>, leads_root: impl Fn() -> bool + Clone, live: LiveSettings, is_new_cluster: bool) {
+    loop {
+        let holds = holds_garbage(&live.in_force());
+        runtime::select! {
+            () = live.until(move |settings| holds_garbage(settings) != holds) => {}
+            () = keeper.clone().lead_rounds(leads_root.clone(), holds, is_new_cluster) => {}
+        }
+    }
+}
+
+/// An operator who has shortened the grace period wants the space back sooner than any copy would allow.
+fn holds_garbage(settings: &SettingsInForce) -> bool {
+    !settings.is_loaded || settings.behaviour.collect_after >= node_local::settings::COLLECT_AFTER
+}
+
+/// Gives the audit stream each change of its settings.
+async fn follow_audit_settings(audit: Arc<AuditStream>, live: LiveSettings) {
+    let mut changes = live.subscribe();
+    loop {
+        let behaviour = live.behaviour();
+        audit.change(behaviour.audit, behaviour.audit_days);
+        changes.changed().await.expect("the sender is held here");
+    }
 }
 
 /// Keeps the report's list of ignored settings current: a command may bring the map into line with the file.

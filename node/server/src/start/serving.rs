@@ -7,7 +7,7 @@ use crate::start::identity_check::IdentityCheck;
 use node_health::overview::ClusterView;
 use node_local::drives::DriveTable;
 use node_local::progress_watch::NotedProgress;
-use node_local::report::Reporter;
+use node_local::report::{self, Reporter};
 use node_local::state_folder::StateFolder;
 use runtime::sync::watch;
 use runtime::time;
@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// One try to get a writer id from the root group.
 pub(crate) const WRITER_TRY: Duration = Duration::from_secs(10);
+/// How long the nodes may take to say whether they still store keys with a leading slash.
+const REPORT_WAIT: Duration = Duration::from_secs(5);
 
 /// What a gateway uses of its own node.
 pub(crate) struct Local {
@@ -74,6 +76,9 @@ pub(crate) async fn serve_s3(
     let tls = settings.tls.clone();
     match gateway::Gateway::start(settings, cluster).await {
         Ok(gateway) => {
+            reporter.note_slash_rule(gateway.slash_rule().clone());
+            let nodes = view.clone();
+            let ask_nodes = move |revision| require_no_literal_keys(nodes.clone(), revision);
             reporter.note_outcomes(gateway.outcomes().clone());
             reporter.note_figures(gateway.figures().clone());
             let refusals = Arc::downgrade(&reporter);
@@ -82,9 +87,6 @@ pub(crate) async fn serve_s3(
                 let view = view.clone();
                 async move { view.space_outlook().await }
             });
-            if let Some(scan) = gateway.slash_scan() {
-                reporter.note_slash_scan(scan);
-            }
             let moving_pace = pace.clone();
             // Small objects reach no slot, so only the gateway knows their latency.
             gateway.figures().listen(move |changed, took| {
@@ -114,6 +116,7 @@ pub(crate) async fn serve_s3(
                 () = jobs.job("replicate").keep(|| gateway.replicate(&led)) => {}
                 () = jobs.job("note-reads").keep(|| gateway.note_reads()) => {}
                 () = gateway.log_expiries(expiries) => {}
+                () = jobs.job("scan-leading-slashes").keep(|| gateway.scan_for_cluster(&leads_root, ask_nodes.clone())) => {}
                 () = spool.run() => {}
                 () = jobs.job("refresh-oidc-keys").keep(|| gateway.refresh_provider_keys(&leads_root)) => {}
             }
@@ -122,4 +125,24 @@ pub(crate) async fn serve_s3(
             ready.send_replace(Some(Err(error.to_string())));
         }
     }
+}
+
+/// Succeeds if every node has confirmed this `revision` of the settings, and can no longer store a key with a leading slash. A silent node
+/// may still serve by older settings, so it counts against that.
+async fn require_no_literal_keys(view: ClusterView, revision: u64) -> Result<(), String> {
+    let map = view.control.live_map_now(time::now() + REPORT_WAIT).await.map_err(|error| format!("cannot read the map: {error}"))?;
+    let nodes = Vec::from_iter(map.members().map(|node| node.id));
+    let answers = report::ask(&view.rpc, &nodes, time::now() + REPORT_WAIT).await;
+    for node in nodes {
+        let Some(report) = answers.get(&node).and_then(report::ReportAnswer::report) else {
+            return Err(format!("it waits for node {node}, which does not answer. Start that node, or remove it"));
+        };
+        if report.facts.settings_revision.is_none_or(|confirmed| confirmed < revision) {
+            return Err(format!("it waits for node {node} to confirm the settings"));
+        }
+        if report.facts.slash_scan.as_ref().is_none_or(|scan| scan.takes_literal_keys) {
+            return Err(format!("it waits for node {node} to end the uploads that began before the setting was on"));
+        }
+    }
+    Ok(())
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use consensus::members::VERSIONS_PER_RECOVERY;
 use consensus::{GroupSpec, Members, ReplicaPlace};
 use control::messages::garbage_holds::{ReadAges, ReadReport};
+use control::settings::{Behaviour, LiveSettings};
 use control::{Plan, Work};
 use drive::Slot;
 use futures::FutureExt;
@@ -21,7 +22,6 @@ use protocol::{
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
-use repair::ComparisonSchedule;
 use repair::SlotRepairer;
 use runtime::rpc::{Rpc, Service};
 use runtime::side::SimDrive;
@@ -325,7 +325,8 @@ impl Bench {
     /// Starts the keeper. Both times are in seconds.
     pub(super) async fn keep(&mut self, round: u64, strays_stay: u64) {
         self.drive(HOME).await;
-        self.tasks.push(self.keeper.run(ComparisonSchedule { round: secs(round), strays_stay: secs(strays_stay) }));
+        let live = LiveSettings::fixed(Behaviour { rebuild_after: secs(strays_stay), ..Behaviour::default() });
+        self.tasks.push(self.keeper.run(secs(round), live));
     }
 
     /// Holds all calls of this kind from now on, and returns when one has come.

@@ -3,6 +3,7 @@
 use super::bench::{Bench, NODE, PARTITIONS, SPARE, place, secs};
 use super::script::Call;
 use crate::{Verdict, demand, same};
+use control::settings::{Behaviour, LiveSettings};
 use metadata::{Garbage, GarbageId};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, BlobRef, BucketId, GroupId, Home, Revision, Volume, VolumeId, VolumeState};
@@ -56,7 +57,7 @@ impl Bench {
             control: self.control.clone(),
             storage: self.storage.clone(),
             walks: self.walks.clone(),
-            after: secs(GRACE),
+            live: LiveSettings::fixed(Behaviour { collect_after: secs(GRACE), ..Behaviour::default() }),
             check: Default::default(),
         }
     }

@@ -3,6 +3,7 @@
 use crate::cluster::{PATIENCE, served};
 use crate::{Verdict, demand, same};
 use bytes::Bytes;
+use control::settings::{Behaviour, LiveSettings};
 use futures::FutureExt;
 use gateway::{Gateway, Settings};
 use jepsen_like::s3::{Client, Content, Credentials, Element, Payload, REPLY_BYTES_MAX, Request};
@@ -62,7 +63,12 @@ pub(super) fn certificate() -> String {
 /// The usual ones, for the machine with this number.
 pub(super) fn settings(number: u8) -> Settings {
     let listen = SocketAddr::from(([10, 16, 0, number + 1], 9000));
-    Settings { domains: vec![DOMAIN.to_owned()], ..Settings::new(listen, REGION, ACCESS_KEY, SECRET_KEY) }
+    Settings { live: live(Behaviour::default()), ..Settings::new(listen, REGION, ACCESS_KEY, SECRET_KEY) }
+}
+
+/// Settings that never change: `behaviour` with the usual domain.
+pub(super) fn live(behaviour: Behaviour) -> LiveSettings {
+    LiveSettings::fixed(Behaviour { domains: vec![DOMAIN.to_owned()], ..behaviour })
 }
 
 /// Clients of all services, as a new writer.

@@ -77,7 +77,7 @@ pub(super) async fn lines(bench: Bench) -> Verdict {
     cases.extend(secrets.map(|name| (secret(name), vec![(KEY, "key")])));
     for (entries, client) in FORWARDED {
         let request = entries.iter().fold(get().auth(Auth::Anonymous), |request, line| request.header("x-forwarded-for", *line));
-        cases.push((request, vec![(SOURCE, if bench.settings.trusted_proxies.is_empty() { &peer } else { client })]));
+        cases.push((request, vec![(SOURCE, if bench.settings.live.behaviour().trusted_proxies.is_empty() { &peer } else { client })]));
     }
     let mut ids = Vec::new();
     for (request, _) in &cases {

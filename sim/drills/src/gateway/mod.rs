@@ -38,6 +38,7 @@ mod wire;
 use crate::Verdict;
 use crate::cluster::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
 use bench::Bench;
+use control::settings::Behaviour;
 use futures::future::try_join_all;
 use protocol::Scheme;
 use rand::{RngExt, SeedableRng};
@@ -208,13 +209,21 @@ impl Trial {
                 limit(bytes_max, blob_bytes)
             }
             HandshakeGivesWay => (settings.tls, settings.connections_max) = (Some(server::acceptor()), 1),
-            SettingsAreJudged => (settings.region, settings.presigned_v2) = ("elsewhere-1".to_owned(), false),
-            FormatsAreKept => (settings.inline_bytes_max, settings.trusted_proxies) = (formats::INLINE_BYTES, logs::proxies()),
+            SettingsAreJudged => {
+                settings.region = "elsewhere-1".to_owned();
+                settings.live = bench::live(Behaviour { presigned_v2: false, ..Behaviour::default() });
+            }
+            FormatsAreKept => {
+                settings.inline_bytes_max = formats::INLINE_BYTES;
+                settings.live = bench::live(Behaviour { trusted_proxies: logs::proxies(), ..Behaviour::default() });
+            }
             TransfersLookAhead => settings.blob_bytes = 100 << 10,
             WritesLeaveOrphans => settings.blob_bytes = slots::BLOB_BYTES,
             CopiesTakeLong => settings.blob_bytes = copies::BLOB_BYTES,
             SeatsGiveWay => settings.connections_max = random.random_range(5..10),
-            LinesAreLogged if random.random_ratio(2, 3) => settings.trusted_proxies = logs::proxies(),
+            LinesAreLogged if random.random_ratio(2, 3) => {
+                settings.live = bench::live(Behaviour { trusted_proxies: logs::proxies(), ..Behaviour::default() })
+            }
             FailuresAreLogged => settings.tls = Some(server::acceptor()),
             _ => {}
         }

@@ -67,7 +67,8 @@ impl LiveSettings {
         self.until(|in_force| in_force.is_loaded && in_force.plain_refusal.is_none()).await;
     }
 
-    async fn until(&self, holds: fn(&SettingsInForce) -> bool) {
+    /// Waits until the settings in force satisfy `holds`.
+    pub async fn until(&self, holds: impl Fn(&SettingsInForce) -> bool) {
         let mut changes = self.subscribe();
         while !holds(&self.in_force()) {
             changes.changed().await.expect("this handle holds the sender");

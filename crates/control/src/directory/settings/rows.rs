@@ -102,6 +102,10 @@ impl SettingsRow {
         for (key, offered) in &noted.values {
             if self.values.get(key).is_none_or(|stored| stored.changed < offered.changed) {
                 self.put(*key, offered.clone());
+                // The value may be the same, and yet have been off in between.
+                if *key == SettingKey::DropLeadingSlash {
+                    self.slash_check = SlashCheck::Checking;
+                }
             }
         }
         if self.root_key.as_ref().map(|key| key.changed) < noted.root_key.as_ref().map(|key| key.changed) {

@@ -57,6 +57,7 @@ impl CallLog {
     }
 }
 
+#[derive(Clone)]
 struct Stub(Arc<CallLog>);
 
 macro_rules! stub {

@@ -4,10 +4,14 @@ use super::iam::iam;
 use super::sessions::call;
 use super::*;
 use consensus::{Rows, RowsMut, StateMachine};
+use control::settings::{
+    Behaviour, LiveSettings, SettingKey, SettingSource, SettingValue, SettingsInForce, SettingsRow, SlashCheck, StoredSetting,
+};
 use gateway::{Gateway, SlashScan};
 use jepsen_like::s3::{Payload, Rewording, Tamper};
 use metadata::Partition;
 use remote::replica::{HEADER, ReplicaHeader};
+use runtime::io::{AsyncReadExt, AsyncWriteExt};
 use runtime::process::block_on;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,11 +20,23 @@ type Parts = (gateway::Settings, gateway::Cluster);
 /// A gateway with the rule, once its scan has ended or failed, and a client with the node's own key.
 async fn start_dropping((settings, cluster): &Parts) -> (Gateway, Client, SlashScan) {
     let mut settings = settings.clone();
-    settings.leniency.drop_leading_slash = true;
+    settings.live = LiveSettings::fixed(Behaviour { drop_leading_slash: true, ..crate::cluster::behaviour() });
     let gateway = Gateway::start(settings, cluster.clone()).await.unwrap();
     let client = Client::new(gateway.address(), Credentials::new("key", "secret"), "us-east-1").with_timeout(Duration::from_secs(90));
-    let scan = gateway.slash_scan().unwrap().wait_for(|scan| *scan != SlashScan::default()).await.unwrap().clone();
+    let scan = scan_once(&gateway, |scan| *scan != SlashScan::default()).await;
     (gateway, client, scan)
+}
+
+async fn scan_once(gateway: &Gateway, holds: fn(&SlashScan) -> bool) -> SlashScan {
+    let deadline = later();
+    loop {
+        let scan = gateway.slash_rule().scan();
+        if holds(&scan) {
+            return scan;
+        }
+        assert!(now() < deadline, "{scan:?}");
+        runtime::time::sleep(Duration::from_millis(10)).await;
+    }
 }
 
 fn person(client: Client) -> Person {
@@ -147,7 +163,7 @@ async fn senders_of_exact_keys_are_refused(site: &Site, gateway: &Gateway) {
 async fn websites_stay_literal(site: &Site, gateway: &Gateway) {
     let index = "<WebsiteConfiguration><IndexDocument><Suffix>index.html</Suffix></IndexDocument></WebsiteConfiguration>";
     site.ann.may(ask("PUT /ruled?website").source(index)).await;
-    let port = gateway.websites().open("127.0.0.1:0".parse().unwrap(), &[]).await.unwrap();
+    let port = gateway.websites().open("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let visitor = person(Client::new(port, Credentials::new("key", "secret"), "us-east-1").with_host("ruled.localhost"));
     visitor.may(ask("GET /open/a")).await;
     visitor.gets(ask("GET //open/a"), 403, "").await;
@@ -268,7 +284,52 @@ fn a_scan_that_cannot_read_a_bucket_is_not_clean_and_tries_again() {
         let caller = person(client);
         caller.gets(ask("GET /bucket//a"), 503, "has not finished").await;
         machine.0.store(false, Ordering::Relaxed);
-        gateway.slash_scan().unwrap().wait_for(|scan| scan.is_clean).await.unwrap();
+        scan_once(&gateway, |scan| scan.is_clean).await;
         caller.gets(ask("GET /bucket//a"), 200, "bytes").await;
+    });
+}
+
+/// The settings of a node for which a command has set `drop_leading_slash`.
+fn commanded(is_on: bool, slash_check: SlashCheck) -> SettingsInForce {
+    let stored = StoredSetting { value: SettingValue::Flag(is_on), source: SettingSource::Command, changed: 1 };
+    let row = SettingsRow { revision: 1, values: [(SettingKey::DropLeadingSlash, stored)].into(), slash_check, ..SettingsRow::default() };
+    SettingsInForce {
+        behaviour: Arc::new(row.over(&Behaviour::default())),
+        row: Arc::new(row),
+        ..(*LiveSettings::default().in_force()).clone()
+    }
+}
+
+#[test]
+fn a_setting_of_the_cluster_follows_the_stored_scan_and_reports_the_writes_from_before_it() {
+    block_on(async {
+        let cluster = Cluster::start().await;
+        cluster.create_bucket("bucket").await.unwrap();
+        cluster.put("bucket", "a", b"bytes").await.unwrap();
+        let live = cluster.parts.0.live.clone();
+        let gateway = Gateway::start(cluster.parts.0.clone(), cluster.parts.1.clone()).await.unwrap();
+        let caller = person(Client::new(gateway.address(), Credentials::new("key", "secret"), "us-east-1"));
+        let public = document(&[allow("*", "PutObject", "bucket/*")]);
+        caller.may(ask("DELETE /bucket?publicAccessBlock")).await;
+        caller.may(ask("PUT /bucket?policy").source(public)).await;
+
+        // The gateway asks for the body only after it has admitted the upload.
+        let mut upload = runtime::net::TcpStream::connect(gateway.address()).await.unwrap();
+        upload.write_all(b"PUT /bucket//late HTTP/1.1\r\nhost: here\r\ncontent-length: 1\r\nexpect: 100-continue\r\n\r\n").await.unwrap();
+        let mut status = [0; 12];
+        upload.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 100");
+        live.publish(commanded(true, SlashCheck::Checking));
+        assert!(gateway.slash_rule().scan().takes_literal_keys);
+        upload.write_all(b"x").await.unwrap();
+        assert!(!scan_once(&gateway, |scan| !scan.takes_literal_keys).await.is_clean);
+        assert_eq!(cluster.get("bucket", "/late").await.unwrap(), b"x");
+
+        live.publish(commanded(true, SlashCheck::Found("a key".to_owned())));
+        caller.gets(ask("GET /bucket//a"), 400, "keepstone status").await;
+        live.publish(commanded(true, SlashCheck::Passed));
+        caller.gets(ask("GET /bucket//a"), 200, "bytes").await;
+        live.publish(commanded(false, SlashCheck::Checking));
+        caller.gets(ask("GET /bucket//a"), 404, "NoSuchKey").await;
     });
 }

@@ -1,14 +1,14 @@
 //! What MinIO's clients may see and do beyond S3.
 
 use super::*;
+use control::settings::{Behaviour, LiveSettings};
 
 #[test]
 fn minios_requests_get_no_more_than_their_caller_may_have() {
     runtime::process::block_on(async {
         let cluster = Cluster::start().await;
         let mut settings = cluster.parts.0.clone();
-        settings.leniency.like_minio = true;
-        settings.leniency.any_region = true;
+        settings.live = LiveSettings::fixed(Behaviour { like_minio: true, any_region: true, ..crate::cluster::behaviour() });
         let gateway = gateway::Gateway::start(settings, cluster.parts.1.clone()).await.unwrap();
         let mut site = Site::on(cluster).await;
         let client = Client::new(gateway.address(), Credentials::new("key", "secret"), "US").with_timeout(Duration::from_secs(90));

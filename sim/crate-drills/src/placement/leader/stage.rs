@@ -171,7 +171,7 @@ impl Stage {
                     host.clone(),
                     bootstrap.clone(),
                     changes,
-                    ServiceOptions::new(RebuildDelays { drive, zone: drive * 2 }, Default::default()),
+                    ServiceOptions::new(RebuildDelays { drive, zone: drive * 2 }),
                 ));
             }
             hosts.insert(node, host);
