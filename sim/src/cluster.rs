@@ -11,7 +11,7 @@ use crate::canary::{Canary, LyingDisk};
 use crate::plan::{DriveAddress, Knobs, Plan, Shape};
 use crate::{next, tap};
 use jepsen_like::s3::{Client, Credentials};
-use jepsen_like::scenario::{Scenario, SlowHardware};
+use jepsen_like::scenario::{Fault, Scenario, SlowHardware};
 use membership::NodeFiles;
 use node::Node;
 use node_local::config::{ClusterFile, ClusterNode};
@@ -179,6 +179,9 @@ impl Cluster {
             // The judge follows only the failovers that a scenario announces.
             mirror_rules = MirrorRules { auto_failover: chores.auto_failover, single_copy_writes: chores.single_copy_writes };
         }
+        // A hold keeps every group at its version, so only runs without one show that a group waits for its own replicas.
+        let upgrades = scenario.is_some_and(|scenario| scenario.nemeses.iter().any(|nemesis| nemesis.fault == Fault::RollingUpgrade));
+        let hold = (upgrades && matches!(site, Site::Run) && seed.is_multiple_of(2)).then_some(control::level::BASE_LEVEL);
         let mut machines = Vec::new();
         let (mut seats, mut first_settings) = (Vec::new(), Vec::new());
         for index in 0..shape.nodes() {
@@ -194,7 +197,7 @@ impl Cluster {
                 drives::bootstrap(bootstrap.map.cluster, id, &slots).expect("new drives are empty");
             }
             let files = NodeFiles::new(index, founds_with.map(|_| id), founds_with.unwrap_or(0), has_state);
-            let seat = Arc::new(Mutex::new(MachineState { files, mirror_rules, ..MachineState::default() }));
+            let seat = Arc::new(Mutex::new(MachineState { files, hold, mirror_rules, ..MachineState::default() }));
             seats.push(seat.clone());
             let settings = settings::Settings {
                 metrics: node_local::config::MetricsAddress::Address(site.address(index, METRICS_PORT)),
@@ -349,9 +352,11 @@ impl Cluster {
         lock(&self.seats[index]).intercepted = Some((ordinal, interceptor));
     }
 
-    /// A node runs the next program from its next life on.
+    /// A node runs the next program from its next life on, and holds no level.
     pub fn upgrade(&self, index: usize) {
-        lock(&self.seats[index]).upgraded = true;
+        let mut seat = lock(&self.seats[index]);
+        seat.upgraded = true;
+        seat.hold = None;
     }
 
     /// Whether a node's next life runs an earlier program than other nodes do, or will.

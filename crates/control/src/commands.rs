@@ -64,8 +64,7 @@ pub const LEVEL_8: u32 = 8;
 pub const LEVEL_9: u32 = 9;
 /// The level of doubts, and of ids that differ after a snapshot.
 pub const LEVEL_10: u32 = 10;
-/// The level of the cluster's settings and of the audit stream.
-pub const LEVEL_11: u32 = 11;
+pub use crate::feature::LEVEL_11;
 
 /// What changes the root group's state.
 ///

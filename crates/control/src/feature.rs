@@ -8,7 +8,8 @@
 //!
 //! Always holds: a released constant keeps its value.
 
-use crate::commands::LEVEL_11;
+/// The level of the cluster's settings and of the audit stream.
+pub const LEVEL_11: u32 = 11;
 
 /// A replication task records whether a change of tags or a resync has asked for it.
 pub const TASK_CAUSES: u32 = LEVEL_11;

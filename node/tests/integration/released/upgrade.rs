@@ -164,6 +164,11 @@ mod slow {
         binary
     }
 
+    /// Today's binary with the hold that keeps the way back open.
+    fn held_binary() -> String {
+        format!("env {HOLD_VARIABLE}={BASE_LEVEL} keepstone")
+    }
+
     /// The load goes on while the ledger lives.
     fn start_load(clients: [Client; 3]) -> Arc<Mutex<Ledger>> {
         let ledger = Arc::<Mutex<Ledger>>::default();
@@ -194,7 +199,7 @@ mod slow {
             await_pairs(&ledger, 9);
             machines.until(name, &format!("{old} status {CONFIG}"), "all is well");
             machines.until(name, "keepstone status", "all is well");
-            machines.until(name, "keepstone status", &level);
+            machines.until(name, "keepstone status", &format!("\nlevel {BASE_LEVEL}, "));
             machines.until(name, &format!("keepstone node ok-to-stop {id}"), "ok to stop");
             machines.stop(name, "TERM");
             await_pairs(&ledger, 4);
@@ -240,8 +245,8 @@ mod slow {
         let Some(old) = earlier_binary("three nodes") else { return };
         let mut machines = found(&old, &FOUNDERS, 3, "rs(3,3)");
         let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
-        for binary in ["keepstone", old.as_str()] {
-            (1..=3).for_each(|id| restart(&mut machines, &ledger, id, binary));
+        for binary in [held_binary(), old] {
+            (1..=3).for_each(|id| restart(&mut machines, &ledger, id, &binary));
             machines.until("a1", &format!("{binary} status {CONFIG}"), "all is well");
             assert_kept(&machines.client("b1"), &ledger);
         }
@@ -257,10 +262,10 @@ mod slow {
         std::fs::write(machines.path("a1", "etc/keepstone/store.toml"), DECLARATION.replace("URL", &webhook.url)).unwrap();
         let apply = format!("env APP_SECRET=a-long-enough-secret keepstone apply /etc/keepstone/store.toml {CONFIG}");
         machines.until("a1", "keepstone status", "all is well");
-        restart(&mut machines, &ledger, 6, "keepstone");
+        restart(&mut machines, &ledger, 6, &held_binary());
         machines.until("a1", &format!("{apply} --dry-run"), "this makes 4 changes");
         machines.run("a1", &apply);
-        (1..=5).for_each(|id| restart(&mut machines, &ledger, id, "keepstone"));
+        (1..=5).for_each(|id| restart(&mut machines, &ledger, id, &held_binary()));
         machines.run("a1", "keepstone partition split 1 --wait 3m");
 
         (1..=6).for_each(|id| restart(&mut machines, &ledger, id, &old));
@@ -300,9 +305,10 @@ mod slow {
     #[test]
     fn one_node_goes_back_from_a_rolling_upgrade_even_after_a_restore() {
         let Some(old) = earlier_binary("one node") else { return };
-        let status = format!("\nlevel {LEVEL}\n");
+        let status = format!("\nlevel {BASE_LEVEL}");
         let earlier = old.as_str();
-        let upgraded = "keepstone";
+        let held = held_binary();
+        let upgraded = held.as_str();
         // The second store is founded by today's binary, and loses its metadata.
         for (lives, is_restored) in [(vec![earlier, upgraded, earlier, upgraded], false), (vec![upgraded, earlier], true)] {
             let mut machines = Machines::new();
@@ -310,7 +316,7 @@ mod slow {
             let mut ledger = Arc::<Mutex<Ledger>>::default();
             for (binary, life) in lives.into_iter().zip(0_u64..) {
                 // `Machines` adds the ports only to a line that begins with today's binary.
-                let ports = if binary == upgraded { String::new() } else { format!("--listen {port} --metrics off") };
+                let ports = format!("--listen {port} --metrics off");
                 let up = format!("{binary} up --data /data --access-key {ACCESS_KEY} --secret-key {SECRET_KEY} {ports}");
                 machines.serve("a1", &up);
                 machines.until("a1", &format!("{binary} status --data /data"), &status);
