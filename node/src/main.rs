@@ -134,7 +134,7 @@ enum Command {
     /// Create, list and rotate the keys of server-side encryption. `export` prints the store secret, which backups need
     #[command(subcommand)]
     EncryptionKey(data_management::encryption_key::EncryptionKeyCommand),
-    /// Add, list and remove the webhooks that buckets send events to
+    /// Add, list and remove the webhooks that get the events of buckets, or the audit stream
     #[command(subcommand)]
     Webhook(data_management::webhook::WebhookCommand),
     /// Show or set when unfinished multipart uploads are aborted

@@ -1,4 +1,5 @@
-//! A target of events: a row of the root group's directory, named `ACCOUNT/NAME`.
+//! A target of events: a row of the root group's directory, named `ACCOUNT/NAME`. A target of audit records has a table of its own, so
+//! no bucket can name it.
 //!
 //! Always holds: user, password, path, query and token are stored only encrypted, under a key derived from the store secret.
 
@@ -42,6 +43,25 @@ pub struct Target {
 impl control::Row for Target {
     const TABLE: &'static str = "target";
     const ROWS_MAX: usize = 100;
+}
+
+/// A webhook to which every node posts its audit records. The order of the fields is a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AuditTarget {
+    pub target: Target,
+    /// When it was first added, in milliseconds since 1970. This tells it from a removed one of the same name.
+    pub added_ms: u64,
+    /// Most records of one post.
+    pub batch_size: u16,
+}
+
+impl control::Row for AuditTarget {
+    const TABLE: &'static str = "audit-target";
+    const ROWS_MAX: usize = 8;
+}
+
+impl AuditTarget {
+    pub const BATCH_SIZE_MAX: u16 = 1000;
 }
 
 impl Target {
@@ -103,9 +123,18 @@ pub struct Poster {
 impl Poster {
     /// Fails unless the target answers 2xx in time.
     pub async fn post(&mut self, json: &str) -> io::Result<()> {
-        let mut headers = vec![("content-type", "application/json")];
+        self.post_as("application/json", json).await
+    }
+
+    /// The same for JSON objects that each have one line.
+    pub async fn post_lines(&mut self, lines: &[String]) -> io::Result<()> {
+        self.post_as("application/x-ndjson", &(lines.join("\n") + "\n")).await
+    }
+
+    async fn post_as(&mut self, content_type: &str, body: &str) -> io::Result<()> {
+        let mut headers = vec![("content-type", content_type)];
         headers.extend(self.authorization.as_deref().map(|value| ("authorization", value)));
-        self.client.post(&headers, json, POST_WAIT).await
+        self.client.post(&headers, body, POST_WAIT).await
     }
 }
 
@@ -121,6 +150,8 @@ mod tests {
     fn the_stored_bytes_do_not_change() {
         let target = Target { host: "h".into(), nonce: [7; 12], webhook: vec![9] };
         assert_eq!(hex::encode(wire::encode(&target)), "0101680707070707070707070707070109");
+        let audit = AuditTarget { target, added_ms: 300, batch_size: 5 };
+        assert_eq!(hex::encode(wire::encode(&audit)), "0101680707070707070707070707070109ac0205");
         let webhook = Webhook { url: "u".into(), token: Some("t".into()), trusted: None };
         assert_eq!(hex::encode(wire::encode(&webhook)), "01017501017400");
     }

@@ -68,7 +68,7 @@ pub use scrubs::DriveScrub;
 pub use set_aside::SetAsideObjects;
 pub use settings::{SettingsChange, ShownSetting};
 pub use sign_ons::{ListedSignOn, SignOnSettings};
-pub use targets::{ListedTarget, TargetQueue};
+pub use targets::{ListedAuditTarget, ListedTarget, TargetQueue};
 pub use tenants::QuotaTarget;
 pub use users::ListedUser;
 

@@ -199,6 +199,7 @@ impl Roles {
         launch.replace_drives(&view, &repairer);
         let keys = SecretKeys::new(&settings.secrets.store, member.map.cluster);
         launch.renew_keys(&reporter, &keys);
+        launch.deliver_audit(&keys);
         launch.guard_copies(view, &keys);
         launch.copy_metadata(&reporter, &keys, &progress_watch, copies_deferral, repairer.record_check().clone(), member.is_new_cluster);
         launch.confirm_founding(std::mem::take(&mut member.mounted));

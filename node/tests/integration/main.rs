@@ -10,6 +10,7 @@ mod admin;
 mod adoption;
 mod apply;
 mod audit;
+mod audit_webhook;
 mod backups;
 mod bucket_settings;
 mod clocks;

@@ -4,9 +4,7 @@
 //! page that passes numbers which were written and cannot be read has a gap for them.
 
 use std::ops::Range;
-use std::sync::Arc;
 
-use runtime::disk::Disk;
 use runtime::time::wall_ms;
 
 use super::frame::AuditFrame;
@@ -43,9 +41,9 @@ struct PageScan {
     cost: usize,
 }
 
-/// `progress` must have been taken before this call, so that the files have all that it tells of.
-pub(super) async fn read_page(disks: &[Arc<dyn Disk>], query: &AuditQuery, progress: RingProgress) -> AuditPage {
-    let mut files = RingFile::all_of(&AuditFolder::list_all(disks).await, query.ring);
+/// `progress` must have been taken before `folders` were listed, so that the files have all that it tells of.
+pub(super) async fn read_page(folders: &[AuditFolder], query: &AuditQuery, progress: RingProgress) -> AuditPage {
+    let mut files = RingFile::all_of(folders, query.ring);
     files.retain(|file| file.name.first < progress.end);
     let page = AuditPage {
         next: query.cursor.unwrap_or(if query.newest_first { progress.end } else { 0 }),

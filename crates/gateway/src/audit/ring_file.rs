@@ -158,7 +158,11 @@ impl RingFile {
     }
 }
 
-async fn run<T: Send + 'static>(disk: &Arc<dyn Disk>, work: impl FnOnce() -> disk::Result<T> + Send + 'static) -> disk::Result<T> {
+/// Runs `work` on a thread of the drive, and gives up if the drive stands still.
+pub(super) async fn run<T: Send + 'static>(
+    disk: &Arc<dyn Disk>,
+    work: impl FnOnce() -> disk::Result<T> + Send + 'static,
+) -> disk::Result<T> {
     let outcome = disk::unless_stalled(disk, disk::run_if_awaited(disk, work)).await;
     outcome.unwrap_or_else(|| Err(disk::Error::Closed { drive: disk.label().to_owned(), reason: "it does not answer".to_owned() }))
 }
@@ -169,7 +173,7 @@ fn write(disk: &dyn Disk, path: &str, how: Open, offset: u64, bytes: &[u8]) -> d
     file.sync()
 }
 
-fn check_room(disk: &dyn Disk) -> disk::Result<()> {
+pub(super) fn check_room(disk: &dyn Disk) -> disk::Result<()> {
     if takes_syncs(disk.space()?) { Ok(()) } else { Err(disk::Error::Full { drive: disk.label().to_owned() }) }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Always holds: only [`AuditStream::run`] writes. Readers and a stop ask it for a round and wait, so giving up loses nothing.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use super::queue::{AuditQueue, WriteRound};
 use super::reader::read_page;
 use super::record::AuditRecord;
 use super::ring::AuditRing;
+use super::ring_file::AuditFolder;
 use super::settings::{AuditMode, AuditSettings};
 use super::writer::{AuditWriter, RingProgress};
 
@@ -40,6 +42,7 @@ pub struct AuditStream {
     /// `None` until the first round has ended.
     written: watch::Sender<Option<WrittenRound>>,
     readers: Semaphore,
+    failed_posts: AtomicU64,
 }
 
 #[derive(Clone, Copy)]
@@ -56,9 +59,9 @@ impl Recording {
 }
 
 #[derive(Clone)]
-struct WrittenRound {
+pub(super) struct WrittenRound {
     ticket: u64,
-    rings: [RingProgress; 3],
+    pub rings: [RingProgress; 3],
 }
 
 impl AuditStream {
@@ -72,6 +75,7 @@ impl AuditStream {
             queue: AuditQueue::default(),
             written: watch::channel(None).0,
             readers: Semaphore::new(READERS_MAX),
+            failed_posts: AtomicU64::new(0),
         }
     }
 
@@ -151,7 +155,8 @@ impl AuditStream {
             progress.gaps.extend(off_since_ms.map(|since_ms| AuditGap::between(since_ms, wall_ms(), GapCause::Off)));
             let _turn = self.readers.acquire().await.expect("the semaphore is never closed");
             let mode = self.mode();
-            AuditPage { mode, ..read_page(&self.open_disks(), query, progress).await }
+            let folders = AuditFolder::list_all(&self.open_disks()).await;
+            AuditPage { mode, ..read_page(&folders, query, progress).await }
         };
         timeout(READ_WAIT, read).await.map_err(|_| "its audit records cannot be read now: a drive is slow, or has many readers".to_owned())
     }
@@ -166,6 +171,20 @@ impl AuditStream {
         self.queue.dropped()
     }
 
+    /// The posts to audit webhooks that have failed in this run.
+    pub fn failed_posts(&self) -> u64 {
+        self.failed_posts.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_failed_post(&self) {
+        self.failed_posts.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Shows the last round, and wakes after each.
+    pub(super) fn rounds(&self) -> watch::Receiver<Option<WrittenRound>> {
+        self.written.subscribe()
+    }
+
     /// Waits for the end of a round that has at least this ticket.
     async fn round(&self, ticket: u64) -> WrittenRound {
         let mut rounds = self.written.subscribe();
@@ -177,7 +196,7 @@ impl AuditStream {
         self.recording.lock().expect("nothing panics under this lock")
     }
 
-    fn open_disks(&self) -> Vec<Arc<dyn Disk>> {
+    pub(super) fn open_disks(&self) -> Vec<Arc<dyn Disk>> {
         (self.disks)().into_iter().filter(|disk| disk.closed().is_none()).collect()
     }
 }

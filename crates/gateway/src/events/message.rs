@@ -3,10 +3,9 @@
 use metadata::events::{Event, EventKind};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
-use time::OffsetDateTime;
-use time::macros::format_description;
 
 use super::minio;
+use crate::values::message_time::shown_time;
 use crate::values::version;
 
 /// S3 encodes keys as a form does, but keeps the slash.
@@ -70,9 +69,4 @@ pub(crate) fn of_test(bucket: &str, request_id: &str, now_ms: u64) -> String {
     let time = shown_time(now_ms);
     json!({ "Service": "Amazon S3", "Event": "s3:TestEvent", "Time": time, "Bucket": bucket, "RequestId": request_id, "HostId": "" })
         .to_string()
-}
-
-fn shown_time(ms: u64) -> String {
-    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    at.format(format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z")).unwrap_or_default()
 }

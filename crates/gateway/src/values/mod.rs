@@ -4,6 +4,7 @@ pub(crate) mod class;
 pub(crate) mod conditions;
 pub(crate) mod encoded_words;
 pub(crate) mod lock;
+pub(crate) mod message_time;
 pub(crate) mod range;
 pub(crate) mod revision;
 pub(crate) mod text;

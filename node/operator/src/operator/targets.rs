@@ -1,11 +1,12 @@
-//! The operator's commands for targets: the webhooks that buckets may send their events to. A webhook is encrypted in this process.
+//! The operator's commands for targets: the webhooks that buckets may send their events to, and those of the audit stream.
+//! A webhook is encrypted in this process.
 
 use super::{Error, Operator};
 use access::AccountId;
-use control::{Directory, Edit};
-use keys::event_target::{Target, Webhook};
+use control::{Directory, Edit, feature};
+use keys::event_target::{AuditTarget, Target, Webhook};
 use metadata::{Partitions, Visit, Walks};
-use runtime::time::Instant;
+use runtime::time::{Instant, wall_ms};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -16,6 +17,15 @@ pub struct ListedTarget {
     pub arn: String,
     /// Scheme, host and port.
     pub host: String,
+}
+
+/// What may be shown of a target of audit records.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ListedAuditTarget {
+    pub name: String,
+    /// Scheme, host and port.
+    pub host: String,
+    pub batch_size: u16,
 }
 
 /// The events that wait for one target, in all partitions.
@@ -38,11 +48,7 @@ impl Operator {
         replace: bool,
         deadline: Instant,
     ) -> Result<String, Error> {
-        if !access::is_valid_name(name) {
-            return Err(Error::Invalid("a webhook's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
-        }
-        self.check_store_secret(deadline).await?;
-        let target = Target::new(webhook, &self.secret_keys).map_err(|error| Error::Invalid(error.to_string()))?;
+        let target = self.seal_target(name, webhook, deadline).await?;
         let (row, region) = (Target::row_name(account, name), self.founding(deadline).await?.region);
         let put = |directory: &Directory, edit: &mut Edit| {
             if directory.account(account).is_none() {
@@ -97,5 +103,70 @@ impl Operator {
             Ok(())
         };
         self.control.edit(deadline, remove).await
+    }
+
+    /// Stores a target to which every node posts its audit records, `batch_size` at a time. It fails as [`add_target`](Self::add_target)
+    /// does, and below its level. A replaced target goes on where the former one stood.
+    #[runtime::boxed]
+    pub async fn add_audit_target(
+        &self,
+        name: &str,
+        webhook: &Webhook,
+        batch_size: u16,
+        replace: bool,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        if !(1..=AuditTarget::BATCH_SIZE_MAX).contains(&batch_size) {
+            return Err(Error::Invalid(format!("a batch has 1 to {} records", AuditTarget::BATCH_SIZE_MAX)));
+        }
+        let target = self.seal_target(name, webhook, deadline).await?;
+        self.control.require_level_of(feature::AUDIT_WEBHOOKS, deadline).await?;
+        let put = |directory: &Directory, edit: &mut Edit| {
+            let present = directory.get::<AuditTarget>(name);
+            if let Some(present) = &present {
+                let plain = |target: &Target| target.webhook(&self.secret_keys).ok();
+                if present.batch_size == batch_size && plain(&present.target) == plain(&target) {
+                    return Ok(());
+                }
+                if !replace {
+                    return Err(control::Error::Refused(format!("the audit webhook {name} exists: give --replace to change it")));
+                }
+            }
+            let added_ms = present.map_or_else(wall_ms, |present| present.added_ms);
+            edit.put(name, &AuditTarget { target: target.clone(), added_ms, batch_size });
+            Ok(())
+        };
+        Ok(self.control.edit(deadline, put).await?)
+    }
+
+    /// The targets of audit records.
+    #[runtime::boxed]
+    pub async fn audit_targets(&self, deadline: Instant) -> Result<Vec<ListedAuditTarget>, control::Error> {
+        let rows = self.control.directory_now(deadline).await?.all::<AuditTarget>();
+        Ok(rows
+            .into_iter()
+            .map(|(name, row)| ListedAuditTarget { name, host: row.target.host.clone(), batch_size: row.batch_size })
+            .collect())
+    }
+
+    /// Removes a target of audit records. Refused if there is none of this name.
+    #[runtime::boxed]
+    pub async fn remove_audit_target(&self, name: &str, deadline: Instant) -> Result<(), control::Error> {
+        let remove = |directory: &Directory, edit: &mut Edit| {
+            if directory.get::<AuditTarget>(name).is_none() {
+                return Err(control::Error::Refused(format!("there is no audit webhook {name:?}: see `keepstone webhook list --audit`")));
+            }
+            edit.remove::<AuditTarget>(name);
+            Ok(())
+        };
+        self.control.edit(deadline, remove).await
+    }
+
+    async fn seal_target(&self, name: &str, webhook: &Webhook, deadline: Instant) -> Result<Target, Error> {
+        if !access::is_valid_name(name) {
+            return Err(Error::Invalid("a webhook's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
+        }
+        self.check_store_secret(deadline).await?;
+        Target::new(webhook, &self.secret_keys).map_err(|error| Error::Invalid(error.to_string()))
     }
 }

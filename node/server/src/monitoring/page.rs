@@ -160,6 +160,8 @@ impl Source {
         page.counter("syncs", "Syncs of files and folders", runtime::disk::syncs());
         let dropped = self.reporter.audit().map_or(0, gateway::audit::AuditStream::dropped);
         page.counter("audit_records_dropped", "Audit records that found the queue full, or no drive", dropped);
+        let failed = self.reporter.audit().map_or(0, gateway::audit::AuditStream::failed_posts);
+        page.counter("audit_posts_failed", "Posts to audit webhooks that failed, and are tried again", failed);
         if let (Some(host), Some(storage)) = (self.host.upgrade(), self.storage.upgrade()) {
             let HeldBytes { bodies, requests, shards, inboxes } = HeldBytes::now(&self.ready, &self.view.rpc, &host, &storage);
             let rooms = [("bodies", bodies), ("requests", requests), ("shards", shards), ("inboxes", inboxes)];

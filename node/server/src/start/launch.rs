@@ -19,7 +19,7 @@ use crate::splitting::Splitter;
 use control::partitions::SplitDesk;
 use control::settings::{LiveSettings, SettingsInForce};
 use control::{Bootstrap, DeletionDeferral, Heartbeat};
-use gateway::audit::{AuditSettings, AuditStream};
+use gateway::audit::{AuditDelivery, AuditSettings, AuditStream};
 use keys::secret_keys::SecretKeys;
 use metadata::Walks;
 use node_backup::{BackupClient, CopyKeeper};
@@ -146,6 +146,13 @@ impl<'a> Launch<'a> {
     pub(super) fn write_audit(&self) -> Task<()> {
         let audit = self.audit.clone();
         self.job("write-audit").spawn_vital(async move { audit.run().await })
+    }
+
+    /// Posts the audit stream to its webhooks.
+    pub(super) fn deliver_audit(&mut self, keys: &SecretKeys) {
+        let delivery = AuditDelivery { stream: self.audit.clone(), control: self.control(), keys: keys.clone(), node: self.settings.node };
+        let job = self.job("deliver-audit");
+        self.tasks.push(task::spawn(job.clone().keep(move || delivery.clone().run(job.clone()))));
     }
 
     /// Compares the notes `reached` with the groups, and keeps them current.

@@ -18,6 +18,11 @@ pub(crate) struct AuditFlags {
 }
 
 impl AuditFlags {
+    /// Records all requests, as MinIO does, unless the flag says otherwise.
+    pub(crate) fn default_to_all(&mut self) {
+        self.audit.get_or_insert(AuditMode::All);
+    }
+
     pub(crate) fn settings(&self) -> AuditSettings {
         AuditSettings {
             mode: self.audit.unwrap_or_default(),

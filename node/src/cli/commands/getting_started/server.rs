@@ -75,6 +75,10 @@ pub(crate) async fn run(mut server: Server) -> Result<(), Failure> {
     server.find_certificate();
     let asked_parity = environment.take(&[parity::VARIABLE], parity::parse)?;
     let webhooks = webhooks::take(&mut environment)?;
+    let audit_webhooks = webhooks::take_audit(&mut environment)?;
+    if !audit_webhooks.is_empty() {
+        server.flags.audit.default_to_all();
+    }
     environment.judge_rest(server.flags.tls.is_on())?;
     server.settle_region(&data);
     let (admin, admin_notice_ip) = server.admin_port();
@@ -104,6 +108,8 @@ pub(crate) async fn run(mut server: Server) -> Result<(), Failure> {
         flags: server.flags,
     };
     let mut running = store.start().await?;
+    // Clients are not let in yet.
+    webhooks::store_audit(&data, running.node.control(), &audit_webhooks).await?;
     folders::finish_buckets(&data, &empty_folders, running.node.control()).await?;
     let shortfall = match is_new {
         true => parity::judge_new(&running.bootstrap, asked_parity, named.len()),

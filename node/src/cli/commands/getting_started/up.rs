@@ -92,7 +92,7 @@ pub(crate) struct ServeFlags {
     #[command(flatten)]
     mirror: MirrorFlags,
     #[command(flatten)]
-    audit: AuditFlags,
+    pub audit: AuditFlags,
     #[command(flatten)]
     websites: WebsiteFlags,
     /// Where others reach S3, for the links that the console shares. Default: the address of the S3 endpoint

@@ -16,14 +16,17 @@ const FILE: &str = "MINIO_CONFIG_ENV_FILE";
 const KEYS: [[&str; 2]; 2] = [["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"], ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"]];
 /// The mounted secrets from which MinIO's image takes the keys without being told.
 const KEY_SECRETS: [&str; 2] = ["access_key", "secret_key"];
+/// The variables of an audit webhook that cannot be ignored. The others tune MinIO's queue, or belong to a webhook that is off.
+const AUDIT_TRANSPORT: [&str; 2] = ["AUDIT_WEBHOOK_CLIENT_", "AUDIT_WEBHOOK_PROXY"];
 /// How the names of variables begin that ask for protection, and what Keepstone has for that.
-const PROTECTIONS: [(&[&str], &str); 5] = [
+const PROTECTIONS: [(&[&str], &str); 6] = [
     (
         &["KMS_", "SSE_"],
         "asks for encryption. Declare `encryption = true` for each bucket, with --apply. For Vault, see `keepstone encryption-key`",
     ),
     (&["POLICY_PLUGIN_", "POLICY_OPA_", "IAM_OPA_"], "has another service authorise requests. Use `keepstone policy`"),
-    (&["AUDIT_"], "asks for an audit trail. Use the access logs of buckets, and the audit log on stderr"),
+    (&AUDIT_TRANSPORT, "asks for a client certificate or a proxy, which audit webhooks lack. Use MINIO_AUDIT_WEBHOOK_AUTH_TOKEN"),
+    (&["AUDIT_"], "sends an audit trail by other means than a webhook. Use MINIO_AUDIT_WEBHOOK_ENABLE and MINIO_AUDIT_WEBHOOK_ENDPOINT"),
     (&["WORM"], "forbids changes of objects. Use Object Lock"),
     (&["CONFIG"], "names a file that may hold keys or ask for encryption. Set its variables directly"),
 ];
@@ -148,6 +151,7 @@ fn unmet(name: &str, value: &str, has_tls: bool) -> Option<&'static str> {
         "SCHEME" => (value.eq_ignore_ascii_case("https") && !has_tls).then_some("asks for TLS. Add --certs-dir or --tls"),
         "KMS_SECRET_KEY_FILE" | "CONFIG_ENV_FILE" if find_file(value).is_none() => None,
         _ if switch == Some(false) => None,
+        name if name.starts_with("AUDIT_WEBHOOK_") && !AUDIT_TRANSPORT.iter().any(|start| name.starts_with(start)) => None,
         name => PROTECTIONS.iter().find(|(starts, _)| starts.iter().any(|start| name.starts_with(start))).map(|(_, what)| *what),
     }
 }
@@ -207,6 +211,13 @@ mod tests {
         assert_eq!(environment.take(&["MINIO_A"], |value| Ok(value.to_owned())), Ok(Some("/f\u{fffd}r".to_owned())));
         assert_eq!(environment.take(&["MINIO_B"], |value| Ok(value.len())), Ok(Some(1)));
         assert_eq!(environment.judge_rest(false), Ok(()));
+    }
+
+    #[test]
+    fn of_the_audit_variables_only_kafka_client_certificates_and_proxies_stop_the_start() {
+        let stops = |name: &str| unmet(&format!("MINIO_AUDIT_{name}"), "value", false).is_some();
+        assert_eq!(["KAFKA_BROKERS", "WEBHOOK_CLIENT_CERT", "WEBHOOK_CLIENT_KEY_a", "WEBHOOK_PROXY"].map(stops), [true; 4]);
+        assert_eq!(["WEBHOOK_QUEUE_DIR", "WEBHOOK_QUEUE_SIZE_a", "WEBHOOK_ENDPOINT"].map(stops), [false; 3]);
     }
 
     #[test]
