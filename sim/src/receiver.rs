@@ -99,7 +99,9 @@ impl State {
     fn decide(&mut self, head: &str, body: String) -> Fate {
         let at_once = |status| Fate::Answer { status, after: Duration::ZERO };
         let path = head.strip_prefix("POST ").and_then(|rest| rest.split(' ').next()).unwrap_or_default();
-        if header(head, "authorization") != format!("Bearer {}", token(path)) || header(head, "content-type") != "application/json" {
+        // A batch of audit records has one on each line.
+        let content_type = if body.ends_with('\n') { "application/x-ndjson" } else { "application/json" };
+        if header(head, "authorization") != format!("Bearer {}", token(path)) || header(head, "content-type") != content_type {
             self.wrong.push(format!("a post lacks its target's path, token or type: {head:?}"));
         }
         let Some(target) = self.open.get(path).cloned() else { return at_once(503) };

@@ -39,6 +39,7 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         | Drill::Repair
         | Drill::Root => crate_drills::carry_out(drill, seed, random).await,
         Drill::Store => check("store-as-promised", cluster::store::run(seed, random).await),
+        Drill::Audit => check("changes-are-recorded", cluster::audit::run(seed, random).await),
         Drill::Costs => check("costs-in-bounds", cluster::costs::run(seed, random).await),
         Drill::Steps => check("same-as-in-some-order", cluster::steps::run(seed, random).await),
         Drill::Flaky => check("upkeep-bears-failed-calls", cluster::flaky::run(seed, random).await),

@@ -114,6 +114,8 @@ pub enum Drill {
     Pinned,
     /// A store of level 9 is started with this release
     Rise,
+    /// The audit stream and its webhook, through kills, drives that fail, and a receiver that refuses
+    Audit,
 }
 
 impl Drill {
@@ -123,7 +125,7 @@ impl Drill {
         match self {
             S3 | Rights | SlotAges | GarbageHolds | NewerCopy | FullDisk | Pinned => 1,
             Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit | Unwritable | HiddenQuota | NoSpace | BadBlock
-            | Rise => 2,
+            | Rise | Audit => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
             Disaster | Rollback | Group | Costs | Repair | Shapes | Handover | SmallLife => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,

@@ -1,5 +1,6 @@
 //! The drills of a whole cluster, and [`Store`]: the small cluster that a drill founds for itself.
 
+pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod bad_block;
 pub(crate) mod clock;

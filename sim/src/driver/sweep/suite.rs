@@ -13,6 +13,8 @@ const DRILL_SEED: u64 = 1;
 const HANDOVER_SEEDS: u64 = HANDOVER_VICTIMS * HANDOVER_OPERATIONS;
 /// The further trials of the drill `rise` in the quick suite: a zone is absent, and the power fails.
 const QUICK_RISE_SEEDS: [u64; 2] = [2, 3];
+/// The further trials of the drill `audit`: tiny rings, and no faults.
+const AUDIT_SEEDS: [u64; 2] = [2, 3];
 /// Under this seed, the drill `failover` upgrades a paused mirror.
 const PAUSED_RISE_SEED: u64 = 2;
 
@@ -48,7 +50,8 @@ impl Suite {
         let stories = (1..=SMALL_LIFE_STORIES).filter(|seed| *seed != DRILL_SEED);
         let stories = stories.map(|seed| NextRun::Fixed(Purpose::Drill, Source::Drill { drill: Drill::SmallLife, seed }));
         let rises = self.further_rises().into_iter().map(|source| NextRun::Fixed(Purpose::Drill, source));
-        Ok(seeds.chain(mixes).chain(again).chain(drills).chain(stories).chain(rises).chain(cuts).collect())
+        let audits = AUDIT_SEEDS.map(|seed| NextRun::Fixed(Purpose::Drill, Source::Drill { drill: Drill::Audit, seed }));
+        Ok(seeds.chain(mixes).chain(again).chain(drills).chain(stories).chain(rises).chain(audits).chain(cuts).collect())
     }
 
     /// The trials of the rise to the base level that [`DRILL_SEED`] does not choose.
@@ -86,7 +89,8 @@ mod tests {
         let count = |purpose| full.iter().filter(|run| run.purpose() == purpose).count();
         let seeds = all.len() + scenarios::swarm_seeds().unwrap().len();
         // The paused mirror makes up for the first seed of `rise`, which is counted among the variants.
-        let drills = Drill::value_variants().len() + (HANDOVER_SEEDS - 1 + SMALL_LIFE_STORIES - 1 + RISE_TRIALS) as usize;
+        let drills =
+            Drill::value_variants().len() + AUDIT_SEEDS.len() + (HANDOVER_SEEDS - 1 + SMALL_LIFE_STORIES - 1 + RISE_TRIALS) as usize;
         assert_eq!([Purpose::Seed, Purpose::Again, Purpose::Drill].map(count), [seeds, 1, drills]);
         assert!(quick.len() < full.len() && quick.iter().all(|run| full.contains(run)));
     }
