@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 const BUCKET: &str = "full";
 /// What the drives' logs and states take at first, nearly three times.
-const SIZE: &str = "768m";
+pub(crate) const SIZE: &str = "768m";
 /// For what follows within seconds on a quiet machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -61,7 +61,7 @@ impl Mount {
     }
 
     /// From now on there is no space.
-    fn fill(&mut self) {
+    pub(crate) fn fill(&mut self) {
         let mut filler = OpenOptions::new().append(true).create(true).open(self.filler()).unwrap();
         let mut take = move || {
             for bytes in [1 << 20, 4096] {
@@ -80,7 +80,7 @@ impl Mount {
         self.tenant = Some(Tenant { leaves, thread });
     }
 
-    fn free(&mut self) {
+    pub(crate) fn free(&mut self) {
         let Tenant { leaves, thread } = self.tenant.take().unwrap();
         leaves.store(true, Ordering::Relaxed);
         thread.join().unwrap();

@@ -213,6 +213,53 @@ fn digests(folder: &Path) -> BTreeMap<PathBuf, String> {
 
 mod slow {
     use super::*;
+    use crate::full::{Mount, SIZE};
+    use crate::released::features::hold_remote;
+
+    /// Unpacked files have holes where the release had reserved space for its logs and states.
+    fn fill_holes(folder: &Path) {
+        for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            if path.is_dir() {
+                fill_holes(&path);
+            } else {
+                fs::write(&path, fs::read(&path).unwrap()).unwrap();
+            }
+        }
+    }
+
+    /// The operator of a full store must be able to delete objects, and so the rise must need no free space.
+    fn rise_on_full_drives(name: &str) {
+        let Some(mut mount) = Mount::new(SIZE) else { return };
+        let release = release_named(name);
+        hold_remote(&release);
+        archive::unpack(&release.join(STORE), mount.folder.path());
+        let data = mount.folder.path().join("data");
+        fill_holes(&data);
+        mount.fill();
+
+        let mut want = ExpectedContent::read(&release.join("want.json"));
+        let up = start_risen(&data);
+        block_on(want.delete_object(&up.client(), "plain", "sizes/1"));
+        nothing_wrong(&release, &block_on(want.check(&up.client())));
+
+        // The drives may have had no room for their notes of the rise.
+        up.kill();
+        let up = start_risen(&data);
+        nothing_wrong(&release, &block_on(want.check(&up.client())));
+        mount.free();
+        status::assert_no_doubt(|| status_of(&data, &["--json"]).stdout);
+    }
+
+    #[test]
+    fn a_store_of_level_8_rises_on_full_drives_and_then_reads_and_deletes() {
+        rise_on_full_drives("2e20483");
+    }
+
+    /// That release kept neither a spare log segment nor a reserve.
+    #[test]
+    fn a_store_of_the_first_release_rises_on_full_drives_and_then_reads_and_deletes() {
+        rise_on_full_drives("32541a8");
+    }
 
     #[test]
     fn three_zones_finish_a_rise_in_which_all_nodes_were_killed() {
