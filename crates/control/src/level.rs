@@ -1,7 +1,6 @@
 //! The cluster's level: what every node is known to enforce. `docs/internals/levels.md` lists what each level adds.
 //!
-//! Before code stores or sends what an older release would misread, it passes a [feature gate](crate::feature). The gateway maps the error
-//! of [`require_level_of`](crate::Client::require_level_of) with `error::of_level`, and an `Operator` with `?`.
+//! Before code stores or sends what an older release would misread, it passes a [feature gate](crate::feature).
 //!
 //! Every store rises to the [base level](BASE_LEVEL) before it serves. `level/base.rs` says what code may assume because of that.
 //!

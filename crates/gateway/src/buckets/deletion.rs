@@ -78,8 +78,6 @@ impl Steps {
                     "The bucket may only look empty after a restore. An operator must run `keepstone recover --finish` first"
                 ))
             }
-            // A node runs the previous release, in which uploads prevent the deletion of their bucket.
-            Err(metadata::Error::Malformed(_)) => Ok(false),
             Err(error) => Err(error::of_metadata(error)),
         }
     }

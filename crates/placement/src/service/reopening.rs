@@ -29,8 +29,6 @@ const COUNTS: Duration = Duration::from_hours(1);
 const REMEMBERED_MAX: usize = 4096;
 /// A volume whose slots are not reopened by then is sealed again.
 const REOPENED_WITHIN: Duration = Duration::from_secs(60);
-/// While not all replicas of the root group know the command, it is tried again after this long.
-const UNKNOWN_FOR: Duration = Duration::from_secs(60);
 
 /// The leader's soft state about sealed volumes.
 #[derive(Default)]
@@ -46,8 +44,6 @@ pub(crate) struct ReopenState {
     reopened: BTreeMap<VolumeId, (Instant, u32)>,
     /// Volumes that are not looked at until then.
     aside: BTreeMap<VolumeId, Instant>,
-    /// Nothing can be reopened until then.
-    unknown_until: Option<Instant>,
     /// Volumes whose slots are being reopened, and since when that is noticed.
     under_way: BTreeMap<VolumeId, Instant>,
     /// What candidates turned out to be for. Otherwise those of other classes would hide the rest.
@@ -209,8 +205,7 @@ impl RootLeader {
         let (cluster, wanted) = (self.cluster()?, VolumeUse { class, retired: None });
         let map = &cluster.class(class).bootstrap.map;
         let (candidates, barred) = self.with_gone(|state, _, gone| {
-            let State { volumes, reopening, .. } = &mut *state;
-            if volumes.sealed == 0 || reopening.unknown_until.is_some_and(|until| now() < until) {
+            if state.volumes.sealed == 0 {
                 return Ok((Vec::new(), BTreeSet::new()));
             }
             let unusable = unusable.unwrap_or_else(|| state.unusable(map));
@@ -269,11 +264,6 @@ impl RootLeader {
                 Err(Error::Refused(why)) => {
                     tracing::debug!(%id, why, "a volume stays sealed");
                     self.state().reopening.set_aside(id, now(), ASIDE);
-                }
-                // Some replica of the root group runs an older program.
-                Err(Error::Malformed(_)) => {
-                    self.state().reopening.unknown_until = Some(now() + UNKNOWN_FOR);
-                    return Ok(None);
                 }
                 Err(error) => {
                     // It may have been reopened all the same.

@@ -62,7 +62,6 @@ impl Identity {
         let mut secret = [0; 32];
         hex::decode_to_slice(self.secret.trim_matches(runtime::text::is_blank), &mut secret)
             .map_err(|_| Error::Credentials("the store's secret must be 64 hex digits".to_string()))?;
-        // Only loopback is used, and a command may meet the process of an older release.
         Ok((settings::cluster_id(&self.id)?, Secrets::undivided(Secret(Arc::from(&secret[..])))))
     }
 }

@@ -78,10 +78,7 @@ async fn reopenings_fail(stage: &mut Stage) -> Verdict {
     stage.settle().await?;
     let kind = if stage.random.random() { "ReopenVolume" } else { "VolumeAndWork" };
     writer_waits(stage, kind).await?;
-    // An older build knows no such command.
-    let (error, pause_s) =
-        if stage.random.random() { (Error::Refused(String::new()), 10.0) } else { (Error::Malformed(String::new()), 60.0) };
-    stage.refuse("ReopenVolume", error);
+    stage.refuse("ReopenVolume", Error::Refused(String::new()));
     for _ in 0..2 {
         let new = stage.offer(WRITER, &[]).await?;
         same("the epoch of a volume in place of a reopened one", new.epoch, Epoch(1))?;
@@ -89,7 +86,7 @@ async fn reopenings_fail(stage: &mut Stage) -> Verdict {
         stage.open(&new).await?;
     }
     same("the tries to reopen a volume", stage.unrig(), 1)?;
-    wait(pause_s).await;
+    wait(10.0).await;
     same("the volume after the pause", stage.offer(WRITER, &[]).await?.id, id)
 }
 
