@@ -149,7 +149,7 @@ impl LoggedRequest {
         let is_verified = self.signer().is_some();
         let ring = |effect: RequestEffect, may_have_happened: bool| effect.ring(audit.mode(), is_verified, may_have_happened);
         // An answer of 5xx does not prove that nothing has changed, nor does the lack of an answer.
-        let is_refusal = |status: Option<u16>| matches!(status, Some(400..500 | 501));
+        let is_refusal = |status: Option<u16>| matches!(status, Some(400..=499 | 501));
         if let Some(batch) = notes.and_then(|notes| notes.batch.get()) {
             let shared = self.record();
             for NotedDeletion { key, version, marker, status, error } in batch.deletions() {
