@@ -34,7 +34,7 @@ export function keys() {
       keyActions(key),
     ],
   });
-  return div("stack", list, small("Each node also accepts the root key in its credentials file, which is not listed here."));
+  return div("stack", list, small("Each node also accepts the root key, which is not listed here."));
 }
 
 /** @param {number} ms 0 for a key from the cluster's first seconds. */

@@ -57,6 +57,11 @@ impl Node {
         self.0.trust(secrets)
     }
 
+    /// The root key on this node.
+    pub fn root_key(&self) -> keys::root_key::RootKey {
+        self.0.root_key()
+    }
+
     /// The map as this node knows it; `None` until the cluster stores one.
     pub fn map_note(&self) -> Option<Arc<MapNote>> {
         self.0.map_note()

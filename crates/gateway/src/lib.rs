@@ -92,6 +92,12 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The root key that the node was started with.
+    pub fn root_pair(&self) -> control::settings::RootPair {
+        let secret_key = String::from_utf8_lossy(&self.secret_key.0).into_owned();
+        control::settings::RootPair { access_key: self.access_key.clone(), secret_key }
+    }
+
     /// Plain HTTP with the default limits, and the behaviour of S3.
     pub fn new(listen: SocketAddr, region: &str, access_key: &str, secret_key: &str) -> Settings {
         Settings {
@@ -222,10 +228,14 @@ impl Gateway {
         if settings.region.is_empty() || settings.region.contains('/') {
             return Err(invalid("the region must not be empty and must have no slash"));
         }
-        let own = identity::Identity::new(&settings.access_key, secret_key);
         let behaviour = settings.live.behaviour();
         Ok(gate::Gate {
-            identities: identity::Identities::new(own, cluster.control.clone(), cluster.secret_keys.clone()),
+            identities: identity::Identities::following(
+                settings.root_pair(),
+                settings.live.clone(),
+                cluster.control.clone(),
+                cluster.secret_keys.clone(),
+            ),
             region: settings.region.clone(),
             hosts: gate::target::Hosts::new(&behaviour.domains),
             presigned_v2: behaviour.presigned_v2,

@@ -10,6 +10,7 @@ pub mod oidc;
 pub mod operators;
 pub mod plain;
 pub mod remotes;
+pub mod root_key;
 pub mod secret_keys;
 // They draw keys, and a simulation build has no entropy outside a simulation.
 #[cfg(test)]

@@ -52,6 +52,11 @@ impl Call {
         &self.state.operator
     }
 
+    pub(crate) async fn is_root_key(&self, access_key: &str) -> Result<bool, Fault> {
+        let stored = self.operator().root_access_key(now() + ANSWER_WAIT).await?;
+        Ok(stored.as_deref().unwrap_or(&self.state.settings.node_key) == access_key)
+    }
+
     pub(crate) fn session(&self) -> &Session {
         self.session.as_ref().expect("the route is not public")
     }

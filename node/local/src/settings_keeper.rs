@@ -7,6 +7,8 @@
 //! Always holds: once the root group has answered a read, the settings count as loaded within [`EDIT_WAIT`], even if it takes no write.
 //! The note has only committed rows.
 
+mod own_root_key;
+
 use crate::map_follower::MapFollower;
 use crate::notes::settings_note::{self, FOLDER_WAIT, NEW_FILES, SettingsNote};
 use crate::notes::versioned_writes::VersionedWrites;
@@ -15,7 +17,8 @@ use control::level::LevelGate;
 use control::settings::{Behaviour, LiveSettings, SettingsInForce, SettingsRow, SettingsTables, SlashCheck, Statement};
 use control::{Directory, Edit, Error, LiveMap, feature};
 use futures::FutureExt;
-use protocol::NodeId;
+use own_root_key::OwnRootKey;
+use protocol::{ClusterId, NodeId};
 use runtime::disk::{self, Disk};
 use runtime::sync::watch;
 use runtime::time::{Backoff, now, sleep, timeout};
@@ -39,6 +42,8 @@ pub struct SettingsKeeper {
     own: Statement,
     /// The same as values, for the unsettled keys.
     own_values: Behaviour,
+    /// `None` states no root key.
+    own_root_key: Option<OwnRootKey>,
     live: LiveSettings,
     /// The newest committed values that the node has seen.
     known_row: SettingsRow,
@@ -61,13 +66,14 @@ struct Decision {
 
 impl SettingsKeeper {
     /// Reads the note on `drives` and in the state folder. `mark` is the founding mark in the node's note `map`. Needs no quorum.
-    pub async fn open(settings: &Settings, mut drives: Vec<Arc<dyn Disk>>, mark: Option<u128>) -> SettingsKeeper {
+    pub async fn open(settings: &Settings, cluster: ClusterId, mut drives: Vec<Arc<dyn Disk>>, mark: Option<u128>) -> SettingsKeeper {
         drives.extend(settings.state.clone());
         let read_note = async { settings_note::read_all(&drives, mark?, settings.node).await };
         let read_mark = async { timeout(FOLDER_WAIT, NEW_FILES.read(settings.state.as_ref()?)).await.ok()?.intact() };
         let (note, new_files) = futures::join!(read_note, read_mark);
         let own = settings.stated.statement(settings.gateway.tls.is_some());
-        SettingsKeeper::new(settings.node, own, settings.stated.values.clone(), note, new_files.is_some())
+        let keeper = SettingsKeeper::new(settings.node, own, settings.stated.values.clone(), note, new_files.is_some());
+        SettingsKeeper { own_root_key: Some(OwnRootKey::new(settings, cluster)), ..keeper }
     }
 
     fn new(node: NodeId, own: Statement, own_values: Behaviour, note: Option<SettingsNote>, has_new_files: bool) -> SettingsKeeper {
@@ -77,7 +83,18 @@ impl SettingsKeeper {
         tables.take_newer(&known_row);
         tables.state(node, known_statement.as_ref().filter(|_| !has_new_files), own.clone());
         let live = LiveSettings::unloaded(tables.row.over(&own_values), tables.row);
-        SettingsKeeper { node, own, own_values, live, known_row, known_statement, has_new_files, is_stated: false, may_serve: false }
+        SettingsKeeper {
+            node,
+            own,
+            own_values,
+            own_root_key: None,
+            live,
+            known_row,
+            known_statement,
+            has_new_files,
+            is_stated: false,
+            may_serve: false,
+        }
     }
 
     /// The handle for the node's other parts.
@@ -95,11 +112,16 @@ impl SettingsKeeper {
     async fn follow(mut self, follower: &MapFollower, gate: &LevelGate, due: watch::Sender<Option<SettingsNote>>) {
         let mut directories = follower.control.directories();
         let mut maps = follower.note.subscribe();
+        let mut root_key_edits = self.live.root_key_edits();
         let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         let mut has_warned = false;
         loop {
             let directory = directories.borrow_and_update().clone();
             let map_note = maps.borrow_and_update().clone();
+            let edited = root_key_edits.borrow_and_update().clone();
+            if let Some((pair, own)) = edited.zip(self.own_root_key.as_mut()) {
+                own.edit(&pair);
+            }
             let outcome = match directory {
                 Some(directory) => {
                     let founded = || LiveMap::founded(&follower.founding, &[], &[]);
@@ -130,6 +152,7 @@ impl SettingsKeeper {
             runtime::select! {
                 _ = directories.changed() => {}
                 _ = maps.changed() => {}
+                _ = root_key_edits.changed() => {}
                 () = retry => {}
             }
             if pause.is_none() {
@@ -194,7 +217,9 @@ impl SettingsKeeper {
         let newest = self.known_statement.iter().chain(stored.as_deref()).max_by_key(|statement| statement.revision);
         let previous = newest.filter(|_| self.is_stated || !self.has_new_files);
         // Only the first statement of a run replaces a newer one. Otherwise two processes with one node id would take turns for ever.
-        let is_own = |stored: &Statement| self.is_stated || *stored == Statement { revision: stored.revision, ..self.own.clone() };
+        let is_own = |stored: &Statement| {
+            self.is_stated || *stored == Statement { revision: stored.revision, root_key: stored.root_key, ..self.own.clone() }
+        };
         let is_current = stored.as_deref().is_some_and(|stored| newest == Some(stored) && is_own(stored));
         let mut certified_peer = None;
         if !is_current {
@@ -204,6 +229,9 @@ impl SettingsKeeper {
                 tables.next_revision = tables.next_revision.max(newest.map_or(0, |newest| newest.revision + 1));
                 tables.state(self.node, previous, self.own.clone());
             }
+        }
+        if let Some(own) = self.own_root_key.as_ref().filter(|_| certified_peer.is_none()) {
+            tables.state_root_key(self.node, previous.and_then(|previous| previous.root_key), &own.offer, &members.nodes);
         }
         tables.settle(&members.nodes);
         Decision { tables, certified_peer }
@@ -222,6 +250,9 @@ impl SettingsKeeper {
     fn publish(&mut self, decision: &Decision) {
         let mut row = decision.tables.row.clone();
         row.take_newer(&self.known_row);
+        if let Some((stored, own)) = row.root_key.as_ref().zip(self.own_root_key.as_mut()) {
+            own.compare(stored);
+        }
         let plain_refusal = decision.certified_peer.map(|peer| {
             format!(
                 "it has no certificate, but node {peer} has one. Set `tls_certificate` and `tls_key` under `[s3]`, or `plain = true` to serve \

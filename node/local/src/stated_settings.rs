@@ -43,6 +43,8 @@ pub struct StatedSettings {
     /// The node may begin to serve plain HTTP although other nodes have certificates.
     pub is_plain: bool,
     pub serves_websites: bool,
+    /// The node has drawn its root key at this start, because it found none.
+    pub has_generated_root_key: bool,
 }
 
 impl StatedSettings {
@@ -71,7 +73,7 @@ impl StatedSettings {
             audit: file.audit,
             audit_days: file.audit_settings().days,
         };
-        Ok(StatedSettings { values, written, is_plain: s3.plain, serves_websites: file.website.is_some() })
+        Ok(StatedSettings { values, written, is_plain: s3.plain, serves_websites: file.website.is_some(), has_generated_root_key: false })
     }
 
     /// The keys that it has a line for, with their values.

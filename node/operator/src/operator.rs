@@ -31,6 +31,7 @@ mod replication;
 mod reshaping;
 mod restoring;
 mod roles;
+mod root_key;
 mod scrubs;
 mod set_aside;
 mod settings;

@@ -153,7 +153,9 @@ impl Roles {
         }
         let mut member = Membership::establish(&mut settings, drives).await?;
         let mark = member.note.as_ref().and_then(|note| note.map.head.mark);
-        let keeper = SettingsKeeper::open(&settings, member.mounted.iter().map(|drive| drive.disk.clone()).collect(), mark).await;
+        let keeper =
+            SettingsKeeper::open(&settings, member.map.cluster, member.mounted.iter().map(|drive| drive.disk.clone()).collect(), mark)
+                .await;
         let live = keeper.live();
         let reached = FoundNotes::read(&member.mounted, settings.state.as_ref(), mark).await;
         let state_folder = StateFolder::new(settings.state.clone(), settings.state_opener.clone());
@@ -262,6 +264,11 @@ impl Roles {
     pub fn trust(&self, secrets: &Secrets) {
         secrets.apply(&self.rpc);
         self.admissions.secrets.send_modify(|known| *known = Secrets { store: known.store.clone(), ..secrets.clone() });
+    }
+
+    /// The root key on this node.
+    pub fn root_key(&self) -> keys::root_key::RootKey {
+        self.admissions.root_key.clone()
     }
 
     /// The map as this node knows it; `None` until the cluster stores one.

@@ -3,6 +3,7 @@
 //! This file has what `keepstone up`, `node` and `bootstrap` hand to the library: open drive folders, and the default scheme.
 
 pub(crate) mod certificate;
+pub(crate) mod credentials_watch;
 pub(crate) mod data_folder;
 pub(crate) mod first_login;
 pub(crate) mod level_hold;

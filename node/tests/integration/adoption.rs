@@ -40,11 +40,11 @@ mod slow {
     }
 
     /// The nodes are starting without their metadata.
-    fn restore(machines: &Machines) {
+    fn restore(machines: &Machines, client: &Client) {
         machines.until("a1", "keepstone metadata-group restore --copy", "two hours after this copy");
         machines.refuses("a1", "keepstone status", " old, ");
         machines.run("a1", manual("--copy --apply"));
-        read_all(&machines.client("a1"));
+        read_all(client);
         machines.refuses("a1", "keepstone backup copy", "confirm");
         machines.run("a1", "keepstone policy confirm --apply");
         machines.until("a1", "keepstone metadata-group confirm --apply", "confirm");
@@ -64,6 +64,7 @@ mod slow {
         let line = manual("/disks/2 --store-secret-file");
         machines.refuses("a1", line, "another process");
         machines.stop("a1", "KILL");
+        let former_client = machines.client("a1");
         machines.run("a1", "rm -r /etc /disks/1/raft /disks/2/raft");
 
         machines.refuses("a1", init, "keepstone node adopt");
@@ -79,7 +80,7 @@ mod slow {
         assert!(adopt(&machines, "a1", line).contains("adopted 2 drives") && adopt(&machines, "a1", line).contains("exists already"));
         assert_eq!(machines.run("a1", "ls -lR --full-time /disks"), before);
         machines.start("a1", "keepstone node");
-        restore(&machines);
+        restore(&machines, &former_client);
 
         machines.stop("a1", "KILL");
         machines.run("a1", LOSE_FILES);
@@ -137,7 +138,7 @@ mod slow {
             adopt(&machines, name, manual("--cluster-secret-file"));
         }
         names.iter().for_each(|name| machines.start(name, "keepstone node"));
-        restore(&machines);
+        restore(&machines, &former_client);
         assert!(!machines.run("a1", "keepstone status").contains("configur"));
     }
 
@@ -177,7 +178,7 @@ mod slow {
         machines.serve("b1", "keepstone node");
         machines.until("b1", "keepstone status", "all is well");
         machines.stop("a1", "KILL");
-        read_all(&machines.client("b1"));
+        read_all(&machines.client_with("b1", Credentials::new(ACCESS_KEY, SECRET_KEY)));
     }
 
     #[test]

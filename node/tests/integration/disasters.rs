@@ -24,7 +24,7 @@ fn recover_plans_for_the_drives_of_a_data_folder_that_was_copied() {
 mod slow {
     use crate::machines::{Machines, eventually};
     use crate::small_clusters::put_with_retries;
-    use jepsen_like::s3::Content;
+    use jepsen_like::s3::{Content, Credentials};
     use runtime::process::block_on;
     use std::fs;
 
@@ -35,6 +35,8 @@ mod slow {
         machines: Machines,
         /// The drive folders of each machine.
         folders: &'static str,
+        /// It outlasts the files that it was read from.
+        root_key: Credentials,
     }
 
     fn content(key: u64) -> Content {
@@ -57,7 +59,7 @@ mod slow {
             let client = machines.client("a1");
             block_on(client.create_bucket("kept")).unwrap();
             (0..OBJECTS).for_each(|key| block_on(put_with_retries(&client, "kept", &key.to_string(), content(key))).unwrap());
-            Store { machines, folders }
+            Store { root_key: machines.root_key("a1"), machines, folders }
         }
 
         /// Waits until the plan has `wanted`.
@@ -89,7 +91,7 @@ mod slow {
         }
 
         fn reads_all(&self, machine: &str) {
-            let client = self.machines.client(machine);
+            let client = self.machines.client_with(machine, self.root_key.clone());
             for key in 0..OBJECTS {
                 let check = |(_, bytes)| assert!(bytes == content(key).bytes(), "{key}");
                 eventually(|| block_on(client.get("kept", &key.to_string())).map(check).map_err(|error| format!("{key}: {error}")));

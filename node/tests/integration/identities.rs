@@ -117,7 +117,7 @@ mod slow {
         let gone = zones.try_keepstone(2, &["access-key", "rotate", &first.access_key]);
         assert!(!gone.success && gone.stderr.contains("no such access key"), "{gone:?}");
 
-        // The one in the node's file is not the cluster's to end.
+        // The root key cannot be removed.
         let own = std::fs::read_to_string(zones.data.join("credentials.toml")).unwrap();
         let own = own.split('"').nth(1).unwrap();
         let refused = zones.try_keepstone(2, &["access-key", "remove", own]);

@@ -136,9 +136,18 @@ impl Machines {
 
     /// A client with the keys in the machine's own file.
     pub(crate) fn client(&self, machine: &str) -> Client {
+        self.client_with(machine, self.root_key(machine))
+    }
+
+    pub(crate) fn client_with(&self, machine: &str, credentials: Credentials) -> Client {
+        Client::new(([127, 0, 0, 1], self.port(machine) + 1).into(), credentials, "us-east-1")
+    }
+
+    /// The keys in the machine's own file.
+    pub(crate) fn root_key(&self, machine: &str) -> Credentials {
         let text = fs::read_to_string(self.path(machine, "etc/keepstone/credentials.toml")).unwrap();
         let keys: node_local::config::Credentials = toml::from_str(&text).unwrap();
-        Client::new(([127, 0, 0, 1], self.port(machine) + 1).into(), Credentials::new(keys.access_key, keys.secret_key), "us-east-1")
+        Credentials::new(keys.access_key, keys.secret_key)
     }
 }
 

@@ -59,6 +59,7 @@ mod released;
 mod replace;
 mod restore;
 mod roles;
+mod root_key;
 mod s3;
 mod secret_change;
 mod secret_copies;

@@ -10,12 +10,15 @@ mod behaviour;
 mod key;
 mod live;
 mod root_key;
+mod root_key_rules;
 mod rows;
+mod source;
 mod tables;
 
 pub use behaviour::Behaviour;
 pub use key::{AuditMode, SettingKey, SettingValue};
 pub use live::{LiveSettings, SettingsInForce};
-pub use root_key::StoredRootKey;
-pub use rows::{ROW_NAME, SETTLED, SettingSource, SettingsRow, SlashCheck, Statement, StoredSetting};
+pub use root_key::{EncryptedPair, PairFingerprint, RootKeyOffer, RootPair, StoredRootKey};
+pub use rows::{ROW_NAME, SETTLED, SettingsRow, SlashCheck, Statement, StoredSetting};
+pub use source::SettingSource;
 pub use tables::{SettingsTables, UnsettledSetting};

@@ -2,6 +2,8 @@
 //! these changes are not commands.
 
 use super::{COUNTERS, Counters, Root, apply_bootstrap, buckets, counters, drives, groups, map_rows, owners, partitions, tables, volumes};
+use crate::directory::settings::{ROW_NAME, SettingsRow};
+use crate::directory::{EncodedRow, key};
 use crate::{Bootstrap, Error, LiveMap, PartitionTable};
 use consensus::restore::restarted_counter;
 use consensus::{RowsMut, StateMachine};
@@ -35,6 +37,7 @@ impl RootAmendment {
                 enter_map(rows, *map);
                 counters = restart_counters(rows, recovery_number);
                 owners::enter_later_level(rows, &counters, level);
+                doubt_root_key(rows, &counters);
                 // Running gateways must not take their caches for these rows.
                 tables::set_standing(rows, |standing| standing.edited = counters.revision + 1);
                 volumes::uses::raise_generation(rows, &counters);
@@ -62,6 +65,14 @@ fn enter_map(rows: &mut RowsMut<'_>, mut map: LiveMap) {
     groups::want_exactly(rows, map.head.voters);
     let before = stored.unwrap_or_else(|| LiveMap { head: map.head.clone(), nodes: Default::default(), drives: Default::default() });
     map_rows::store(rows, &before, map);
+}
+
+/// The root key may have leaked and been replaced since these rows were current.
+fn doubt_root_key(rows: &mut RowsMut<'_>, counters: &Counters) {
+    let Some(mut row) = tables::find::<SettingsRow>(rows, ROW_NAME) else { return };
+    let Some(root_key) = &mut row.root_key else { return };
+    root_key.is_restored = true;
+    tables::write(rows, counters, &key::<SettingsRow>(ROW_NAME), Some(EncodedRow::of(&row)));
 }
 
 fn restart_counters(rows: &mut RowsMut<'_>, recovery_number: u64) -> Counters {

@@ -1,8 +1,8 @@
-//! The identities that may sign requests: the node's own, from its configuration, and those in the root group.
-//! The node's own is a root of the first account. Temporary credentials stem from one of them, or from a provider's token.
+//! The identities that may sign requests: the root key, and those in the root group.
+//! The root key is a root of the first account. Temporary credentials stem from one of them, or from a provider's token.
 //!
 //! Always holds:
-//! - The node's own identity takes precedence. It needs no other node once the gateway serves, and cannot be changed remotely.
+//! - The root key takes precedence. It follows the node's settings, and so needs no other node once the gateway serves.
 //! - Any other identity is accepted only on information at most [`control::IDENTITY_AGE_MAX`] old. Without that, the answer is 503.
 //! - A disabled identity gets the same answer as an unknown one. An expired one is refused by [`Identities::caller`].
 //! - Every temporary access key has a secret key, issued or not. It is [`Identities::caller`] that demands its token.
@@ -11,8 +11,10 @@ use super::sessions::{self, SessionGrant, Sessions};
 use crate::audit::VerifiedKey;
 use access::{AccountId, Caller, Principal};
 use async_trait::async_trait;
+use control::settings::{LiveSettings, RootPair};
 use control::{Directory, KeyUse, SignedApi};
 use keys::imported_keys;
+use keys::root_key::RootKey;
 use keys::secret_keys::SecretKeys;
 use runtime::time::{now, wall_ms};
 use s3s::auth::{S3Auth, SecretKey};
@@ -58,9 +60,16 @@ impl fmt::Debug for Identity {
 /// All identities that a gateway accepts; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Identities {
-    own: Identity,
+    own: OwnIdentity,
     own_caller: Arc<Caller>,
     of_the_root: Option<RootIdentities>,
+}
+
+#[derive(Clone, Debug)]
+enum OwnIdentity {
+    /// For a gateway without a node.
+    Fixed(Identity),
+    Live(RootKey),
 }
 
 #[derive(Clone)]
@@ -79,7 +88,7 @@ impl fmt::Debug for RootIdentities {
 impl From<Identity> for Identities {
     /// This one and no other.
     fn from(own: Identity) -> Identities {
-        Identities { own, own_caller: first_root(&[0; 16]), of_the_root: None }
+        Identities { own: OwnIdentity::Fixed(own), own_caller: first_root(&[0; 16]), of_the_root: None }
     }
 }
 
@@ -87,16 +96,28 @@ impl Identities {
     /// `own`, and those that the root group has.
     pub fn new(own: Identity, control: control::Client, secret_keys: SecretKeys) -> Identities {
         Identities {
-            own,
+            own: OwnIdentity::Fixed(own),
             own_caller: first_root(&secret_keys.cluster().0.to_be_bytes()),
             of_the_root: Some(RootIdentities { control, sessions: Arc::new(Sessions::new(&secret_keys)), secret_keys }),
         }
     }
 
+    /// The root key that `live` has in force for a node that started with `own`, and the identities that the root group has.
+    pub(crate) fn following(own: RootPair, live: LiveSettings, control: control::Client, secret_keys: SecretKeys) -> Identities {
+        let fixed = Identity::new(&own.access_key, &own.secret_key);
+        let own = OwnIdentity::Live(RootKey::new(own, live, secret_keys.clone()));
+        Identities { own, ..Identities::new(fixed, control, secret_keys) }
+    }
+
     /// The enabled identity with this access key, if there is one.
     async fn find(&self, access_key: &str) -> Result<Option<Identity>, control::Error> {
-        if access_key == self.own.access_key() {
-            return Ok(Some(self.own.clone()));
+        match &self.own {
+            OwnIdentity::Fixed(own) if own.access_key() == access_key => return Ok(Some(own.clone())),
+            OwnIdentity::Live(root_key) if root_key.has_access_key(access_key) => {
+                let pair = root_key.in_force().ok_or_else(|| control::Error::Unavailable("no root key is in force".into()))?;
+                return Ok((pair.access_key == access_key).then(|| Identity::new(access_key, &pair.secret_key)));
+            }
+            _ => {}
         }
         let Some(RootIdentities { control, secret_keys, sessions }) = &self.of_the_root else { return Ok(None) };
         if keys::secret_keys::is_temporary(access_key) {
@@ -125,14 +146,17 @@ impl Identities {
         self.of_the_root.as_ref().map(|root| &root.secret_keys)
     }
 
-    /// The access key of the node's own identity.
-    pub(crate) fn own_key(&self) -> &str {
-        self.own.access_key()
+    /// Whether `access_key` is that of the root key.
+    pub(crate) fn is_root_key(&self, access_key: &str) -> bool {
+        match &self.own {
+            OwnIdentity::Fixed(own) => own.access_key() == access_key,
+            OwnIdentity::Live(root_key) => root_key.has_access_key(access_key),
+        }
     }
 
     /// Whether `access_key` counts only with a session token.
     pub(crate) fn is_temporary(&self, access_key: &str) -> bool {
-        keys::secret_keys::is_temporary(access_key) && access_key != self.own.access_key()
+        keys::secret_keys::is_temporary(access_key) && !self.is_root_key(access_key)
     }
 
     /// What the audit stream says of a verified signature, which came with `token`.
@@ -144,7 +168,7 @@ impl Identities {
 
     /// Whether these credentials of a root are [a command's](sessions::operator_credentials), or an import's. Only an operator makes either.
     pub(crate) async fn is_of_command(&self, access_key: &str, token: Option<&str>) -> S3Result<bool> {
-        let Some(root) = self.of_the_root.as_ref().filter(|_| access_key != self.own_key()) else { return Ok(false) };
+        let Some(root) = self.of_the_root.as_ref().filter(|_| !self.is_root_key(access_key)) else { return Ok(false) };
         if let Some(token) = token {
             let grant = root.sessions.keys.open(access_key, token);
             return Ok(grant.is_some_and(|grant| matches!(grant.origin, sessions::Origin::Operator(_, None))));
@@ -166,7 +190,7 @@ impl Identities {
         if token.is_some() {
             return Err(stray_token());
         }
-        if access_key == self.own.access_key() {
+        if self.is_root_key(access_key) {
             return Ok(self.own_caller.clone());
         }
         let denied = || s3_error!(AccessDenied, "Access Denied");
@@ -190,7 +214,7 @@ impl Identities {
         let find = |directory: Result<Arc<Directory>, control::Error>| -> S3Result<Option<Caller>> {
             let directory = directory.and_then(|directory| directory.trusted().map(|()| directory)).map_err(rights_unknown)?;
             let has_expired = grant.parent().is_some_and(|parent| directory.key_expiry(&parent.access_key).has_passed(wall_ms()));
-            Ok(root.sessions.caller(grant, &directory, self.own.access_key()).filter(|_| !has_expired))
+            Ok(root.sessions.caller(grant, &directory, |key| self.is_root_key(key)).filter(|_| !has_expired))
         };
         let deadline = now() + REPLY_TIMEOUT;
         match find(root.control.directory(deadline).await)? {

@@ -186,14 +186,14 @@ impl Iam {
         if lasting_key.is_some_and(|access_key| directory.key_expiry(access_key).has_passed(now_ms)) {
             return Err(Fault::forbidden("InvalidClientTokenId", "The access key has expired."));
         }
-        let own_key = self.identities.own_key();
+        let is_root_key = |access_key: &str| self.identities.is_root_key(access_key);
         let caller = match signer {
-            Signer::Key(access_key) if *access_key == own_key => {
+            Signer::Key(access_key) if is_root_key(access_key) => {
                 Some(Caller::new(Principal::Root { account: AccountId::FIRST }, directory.cluster(), Vec::new()))
             }
             Signer::Key(access_key) => directory.caller(access_key).as_deref().cloned(),
             Signer::Session(grant) => {
-                let caller = self.identities.sessions().and_then(|sessions| sessions.caller(grant, directory, own_key));
+                let caller = self.identities.sessions().and_then(|sessions| sessions.caller(grant, directory, is_root_key));
                 // An operator acts as the root itself. The secret key of such a session never leaves the node.
                 let is_operator = matches!(grant.origin, Origin::Operator(..));
                 caller.map(|caller| if is_operator { Caller { session: None, ..caller } } else { caller })

@@ -59,32 +59,36 @@ pub(super) async fn create_identity(call: &Call) -> Outcome<KeyPair> {
 }
 
 pub(super) async fn change_identity(call: &Call) -> Outcome<Done> {
-    done(call.operator().set_identity_enabled(stored_key(call)?, call.flag("enabled"), now() + ANSWER_WAIT).await)
+    done(call.operator().set_identity_enabled(stored_key(call).await?, call.flag("enabled"), now() + ANSWER_WAIT).await)
 }
 
 pub(super) async fn describe_identity(call: &Call) -> Outcome<Done> {
-    done(call.operator().describe_identity(stored_key(call)?, call.text("description"), now() + ANSWER_WAIT).await)
+    done(call.operator().describe_identity(stored_key(call).await?, call.text("description"), now() + ANSWER_WAIT).await)
 }
 
 pub(super) async fn remove_identity(call: &Call) -> Outcome<Done> {
-    done(call.operator().remove_identity(stored_key(call)?, now() + ANSWER_WAIT).await)
+    done(call.operator().remove_identity(stored_key(call).await?, now() + ANSWER_WAIT).await)
 }
 
 pub(super) async fn rotate_identity(call: &Call) -> Outcome<KeyPair> {
-    Ok(KeyPair::from(&call.operator().rotate_identity(stored_key(call)?, now() + ANSWER_WAIT).await?))
+    Ok(KeyPair::from(&call.operator().rotate_identity(stored_key(call).await?, now() + ANSWER_WAIT).await?))
 }
 
 pub(super) async fn restrict_identity(call: &Call) -> Outcome<Done> {
     let policies = call.texts("policies").unwrap_or_default();
-    done(call.operator().restrict_identity(stored_key(call)?, call.optional("user"), &policies, now() + ANSWER_WAIT).await)
+    done(call.operator().restrict_identity(stored_key(call).await?, call.optional("user"), &policies, now() + ANSWER_WAIT).await)
 }
 
 pub(super) async fn end_identity_sessions(call: &Call) -> Outcome<Done> {
     let access_key = call.text("access_key");
-    done(call.operator().end_identity_sessions(access_key, access_key == call.state.settings.node_key, now() + ANSWER_WAIT).await)
+    let is_root_key = call.is_root_key(access_key).await?;
+    done(call.operator().end_identity_sessions(access_key, is_root_key, now() + ANSWER_WAIT).await)
 }
 
-fn stored_key(call: &Call) -> Result<&str, Fault> {
-    let stored = Some(call.text("access_key")).filter(|key| *key != call.state.settings.node_key);
-    stored.ok_or_else(|| Fault::invalid("this key comes from the node's credentials file: change it there"))
+async fn stored_key(call: &Call) -> Result<&str, Fault> {
+    let access_key = call.text("access_key");
+    if call.is_root_key(access_key).await? {
+        return Err(Fault::invalid("this is the root key: only `keepstone access-key rotate` or an edit of a credentials file changes it"));
+    }
+    Ok(access_key)
 }

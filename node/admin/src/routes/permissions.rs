@@ -68,7 +68,7 @@ pub(super) async fn test_policy(call: &Call) -> Outcome<AccessAnswer> {
     let question = AccessQuestion::parse(call.text("action"), call.text("resource"), &values)?;
     let signer = match call.optional("access_key") {
         None => SigningIdentity::Anonymous,
-        Some(key) if key == call.state.settings.node_key => SigningIdentity::NodeKey,
+        Some(key) if call.is_root_key(key).await? => SigningIdentity::NodeKey,
         Some(key) => SigningIdentity::Stored(key),
     };
     Ok(call.operator().test_access(signer, &question, now() + ANSWER_WAIT).await?)

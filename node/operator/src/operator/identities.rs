@@ -116,8 +116,8 @@ impl Operator {
         self.control.restrict_key(access_key, user, policies, deadline).await
     }
 
-    /// Ends the sessions that an access key began. `is_node_key`: it comes from a node's credentials file, so the root group does not know
-    /// it. Any other unknown key is an error.
+    /// Ends the sessions that an access key began. `is_node_key`: it is the root key, for which the root group has no
+    /// identity. Any other unknown key is an error.
     #[runtime::boxed]
     pub async fn end_identity_sessions(&self, access_key: &str, is_node_key: bool, deadline: Instant) -> Result<(), Error> {
         self.control.end_key_sessions(access_key, is_node_key, deadline).await
@@ -149,7 +149,7 @@ fn draw() -> (String, [u8; SALT_BYTES]) {
 }
 
 impl fmt::Display for IssuedKeys {
-    /// The format of a credentials file. This is the only place that writes a secret key.
+    /// The format of a credentials file.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "access_key = \"{}\"", self.identity.access_key)?;
         writeln!(f, "secret_key = \"{}\"", self.secret_key)

@@ -337,6 +337,9 @@ impl ClusterSurvey {
                 };
                 lines.push(format!("WARNING: {why} objects that were replaced since may have no data"));
             }
+            if plans.iter().any(|plan| plan.group() == ROOT) {
+                lines.push("the root key stays if a node remembers it. Otherwise the one in a node's credentials file replaces it".into());
+            }
             lines.extend(
                 plans
                     .iter()

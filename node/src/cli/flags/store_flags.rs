@@ -82,23 +82,25 @@ impl StoreFlags {
         Ok((operator, account))
     }
 
-    /// Whether `access_key` is the one in the node's credentials file.
-    pub(crate) fn is_own_key(&self, access_key: &str) -> Result<bool, Failure> {
-        Ok(self.own_key()?.is_some_and(|(own, _)| own == access_key))
+    /// Whether `access_key` is that of the [root key](Self::root_key).
+    pub(crate) async fn is_root_key(&self, operator: &Operator, access_key: &str) -> Result<bool, Failure> {
+        Ok(self.root_key(operator).await?.is_some_and(|root| root == access_key))
     }
 
-    /// The access key in the node's credentials file, and where that file is. An `up` that was given its keys has none.
-    pub(crate) fn own_key(&self) -> Result<Option<(String, String)>, Failure> {
+    /// The access key of the cluster's root key, or else the one in the node's credentials file. An `up` that was given its keys has none.
+    pub(crate) async fn root_key(&self, operator: &Operator) -> Result<Option<String>, Failure> {
+        if let Some(stored) = operator.root_access_key(now() + ANSWER_WAIT).await? {
+            return Ok(Some(stored));
+        }
         if let Some(served) = served::current() {
-            return Ok(Some((served.setting.node_key.clone(), format!("on node {}", served.setting.node))));
+            return Ok(Some(served.setting.node_key.clone()));
         }
         let Some(config) = &self.config else {
             let file = self.data.join("credentials.toml");
             let own: Option<Credentials> = files::exists(&file).then(|| files::read_secret_toml(&file)).transpose()?;
-            return Ok(own.map(|own| (own.access_key, file.display().to_string())));
+            return Ok(own.map(|own| own.access_key));
         };
-        let config = files::read_node_config(config)?;
-        Ok(Some((config.credentials.access_key, config.file.s3.credentials_file.display().to_string())))
+        Ok(Some(files::read_node_config(config)?.credentials.access_key))
     }
 }
 

@@ -11,6 +11,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use jepsen_like::s3::{Client, Credentials};
@@ -50,6 +51,8 @@ pub(super) struct Site {
     is_release_harmless: bool,
     transcript: File,
     begun: Instant,
+    /// As it was first read. The cluster keeps it, whatever an adoption writes into the files.
+    root_key: OnceLock<Credentials>,
 }
 
 pub(super) struct Machine {
@@ -113,6 +116,7 @@ impl Site {
         }
         let transcript = File::options().create(true).append(true).open(logs.join(TRANSCRIPT)).map_err(at(logs))?;
         let mut site = Site {
+            root_key: OnceLock::new(),
             shape,
             machines,
             root,
@@ -331,7 +335,7 @@ impl Site {
         Ok(Client::new(endpoint, credentials, "us-east-1"))
     }
 
-    /// Read anew each time, because an adoption changes them.
+    /// The address is read anew each time, because an adoption changes it.
     fn s3_settings(&self, machine: usize) -> Result<(SocketAddr, Credentials)> {
         if !self.shape.is_cluster() {
             return Ok((([127, 0, 0, 1], 9000).into(), Credentials::new(ROOT_USER, ROOT_PASSWORD)));
@@ -340,7 +344,8 @@ impl Site {
         let keys: toml::Table = fs::read_to_string(format!("{}/etc/credentials.toml", self.machines[machine].home))?.parse()?;
         let listen = node.get("s3").and_then(|s3| s3.get("listen")?.as_str()).ok_or("the node file has no address for S3")?;
         let key = |name: &str| keys.get(name).and_then(toml::Value::as_str).ok_or("credentials.toml lacks a key");
-        Ok((listen.parse()?, Credentials::new(key("access_key")?, key("secret_key")?)))
+        let in_file = Credentials::new(key("access_key")?, key("secret_key")?);
+        Ok((listen.parse()?, self.root_key.get_or_init(|| in_file).clone()))
     }
 
     /// Adds `text` to the transcript.

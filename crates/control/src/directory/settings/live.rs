@@ -1,6 +1,7 @@
 //! [`LiveSettings`]: the handle through which the parts of a node read and watch the settings in force.
 
 use super::behaviour::Behaviour;
+use super::root_key::RootPair;
 use super::rows::SettingsRow;
 use runtime::sync::watch;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ pub struct SettingsInForce {
 pub struct LiveSettings {
     in_force: Arc<watch::Sender<Arc<SettingsInForce>>>,
     confirmed: Arc<AtomicU64>,
+    edited_root_key: Arc<watch::Sender<Option<Arc<RootPair>>>>,
 }
 
 impl LiveSettings {
@@ -38,7 +40,11 @@ impl LiveSettings {
 
     fn new(behaviour: Behaviour, row: SettingsRow, is_loaded: bool) -> LiveSettings {
         let in_force = SettingsInForce { behaviour: Arc::new(behaviour), row: Arc::new(row), is_loaded, plain_refusal: None };
-        LiveSettings { in_force: Arc::new(watch::channel(Arc::new(in_force)).0), confirmed: Arc::default() }
+        LiveSettings {
+            in_force: Arc::new(watch::channel(Arc::new(in_force)).0),
+            confirmed: Arc::default(),
+            edited_root_key: Arc::new(watch::channel(None).0),
+        }
     }
 
     pub fn behaviour(&self) -> Arc<Behaviour> {
@@ -80,6 +86,21 @@ impl LiveSettings {
         if *self.in_force() != in_force {
             self.in_force.send_replace(Arc::new(in_force));
         }
+    }
+
+    /// The node's credentials file has changed to `pair` while the node runs.
+    pub fn edit_root_key(&self, pair: RootPair) {
+        self.edited_root_key.send_replace(Some(Arc::new(pair)));
+    }
+
+    /// The pair of the last [edit](Self::edit_root_key).
+    pub fn edited_root_key(&self) -> Option<Arc<RootPair>> {
+        self.edited_root_key.borrow().clone()
+    }
+
+    /// Wakes at each [edit](Self::edit_root_key).
+    pub fn root_key_edits(&self) -> watch::Receiver<Option<Arc<RootPair>>> {
+        self.edited_root_key.subscribe()
     }
 
     /// The row of this [revision](SettingsRow::revision) is in force, and the node has tried to write its note.

@@ -2,12 +2,11 @@
 
 use super::behaviour::Behaviour;
 use super::key::{SettingKey, SettingValue};
-use super::root_key::StoredRootKey;
+use super::root_key::{PairFingerprint, StoredRootKey};
+use super::source::SettingSource;
 use crate::directory::{Directory, Row};
-use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// The name of the one row of the table `settings`.
 pub const ROW_NAME: &str = "cluster";
@@ -25,6 +24,8 @@ pub struct SettingsRow {
     pub slash_check: SlashCheck,
     /// `None` while it is unsettled.
     pub root_key: Option<StoredRootKey>,
+    /// The pair that an operator has chosen for the unsettled root key, until a node that has it stores it.
+    pub wanted_root_key: Option<PairFingerprint>,
 }
 
 /// The value of one key, and where it came from.
@@ -34,17 +35,6 @@ pub struct StoredSetting {
     pub source: SettingSource,
     /// Orders the changes of this key, also across a restore. It stays as it is when a node brings the value back.
     pub changed: u64,
-}
-
-/// What set a value.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum SettingSource {
-    Default,
-    /// All nodes stated it when the key was settled.
-    Agreed,
-    /// An edit of this node's file, flags or variables.
-    File(NodeId),
-    Command,
 }
 
 /// The result of the scan that [`Behaviour::drop_leading_slash`] needs.
@@ -70,7 +60,7 @@ pub struct Statement {
     /// A node without a website port has no say on the domains of websites.
     pub serves_websites: bool,
     /// A keyed fingerprint of its root key.
-    pub root_key: Option<[u8; 32]>,
+    pub root_key: Option<PairFingerprint>,
 }
 
 impl Row for SettingsRow {
@@ -108,8 +98,8 @@ impl SettingsRow {
                 }
             }
         }
-        if self.root_key.as_ref().map(|key| key.changed) < noted.root_key.as_ref().map(|key| key.changed) {
-            self.root_key.clone_from(&noted.root_key);
+        if let Some(offered) = &noted.root_key {
+            self.root_key = Some(self.root_key.as_ref().unwrap_or(offered).merged(offered));
         }
     }
 
@@ -142,21 +132,10 @@ impl Statement {
     }
 }
 
-impl fmt::Display for SettingSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            SettingSource::Default => f.pad("default"),
-            SettingSource::Agreed => f.pad("all nodes"),
-            SettingSource::File(node) => f.pad(&format!("node {node}")),
-            SettingSource::Command => f.pad("command"),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::wire;
+    use protocol::{NodeId, wire};
     use std::time::Duration;
 
     #[test]
@@ -168,9 +147,9 @@ mod tests {
             (SettingKey::CollectAfter, stored(SettingValue::Delay(Some(Duration::from_secs(60))), SettingSource::Agreed)),
             (SettingKey::AuditDays, stored(SettingValue::Count(90), SettingSource::Command)),
         ]);
-        let row = SettingsRow { revision: 9, values, slash_check: SlashCheck::Passed, root_key: None };
+        let row = SettingsRow { revision: 9, values, slash_check: SlashCheck::Passed, root_key: None, wanted_root_key: None };
         let parts: [&[u8]; 6] =
-            [&[1, 9, 4], &[0, 3, 1, 1, b'a', 2, 2, 7], b"\x08\x04\x03any\0\x07", &[12, 2, 1, 60, 0, 1, 7], &[15, 1, 90, 3, 7], &[1, 0]];
+            [&[1, 9, 4], &[0, 3, 1, 1, b'a', 2, 2, 7], b"\x08\x04\x03any\0\x07", &[12, 2, 1, 60, 0, 1, 7], &[15, 1, 90, 3, 7], &[1, 0, 0]];
         assert_eq!(wire::encode(&row), parts.concat());
         let values = BTreeMap::from([(SettingKey::LikeMinio, SettingValue::Flag(true))]);
         let statement = Statement { revision: 5, values, has_certificate: true, ..Statement::default() };

@@ -5,10 +5,12 @@
 
 use super::behaviour::Behaviour;
 use super::key::{SettingKey, SettingValue};
-use super::rows::{ROW_NAME, SETTLED, SettingSource, SettingsRow, Statement, StoredSetting};
+use super::rows::{ROW_NAME, SETTLED, SettingsRow, Statement, StoredSetting};
+use super::source::SettingSource;
 use crate::directory::{Directory, Edit};
 use crate::{Error, feature};
 use protocol::NodeId;
+use protocol::encryption::Fingerprint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -19,6 +21,8 @@ pub struct SettingsTables {
     pub level: u32,
     /// What a change of this copy is stamped with. It is above that of every earlier change.
     pub next_revision: u64,
+    /// The recorded fingerprint of the store secret.
+    pub store_secret: Option<Fingerprint>,
     pub row: SettingsRow,
     pub statements: BTreeMap<NodeId, Arc<Statement>>,
 }
@@ -38,7 +42,7 @@ impl SettingsTables {
         let statements = directory.all::<Statement>().into_iter().filter_map(named).collect();
         // An edit passes only if `edited` is unchanged, and then raises it. A restore raises it beyond all that was lost.
         let next_revision = directory.standing.edited.max(row.revision) + 1;
-        SettingsTables { level: directory.level(), next_revision, row, statements }
+        SettingsTables { level: directory.level(), next_revision, store_secret: directory.fingerprint(), row, statements }
     }
 
     /// Adds to `edit` what differs from `directory`, which this copy was read from. Returns the revision that the row then has.

@@ -33,15 +33,15 @@ impl Sessions {
         Sessions { keys: SessionKeys::new(keys), compiled: Mutex::default() }
     }
 
-    /// The caller of a session; `None` if the directory says that it has ended. `own_key` is the node's own access key. Expiry, and the
-    /// parent's secret key, are not judged here.
-    pub(crate) fn caller(&self, grant: &SessionGrant, directory: &Directory, own_key: &str) -> Option<Caller> {
+    /// The caller of a session; `None` if the directory says that it has ended. Expiry, and the parent's secret key, are
+    /// not judged here.
+    pub(crate) fn caller(&self, grant: &SessionGrant, directory: &Directory, is_root_key: impl Fn(&str) -> bool) -> Option<Caller> {
         if grant.parent().is_some_and(|parent| directory.key_mark(&parent.access_key) != parent.mark) {
             return None;
         }
         let of_role = |role: &AssumedRole| directory.role_caller(role.account, &role.name, role.mark, &role.session_name);
         let (caller, web) = match &grant.origin {
-            Origin::Key(parent) if parent.access_key == own_key => {
+            Origin::Key(parent) if is_root_key(&parent.access_key) => {
                 (Caller::new(Principal::Root { account: AccountId::FIRST }, directory.cluster(), Vec::new()), None)
             }
             Origin::Key(parent) => (Caller::clone(&*directory.caller(&parent.access_key)?), None),

@@ -245,7 +245,7 @@ impl IamImport<'_> {
     fn keys(&self, access_key: &str, secret_key: &str, user: &str, enabled: bool) -> Result<ExistingKeys, Error> {
         keys::imported_keys::check(access_key, secret_key).map_err(invalid)?;
         if self.node_key == Some(access_key) {
-            return Err(invalid("the node's credentials file has this access key"));
+            return Err(invalid("the root key has this access key"));
         }
         let owner = RequestedOwner { account: Some(self.account.to_string()), root: false, user: Some(user.to_owned()), policies: None };
         Ok(ExistingKeys { access_key: access_key.to_owned(), secret_key: secret_key.to_owned(), label: String::new(), enabled, owner })

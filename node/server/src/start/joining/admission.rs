@@ -12,6 +12,8 @@ use crate::start::returning;
 use control::settings::{LiveSettings, SettingKey};
 use control::{Error, LiveMap, Newcomer, feature};
 use futures::FutureExt;
+use keys::root_key::RootKey;
+use keys::secret_keys::SecretKeys;
 use node_local::config::{Credentials, Repair};
 use node_local::discovery::is_loopback;
 use node_local::map_follower::MapFollower;
@@ -41,7 +43,7 @@ pub(crate) struct Admissions {
     /// The cluster secret can change while the node runs.
     pub secrets: watch::Sender<Secrets>,
     fingerprint: Fingerprint,
-    credentials: Credentials,
+    pub root_key: RootKey,
     live: LiveSettings,
     scrub_within: Duration,
 }
@@ -49,10 +51,10 @@ pub(crate) struct Admissions {
 impl Admissions {
     /// `fingerprint` is that of the store secret in `settings`.
     pub(crate) fn start(follower: Arc<MapFollower>, settings: &Settings, live: LiveSettings, fingerprint: Fingerprint) -> Arc<Admissions> {
-        let secret_key = String::from_utf8_lossy(&settings.gateway.secret_key.0).into_owned();
-        let credentials = Credentials { access_key: settings.gateway.access_key.clone(), secret_key };
+        let keys = SecretKeys::new(&settings.secrets.store, follower.founding.map.cluster);
+        let root_key = RootKey::new(settings.gateway.root_pair(), live.clone(), keys);
         let secrets = watch::channel(settings.secrets.clone()).0;
-        let admissions = Arc::new(Admissions { follower, secrets, fingerprint, credentials, live, scrub_within: settings.scrub_within });
+        let admissions = Arc::new(Admissions { follower, secrets, fingerprint, root_key, live, scrub_within: settings.scrub_within });
         let weak = Arc::downgrade(&admissions);
         let serve = move |request: Request| {
             let admissions = weak.upgrade();
@@ -171,11 +173,12 @@ impl Admissions {
             reclaim_after_seconds: whole(behaviour.collect_after, 1),
             scrub_days: whole(self.scrub_within, 86_400),
         };
+        let root_key = self.root_key.in_force().unwrap_or_else(|| self.root_key.stated());
         Welcome {
             node,
             seeds: seeds.filter(|(id, address)| note.map.nodes.contains_key(id) && check_address(address).is_ok()).collect(),
             note,
-            credentials: self.credentials.clone(),
+            credentials: Credentials { access_key: root_key.access_key.clone(), secret_key: root_key.secret_key.clone() },
             repair,
             stand_ins: behaviour.stand_ins,
             cluster_secret: secrets.cluster.0.to_vec(),

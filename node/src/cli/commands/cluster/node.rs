@@ -27,7 +27,8 @@ pub(crate) async fn run(
     stop_flags: StopFlags,
 ) -> Result<(), Failure> {
     let first_login = config.with_file_name(first_login::FILE);
-    let config = files::read_node_config(config)?;
+    let node_file = config;
+    let config = files::read_node_config(node_file)?;
     if let Some(fault) = config.credentials_fault {
         return Err(fault.into());
     }
@@ -77,6 +78,8 @@ pub(crate) async fn run(
         );
     }
     let mut secrets = SecretWatch { cluster_file: config.secret_files.cluster_file.clone(), in_use: config.secrets.clone() };
+    let credentials_file = files::beside(node_file, &config.file.s3.credentials_file);
+    let mut credentials = Box::pin(startup::credentials_watch::follow(Some(credentials_file), running.root_key()));
     let waiting = async {
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
         if let Some(website) = &config.file.website {
@@ -101,8 +104,12 @@ pub(crate) async fn run(
         why = running.jobs().fatal_panic() => return Err(why.into()),
         served = waiting => served?,
         () = secrets.run(&running) => {}
+        never = &mut credentials => match never {},
     }
-    run_until(stop, running, certificate, Some(secrets), status_file, stop_flags).await
+    runtime::select! {
+        ended = run_until(stop, running, certificate, Some(secrets), status_file, stop_flags) => ended,
+        never = credentials => match never {},
+    }
 }
 
 fn node_settings(

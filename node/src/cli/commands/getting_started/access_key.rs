@@ -1,4 +1,4 @@
-//! `keepstone access-key`: S3 key pairs in addition to the one in each node's credentials file. The library calls them identities.
+//! `keepstone access-key`: S3 key pairs in addition to the root key, and its rotation. The library calls them identities.
 
 mod key_file;
 mod listing;
@@ -91,7 +91,8 @@ pub(crate) enum AccessKeyCommand {
     },
     /// List all access keys with their owners, policies and last use. It shows no secret keys
     List(ListFlags),
-    /// Give an access key a new secret key, and print that once. The old one stops working within 30 seconds
+    /// Give an access key a new secret key, and print that once. The old one stops working within 30 seconds. For the root key, it
+    /// exits with 1 unless all nodes confirm
     Rotate {
         #[command(flatten)]
         store: StoreFlags,
@@ -119,7 +120,7 @@ pub(crate) enum AccessKeyCommand {
     EndSessions {
         #[command(flatten)]
         store: StoreFlags,
-        /// As `access-key list` prints it, or the key in the node's credentials file
+        /// As `access-key list` prints it, or the root key
         access_key: String,
     },
     /// Remove an access key permanently. Its requests and sessions are refused within 30 seconds. A named user stays: see `user remove`
@@ -165,12 +166,12 @@ pub(crate) async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
             create(&store.connect()?, &name, &description.unwrap_or_default(), expires, owner, json).await?
         }
         AccessKeyCommand::Describe { store, access_key, text } => {
-            connect_to_change(&store, &access_key)?.describe_identity(&access_key, &text, now() + ANSWER_WAIT).await?;
+            connect_to_change(&store, &access_key).await?.describe_identity(&access_key, &text, now() + ANSWER_WAIT).await?;
             outln!("the description of {access_key} is {}", if text.is_empty() { "removed" } else { "set" });
         }
         AccessKeyCommand::Import { store, file, minio_root, owner } => import(&store, &file, minio_root.as_deref(), &owner.into()).await?,
         AccessKeyCommand::Restrict { store, access_key, policy, user } => {
-            let operator = connect_to_change(&store, &access_key)?;
+            let operator = connect_to_change(&store, &access_key).await?;
             operator.restrict_identity(&access_key, user.as_deref(), &policy, now() + ANSWER_WAIT).await?;
             outln!("{access_key} is restricted to {}: within {IN_FORCE_S} s every node will apply the change", policy.join(", "));
             // The key is restricted, whether or not this remark can be made.
@@ -184,33 +185,34 @@ pub(crate) async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
         }
         AccessKeyCommand::List(flags) => listing::run(flags).await?,
         AccessKeyCommand::Rotate { store, access_key, json } => {
-            let operator = connect_to_change(&store, &access_key)?;
-            let issued = operator.rotate_identity(&access_key, now() + ANSWER_WAIT).await.map_err(|error| match error {
-                Error::Unknown(_) => format!("{error}. Its secret key may have changed already: rotate again"),
-                other => other.to_string(),
-            })?;
+            let operator = store.connect()?;
+            if store.is_root_key(&operator, &access_key).await? {
+                return rotate_root_key(&operator, &access_key, json).await;
+            }
+            let issued = operator.rotate_identity(&access_key, now() + ANSWER_WAIT).await.map_err(|error| unrotated(&error))?;
             let still = if issued.identity.enabled { "" } else { " It is still disabled." };
             show(&issued, still, json);
             errln!("Within {IN_FORCE_S} s every node will refuse the old secret key.");
             warn_if_expired(&operator, &access_key).await;
         }
         AccessKeyCommand::Disable { store, access_key } => {
-            let operator = connect_to_change(&store, &access_key)?;
+            let operator = connect_to_change(&store, &access_key).await?;
             operator.set_identity_enabled(&access_key, false, now() + ANSWER_WAIT).await.map_err(|error| late(&error))?;
             outln!("{access_key} is disabled: within {IN_FORCE_S} s every node will refuse its requests");
         }
         AccessKeyCommand::Enable { store, access_key } => {
-            let operator = connect_to_change(&store, &access_key)?;
+            let operator = connect_to_change(&store, &access_key).await?;
             operator.set_identity_enabled(&access_key, true, now() + ANSWER_WAIT).await.map_err(|error| late(&error))?;
             outln!("{access_key} is enabled");
             warn_if_expired(&operator, &access_key).await;
         }
         AccessKeyCommand::EndSessions { store, access_key } => {
-            let is_node_key = store.is_own_key(&access_key)?;
-            store.connect()?.end_identity_sessions(&access_key, is_node_key, now() + ANSWER_WAIT).await?;
+            let operator = store.connect()?;
+            let is_root_key = store.is_root_key(&operator, &access_key).await?;
+            operator.end_identity_sessions(&access_key, is_root_key, now() + ANSWER_WAIT).await?;
             outln!("the sessions of {access_key} are ended: within {IN_FORCE_S} s every node will refuse them");
         }
-        AccessKeyCommand::Remove { store, access_key } => remove(&connect_to_change(&store, &access_key)?, &access_key).await?,
+        AccessKeyCommand::Remove { store, access_key } => remove(&connect_to_change(&store, &access_key).await?, &access_key).await?,
     }
     Ok(())
 }
@@ -272,11 +274,13 @@ async fn import(store: &StoreFlags, file: &Path, minio_root: Option<&str>, defau
     if let Some(entry) = entries.iter().find(|entry| entry.values().any(|value| decoded.is_damaged(value))) {
         return Err(unusable(format!("{} is not UTF-8 text: save the file as UTF-8", entry.place)).into());
     }
-    let (operator, own_key, mut left_out) = (store.connect()?, store.own_key()?.map(|(own, _)| own), 0);
+    let operator = store.connect()?;
+    let own_key = store.root_key(&operator).await?;
+    let mut left_out = 0;
     for entry in &entries {
         let why = match entry.keys(default) {
             Err(why) => why.to_owned(),
-            Ok(keys) if own_key.as_ref() == Some(&keys.access_key) => "the node's credentials file has this access key".to_owned(),
+            Ok(keys) if own_key.as_ref() == Some(&keys.access_key) => "the root key has this access key".to_owned(),
             Ok(keys) => match operator.import_identity(&keys, now() + ANSWER_WAIT).await {
                 Ok(is_new) => {
                     served::note_key(&keys.access_key);
@@ -305,7 +309,7 @@ async fn import_minio(store: &StoreFlags, export: &IamExport, minio_root: Option
         return Err("MinIO's zip states the rights of each key: leave out --root, --user, --policy and --no-policy".into());
     }
     let operator = store.connect()?;
-    let own_key = store.own_key()?.map(|(own, _)| own);
+    let own_key = store.root_key(&operator).await?;
     let incomplete = AtomicU64::new(0);
     let without_rights = AtomicU64::new(0);
     let print = |outcome: IamOutcome| {
@@ -357,13 +361,40 @@ fn late(error: &Error) -> String {
     }
 }
 
-/// Connects to the store. Fails if `access_key` is the node's own: no command can change it.
-fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, Failure> {
-    match store.own_key()? {
-        Some((own, file)) if own == access_key => {
-            Err(format!("{own} comes from the node's credentials file, {file}: change it there").into())
-        }
-        _ => store.connect(),
+/// Connects to the store. Fails if `access_key` is the root key, which has no identity to change.
+async fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, Failure> {
+    let operator = store.connect()?;
+    if store.is_root_key(&operator, access_key).await? {
+        let advice = "only `keepstone access-key rotate` or an edit of a node's credentials file (credentials.toml) changes it";
+        return Err(format!("{access_key} is the root key: {advice}").into());
+    }
+    Ok(operator)
+}
+
+/// Fails unless all nodes confirm, because the root key works without a quorum: a node that is cut off goes on accepting the old secret.
+async fn rotate_root_key(operator: &Operator, access_key: &str, is_json: bool) -> Result<(), Failure> {
+    let (pair, revision) = operator.rotate_root_key(access_key, now() + ANSWER_WAIT).await.map_err(|error| unrotated(&error))?;
+    served::note_key(access_key);
+    match is_json {
+        true => outln!("{}", json(&KeyPair { access_key: pair.access_key, secret_key: pair.secret_key })),
+        false => outln!("access_key = \"{access_key}\"\nsecret_key = \"{}\"", pair.secret_key),
+    }
+    errln!("The secret key is shown only once, and no file is changed. If you lose it, run `keepstone access-key rotate {access_key}`.");
+    let unconfirmed = operator.confirm_settings(revision).await.unconfirmed;
+    if unconfirmed.is_empty() {
+        errln!("Every node refuses the old secret key.");
+        return Ok(());
+    }
+    let nodes = Vec::from_iter(unconfirmed.iter().map(|node| format!("node {node}"))).join(", ");
+    let effect = "A node that runs but is cut off still accepts the old one: stop it until it can reach the others";
+    Err(format!("the new secret key is stored, but not confirmed by {nodes}. {effect}").into())
+}
+
+/// The message for a failed rotation.
+fn unrotated(error: &Error) -> String {
+    match error {
+        Error::Unknown(_) => format!("{error}. Its secret key may have changed already: rotate again"),
+        other => other.to_string(),
     }
 }
 

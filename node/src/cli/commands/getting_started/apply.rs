@@ -58,7 +58,8 @@ struct ApplyAnswer<'a> {
 
 pub(crate) async fn run(Flags { file, dry_run, prune, json, store }: Flags) -> Result<(), Failure> {
     let declaration = Declaration::read(&file)?;
-    let (operator, own_key) = (store.connect()?, store.own_key()?.map(|(own, _)| own));
+    let operator = store.connect()?;
+    let own_key = store.root_key(&operator).await?;
     let mut plan = Plan::make(&operator, &declaration, own_key.as_deref(), Occasion::Command { prunes: prune }).await?;
     plan.refuse_conflicts()?;
     plan.add_surplus().await.map_err(|why| format!("{why}. Nothing was changed"))?;

@@ -21,7 +21,7 @@ use crate::cli::startup::node_folders::NodeFolders;
 use crate::cli::startup::open_folders;
 use crate::cli::startup::running::{StopFlags, run_until};
 use crate::cli::startup::setup::CREDENTIALS;
-use crate::cli::startup::{first_login, minio_drives, wide_scheme};
+use crate::cli::startup::{credentials_watch, first_login, minio_drives, wide_scheme};
 use crate::cli::{Failure, author, files, output};
 use banner::{Circumstances, Endpoint, banner};
 use clap::Args;
@@ -197,6 +197,8 @@ pub(crate) struct RunningCluster {
     differences: apply::Differences,
     /// With TLS: the files to watch.
     certificate: Option<CertificateFiles>,
+    /// The file that the root key was read from, if any.
+    credentials_file: Option<PathBuf>,
     folders: FolderWatch,
 }
 
@@ -271,6 +273,7 @@ pub(crate) async fn run(Up { data, folders, listen, admin, flags }: Up) -> Resul
 pub(crate) async fn serve(running: RunningCluster) -> Result<(), Failure> {
     let (status_file, stop) = (running.status_file, running.stop);
     running.node.open();
+    let credentials = Box::pin(credentials_watch::follow(running.credentials_file, running.node.root_key()));
     // Polled second, when signals are listened for: a script may answer the banner with one at once.
     let announced = async {
         out!("{}", running.banner);
@@ -279,6 +282,7 @@ pub(crate) async fn serve(running: RunningCluster) -> Result<(), Failure> {
     runtime::select! {
         ended = run_until(stop_requested(), running.node, running.certificate, None, status_file, stop) => ended,
         never = announced => match never {},
+        never = credentials => match never {},
         never = Box::pin(running.differences.watch()) => match never {},
     }
 }
@@ -307,6 +311,9 @@ impl Store {
             found.folder_with(SELF_SIGNED, |chain| CertificateFiles::open(chain, &chain.with_file_name(SELF_SIGNED_KEY)).is_ok());
         // Read once: the file may be a pipe.
         self.flags.keys.known = self.flags.keys.given()?;
+        let own_file = self.flags.keys.known.is_none().then(|| keys_folder.join(CREDENTIALS));
+        let has_generated_root_key = own_file.as_deref().is_some_and(|file| !files::exists(file));
+        let credentials_file = own_file.or_else(|| self.flags.keys.credentials_file.clone());
         let (credentials, placeholder) = self.credentials(&found, keys_folder)?;
         let domains = [&self.flags.domains[..], &self.flags.websites.website_domains[..]].concat();
         let certificate = match self.certificate.take() {
@@ -382,7 +389,13 @@ impl Store {
             audit_days: audit.days,
             ..Behaviour::default()
         };
-        let stated = StatedSettings { values, is_plain: self.flags.plain, serves_websites: website.is_some(), ..StatedSettings::default() };
+        let stated = StatedSettings {
+            values,
+            is_plain: self.flags.plain,
+            serves_websites: website.is_some(),
+            has_generated_root_key,
+            ..StatedSettings::default()
+        };
         let admin = node_admin::Settings::new(&self.admin, &gateway, self.flags.public_url, website.as_ref().map(|one| one.listen));
         let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls()).with_notice_at(self.admin_notice_ip);
         let admin = first_login::add_to(admin, &self.data.join(first_login::FILE));
@@ -424,6 +437,7 @@ impl Store {
                 None => None,
             },
         };
+        let (credentials, placeholder) = key_flags::in_force(&node.root_key(), credentials, placeholder);
         let differences = apply::at_start(&self.data, self.declaration, &credentials.access_key, first_start, &node).await?;
         // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.
         let is_kept = std::env::var_os("KEEPSTONE_HIDE_SECRET_KEY").is_some() || files::prints_to_journal();
@@ -455,6 +469,7 @@ impl Store {
             banner,
             differences,
             certificate,
+            credentials_file,
             folders: watch,
         })
     }
@@ -463,8 +478,8 @@ impl Store {
     fn credentials(&self, found: &StoreFolders, keys_folder: &Path) -> Result<(Credentials, Option<HiddenSecret>), Failure> {
         if self.flags.keys.known.is_none() && found.has_stand_in_home() && !files::exists(&keys_folder.join(CREDENTIALS)) {
             tracing::warn!(
-                "no folder that works has {CREDENTIALS}, so the root gets NEW keys. To keep the former ones, give them at the start, or copy \
-                 that file to all folders"
+                "no folder that works has {CREDENTIALS}, so a store of one node gets a NEW root key. To keep the former one, give it at the \
+                 start, or copy that file to all folders"
             );
         }
         Ok(self.flags.keys.credentials(keys_folder)?)

@@ -50,7 +50,7 @@ pub(crate) async fn run(command: OperatorCommand) -> Result<(), Failure> {
     match command {
         OperatorCommand::Create { login, scope } => {
             let (operator, password) = (login.store.connect()?, login.password()?);
-            if login.store.is_own_key(&login.name)? {
+            if login.store.is_root_key(&operator, &login.name).await? {
                 return Err(format!("{} is an access key: choose another name", login.name).into());
             }
             operator.create_login(&login.name, scope, &password, now() + ANSWER_WAIT).await?;

@@ -209,7 +209,9 @@ impl SenderFlags {
         let identities = operator.control().identities(now() + ANSWER_WAIT).await?;
         let named: Vec<_> = identities.iter().filter(|identity| !given.is_empty() && identity.name == *given).collect();
         let key = match named[..] {
-            _ if identities.iter().any(|identity| identity.access_key == *given) || self.store.is_own_key(given)? => given,
+            _ if identities.iter().any(|identity| identity.access_key == *given) || self.store.is_root_key(&operator, given).await? => {
+                given
+            }
             [only] => &only.access_key,
             [] if !is_accepted => given,
             [] => return Err("there is no such access key, and none of this name: see `keepstone access-key list`".into()),

@@ -53,7 +53,9 @@ impl AdoptionRun<'_> {
         let founding = &self.found.note.founding;
         Identity::write(&data.join(self.identity_name(&data)), &founding.map.cluster.to_string(), &secret.0, &founding.region)?;
         if !files::exists(&data.join(CREDENTIALS)) && !self.drives.iter().any(|drive| files::exists(&drive.with_file_name(CREDENTIALS))) {
-            self.notes.push("unless it is given its S3 keys, the store makes new ones and prints them".into());
+            self.notes.push(
+                "from level 11 on, the store keeps its root key. If you have lost the secret, run `keepstone access-key rotate`".into(),
+            );
         }
         self.notes.push(format!("start the store as before, or with: keepstone up --data {}", data.display()));
         Ok(true)

@@ -144,8 +144,11 @@ impl AdoptionRun<'_> {
         let keys = welcome.as_ref().map_or_else(|| Ok(files::new_credentials()), |welcome| toml::to_string(&welcome.credentials))?;
         if welcome.is_none() && left(setup, CREDENTIALS).is_none() {
             let file = setup.beside(CREDENTIALS);
-            self.notes
-                .push(format!("the node's own S3 keys in {} are new. If clients use the former ones, put those there", file.display()));
+            self.notes.push(format!(
+                "the S3 keys in {} are new. A cluster that has a root key keeps it, and refuses these. \
+                 Before level 11, put the former ones there",
+                file.display()
+            ));
         }
         for (name, text) in setup::secret_texts(&secrets).into_iter().chain([(CREDENTIALS, keys)]) {
             if left(setup, name).is_none() {

@@ -35,7 +35,9 @@ pub(super) async fn run(flags: ListFlags) -> Result<(), Failure> {
         Some(silent) if silent.is_empty() => {}
         Some(silent) => errln!("no answer from {}: the latest uses of keys there may be missing", silent.join(", ")),
     }
-    if let Some((own, _)) = flags.store.own_key()? {
+    if let Some(stored) = control::settings::SettingsRow::of(&directory).root_key {
+        errln!("the cluster also accepts its root key, {}", stored.pair.access_key);
+    } else if let Some(own) = flags.store.root_key(&operator).await? {
         errln!("this node also accepts {own}, from its credentials file");
     }
     Ok(())

@@ -5,6 +5,7 @@
 use crate::cli::files;
 use crate::cli::startup::setup::CREDENTIALS;
 use clap::Args;
+use keys::root_key::RootKey;
 use node_local::config::Credentials;
 use std::path::{Path, PathBuf};
 
@@ -24,7 +25,7 @@ pub(crate) struct KeyFlags {
     secret_key: Option<String>,
     /// Read both keys from this private TOML file, which sets `access_key` and `secret_key`
     #[arg(long, conflicts_with_all = ["access_key", "secret_key"], value_name = "FILE")]
-    credentials_file: Option<PathBuf>,
+    pub credentials_file: Option<PathBuf>,
     /// Keys that were read already, and what to print in place of the secret key.
     #[arg(skip)]
     pub known: Option<(Credentials, Option<HiddenSecret>)>,
@@ -89,6 +90,16 @@ impl KeyFlags {
             _ => Err(Error::Environment("set both, or neither")),
         }
     }
+}
+
+/// What the banner may show. If the cluster refuses the node's `own` pair, that is the cluster's access key, and no secret key.
+pub(super) fn in_force(root_key: &RootKey, own: Credentials, hidden: Option<HiddenSecret>) -> (Credentials, Option<HiddenSecret>) {
+    if root_key.in_force() == Some(root_key.stated()) {
+        return (own, hidden);
+    }
+    let access_key = root_key.access_key();
+    let place = format!("the store only: the one of this start is not valid. `keepstone access-key rotate {access_key}` prints a new one");
+    (Credentials { access_key, secret_key: String::new() }, Some(HiddenSecret::in_file(place)))
 }
 
 fn checked(credentials: Credentials) -> Result<Credentials, &'static str> {

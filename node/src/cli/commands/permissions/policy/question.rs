@@ -38,7 +38,7 @@ impl Question {
         let operator = self.store.connect()?;
         let signer = match self.signer.as_deref() {
             Some("anonymous") => SigningIdentity::Anonymous,
-            Some(key) if self.store.is_own_key(key)? => SigningIdentity::NodeKey,
+            Some(key) if self.store.is_root_key(&operator, key).await? => SigningIdentity::NodeKey,
             Some(key) => SigningIdentity::Stored(key),
             None => {
                 let user = self.user.as_deref().expect("clap requires --as or --user");

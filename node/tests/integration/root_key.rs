@@ -1,0 +1,83 @@
+//! The root key is replaced on running nodes, and no file brings the old one back.
+
+use crate::identities::{holding, printed};
+use crate::machines::{Machines, eventually};
+use jepsen_like::s3::Credentials;
+use runtime::process::block_on;
+use std::fs;
+
+const FILE: &str = "etc/keepstone/credentials.toml";
+
+/// Waits until the machine's node accepts `valid`. It must then refuse `replaced`.
+fn accepts_only(machines: &Machines, machine: &str, valid: &Credentials, replaced: &Credentials) {
+    let status = |keys: &Credentials| {
+        block_on(machines.client_with(machine, keys.clone()).head_bucket("absent")).err().and_then(|error| error.status())
+    };
+    eventually(|| if status(valid) == Some(404) { Ok(()) } else { Err(format!("{machine} does not accept {}", valid.access_key)) });
+    assert_eq!(status(replaced), Some(403), "{machine}");
+}
+
+fn edit(machines: &Machines, machine: &str, keys: &Credentials) {
+    let text = format!("access_key = '{}'\nsecret_key = '{}'\n", keys.access_key, keys.secret_key);
+    fs::write(machines.path(machine, FILE), text).unwrap();
+}
+
+/// The pair that a rotation has printed among its remarks.
+fn rotated(output: &str) -> Credentials {
+    printed(&Vec::from_iter(output.lines().filter(|line| line.contains("_key = "))).join("\n"))
+}
+
+fn founded() -> Machines {
+    let mut machines = Machines::new();
+    machines.run("a1", "keepstone init --zone a1 --address a1.example.com:7100 /disks/1");
+    machines.serve("a1", "keepstone node");
+    machines.until("a1", "keepstone access-key list", "its root key");
+    machines
+}
+
+#[test]
+fn a_rotation_outlasts_a_restart_and_an_edit_needs_none() {
+    let mut machines = founded();
+    let first = machines.root_key("a1");
+    let second = rotated(&machines.run("a1", &format!("keepstone access-key rotate {}", first.access_key)));
+    accepts_only(&machines, "a1", &second, &first);
+    machines.stop("a1", "KILL");
+    machines.serve("a1", "keepstone node");
+    accepts_only(&machines, "a1", &second, &first);
+    assert_eq!(holding(&machines.path("a1", ""), &second.secret_key), [""; 0]);
+
+    let third = Credentials::new("EDITED", "a-secret-of-an-edit");
+    edit(&machines, "a1", &third);
+    accepts_only(&machines, "a1", &third, &second);
+    assert!(machines.run("a1", "keepstone access-key list").contains("its root key, EDITED"));
+    machines.refuses("a1", "keepstone access-key remove EDITED", "is the root key");
+
+    edit(&machines, "a1", &first);
+    machines.stop("a1", "KILL");
+    machines.serve("a1", "keepstone node");
+    accepts_only(&machines, "a1", &third, &first);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_join_brings_the_current_pair_and_a_rotation_names_the_node_that_misses_it() {
+        let mut machines = founded();
+        let first = machines.root_key("a1");
+        let rotate = format!("keepstone access-key rotate {}", first.access_key);
+        let second = rotated(&machines.run("a1", &rotate));
+        let join = "keepstone node join --token-file invitation --address g1.example.com:7100";
+        machines.run("a1", "keepstone node invite > invitation");
+        machines.serve("g1", join);
+        assert_eq!(machines.root_key("g1").secret_key, second.secret_key);
+        accepts_only(&machines, "g1", &second, &first);
+
+        machines.stop("g1", "KILL");
+        let output = machines.attempt("a1", &rotate).unwrap_err();
+        assert!(output.contains("not confirmed by node 2"), "{output}");
+        let third = rotated(&output);
+        machines.serve("g1", "keepstone node");
+        accepts_only(&machines, "g1", &third, &second);
+    }
+}
