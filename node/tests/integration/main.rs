@@ -65,6 +65,7 @@ mod secret_change;
 mod secret_copies;
 mod secrets;
 mod server;
+mod settings;
 mod shrinking;
 mod sign_in;
 mod slow_slots;

@@ -8,6 +8,7 @@ mod slow {
     use crate::released::want::ExpectedContent;
     use crate::released::{STORE, archive, nothing_wrong, optional, release_named, start_risen};
     use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
+    use crate::settings::{add_s3_lines, has_domain, shown_domains, store_object};
     use crate::splits;
     use crate::watched::status_of;
     use crate::webhook::Webhook;
@@ -251,6 +252,69 @@ mod slow {
             assert_kept(&machines.client("b1"), &ledger);
         }
         await_pairs(&ledger, 9);
+    }
+
+    /// Three nodes of the `old` binary under load, each with its own line `domains`.
+    fn found_with_domains(old: &str, domains: [&str; 3]) -> (Machines, Arc<Mutex<Ledger>>) {
+        let mut machines = found(old, &FOUNDERS, 1, "replicas(3)");
+        let ledger = start_load(FOUNDERS.map(|name| machines.client(name)));
+        store_object(&machines.client("a1"));
+        for (domain, id) in domains.into_iter().zip(1..) {
+            add_s3_lines(&machines, FOUNDERS[id - 1], &format!("domains = ['{domain}']"));
+            restart(&mut machines, &ledger, id, old);
+        }
+        (machines, ledger)
+    }
+
+    /// Each founder answers by its entry of `domains`, and by no other.
+    fn assert_domains(machines: &Machines, domains: [&str; 3]) {
+        for (name, own) in FOUNDERS.into_iter().zip(domains) {
+            for domain in ["one.test", "other.test"] {
+                assert_eq!(has_domain(&machines.client(name), domain), domain == own, "{name} and {domain}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_rolling_upgrade_makes_the_value_of_agreeing_files_that_of_the_cluster() {
+        let Some(old) = earlier_binary("files that agree") else { return };
+        let (mut machines, ledger) = found_with_domains(&old, ["one.test"; 3]);
+        for id in 1..=3 {
+            restart(&mut machines, &ledger, id, "keepstone");
+            assert_domains(&machines, ["one.test"; 3]);
+        }
+        let settled = (Some("one.test".to_owned()), "all nodes".to_owned());
+        eventually(|| (shown_domains(&machines, "a1") == settled).ok_or_else(|| "the domain is not settled".to_owned()));
+        machines.until("a1", "keepstone status", "all is well");
+        await_pairs(&ledger, 9);
+        assert_kept(&machines.client("b1"), &ledger);
+    }
+
+    #[test]
+    fn differing_files_keep_their_values_through_a_held_rolling_upgrade_the_way_back_and_the_rise() {
+        let Some(old) = earlier_binary("files that differ") else { return };
+        let differing = ["one.test", "one.test", "other.test"];
+        let (mut machines, ledger) = found_with_domains(&old, differing);
+        let set = "keepstone settings set s3.domains=other.test";
+        (1..=3).for_each(|id| restart(&mut machines, &ledger, id, &held_binary()));
+        machines.refuses("a1", set, "level");
+        assert_domains(&machines, differing);
+        (1..=3).for_each(|id| restart(&mut machines, &ledger, id, &old));
+        machines.until("a1", &format!("{old} status {CONFIG}"), "all is well");
+        assert_domains(&machines, differing);
+
+        (1..=3).for_each(|id| restart(&mut machines, &ledger, id, "keepstone"));
+        eventually(|| match machines.attempt("a1", "keepstone status") {
+            Err(status) if status.contains(&format!("\nlevel {LEVEL}\n")) && status.contains("settings set s3.domains=") => Ok(()),
+            other => Err(format!("the status does not fail for the differing files: {other:?}")),
+        });
+        assert_eq!(shown_domains(&machines, "a1"), (None, "unsettled".to_owned()));
+        assert_domains(&machines, differing);
+        machines.until("a1", &format!("{set} --json"), r#""unconfirmed":[]"#);
+        assert_domains(&machines, ["other.test"; 3]);
+        machines.until("a1", "keepstone status", "all is well");
+        await_pairs(&ledger, 9);
+        assert_kept(&machines.client("b1"), &ledger);
     }
 
     #[test]
