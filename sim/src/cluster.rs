@@ -114,6 +114,8 @@ struct MachineState {
     reversed: bool,
     /// Changes the settings of its next lives.
     retune: Option<fn(&mut settings::Settings)>,
+    /// The same for this machine alone, and after `retune`.
+    node_file: Option<Arc<ReadFile>>,
     /// Those of its next lives.
     mirror_rules: MirrorRules,
     /// Its next lives answer what commands ask of the admin service, without an admin port.
@@ -150,6 +152,9 @@ pub struct OfflineTask {
 
 /// Gets all drives of the machine and the settings of its node. Blocks.
 type Work = dyn Fn(&[(DriveId, Arc<dyn Disk>)], &consensus::Settings) + Send + Sync;
+
+/// Puts what a node's file says into its settings.
+type ReadFile = dyn Fn(&mut settings::Settings) + Send + Sync;
 
 impl Cluster {
     /// Format the drives and start every machine.
@@ -396,6 +401,11 @@ impl Cluster {
         self.seats.iter().for_each(|seat| lock(seat).retune = Some(change));
     }
 
+    /// The next lives of one machine get their settings through `read`.
+    pub fn set_node_file(&self, index: usize, read: Arc<ReadFile>) {
+        lock(&self.seats[index]).node_file = Some(read);
+    }
+
     /// A node has these rules from its next life on.
     pub fn set_mirror_rules(&self, index: usize, rules: MirrorRules) {
         lock(&self.seats[index]).mirror_rules = rules;
@@ -504,6 +514,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         let mut seat = lock(&seat);
         seat.stop = stop.clone();
         seat.retune.iter().for_each(|change| change(&mut settings));
+        seat.node_file.iter().for_each(|read| read(&mut settings));
         settings.auto_failover = seat.mirror_rules.auto_failover;
         settings.stated.values.single_copy_writes = seat.mirror_rules.single_copy_writes;
         if seat.upgraded {

@@ -116,6 +116,8 @@ pub enum Drill {
     Rise,
     /// The audit stream and its webhook, through kills, drives that fail, and a receiver that refuses
     Audit,
+    /// The settings and the root key of a cluster, through commands, edits, joins, restores and an upgrade
+    Settings,
 }
 
 impl Drill {
@@ -125,7 +127,7 @@ impl Drill {
         match self {
             S3 | Rights | SlotAges | GarbageHolds | NewerCopy | FullDisk | Pinned => 1,
             Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit | Unwritable | HiddenQuota | NoSpace | BadBlock
-            | Rise | Audit => 2,
+            | Rise | Audit | Settings => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
             Disaster | Rollback | Group | Costs | Repair | Shapes | Handover | SmallLife => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,

@@ -21,6 +21,7 @@ pub(crate) mod no_space;
 pub(crate) mod pinned;
 pub(crate) mod rise;
 pub(crate) mod rollback;
+pub(crate) mod settings;
 pub(crate) mod shapes;
 mod shards;
 pub(crate) mod small_life;
