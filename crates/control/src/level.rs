@@ -44,6 +44,9 @@ pub enum Obstacle {
     Older(NodeId),
     #[error("node {0} does not answer, and may run an older release")]
     Silent(NodeId),
+    /// Only [`UpgradeStatus`] tells this from [`Obstacle::Older`].
+    #[error("the root group has not stored the settings of node {0} yet")]
+    Unstated(NodeId),
     #[error("group {0} is waiting for all its replicas to confirm that they run this release")]
     Group(GroupId),
 }

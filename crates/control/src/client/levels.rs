@@ -49,7 +49,7 @@ impl Client {
         while self.level() < level && self.standing(deadline).await?.level < level {
             let why = match self.obstacle_to(level, deadline).await? {
                 Some(older @ Obstacle::Older(node)) => match fetch_held_level(self.inner.leader.rpc(), node, deadline).await {
-                    Some(held) if held >= level => format!("the root group has not stored the settings of node {node} yet"),
+                    Some(held) if held >= level => Obstacle::Unstated(node).to_string(),
                     Some(held) => {
                         let advice = format!("restart it without {HOLD_VARIABLE}");
                         return Err(Error::Refused(format!("node {node} holds level {held}, and this needs {level}: {advice}")));

@@ -2,7 +2,7 @@
 //!
 //! Always holds: going back is called possible only after every group has shown its command version.
 
-use super::{ASK, LEVEL, Obstacle, command_version, fetch_hold, of_node};
+use super::{ASK, LEVEL, Obstacle, command_version, fetch_held_level, of_node};
 use futures::future::{join, join_all};
 use protocol::{GroupId, NodeId};
 use runtime::rpc::Rpc;
@@ -30,7 +30,8 @@ impl UpgradeStatus {
         deadline: Instant,
     ) -> UpgradeStatus {
         let until = deadline.min(now() + ASK);
-        let ask_node = |node: NodeId| async move { (node, join(of_node(rpc, node, LEVEL, until), fetch_hold(rpc, node, until)).await) };
+        let ask_node =
+            |node: NodeId| async move { (node, join(of_node(rpc, node, LEVEL, until), fetch_held_level(rpc, node, until)).await) };
         let ask_group = |group: GroupId| async move { (group, fetch_version(client, group, until).await) };
         let of_nodes = join_all(nodes.iter().copied().map(ask_node));
         let of_groups = join_all(groups.iter().copied().map(ask_group));
@@ -40,8 +41,9 @@ impl UpgradeStatus {
         let mut obstacles = Vec::new();
         for (node, (obstacle, hold)) in answers {
             match hold {
-                Some(hold) => holders.extend((hold <= level).then_some(node)),
-                None => obstacles.extend(obstacle),
+                Some(hold) if hold < LEVEL => holders.extend((hold <= level).then_some(node)),
+                Some(_) if obstacle == Some(Obstacle::Older(node)) => obstacles.push(Obstacle::Unstated(node)),
+                _ => obstacles.extend(obstacle),
             }
         }
         // If no node objects, the root leader is sending permits.
