@@ -60,6 +60,58 @@ mod slow {
     }
 
     #[test]
+    fn a_machine_without_a_certificate_joins_a_tls_cluster_only_if_it_says_so() {
+        use std::os::unix::fs::PermissionsExt;
+        let mut machines = Machines::new();
+        machines.run("a1", INIT);
+        let pem = runtime::tls::Pem::self_signed(&["localhost".to_owned()], 0..1000).unwrap();
+        let both = machines.path("a1", "etc/keepstone/both.pem");
+        std::fs::write(&both, format!("{}{}", pem.key, pem.chain)).unwrap();
+        std::fs::set_permissions(&both, std::fs::Permissions::from_mode(0o600)).unwrap();
+        add_to_s3(&machines, "a1", "tls_certificate = 'both.pem'\ntls_key = 'both.pem'");
+        machines.serve("a1", "keepstone node");
+        machines.until("a1", "keepstone settings set s3.any_region=true", "confirmed");
+        machines.run("a1", INVITE);
+
+        machines.refuses("b1", &join("b1", "--dry-run"), "Give --tls-certificate");
+        machines.refuses("b1", &join("b1", ""), "The invitation was not used");
+        assert!(machines.run("b1", &join("b1", "--no-serve")).contains("Its S3 port stays closed"));
+        for _ in 0..2 {
+            machines.start("b1", "keepstone node");
+            machines.logs("b1", "keeps its S3 and website ports closed");
+            assert!(std::net::TcpStream::connect(("127.0.0.1", machines.port("b1") + 1)).is_err());
+            machines.stop("b1", "KILL");
+        }
+        add_to_s3(&machines, "b1", "plain = true");
+        machines.serve("b1", "keepstone node");
+
+        machines.run("a1", INVITE);
+        machines.serve("c1", &join("c1", "--plain"));
+    }
+
+    #[test]
+    fn a_machine_that_joins_a_held_cluster_takes_the_lines_of_the_inviting_node_that_the_previous_release_reads() {
+        let mut machines = Machines::new();
+        machines.run("a1", INIT);
+        add_to_s3(&machines, "a1", "domains = ['s3.test']");
+        let file = machines.path("a1", "etc/keepstone/node.toml");
+        std::fs::write(&file, format!("like_minio = true\n{}", std::fs::read_to_string(&file).unwrap())).unwrap();
+        machines.serve("a1", "env KEEPSTONE_HOLD_LEVEL=10 keepstone node");
+        machines.run("a1", INVITE);
+        assert!(machines.run("b1", &join("b1", "--no-serve --plain")).contains("the cluster has no value for `s3.domains`"));
+        let text = std::fs::read_to_string(machines.path("b1", "etc/keepstone/node.toml")).unwrap();
+        let joined: node_local::config::NodeFile = toml::from_str(&text).unwrap();
+        assert_eq!(joined.s3.domains, ["s3.test"]);
+        assert!(!joined.like_minio && !joined.s3.plain, "{text}");
+    }
+
+    fn add_to_s3(machines: &Machines, machine: &str, lines: &str) {
+        let file = machines.path(machine, "etc/keepstone/node.toml");
+        let text = std::fs::read_to_string(&file).unwrap();
+        std::fs::write(&file, text.replacen("\n[s3]\n", &format!("\n[s3]\n{lines}\n"), 1)).unwrap();
+    }
+
+    #[test]
     fn an_invitation_ends_with_the_cluster_secret_whichever_key_it_names() {
         use node_server::start::joining::Token;
         use protocol::wire;

@@ -165,10 +165,11 @@ impl Join {
         let zone = self.witness.then(|| WITNESS_ZONE.to_owned()).or_else(|| self.zone.clone());
         let applicant = Applicant { address: setup.address.clone(), listen, zone, rack: setup.rack.clone() };
         let (cluster, drives) = (token.cluster.to_string(), count(self.folders.len() as u64, "drive"));
-        let deadline = now() + self.wait;
+        // Each question gets the whole time: the inviting node may hold back the terms while a new cluster raises its level.
+        let deadline = || now() + self.wait;
         if setup.dry_run {
-            self.check_tls(&joining::fetch_terms(&token, deadline).await?)?;
-            let zone = joining::check(&token, &applicant, deadline).await?;
+            self.check_tls(&joining::fetch_terms(&token, deadline()).await?)?;
+            let zone = joining::check(&token, &applicant, deadline()).await?;
             let text = format!("nothing was changed; this machine would join cluster {cluster} in zone {zone}, with {drives}");
             setup.report(&text, &JoinAnswer::Planned { changed: false, cluster: &cluster, zone: &zone });
             return Ok(());
@@ -176,9 +177,9 @@ impl Join {
         let state = setup.begin(COMMAND, &folders)?;
         // Before the invitation is spent: a folder may be unwritable, or in use.
         let disks = folders.listed.iter().map(|folder| runtime::disk::open_folder(folder)).collect::<Result<Vec<_>, _>>()?;
-        let terms = joining::fetch_terms(&token, deadline).await?;
+        let terms = joining::fetch_terms(&token, deadline()).await?;
         self.check_tls(&terms)?;
-        let welcome = joining::join(&token, &applicant, &state, deadline).await?;
+        let welcome = joining::join(&token, &applicant, &state, deadline()).await?;
         let (node, mut map): (_, LiveMap) = (welcome.node, welcome.note.map.clone());
         for disk in &disks {
             let mut request = self.drives.request(None);
