@@ -14,7 +14,7 @@ use crate::notes::settings_note::{self, FOLDER_WAIT, NEW_FILES, SettingsNote};
 use crate::notes::versioned_writes::VersionedWrites;
 use crate::settings::Settings;
 use control::level::LevelGate;
-use control::settings::{Behaviour, LiveSettings, SettingsInForce, SettingsRow, SettingsTables, SlashCheck, Statement};
+use control::settings::{Behaviour, LiveSettings, SettingKey, SettingsInForce, SettingsRow, SettingsTables, SlashCheck, Statement};
 use control::{Directory, Edit, Error, LiveMap, feature};
 use futures::FutureExt;
 use own_root_key::OwnRootKey;
@@ -34,6 +34,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Within this time a new drive gets the note, and so does one that was full.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
+/// All nodes of a new cluster state at once, and of the edits that overlap only one passes. So they take turns of this length.
+const TURN: Duration = Duration::from_millis(20);
 
 /// Keeps the settings of one node, from its start on.
 pub struct SettingsKeeper {
@@ -49,12 +51,16 @@ pub struct SettingsKeeper {
     known_row: SettingsRow,
     /// The newest committed statement of this node.
     known_statement: Option<Statement>,
+    /// The keys that had a value in the note at the start.
+    noted_keys: BTreeSet<SettingKey>,
     /// See [`NEW_FILES`].
     has_new_files: bool,
     /// The root group has stored `own` in this run.
     is_stated: bool,
     /// The S3 port may be open by now, so the TLS rule comes too late.
     may_serve: bool,
+    /// The node whose certificate keeps the ports closed, and the revision of its statement. A restore may take that statement back.
+    refused_beside: Option<(NodeId, u64)>,
 }
 
 /// The tables as a round wants them.
@@ -82,7 +88,9 @@ impl SettingsKeeper {
         let mut tables = SettingsTables { level: feature::CLUSTER_SETTINGS, ..SettingsTables::default() };
         tables.take_newer(&known_row);
         tables.state(node, known_statement.as_ref().filter(|_| !has_new_files), own.clone());
-        let live = LiveSettings::unloaded(tables.row.over(&own_values), tables.row);
+        let row = tables.row.for_node(tables.statements.get(&node).map(Arc::as_ref));
+        let live = LiveSettings::unloaded(row.over(&own_values), row);
+        let noted_keys = known_row.values.keys().copied().collect();
         SettingsKeeper {
             node,
             own,
@@ -91,9 +99,11 @@ impl SettingsKeeper {
             live,
             known_row,
             known_statement,
+            noted_keys,
             has_new_files,
             is_stated: false,
             may_serve: false,
+            refused_beside: None,
         }
     }
 
@@ -168,11 +178,19 @@ impl SettingsKeeper {
         // A store that is held must stay as the previous release left it.
         let takes_statements = stored.level + 1 == feature::CLUSTER_SETTINGS && gate.held_level() >= feature::CLUSTER_SETTINGS;
         if !stored.is_open() && !takes_statements {
+            // The store may stay held for months, and the files are not new by then.
+            let is_spent = self.has_new_files && !stored.statements.contains_key(&self.node);
             self.publish(&Decision { tables: stored, certified_peer: None });
-            return Ok(());
+            return if is_spent { self.clear_new_files(follower).await } else { Ok(()) };
         }
         let mut decision = self.decide(stored.clone(), members);
         if decision.tables.row != stored.row || decision.tables.statements != stored.statements {
+            if !stored.is_open() {
+                // Below the level the node obeys its own configuration, so its port need not wait for the edit.
+                self.publish(&decision);
+                let ahead = stored.lacking_statements(&members.nodes).into_iter().filter(|node| *node < self.node).count();
+                sleep(TURN.saturating_mul(u32::try_from(ahead).unwrap_or(u32::MAX))).await;
+            }
             match self.store(&follower.control, members).await {
                 Ok(committed) => decision = committed,
                 Err(error) => {
@@ -218,16 +236,23 @@ impl SettingsKeeper {
         let previous = newest.filter(|_| self.is_stated || !self.has_new_files);
         // Only the first statement of a run replaces a newer one. Otherwise two processes with one node id would take turns for ever.
         let is_own = |stored: &Statement| {
-            self.is_stated || *stored == Statement { revision: stored.revision, root_key: stored.root_key, ..self.own.clone() }
+            let Statement { revision, root_key, missed, .. } = stored.clone();
+            self.is_stated || *stored == Statement { revision, root_key, missed, ..self.own.clone() }
         };
         let is_current = stored.as_deref().is_some_and(|stored| newest == Some(stored) && is_own(stored));
         let mut certified_peer = None;
-        if !is_current {
-            certified_peer = tables.certified_peer(self.node, previous, &self.own).filter(|_| !self.may_serve);
+        // The others delete the statement of a node that was removed, so it must not store one again.
+        if !is_current && !(self.is_stated && members.has_left(self.node)) {
+            let is_set_back = |(peer, revision): &(NodeId, u64)| {
+                !members.has_left(*peer) && tables.statements.get(peer).is_none_or(|stated| stated.revision < *revision)
+            };
+            let remembered = self.refused_beside.filter(is_set_back).map(|(peer, _)| peer);
+            certified_peer = tables.certified_peer(self.node, previous, &self.own).or(remembered).filter(|_| !self.may_serve);
             // A refused statement is not stored, or the next start would count as one that already served plain HTTP.
             if certified_peer.is_none() {
                 tables.next_revision = tables.next_revision.max(newest.map_or(0, |newest| newest.revision + 1));
-                tables.state(self.node, previous, self.own.clone());
+                let missed = if stored.is_none() { self.missed_keys(&tables.row) } else { BTreeSet::new() };
+                tables.state(self.node, previous, Statement { missed, ..self.own.clone() });
             }
         }
         if let Some(own) = self.own_root_key.as_ref().filter(|_| certified_peer.is_none()) {
@@ -235,6 +260,13 @@ impl SettingsKeeper {
         }
         tables.settle(&members.nodes);
         Decision { tables, certified_peer }
+    }
+
+    /// A stopped gateway is out of the map, so settling does not wait for it. These keys were settled against its lines meanwhile.
+    fn missed_keys(&self, row: &SettingsRow) -> BTreeSet<SettingKey> {
+        let is_returning = !self.is_stated && !self.has_new_files;
+        let unseen = self.own.values.iter().filter(|(key, _)| is_returning && !self.noted_keys.contains(*key));
+        unseen.filter(|(key, value)| row.is_settled_against(**key, value)).map(|(key, _)| *key).collect()
     }
 
     /// Remembers what is newer in these committed tables.
@@ -252,6 +284,12 @@ impl SettingsKeeper {
         row.take_newer(&self.known_row);
         if let Some((stored, own)) = row.root_key.as_ref().zip(self.own_root_key.as_mut()) {
             own.compare(stored);
+        }
+        let statements = &decision.tables.statements;
+        let row = row.for_node(statements.get(&self.node).map(Arc::as_ref));
+        let certified = decision.certified_peer.and_then(|peer| statements.get_key_value(&peer));
+        if let Some((peer, stated)) = certified.filter(|(_, stated)| stated.has_certificate) {
+            self.refused_beside = Some((*peer, stated.revision));
         }
         let plain_refusal = decision.certified_peer.map(|peer| {
             format!(

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Without an intact copy, the root group's rows count.
 pub(crate) const SETTINGS: Note<SettingsNote> = Note::framed("settings", merged);
-/// In the state folder: `node adopt` has written the node's files anew, so what they say is no edit.
+/// In the state folder: `node join` or `node adopt` has written the node's files anew, so what they say is no edit.
 pub const NEW_FILES: Note<()> = Note::mark("new-files");
 /// A folder that hangs must not hold up a start.
 pub(crate) const FOLDER_WAIT: Duration = Duration::from_secs(2);

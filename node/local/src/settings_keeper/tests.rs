@@ -1,6 +1,6 @@
 use super::*;
 use crate::stated_settings::StatedSettings;
-use control::settings::{SettingKey, SettingValue};
+use control::settings::SettingValue;
 
 fn keeper(node: u64, buckets: u16, note: Option<SettingsNote>, has_new_files: bool) -> SettingsKeeper {
     let values = Behaviour { metrics_buckets: buckets, ..Behaviour::default() };
@@ -67,4 +67,48 @@ fn a_refused_plain_node_is_refused_again_until_the_node_with_the_certificate_has
     round(&mut joined, &mut tables, &[2]);
     assert_eq!(joined.live.in_force().plain_refusal, None);
     assert!(tables.statements.keys().eq([&NodeId(2)]));
+}
+
+#[test]
+fn a_gateway_that_was_stopped_while_a_key_settled_keeps_its_line_until_the_operator_chooses() {
+    let mut tables = SettingsTables { level: feature::CLUSTER_SETTINGS, next_revision: 1, ..SettingsTables::default() };
+    let mut first = keeper(1, 0, None, false);
+    round(&mut first, &mut tables, &[1]);
+    assert_eq!(round(&mut keeper(2, 6, None, true), &mut tables.clone(), &[1, 2]), 0, "a node that has just joined");
+    let mut gateway = keeper(2, 6, None, false);
+    assert_eq!(round(&mut gateway, &mut tables, &[1, 2]), 6);
+    assert_eq!(round(&mut first, &mut tables, &[1]), 0);
+    let mut restarted = keeper(2, 6, Some(gateway.note(0)), false);
+    assert_eq!(restarted.live.behaviour().metrics_buckets, 6);
+    assert_eq!(round(&mut restarted, &mut tables, &[1, 2]), 6);
+    assert_eq!(Vec::from_iter(tables.unsettled().remove(0).values.into_values()), [0, 6].map(SettingValue::Count));
+    tables.command(&[(SettingKey::MetricsBuckets, None)]).unwrap();
+    assert_eq!(round(&mut restarted, &mut tables, &[1, 2]), 0);
+    assert!(tables.unsettled().is_empty());
+}
+
+#[test]
+fn a_removed_node_that_still_runs_does_not_bring_its_statement_back() {
+    let (mut first, mut tables) = settled();
+    let mut second = keeper(2, 5, None, true);
+    round(&mut second, &mut tables, &[1, 2]);
+    round(&mut first, &mut tables, &[1]);
+    round(&mut second, &mut tables, &[1]);
+    assert!(tables.statements.keys().eq([&NodeId(1)]));
+}
+
+#[test]
+fn a_restore_from_before_the_certificate_opens_no_plain_port() {
+    let (_, mut tables) = settled();
+    let mut restored = tables.clone();
+    tables.state(NodeId(1), None, Statement { has_certificate: true, ..Statement::default() });
+    let mut joined = keeper(2, 0, None, true);
+    round(&mut joined, &mut tables, &[1, 2]);
+    for _ in 0..2 {
+        round(&mut joined, &mut restored, &[1, 2]);
+        assert!(joined.live.in_force().plain_refusal.is_some());
+    }
+    restored.state(NodeId(1), None, Statement::default());
+    round(&mut joined, &mut restored, &[1, 2]);
+    assert_eq!(joined.live.in_force().plain_refusal, None);
 }

@@ -50,9 +50,9 @@ impl ShownSetting {
     fn all(tables: &SettingsTables) -> Vec<ShownSetting> {
         let unsettled = tables.unsettled();
         let show = |key: SettingKey| {
-            let stored = tables.row.values.get(&key);
             let differing = unsettled.iter().filter(|setting| setting.key == key).flat_map(|setting| &setting.values);
             let nodes = BTreeMap::from_iter(differing.map(|(node, value)| (node.0, key.print(value))));
+            let stored = tables.row.values.get(&key).filter(|_| nodes.is_empty());
             let stated = tables.statements.values().find(|statement| statement.has_say(key));
             let agreed = stated.filter(|_| nodes.is_empty()).map(|statement| statement.value(key));
             ShownSetting {

@@ -13,6 +13,7 @@ use control::policy::stand_in::StandIns;
 use control::settings::{SettingKey, SettingValue};
 use node_local::config::{Credentials, Repair};
 use node_local::notes::map_note::MapNote;
+use node_local::notes::settings_note::NEW_FILES;
 use node_local::secrets::Secrets;
 use protocol::{DriveId, NodeId, wire};
 use runtime::disk::Disk;
@@ -142,6 +143,7 @@ pub async fn join(token: &Token, applicant: &Applicant, state: &Arc<dyn Disk>, d
     NONCE.keep(state, nonce).await.map_err(|error| error.to_string())?;
     let request = JoinRequest { secret: token.secret, nonce, applicant: applicant.clone(), dry_run: false };
     let JoinReply::Joined(welcome) = send(token, &request, deadline).await? else { return Err("the cluster sent no node id".to_owned()) };
+    NEW_FILES.keep(state, ()).await.map_err(|error| error.to_string())?;
     welcome.note.keep(state).await.map_err(|error| error.to_string())?;
     Ok(*welcome)
 }

@@ -6,7 +6,7 @@ use super::root_key::{PairFingerprint, StoredRootKey};
 use super::source::SettingSource;
 use crate::directory::{Directory, Row};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of the one row of the table `settings`.
 pub const ROW_NAME: &str = "cluster";
@@ -61,6 +61,9 @@ pub struct Statement {
     pub serves_websites: bool,
     /// A keyed fingerprint of its root key.
     pub root_key: Option<PairFingerprint>,
+    /// The keys that were settled on another value while the node was out of the map, as a stopped gateway is. The node
+    /// [keeps](Statement::keeps) its own values of them.
+    pub missed: BTreeSet<SettingKey>,
 }
 
 impl Row for SettingsRow {
@@ -103,6 +106,18 @@ impl SettingsRow {
         }
     }
 
+    /// This row for the node that has stated `statement`: the keys that it keeps are unsettled.
+    pub fn for_node(&self, statement: Option<&Statement>) -> SettingsRow {
+        let mut row = self.clone();
+        row.values.retain(|key, _| !statement.is_some_and(|statement| statement.keeps(*key, self)));
+        row
+    }
+
+    /// Whether `key` has had another value than `value` since it was settled, and no command or edit has confirmed that.
+    pub fn is_settled_against(&self, key: SettingKey, value: &SettingValue) -> bool {
+        self.values.get(&key).is_some_and(|stored| stored.changed == SETTLED && stored.value != *value)
+    }
+
     /// Those of a node's `lines` for which the cluster has another value.
     pub fn overrides(&self, lines: &BTreeMap<SettingKey, SettingValue>) -> Vec<SettingKey> {
         lines
@@ -124,6 +139,11 @@ impl Statement {
     /// The value that the node would use by itself.
     pub fn value(&self, key: SettingKey) -> SettingValue {
         self.values.get(&key).cloned().unwrap_or_else(|| key.default_value())
+    }
+
+    /// Whether the node uses its own value of `key` although `row` has one. A command or an edit of the key ends that.
+    pub fn keeps(&self, key: SettingKey, row: &SettingsRow) -> bool {
+        self.missed.contains(&key) && self.values.get(&key).is_some_and(|value| row.is_settled_against(key, value))
     }
 
     /// Whether `key` can only be settled on this node's value.
@@ -153,7 +173,7 @@ mod tests {
         assert_eq!(wire::encode(&row), parts.concat());
         let values = BTreeMap::from([(SettingKey::LikeMinio, SettingValue::Flag(true))]);
         let statement = Statement { revision: 5, values, has_certificate: true, ..Statement::default() };
-        assert_eq!(wire::encode(&statement), [1, 5, 1, 7, 0, 1, 1, 0, 0, 0]);
+        assert_eq!(wire::encode(&statement), [1, 5, 1, 7, 0, 1, 1, 0, 0, 0, 0]);
     }
 
     #[test]

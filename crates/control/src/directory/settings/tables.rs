@@ -97,7 +97,8 @@ impl SettingsTables {
     }
 
     /// Stores the `statement` of `node`, and obeys the lines that differ from `previous`. A first statement changes no value.
-    pub fn state(&mut self, node: NodeId, previous: Option<&Statement>, statement: Statement) {
+    pub fn state(&mut self, node: NodeId, previous: Option<&Statement>, mut statement: Statement) {
+        statement.missed.extend(previous.iter().flat_map(|previous| &previous.missed));
         if self.is_open()
             && let Some(previous) = previous
         {
@@ -130,10 +131,15 @@ impl SettingsTables {
 
     /// The keys on which the nodes behave differently.
     pub fn unsettled(&self) -> Vec<UnsettledSetting> {
-        let differs = |key: &SettingKey| !self.row.values.contains_key(key) && self.agreed_value(*key).is_none();
-        let values = |key| {
+        let differs =
+            |key: &SettingKey| if self.row.values.contains_key(key) { self.is_kept(*key) } else { self.agreed_value(*key).is_none() };
+        let values = |key: SettingKey| {
+            let used = |statement: &Statement| match self.row.values.get(&key) {
+                Some(stored) if !statement.keeps(key, &self.row) => stored.value.clone(),
+                _ => statement.value(key),
+            };
             let with_say = self.statements.iter().filter(|(_, statement)| statement.has_say(key));
-            with_say.map(|(node, statement)| (*node, statement.value(key))).collect()
+            with_say.map(|(node, statement)| (*node, used(statement))).collect()
         };
         SettingKey::ALL.into_iter().filter(differs).map(|key| UnsettledSetting { key, values: values(key) }).collect()
     }
@@ -164,9 +170,13 @@ impl SettingsTables {
 
     fn change(&mut self, key: SettingKey, value: SettingValue, source: SettingSource) {
         // `apply` repeats its command, and that must write nothing.
-        if self.row.values.get(&key).is_none_or(|stored| stored.value != value || stored.source != source) {
+        if self.is_kept(key) || self.row.values.get(&key).is_none_or(|stored| stored.value != value || stored.source != source) {
             self.row.put(key, StoredSetting { value, source, changed: self.next_revision });
         }
+    }
+
+    fn is_kept(&self, key: SettingKey) -> bool {
+        self.statements.values().any(|statement| statement.keeps(key, &self.row))
     }
 
     /// Whether a command, or a node other than `node`, still asks for a value of `key`.
