@@ -23,7 +23,7 @@ type Exception = (&'static str, &'static str, &'static str);
 const EXCEPTIONS: [Exception; 3] = [
     (
         "crates/control/src",
-        "catch_up changes client commands directory feature level live_map messages reason root root_messages rows trust volume_table",
+        "catch_up changes client commands directory level live_map messages reason root root_messages rows trust volume_table",
         "commands, rows and messages are stored or sent, and each file holds such types together with the code that applies or fetches them",
     ),
     ("crates/metadata/src", "format machine", "the stored commands embed twenty types that lie with their rules in the state machine"),
