@@ -24,8 +24,8 @@ use serde::{Deserialize, Serialize};
 const RUNNING_MS: u64 = DAY_MS;
 /// Readings that are further apart have a stop or a step between them, which is no running time.
 const READING_GAP_MS_MAX: u64 = 2 * MARK_EVERY.as_millis() as u64;
-/// Beyond this the oldest steps are given up. Otherwise a machine that runs for minutes between its pauses would fall behind by months.
-const WITHHELD_MS_MAX: u64 = 7 * DAY_MS;
+/// A further step joins the newest one, which then waits for longer. None is given up, because that would end locks early.
+const STEPS_MAX: usize = 256;
 
 /// The order of fields is a disk format.
 #[derive(Default, Serialize, Deserialize)]
@@ -73,12 +73,10 @@ pub(super) fn note(rows: &mut RowsMut<'_>, expected_ms: u64, shown_ms: u64, is_c
     let known_ms = expected_ms.max(row.shown_ms).max(status.accepted_ms.unwrap_or(status.reached_ms));
     let step_ms = shown_ms.saturating_sub(known_ms);
     row.follow(shown_ms);
-    // A longer step is a jump, which stops cluster time.
-    if status.cluster_ms > 0 && (STEP_MS_MAX..=JUMP_MS_MAX).contains(&step_ms) {
-        row.steps.push(WithheldStep { step_ms, running_ms_left: RUNNING_MS });
-    }
-    while row.withheld_ms() > WITHHELD_MS_MAX {
-        row.steps.remove(0);
+    // A jump stops cluster time, and that is enough unless cluster time already contains a withheld step.
+    if status.cluster_ms > 0 && step_ms >= STEP_MS_MAX && (step_ms <= JUMP_MS_MAX || !row.steps.is_empty()) {
+        let joined_ms: u64 = row.steps.drain(row.steps.len().min(STEPS_MAX - 1)..).map(|step| step.step_ms).sum();
+        row.steps.push(WithheldStep { step_ms: joined_ms + step_ms, running_ms_left: RUNNING_MS });
     }
     if is_confirmed || row.steps.is_empty() {
         release(rows);
@@ -193,13 +191,29 @@ mod tests {
     }
 
     #[test]
+    fn neither_a_jump_nor_any_number_of_steps_releases_an_earlier_step() {
+        let mut store = Store::start();
+        store.step(23 * HOUR);
+        store.run(2);
+        store.step(48 * HOUR);
+        assert_eq!(store.lags(), [48, 71]);
+
+        let mut store = Store::start();
+        (0..300).for_each(|_| store.step(HOUR));
+        store.run(12);
+        assert_eq!(store.lags(), [0, 300]);
+        store.run(12);
+        assert_eq!(store.lags(), [0, 0]);
+    }
+
+    #[test]
     fn the_lag_of_a_machine_that_is_paused_every_night_stops_growing() {
-        for (paused_hours, lags) in [(12, [12, 12, 12, 12, 12, 12, 12, 12, 12]), (22, [22, 44, 66, 88, 110, 132, 154, 154, 154])] {
+        for (paused_hours, withheld_nights_max) in [(12, 1), (22, 11)] {
             let mut store = Store::start();
-            for lag in lags {
+            for night in 1..=14_u64 {
                 store.step(paused_hours * HOUR);
                 store.run(24 - paused_hours);
-                assert_eq!(store.lags(), [0, lag]);
+                assert_eq!(store.lags(), [0, paused_hours * night.min(withheld_nights_max)]);
             }
         }
     }

@@ -36,6 +36,8 @@ pub(crate) struct ClockWatch {
     baseline_offset_ms: Option<i128>,
     /// The offset before the step that is not stored yet, or else the last one. So each step is judged alone.
     step_offset_ms: Option<i128>,
+    /// The offset before the last jump. Clocks that come back to within a day of it have made a step from there.
+    unjumped_offset_ms: Option<i128>,
     /// The last reading and its time. `None` while no majority of the clocks agrees.
     last: Option<(u64, Uptime)>,
     /// The last reading that there was.
@@ -91,6 +93,10 @@ impl ClockWatch {
         if is_fresh && self.baseline_offset_ms.is_none_or(|baseline_ms| offset_ms < baseline_ms) {
             self.baseline_offset_ms = Some(offset_ms);
         }
+        if let Some(before_ms) = self.unjumped_offset_ms.take_if(|before_ms| is_fresh && offset_ms - *before_ms <= i128::from(JUMP_MS_MAX))
+        {
+            self.step_offset_ms = Some(before_ms);
+        }
         if is_fresh && self.step_offset_ms.is_none_or(|before_ms| offset_ms - before_ms < i128::from(WITHHELD_STEP_MS_MIN)) {
             self.step_offset_ms = Some(offset_ms);
         }
@@ -125,10 +131,12 @@ impl ClockWatch {
 
     /// The root group knows of this step. Unless it is a jump by itself, it no longer adds up to one, and cluster time may hurry across it.
     pub(crate) fn pass_step(&mut self, step_ms: u64) {
-        self.step_offset_ms = self.step_offset_ms.map(|offset_ms| offset_ms + i128::from(step_ms));
         if step_ms <= JUMP_MS_MAX {
             self.baseline_offset_ms = self.baseline_offset_ms.map(|offset_ms| offset_ms + i128::from(step_ms));
+        } else {
+            self.unjumped_offset_ms = self.step_offset_ms;
         }
+        self.step_offset_ms = self.step_offset_ms.map(|offset_ms| offset_ms + i128::from(step_ms));
     }
 
     /// The jump of the last reading is stored: watch for the next one.
@@ -233,6 +241,10 @@ mod tests {
         machine.run(1);
         machine.watch.pass_step(2 * DAY);
         assert!(machine.watch.jumped_from_ms().is_some());
+        machine.watch.restart();
+        machine.wall_ms -= 2 * DAY - 9 * HOUR;
+        machine.run(1);
+        assert_eq!(machine.watch.stepped_reading().unwrap().step_ms, 9 * HOUR, "what a correction leaves of a jump is a step");
     }
 
     #[test]
