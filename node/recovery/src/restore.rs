@@ -253,10 +253,9 @@ impl<'a> RestoreRun<'a> {
         }
         self.store_table(self.early_table()).await?;
         self.amend_partitions(partitions, &catalogs).await?;
-        // The backup may be older than the last scan. This comes before the partitions start, so that a repeated command reaches it too.
-        if backup.is_some() {
-            self.view.control.repeat_slash_check(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
-        }
+        // A backup, a survivor and a log may each be older than the last scan. This comes before the partitions start, so that a
+        // repeated command reaches it too.
+        self.view.control.repeat_slash_check(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
         for plan in order::starts(partitions) {
             self.start(plan).await?;
         }

@@ -333,6 +333,22 @@ mod slow {
         assert!(plan.contains("hold was released") && !plan.contains("predates"), "{plan}");
     }
 
+    /// The survivor may lack the deletion of a key with a leading slash.
+    #[test]
+    fn a_restore_without_a_backup_demands_a_new_scan_for_leading_slashes() {
+        let mut store = Store::first_machine();
+        store.grow();
+        store.create("kept");
+        store.machines.until("a1", "keepstone settings set s3.drop_leading_slash=true", "");
+        store.until_well();
+        ["b1", "c1"].iter().for_each(|name| store.machines.stop(name, "KILL"));
+        store.run("keepstone metadata-group restore --allow-absent=most --apply");
+        eventually(|| {
+            let (Ok(status) | Err(status)) = store.machines.attempt("a1", "keepstone status");
+            if status.contains("until the store is scanned") { Ok(()) } else { Err(status) }
+        });
+    }
+
     #[test]
     fn former_majority_learns_of_the_restore_from_a_peer() {
         let mut store = Store::first_machine();
