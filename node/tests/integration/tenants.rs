@@ -71,6 +71,12 @@ fn every_write_obeys_the_quota_to_the_byte_and_usage_shows_it() {
         })
     };
     warns(true);
+    // The overview that an idle store builds for its metrics lists no buckets.
+    eventually(|| {
+        let (_, page) = get(up.metrics(), "/metrics");
+        let is_unasked = page.lines().any(|line| line.contains(r#"code="quotas-have-room""#) && line.contains("} -1"));
+        if is_unasked { Ok(()) } else { Err(page) }
+    });
     commands.ok("quota set --account shop --bytes none");
     // It still has all the buckets that it may have.
     warns(false);

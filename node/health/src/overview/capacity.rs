@@ -25,13 +25,15 @@ pub(super) struct ObjectCount {
 }
 
 impl ClusterView {
-    /// Adds the number and size of all objects to `overview`, as far as they are counted by `deadline`. This costs a query for each
-    /// partition of each 1000 buckets.
+    /// Adds the number and size of all objects to `overview`, as far as they are counted by `deadline`, and the quotas that are
+    /// nearly used up. This costs a query or two for each partition of each 1000 buckets.
     #[runtime::boxed]
     pub async fn count_objects(&self, overview: &mut Overview, deadline: Instant) {
         if overview.root.is_ok() && overview.silent.is_empty() {
             let mut sum = ObjectCount::default();
-            sum.all_counted = self.add_objects(&mut sum, deadline).await.is_some();
+            let (counted, quotas) = futures::join!(self.add_objects(&mut sum, deadline), self.survey_quotas(deadline));
+            sum.all_counted = counted.is_some();
+            overview.quotas = quotas;
             overview.objects = Some(sum);
         }
     }

@@ -2,7 +2,6 @@
 
 use super::space::{SpaceAccount, SpaceEvidence};
 use super::spares::{self, Spares};
-use super::tenant_checks::QuotaSurvey;
 use super::{Availability, ClusterView, Overview, Root, classes, emptied, growth, reach, starting, stopping};
 use crate::missed_restores::MissedRestore;
 use crate::partition_list::unlisted_owners;
@@ -64,14 +63,13 @@ impl ClusterView {
         };
         map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
         // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
-        let (garbage, losses, quotas) = match &root {
-            Ok(root) => futures::join!(
-                self.count_garbage(now() + DELETED_WAIT).map(Some),
-                self.losses(root.standing.level, now() + DELETED_WAIT),
-                self.survey_quotas(now() + DELETED_WAIT)
-            ),
-            Err(_) => (None, None, QuotaSurvey::default()),
+        let (garbage, losses) = match &root {
+            Ok(root) => {
+                futures::join!(self.count_garbage(now() + DELETED_WAIT).map(Some), self.losses(root.standing.level, now() + DELETED_WAIT))
+            }
+            Err(_) => (None, None),
         };
+        let quotas = if root.is_ok() { self.unasked_quotas() } else { Default::default() };
         let silent = garbage.iter().flat_map(|garbage| &garbage.silent).copied().collect();
         let links = if root.is_ok() { self.links(now() + DELETED_WAIT).await } else { None };
         let mut overview = Overview {

@@ -40,10 +40,22 @@ impl QuotaSurvey {
 }
 
 impl ClusterView {
-    /// Goes by the rows that the survey of the root group has just read. It asks nothing in a store without quotas.
+    /// What an overview has until [`count_objects`](Self::count_objects) asks. The root leader builds one every few seconds, so an
+    /// overview itself must not list buckets.
+    pub(super) fn unasked_quotas(&self) -> QuotaSurvey {
+        let failure = self.may_have_quotas().then(|| "only `keepstone status` and the console ask for their usage".to_owned());
+        QuotaSurvey { full: Vec::new(), failure }
+    }
+
+    /// Goes by the rows that the survey of the root group has just read.
+    fn may_have_quotas(&self) -> bool {
+        self.control.last_directory().is_none_or(|directory| !directory.all::<Quota>().is_empty())
+    }
+
+    /// Lists all buckets, but asks nothing in a store without quotas.
     #[runtime::boxed]
     pub(super) async fn survey_quotas(&self, deadline: Instant) -> QuotaSurvey {
-        if self.control.last_directory().is_some_and(|directory| directory.all::<Quota>().is_empty()) {
+        if !self.may_have_quotas() {
             return QuotaSurvey::default();
         }
         let walks = metadata::Walks::new(self.groups.clone());
