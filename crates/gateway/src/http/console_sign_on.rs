@@ -87,7 +87,7 @@ impl ConsoleEntry {
         }
         let find = |directory: Result<Arc<Directory>, control::Error>| -> S3Result<Option<Arc<Caller>>> {
             let directory = directory.and_then(|directory| directory.trusted().map(|()| directory)).map_err(rights_unknown)?;
-            Ok(sessions.caller(&proof.grant, &directory, "").filter(|_| is_vouched(&directory, &proof.voucher)).map(Arc::new))
+            Ok(sessions.caller(&proof.grant, &directory, |_| false).filter(|_| is_vouched(&directory, &proof.voucher)).map(Arc::new))
         };
         match find(self.control().directory(now() + REPLY_TIMEOUT).await)? {
             // The node that began the session may have had a newer copy.
