@@ -51,7 +51,7 @@ pub struct AuditPage {
     pub is_last: bool,
     /// The ring reaches back to this time. `None`: it has no file.
     pub reaches_ms: Option<u64>,
-    /// Whether the ring once reached further. If not, the node began to record at `reaches_ms`.
+    /// Whether the ring once reached further, or the node ran before it began. If not, the node was new at `reaches_ms`.
     pub has_wrapped: bool,
     /// What the node records now.
     pub mode: AuditMode,

@@ -38,6 +38,7 @@ pub struct AuditStream {
     recording: Mutex<Recording>,
     disks: Disks,
     started_ms: u64,
+    has_run_before: bool,
     queue: AuditQueue,
     /// `None` until the first round has ended.
     written: watch::Sender<Option<WrittenRound>>,
@@ -72,11 +73,18 @@ impl AuditStream {
             recording: Mutex::new(Recording { settings, since_ms: started_ms }),
             disks: Box::new(disks),
             started_ms,
+            has_run_before: false,
             queue: AuditQueue::default(),
             written: watch::channel(None).0,
             readers: Semaphore::new(READERS_MAX),
             failed_posts: AtomicU64::new(0),
         }
+    }
+
+    /// Says whether the node has run before. If it has, and no file tells of that, its rings begin as if they had dropped older records:
+    /// it ran a release without the stream, or the files are gone.
+    pub fn with_earlier_runs(self, has_run_before: bool) -> AuditStream {
+        AuditStream { has_run_before, ..self }
     }
 
     /// What is recorded. Every decision about a record asks here.
@@ -118,7 +126,7 @@ impl AuditStream {
     #[runtime::boxed]
     pub async fn run(&self) {
         let settings = self.recording().settings;
-        let mut writer = AuditWriter::recover(settings, &self.open_disks(), &self.queue, self.started_ms).await;
+        let mut writer = AuditWriter::recover(settings, &self.open_disks(), &self.queue, self.started_ms, self.has_run_before).await;
         loop {
             // Under one lock, so that a change of the mode and its gap get into the same round.
             let (WriteRound { batches, ticket, is_last }, recording) = {

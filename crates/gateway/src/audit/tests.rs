@@ -106,6 +106,23 @@ fn covers(gap: AuditGap, time_ms: u64) -> bool {
 }
 
 #[test]
+fn a_node_that_ran_without_a_stream_does_not_pass_for_a_new_one() {
+    for has_run_before in [false, true] {
+        let machine = Machine::new();
+        block_on(async {
+            let disks = machine.disks.clone();
+            let stream = Arc::new(AuditStream::new(AuditSettings::default(), move || disks.clone()).with_earlier_runs(has_run_before));
+            let own = stream.clone();
+            let run = Run { stream, _writer: spawn(async move { own.run().await }) };
+            run.record("first");
+            run.stream.stop().await;
+            let page = machine.start().read().await;
+            assert_eq!((keys(&page), causes(&page), page.has_wrapped), (vec!["first"], vec![], has_run_before));
+        });
+    }
+}
+
+#[test]
 fn pages_give_each_record_once_in_both_directions_across_frames_files_and_restarts() {
     let machine = Machine::new();
     block_on(async {

@@ -73,15 +73,21 @@ struct RingTail {
 
 impl AuditWriter {
     /// Finds where the rings end on `disks`, and what the last run has lost.
-    pub(super) async fn recover(settings: AuditSettings, disks: &[Arc<dyn Disk>], queue: &AuditQueue, started_ms: u64) -> AuditWriter {
+    pub(super) async fn recover(
+        settings: AuditSettings,
+        disks: &[Arc<dyn Disk>],
+        queue: &AuditQueue,
+        started_ms: u64,
+        has_run_before: bool,
+    ) -> AuditWriter {
         let folders = AuditFolder::list_all(disks).await;
         let mut tails = Vec::new();
         for ring in AuditRing::ALL {
             tails.push(RingTail::read(RingFile::all_of(&folders, ring).pop()).await);
         }
         let runs = Vec::from_iter(tails.iter().filter_map(|tail| tail.run));
-        // The marked run has given each ring at least one frame, or has lost it.
-        let marked_end = folders.iter().filter_map(AuditFolder::run_mark).max().map_or(0, |first| first + 1);
+        // The marked run has given each ring at least one frame, or has lost it. So has an earlier run that left no mark.
+        let marked_end = folders.iter().filter_map(AuditFolder::run_mark).max().map_or(u64::from(has_run_before), |first| first + 1);
         let ends = AuditRing::ALL
             .map(|ring| runs.iter().map(|run| run.ends[ring as usize]).fold(marked_end.max(tails[ring as usize].end), u64::max));
         // The clock keeps the numbers rising even if the drive with the newest files is away.

@@ -37,7 +37,7 @@ pub enum MissingKind {
     Removed,
     /// The node did not record for a while.
     Unrecorded,
-    /// A ring has dropped records of the asked period, because it was full or they were too old.
+    /// A ring begins after the asked period does. It has dropped older records, or the node ran without it.
     Expired,
 }
 
@@ -100,7 +100,7 @@ impl NodeEvidence {
         for (ring, &(start_ms, has_wrapped)) in &self.starts {
             if has_wrapped && since_ms.is_some_and(|since_ms| start_ms.is_none_or(|start_ms| since_ms < start_ms)) {
                 let before = start_ms.map(|start_ms| format!(" from before {}", format_iso(start_ms))).unwrap_or_default();
-                found.push((MissingKind::Expired, format!("node {node} has dropped its records of {}{before}", ring.name())));
+                found.push((MissingKind::Expired, format!("node {node} has no records of {}{before}", ring.name())));
             }
         }
         if self.has_more_gaps {

@@ -132,7 +132,9 @@ impl<'a> Launch<'a> {
         let splitter =
             Splitter::new(host.clone(), follower.control.clone(), desk, table_follower, follower.splits.clone(), stores.meters.clone());
         tasks.push(task::spawn(splitter.clone().run(job("split-partitions"))));
-        let audit = audit_stream(settings, &live, &follower);
+        // Only a running node notes a higher level on its drives.
+        let has_run_before = member.level > control::level::LEVEL_5;
+        let audit = Arc::new(audit_stream(settings, &live, &follower).with_earlier_runs(has_run_before));
         tasks.push(job("write-audit").spawn_vital(follow_audit_settings(audit.clone(), live.clone())));
         Launch { settings, stores, follower, live, splitter, missing_voters: found, audit, tasks }
     }
@@ -440,16 +442,16 @@ impl<'a> Launch<'a> {
 }
 
 /// A stream on the node's drives, and on its state folder if no drive has room.
-fn audit_stream(settings: &Settings, live: &LiveSettings, follower: &MapFollower) -> Arc<AuditStream> {
+fn audit_stream(settings: &Settings, live: &LiveSettings, follower: &MapFollower) -> AuditStream {
     // Weak: a reader must not keep the folders of a stopped node locked.
     let drive_table = Arc::downgrade(&follower.drive_table);
     let state_folder = Arc::downgrade(&follower.state_folder);
     let behaviour = live.behaviour();
-    Arc::new(AuditStream::new(AuditSettings { mode: behaviour.audit, days: behaviour.audit_days, ..settings.audit }, move || {
+    AuditStream::new(AuditSettings { mode: behaviour.audit, days: behaviour.audit_days, ..settings.audit }, move || {
         let mut disks = drive_table.upgrade().map(|table| table.disks()).unwrap_or_default();
         disks.extend(state_folder.upgrade().and_then(|folder| folder.disk()));
         disks
-    }))
+    })
 }
 
 /// Leads the rounds of metadata copies, and begins anew whenever the copies are to hold garbage or to stop holding it.

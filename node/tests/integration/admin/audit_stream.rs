@@ -57,13 +57,25 @@ fn a_deletion_at_a_full_quota_names_its_key_after_a_restart_and_only_a_kill_leav
     assert!(!run(data, &["status"]).1.contains("audit stream"));
     up.kill();
 
-    let _up = Up::start(data);
+    let up = Up::start(data);
     let (code, stdout, stderr) = run(data, &["audit", "work/plans/contract.pdf"]);
     assert!(code == 1 && stdout.contains(access_key) && stderr.contains("gap: node 1 "), "{stdout}{stderr}");
     eventually(|| match run(data, &["status"]) {
         (0, stdout, _) if stdout.contains("the audit stream of node 1") => Ok(()),
         other => Err(format!("{other:?}")),
     });
+    up.stop();
+
+    // Without its files, the node is like one that has just been upgraded from 0.5.0.
+    for entry in std::fs::read_dir(data).unwrap() {
+        let records = entry.unwrap().path().join("audit-records");
+        if records.exists() {
+            std::fs::remove_dir_all(records).unwrap();
+        }
+    }
+    let _up = Up::start(data);
+    let (code, _, stderr) = run(data, &["audit", "work", "--since", "1h"]);
+    assert!(code == 1 && stderr.contains("gap: node 1 has no records of deletions from before"), "{stderr}");
 }
 
 #[test]

@@ -73,8 +73,8 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             outln!("{}", if flags.json { json_line(&found) } else { line(&found) });
             printed += 1;
         }
-        if output::is_closed() {
-            return Ok(());
+        if output::is_closed() && !search.is_done() {
+            return Err("the output was closed, so the search did not reach the end of the period".into());
         }
     }
     let mut coverage = search.coverage();
