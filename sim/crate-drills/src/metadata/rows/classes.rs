@@ -3,7 +3,7 @@
 use super::draw::Draw;
 use super::expiry::selects;
 use super::host::soon;
-use super::model::{BegunUpload, Model, StoredVersion, WEAKER, must};
+use super::model::{Model, StoredVersion, WEAKER, must};
 use crate::{Verdict, same};
 use metadata::events::{EventKind, Origin};
 use metadata::{Cutoff, Error, TaggedVersion, keys};
@@ -66,10 +66,9 @@ impl Model {
             found.extend(page.rows.into_iter().filter(|row| keys::bucket_in(row) == Some(self.bucket.at.id)));
             next = page.next;
         }
-        let idle = self.endable_rows(group, cutoff, |begun| begun.last_revision);
-        same("the overdue rows", found, idle.into_iter().filter(|(_, is_due)| *is_due).map(|(row, _)| row).collect::<Vec<_>>())?;
-        // Only the query looks at parts.
-        for (row, is_due) in self.endable_rows(group, cutoff, |begun| begun.revision) {
+        let endable = self.endable_rows(group, cutoff);
+        same("the overdue rows", found, endable.iter().filter(|(_, is_due)| *is_due).map(|(row, _)| row.clone()).collect::<Vec<_>>())?;
+        for (row, is_due) in endable {
             let revision = Revision(self.host.revision(group).0 + u64::from(is_due));
             must(
                 "ending an overdue row",
@@ -88,16 +87,11 @@ impl Model {
         Ok(())
     }
 
-    /// The bucket's uploads and restores in a partition, and whether each is overdue. An upload is as old as the revision `aged_by`.
-    fn endable_rows(
-        &self,
-        group: GroupId,
-        Cutoff { now_ms, upload_ms_max }: Cutoff,
-        aged_by: fn(&BegunUpload) -> Revision,
-    ) -> Vec<(Vec<u8>, bool)> {
+    /// The bucket's uploads and restores in a partition, and whether each is overdue. An upload is as old as its newest part.
+    fn endable_rows(&self, group: GroupId, Cutoff { now_ms, upload_ms_max }: Cutoff) -> Vec<(Vec<u8>, bool)> {
         let (bucket, mut rows) = (&self.bucket, Vec::new());
         for ((key, id), begun) in bucket.uploads.iter().filter(|((key, _), _)| bucket.group(key) == group) {
-            let mark = self.marks.get(&group).into_iter().flatten().find(|(marked, _)| *marked >= aged_by(begun));
+            let mark = self.marks.get(&group).into_iter().flatten().find(|(marked, _)| *marked >= begun.last_revision);
             let is_old = mark.zip(upload_ms_max).is_some_and(|((_, made_ms), age_ms)| made_ms + age_ms <= now_ms);
             let mut rules = bucket.lifecycle.1.rules.iter().filter(|rule| rule.enabled && rule.abort_days.is_some());
             let is_covered = rules.any(|rule| key.starts_with(rule.filter.prefix.as_deref().unwrap_or_default()));
