@@ -18,7 +18,10 @@ const HUNG_PAUSE_MAX: Duration = Duration::from_mins(10);
 
 /// Tells `root_key` of each edit of `file`. It waits for reads without yielding, so it must not run on a thread that serves requests.
 pub(crate) async fn follow(file: Option<PathBuf>, root_key: RootKey) -> Infallible {
-    let Some(file) = file else { return std::future::pending().await };
+    let file = match file {
+        Some(file) => file,
+        None => std::future::pending().await,
+    };
     let mut logged = None;
     let mut hung_pause = RELOAD_EVERY;
     loop {
