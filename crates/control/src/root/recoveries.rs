@@ -2,7 +2,7 @@
 //!
 //! Always holds: a confirmation covers only recoveries that the rows of their groups have recorded, and never a later one.
 
-use super::{COUNTERS, SKIPPED, Verdict, counters, decode_row, groups, time};
+use super::{COUNTERS, SKIPPED, Verdict, counters, decode_row, groups, tables, time};
 use crate::Error;
 use crate::commands::Reply;
 use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
@@ -51,6 +51,8 @@ pub(super) fn skip_by_time(rows: &mut RowsMut<'_>, recovery_number: u64) {
         *number = recovered_counter(*number, SKIPPED, recovery_number, COMMANDS_PER_MS);
     }
     rows.put(COUNTERS, &wire::encode(&counters));
+    // A change of a setting is stamped from this, and must outrank the lost changes that nodes bring back in their notes.
+    tables::set_standing(rows, |standing| standing.edited = counters.revision);
 }
 
 #[cfg(test)]
@@ -90,6 +92,16 @@ mod tests {
         crate::Root.after_recovery(rows);
         crate::Root.note_recovery(rows, RESTORED_MS / 1000 + 1);
         assert_eq!([counters(rows).writer, counters(rows).attempt / COMMANDS_PER_MS], [RESTORED_MS + 1000; 2]);
+    }
+
+    #[test]
+    fn the_first_edit_after_a_recovery_ranks_above_the_lost_ones() {
+        let mut model = Model::founded(3, 2, 2);
+        let rows = &mut model.0.rows_mut();
+        let last_lost = counters(rows).revision + SKIPPED;
+        crate::Root.after_recovery(rows);
+        crate::Root.note_recovery(rows, 1_800_000_000);
+        assert!((last_lost..=counters(rows).revision).contains(&tables::standing(rows).edited));
     }
 
     #[test]
