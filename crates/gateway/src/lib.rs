@@ -133,8 +133,9 @@ pub struct Cluster {
 
 /// A running gateway; ends when dropped.
 pub struct Gateway {
-    _task: runtime::task::Task<()>,
-    address: SocketAddr,
+    /// The bound address, and the task that serves it.
+    port: std::sync::OnceLock<(SocketAddr, runtime::task::Task<()>)>,
+    configured_address: SocketAddr,
     memory: BodyMemory,
     reads: Arc<Reads>,
     health: Arc<Health>,
@@ -167,6 +168,13 @@ impl Gateway {
     /// Listen and serve. Fails if the keys or the region are unusable, or if the address cannot be bound.
     #[runtime::boxed]
     pub async fn start(settings: Settings, cluster: Cluster) -> std::io::Result<Gateway> {
+        let gateway = Gateway::without_port(settings, cluster)?;
+        gateway.listen().await?;
+        Ok(gateway)
+    }
+
+    /// A gateway that can run its jobs, and takes no client until [`listen`](Self::listen). Fails if the keys or the region are unusable.
+    pub fn without_port(settings: Settings, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;
         let health = Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.control.clone());
         let health = Arc::new(health.with_probe(health::ClusterProbe::new(cluster.clone(), settings.live.clone())));
@@ -176,10 +184,6 @@ impl Gateway {
         let log_writer = operations.without_permit();
         let (admission, reads) = (operations.admission().clone(), operations.reads().clone());
         admission.follow(health.stop.clone());
-        let listener = runtime::net::TcpListener::bind(settings.listen).await;
-        let listener =
-            listener.map_err(|error| std::io::Error::new(error.kind(), format!("cannot listen on {}: {error}", settings.listen)))?;
-        let address = listener.local_addr()?;
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
         let buckets = Arc::new(BucketFigures::new(settings.live.clone()));
@@ -202,9 +206,9 @@ impl Gateway {
         let delivery = Arc::new(background::events::Delivery { cluster, region: settings.region, figures: figures.events.clone() });
         Ok(Gateway {
             websites: edge.websites().clone(),
-            console: Arc::new(admin::ConsoleEntry(edge.clone())),
-            _task: delivery.cluster.control.job("serve-s3").spawn_vital(edge.serve(listener)),
-            address,
+            console: Arc::new(admin::ConsoleEntry(edge)),
+            port: std::sync::OnceLock::new(),
+            configured_address: settings.listen,
             memory,
             reads,
             health,
@@ -216,6 +220,17 @@ impl Gateway {
             slash_rule,
             _own_scan: own_scan,
         })
+    }
+
+    /// Binds the S3 port and serves it. Call it once.
+    pub async fn listen(&self) -> std::io::Result<()> {
+        let wanted = self.configured_address;
+        let listener = runtime::net::TcpListener::bind(wanted).await;
+        let listener = listener.map_err(|error| std::io::Error::new(error.kind(), format!("cannot listen on {wanted}: {error}")))?;
+        let address = listener.local_addr()?;
+        let job = self.delivery.cluster.control.job("serve-s3");
+        self.port.get_or_init(|| (address, job.spawn_vital(self.console.0.clone().serve(listener))));
+        Ok(())
     }
 
     /// The gate for `settings`. Refuses settings under which no request could be signed.
@@ -349,7 +364,7 @@ impl Gateway {
 
     /// The address that is served.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.port.get().map_or(self.configured_address, |(address, _)| *address)
     }
 }
 

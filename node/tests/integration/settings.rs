@@ -112,6 +112,11 @@ fn a_node_without_a_certificate_serves_no_s3_in_a_cluster_with_tls_until_its_fil
         Err(status) if status.contains("has no certificate") => Ok(()),
         other => Err(format!("the status does not fail for the closed port: {other:?}")),
     });
+    // A node lists a job once it has begun it.
+    eventually(|| match machines.attempt("a1", "keepstone status --json") {
+        Err(status) if status.matches("deliver-events").count() >= 2 => Ok(()),
+        other => Err(format!("the node with the closed port does not run the gateway's jobs: {other:?}")),
+    });
     assert!(TcpStream::connect(machines.client("b1").endpoint()).is_err());
 
     machines.stop("b1", "TERM");

@@ -396,7 +396,7 @@ impl<'a> Launch<'a> {
         let serving = serve_s3(gateway, self.control(), host.client(), shards, keys, local, ready);
         let live = self.live.clone();
         let serving = async move {
-            live.until_serving().await;
+            live.until_loaded().await;
             serving.await;
         };
         let rising = self.stores.level_gate.has_base().then(|| self.control());

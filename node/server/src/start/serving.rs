@@ -38,7 +38,7 @@ pub(crate) struct Local {
     pub view: ClusterView,
 }
 
-/// Get a writer id, then serve S3 for as long as the node lives.
+/// Get a writer id, then run the gateway's jobs for as long as the node lives. Serve S3 as soon as the TLS rule allows it.
 pub(crate) async fn serve_s3(
     mut settings: gateway::Settings,
     control: control::Client,
@@ -73,8 +73,8 @@ pub(crate) async fn serve_s3(
     let metadata = metadata::Client::new(groups, writer);
     let jobs = control.clone();
     let cluster = gateway::Cluster { control, metadata, storage, writer, partitions, secret_keys };
-    let tls = settings.tls.clone();
-    match gateway::Gateway::start(settings, cluster).await {
+    let (tls, live) = (settings.tls.clone(), settings.live.clone());
+    match gateway::Gateway::without_port(settings, cluster) {
         Ok(gateway) => {
             reporter.note_slash_rule(gateway.slash_rule().clone());
             let nodes = view.clone();
@@ -95,22 +95,33 @@ pub(crate) async fn serve_s3(
             });
             let disks = move || drive_table.disks().into_iter().chain(state.disk()).collect();
             let spool = Arc::new(gateway.spool(disks));
-            ready.send_replace(Some(Ok(S3Endpoint {
-                address: gateway.address(),
-                memory: gateway.memory().clone(),
-                reads: gateway.reads().clone(),
-                health: gateway.health().clone(),
-                stop: gateway.stop().clone(),
-                failed_writes: gateway.failed_writes(),
-                figures: gateway.figures().clone(),
-                region,
-                spool: Arc::downgrade(&spool),
-                websites: Arc::downgrade(gateway.websites()),
-                console: Arc::downgrade(gateway.console()),
-                tls,
-            })));
+            // The website port and the console reach the gateway only through `ready`, so they stay closed with the S3 port.
+            let opening = async {
+                live.until_serving().await;
+                if let Err(error) = gateway.listen().await {
+                    return error;
+                }
+                ready.send_replace(Some(Ok(S3Endpoint {
+                    address: gateway.address(),
+                    memory: gateway.memory().clone(),
+                    reads: gateway.reads().clone(),
+                    health: gateway.health().clone(),
+                    stop: gateway.stop().clone(),
+                    failed_writes: gateway.failed_writes(),
+                    figures: gateway.figures().clone(),
+                    region,
+                    spool: Arc::downgrade(&spool),
+                    websites: Arc::downgrade(gateway.websites()),
+                    console: Arc::downgrade(gateway.console()),
+                    tls,
+                })));
+                std::future::pending().await
+            };
             // Held for as long as this task runs: until the node is dropped.
             runtime::select! {
+                error = opening => {
+                    ready.send_replace(Some(Err(error.to_string())));
+                }
                 () = jobs.job("deliver-events").keep(|| gateway.deliver_events(&led)) => {}
                 () = jobs.job("move-blobs").keep(|| gateway.move_blobs(moving_pace.clone(), &led)) => {}
                 () = jobs.job("replicate").keep(|| gateway.replicate(&led)) => {}
