@@ -5,7 +5,7 @@
 //! start also repairs the tables after a restore.
 //!
 //! Always holds: once the root group has answered a read, the settings count as loaded within [`EDIT_WAIT`], even if it takes no write.
-//! The note has only committed rows.
+//! The note has only committed rows. So have the loaded settings, except for an edit of `single_copy_writes`.
 
 mod own_root_key;
 
@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One try to edit the directory. After it the node serves by its own edit, and tries again.
+/// One try to edit the directory. After it the node serves by the committed values, and tries again.
 pub const EDIT_WAIT: Duration = Duration::from_secs(2);
 /// One try to read the directory.
 const READ_WAIT: Duration = Duration::from_secs(10);
@@ -68,6 +68,15 @@ struct Decision {
     tables: SettingsTables,
     /// The node with a certificate beside which this one may not begin to serve. Its statement is then left out.
     certified_peer: Option<NodeId>,
+}
+
+impl Decision {
+    /// What counts while the root group has `stored` in place of this decision. A mirror may need `single_copy_writes` in order to take
+    /// any write, so that edit cannot wait for one.
+    fn uncommitted(mut self, mut stored: SettingsTables) -> Decision {
+        stored.row.values.extend(self.tables.row.values.remove_entry(&SettingKey::SingleCopyWrites));
+        Decision { tables: stored, certified_peer: self.certified_peer }
+    }
 }
 
 impl SettingsKeeper {
@@ -194,7 +203,7 @@ impl SettingsKeeper {
             match self.store(&follower.control, members).await {
                 Ok(committed) => decision = committed,
                 Err(error) => {
-                    self.publish(&decision);
+                    self.publish(&decision.uncommitted(stored));
                     return Err(error);
                 }
             }
@@ -301,7 +310,12 @@ impl SettingsKeeper {
             tracing::error!("this node keeps its S3 and website ports closed: {why}");
         }
         self.may_serve |= plain_refusal.is_none();
-        let behaviour = Arc::new(row.over(&self.own_values));
+        let mut own_values = self.own_values.clone();
+        // `status` takes a node's values of the unsettled keys from its statement, so an edit of one waits until that is stored.
+        if let Some(stated) = self.known_statement.as_ref().filter(|_| decision.tables.is_open()) {
+            SettingKey::ALL.into_iter().for_each(|key| own_values.set(key, &stated.value(key)));
+        }
+        let behaviour = Arc::new(row.over(&own_values));
         self.live.publish(SettingsInForce { behaviour, row: Arc::new(row), is_loaded: true, plain_refusal });
     }
 

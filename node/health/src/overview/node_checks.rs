@@ -88,9 +88,14 @@ impl Overview {
     }
 
     pub(super) fn ignored_settings(&self) -> Vec<Finding> {
-        Finding::of_cluster(
-            self.not_in_force.iter().map(|(what, nodes)| format!("ignored in the configuration of {}: {what}", named(nodes))),
-        )
+        let ignored = self.not_in_force.iter().map(|(what, nodes)| format!("ignored in the configuration of {}: {what}", named(nodes)));
+        let differing = self.root.iter().flat_map(|root| {
+            self.facts().filter_map(move |(node, facts)| {
+                let why = super::setting_checks::difference(&root.settings, *node, facts)?;
+                Some(format!("{} may answer differently from the cluster: {why}", self.node_name(*node)))
+            })
+        });
+        Finding::of_cluster(ignored.chain(differing))
     }
 
     pub(super) fn callers_troubles(&self) -> Vec<Finding> {

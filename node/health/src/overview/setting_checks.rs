@@ -4,7 +4,8 @@ use super::judging::{Finding, some};
 use super::text::named;
 use super::{Overview, Root};
 use control::feature::CLUSTER_SETTINGS;
-use control::settings::{Statement, UnsettledSetting};
+use control::settings::{Behaviour, SettingKey, SettingsTables, Statement, UnsettledSetting};
+use node_local::facts::NodeFacts;
 use node_local::report::NodeReport;
 use protocol::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,5 +54,36 @@ impl Overview {
             Finding::failed(node, format!("{} serves plain HTTP, although other nodes have TLS: {advice}", self.node_name(node)))
         };
         nodes_that(|stated| !stated.has_certificate && !stated.is_plain).into_iter().map(finding).collect()
+    }
+}
+
+/// Why `node` does not go by what the root group has stored. Each change passes through such a moment, so it is only a notice.
+pub(super) fn difference(tables: &SettingsTables, node: NodeId, facts: &NodeFacts) -> Option<&'static str> {
+    let stated = tables.statements.get(&node).filter(|_| tables.is_open())?;
+    // A node that has confirmed nothing is still starting.
+    let confirmed = facts.settings_revision.filter(|confirmed| *confirmed > 0)?;
+    if confirmed < tables.row.revision {
+        return Some("it has not confirmed the newest settings");
+    }
+    let mut own = Behaviour::default();
+    SettingKey::ALL.into_iter().for_each(|key| own.set(key, &stated.value(key)));
+    let stored = tables.row.for_node(Some(stated)).over(&own).stand_in_rules().allows_single_copy();
+    (facts.allows_single_copy? != stored).then_some("the root group has not stored its edit of `single_copy_writes`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_differs_while_it_lags_or_its_edit_of_single_copy_writes_is_not_stored() {
+        let mut tables = SettingsTables { level: CLUSTER_SETTINGS, ..SettingsTables::default() };
+        tables.state(NodeId(1), None, Statement::default());
+        tables.row.revision = 5;
+        let differs = |revision, allows| {
+            let facts = NodeFacts { settings_revision: Some(revision), allows_single_copy: Some(allows), ..NodeFacts::default() };
+            difference(&tables, NodeId(1), &facts).is_some()
+        };
+        assert_eq!([differs(5, false), differs(4, false), differs(5, true)], [false, true, true]);
     }
 }

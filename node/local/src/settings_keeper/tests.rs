@@ -42,6 +42,23 @@ fn an_edit_counts_before_any_quorum_but_the_files_of_an_adoption_do_not() {
 }
 
 #[test]
+fn an_edit_that_the_root_group_has_not_stored_counts_only_for_single_copy_writes() {
+    for is_settled in [true, false] {
+        let (_, mut tables) = settled();
+        tables.row.values.retain(|_, _| is_settled);
+        let values = Behaviour { metrics_buckets: 6, single_copy_writes: true, ..Behaviour::default() };
+        let stated = StatedSettings { values: values.clone(), ..StatedSettings::default() };
+        let mut edited = SettingsKeeper::new(NodeId(1), stated.statement(false), values, None, false);
+        edited.learn(&tables);
+        let decision = edited.decide(tables.clone(), &members(&[1]));
+        edited.publish(&decision.uncommitted(tables.clone()));
+        let behaviour = edited.live.behaviour();
+        assert_eq!((behaviour.metrics_buckets, behaviour.single_copy_writes), (5, true));
+        assert_eq!(round(&mut edited, &mut tables, &[1]), 6);
+    }
+}
+
+#[test]
 fn after_a_restore_an_old_edit_is_not_obeyed_again() {
     let (first, mut tables) = settled();
     let backup = tables.clone();
