@@ -3,7 +3,6 @@
 //! Always holds: a confirmation covers only recoveries that the rows of their groups have recorded, and never a later one.
 
 use super::{COUNTERS, SKIPPED, Verdict, counters, decode_row, groups, tables, time};
-use crate::Error;
 use crate::commands::Reply;
 use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use crate::{Error, feature};
@@ -53,11 +52,10 @@ pub(super) fn skip_by_time(rows: &mut RowsMut<'_>, recovery_number: u64) {
     }
     rows.put(COUNTERS, &wire::encode(&counters));
     // The next change of a setting is stamped with this. It must outrank the lost ones, which a node's note may still bring.
+    // Below that level, a replica of 0.5.0 may apply the same recovery, and must get the same rows.
     if tables::standing(rows).level >= feature::CLUSTER_SETTINGS {
         tables::set_standing(rows, |standing| standing.edited = counters.revision);
     }
-    // A change of a setting is stamped from this, and must outrank the lost changes that nodes bring back in their notes.
-    tables::set_standing(rows, |standing| standing.edited = counters.revision);
 }
 
 #[cfg(test)]
@@ -97,16 +95,6 @@ mod tests {
         crate::Root.after_recovery(rows);
         crate::Root.note_recovery(rows, RESTORED_MS / 1000 + 1);
         assert_eq!([counters(rows).writer, counters(rows).attempt / COMMANDS_PER_MS], [RESTORED_MS + 1000; 2]);
-    }
-
-    #[test]
-    fn the_first_edit_after_a_recovery_ranks_above_the_lost_ones() {
-        let mut model = Model::founded(3, 2, 2);
-        let rows = &mut model.0.rows_mut();
-        let last_lost = counters(rows).revision + SKIPPED;
-        crate::Root.after_recovery(rows);
-        crate::Root.note_recovery(rows, 1_800_000_000);
-        assert!((last_lost..=counters(rows).revision).contains(&tables::standing(rows).edited));
     }
 
     #[test]
