@@ -26,6 +26,7 @@ FAULTS = {
     "CertificateExpires": ("certificate_expiry", "86400+0x90"),
     "JobPanicked": ("job_panics", RISING),
     "AuditGap": ('code="audit-complete"', "0+0x90"),
+    "AuditUndelivered": ('code="audit-delivered"', "0+0x90"),
     "NodeDown": ("^up{", "0+0x90"),
     "DriveFilling": ("drive_free_bytes", "1+0x90"),
     "BucketQuotaFilling": ("bucket_quota_used_ratio", "0.95+0x90"),

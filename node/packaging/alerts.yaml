@@ -60,6 +60,10 @@ groups:
         expr: keepstone_cluster_check{code="audit-complete"} == 0
         labels: {severity: warning}
         annotations: {summary: "A node has lost audit records. `keepstone audit --since 1h` says when and why."}
+      - alert: KeepstoneAuditUndelivered
+        expr: keepstone_cluster_check{code="audit-delivered"} == 0
+        labels: {severity: warning}
+        annotations: {summary: "An audit webhook takes no records. `keepstone status` names it. Mend it before the nodes drop them."}
       - alert: KeepstoneNodeDown
         expr: up{job="keepstone"} == 0 or up{product="keepstone"} == 0
         for: 5m

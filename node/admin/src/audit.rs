@@ -79,11 +79,13 @@ pub(crate) struct AuditedChange {
     /// Of a request under `/s3`.
     body: BodyNotes,
     status: Option<http::StatusCode>,
+    _pending: gateway::audit::PendingRecord,
 }
 
 impl AuditedChange {
     pub(crate) fn begin(author: ChangeAuthor, change: String) -> AuditedChange {
-        AuditedChange { author, change, body: BodyNotes::default(), status: None }
+        let pending = author.stream.announce();
+        AuditedChange { author, change, body: BodyNotes::default(), status: None, _pending: pending }
     }
 
     /// Also log the document of a PUT to `bucket`, or the keys of a DeleteObjects. The request must carry the result as an extension.

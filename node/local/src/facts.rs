@@ -171,6 +171,8 @@ pub struct NodeFacts {
     pub slash_scan: Option<SlashScan>,
     /// See [`gateway::audit::AuditStream::last_gap_ms`]. 0: its audit stream has had no gap in this run.
     pub audit_gap_ms: Option<u64>,
+    /// See [`gateway::audit::AuditStream::failing_webhooks`].
+    pub failing_audit_webhooks: Option<BTreeMap<String, u64>>,
 }
 
 impl NodeFacts {

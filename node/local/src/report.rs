@@ -400,6 +400,7 @@ impl Reporter {
             dropped_log_lines: Some(self.figures.get().map(Figures::dropped_log_lines).unwrap_or_default()),
             slash_scan: Some(self.slash_rule.get().map(|rule| rule.scan()).unwrap_or_default()),
             audit_gap_ms: Some(self.audit().and_then(AuditStream::last_gap_ms).unwrap_or(0)),
+            failing_audit_webhooks: Some(self.audit().map(AuditStream::failing_webhooks).unwrap_or_default()),
             are_writes_paused: Some(self.control.get().is_some_and(control::Client::are_writes_paused)),
             settings_revision: Some(self.statement.get().map_or(0, |(live, _)| live.confirmed())),
             plain_refusal: Some(self.statement.get().and_then(|(live, _)| live.in_force().plain_refusal.clone())),

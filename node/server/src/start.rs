@@ -368,12 +368,16 @@ impl Roles {
         progress_watch.note_stop().await;
         drop(_service);
         let drives = departure::StoppingDrives::of(&follower);
-        // Only now, when no task makes audit records any more.
-        let closing = futures::future::join3(host.shut_down(), storage.index_tails(INDEX_WAIT), audit.stop());
-        // Leaders must hear their followers to hand over.
+        let leaving = async {
+            // Leaders must hear their followers to hand over.
+            host.shut_down().await;
+            drop(listener);
+            // Only now, when no command can bring an audit record any more.
+            audit.stop().await;
+        };
+        let closing = futures::future::join(leaving, storage.index_tails(INDEX_WAIT));
         drives.abandon_stalled_during(&host, closing).await;
         drop(audit_writer);
-        drop(listener);
         follower.leave().await;
         drop(storage);
     }

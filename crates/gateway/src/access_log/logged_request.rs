@@ -15,7 +15,7 @@ use s3s::path::S3Path;
 
 use super::line::Line;
 use super::queue::Queue;
-use crate::audit::{AuditRecord, AuditStream, RequestEffect, VerifiedKey};
+use crate::audit::{AuditMode, AuditRecord, AuditStream, PendingRecord, RequestEffect, VerifiedKey};
 use crate::buckets::logging::{Log, wall_time};
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Operation, TABLE};
@@ -56,6 +56,7 @@ pub(crate) struct LoggedRequest {
     /// The node has made the request itself, so only the audit stream learns of it.
     is_of_command: bool,
     pub sent_bytes: u64,
+    _pending: Option<PendingRecord>,
 }
 
 struct Reply {
@@ -71,6 +72,8 @@ impl LoggedRequest {
     pub(crate) fn begin(recorder: Arc<Recorder>, head: &request::Parts, source: IpAddr, begun: Instant) -> LoggedRequest {
         let request_line = (head.method.clone(), head.uri.clone(), head.version);
         let headers = [header::REFERER, header::USER_AGENT, header::HOST].map(|name| head.headers.get(name).cloned());
+        let audit = recorder.audit.as_deref().filter(|audit| !head.method.is_safe() || audit.mode() == AuditMode::All);
+        let pending = audit.map(AuditStream::announce);
         LoggedRequest {
             recorder,
             begun,
@@ -84,6 +87,7 @@ impl LoggedRequest {
             website_error: None,
             is_of_command: false,
             sent_bytes: 0,
+            _pending: pending,
         }
     }
 

@@ -108,6 +108,12 @@ fn targets(directory: Option<&Directory>) -> BTreeMap<WebhookId, Arc<AuditTarget
     rows.into_iter().map(|(name, target)| ((name, target.added_ms), target)).collect()
 }
 
+impl Drop for Courier {
+    fn drop(&mut self) {
+        self.delivery.stream.clear_failures(&self.id.0);
+    }
+}
+
 impl Courier {
     async fn run(mut self) {
         let mut rounds = self.delivery.stream.rounds();
@@ -116,7 +122,10 @@ impl Courier {
             drop(rounds.borrow_and_update());
             match self.post_rings().await {
                 Ok(true) => {}
-                Ok(false) => rounds.changed().await.expect("the stream is held here"),
+                Ok(false) => {
+                    self.delivery.stream.clear_failures(&self.id.0);
+                    rounds.changed().await.expect("the stream is held here");
+                }
                 Err(error) => {
                     let pause = self.backoff.next_pause();
                     tracing::warn!(name = self.id.0, %error, ?pause, "cannot post audit records; will retry");
@@ -192,7 +201,8 @@ impl Courier {
     async fn post(&mut self, messages: &[String]) -> io::Result<()> {
         for batch in messages.chunks(self.batch_size()) {
             let outcome = self.post_batch(batch).await;
-            outcome.inspect_err(|_| self.delivery.stream.count_failed_post())?;
+            outcome.inspect_err(|_| self.delivery.stream.count_failed_post(&self.id.0))?;
+            self.delivery.stream.clear_failures(&self.id.0);
             self.backoff.reset();
         }
         Ok(())

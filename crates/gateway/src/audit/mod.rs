@@ -29,7 +29,7 @@ pub use query::{AuditFilter, AuditPage, AuditQuery, PAGE_RECORDS_MAX};
 pub use record::{AuditRecord, cut, log_change};
 pub use ring::AuditRing;
 pub use settings::{AuditMode, AuditSettings};
-pub use stream::AuditStream;
+pub use stream::{AuditStream, PendingRecord};
 
 pub(crate) use record::VerifiedKey;
 pub(crate) use ring::RequestEffect;

@@ -11,9 +11,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use runtime::disk::{self, Disk, Entry, Open, Space};
+use runtime::disk::{self, Disk, Entry, FileSystem, Open, Space};
 
 use super::frame::SEQUENCE_MAX;
+use super::retention::occupied_bytes;
 use super::ring::AuditRing;
 
 /// Not `audit`, which is the name of a note at the root of each drive.
@@ -42,6 +43,14 @@ pub(super) struct RingFileName {
     pub begun_ms: u64,
 }
 
+/// Where the space of a write comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SpaceSource {
+    Free,
+    /// The drive is full, and the ring has removed files of its own for it.
+    Reused,
+}
+
 /// Holds no descriptor.
 #[derive(Clone)]
 pub(super) struct RingFile {
@@ -66,6 +75,11 @@ impl AuditFolder {
         self.entries.iter().filter_map(file).filter(|file| file.name.ring == ring).collect()
     }
 
+    /// Whether the drive is full, and a removed file would give room at once. On a file system that copies on write, it does not.
+    pub(super) fn can_only_reuse(&self) -> bool {
+        !takes_syncs(self.space) && !self.disk.file_system().is_some_and(FileSystem::has_snapshots)
+    }
+
     /// The first sequence number of the last run that had this drive.
     pub(super) fn run_mark(&self) -> Option<u64> {
         self.entries.iter().filter_map(|entry| parse_number(entry.name.strip_prefix(RUN_MARK)?)).max()
@@ -87,6 +101,13 @@ impl AuditFolder {
             if may_sync { disk.sync_dir(FOLDER) } else { Ok(()) }
         };
         run(&self.disk, write).await
+    }
+}
+
+impl SpaceSource {
+    /// Fails unless `disk` has room for a write that takes `bytes` of new blocks.
+    fn check(self, disk: &dyn Disk, bytes: u64) -> disk::Result<()> {
+        if self == SpaceSource::Reused && disk.space()?.free >= bytes { Ok(()) } else { check_room(disk) }
     }
 }
 
@@ -116,12 +137,12 @@ impl RingFile {
     }
 
     /// A new file with its first frame, durable.
-    pub(super) async fn create(disk: Arc<dyn Disk>, name: RingFileName, frame: Vec<u8>) -> disk::Result<RingFile> {
+    pub(super) async fn create(disk: Arc<dyn Disk>, name: RingFileName, frame: Vec<u8>, source: SpaceSource) -> disk::Result<RingFile> {
         let file = RingFile { disk, name, bytes: frame.len() as u64 };
         let create = move |disk: &dyn Disk, path: &str| {
             // No file must appear in a folder that was just emptied for a replacement.
             disk.verify()?;
-            check_room(disk)?;
+            source.check(disk, occupied_bytes(frame.len() as u64))?;
             disk.create_folder(FOLDER)?;
             write(disk, path, Open::New, 0, &frame).inspect_err(|_| drop(disk.remove(path)))?;
             disk.sync_dir(FOLDER)
@@ -131,10 +152,11 @@ impl RingFile {
     }
 
     /// Adds frames, durably.
-    pub(super) async fn append(&mut self, frames: Vec<u8>) -> disk::Result<()> {
+    pub(super) async fn append(&mut self, frames: Vec<u8>, source: SpaceSource) -> disk::Result<()> {
         let offset = self.bytes;
         let bytes = offset + frames.len() as u64;
-        self.run(move |disk, path| check_room(disk).and_then(|()| write(disk, path, Open::Existing, offset, &frames))).await?;
+        let growth = occupied_bytes(bytes) - occupied_bytes(offset);
+        self.run(move |disk, path| source.check(disk, growth).and_then(|()| write(disk, path, Open::Existing, offset, &frames))).await?;
         self.bytes = bytes;
         Ok(())
     }

@@ -2,13 +2,14 @@
 //!
 //! Always holds: only [`AuditStream::run`] writes. Readers and a stop ask it for a round and wait, so giving up loses nothing.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use runtime::disk::Disk;
 use runtime::sync::{Semaphore, watch};
-use runtime::time::{timeout, wall_ms};
+use runtime::time::{self, Instant, timeout, wall_ms};
 
 use super::gap::{AuditGap, GapCause};
 use super::query::{AuditPage, AuditQuery};
@@ -27,6 +28,9 @@ const IDLE_PAUSE: Duration = Duration::from_hours(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const READ_WAIT: Duration = Duration::from_secs(9);
 const STOP_WAIT: Duration = Duration::from_secs(5);
+/// How long a stop waits for [pending records](PendingRecord). Their requests were cut, so they need only a turn of their tasks.
+const PENDING_WAIT: Duration = Duration::from_secs(1);
+const PENDING_PAUSE: Duration = Duration::from_millis(5);
 /// Pages that are read at once. Others wait for their turn.
 const READERS_MAX: usize = 3;
 
@@ -43,7 +47,17 @@ pub struct AuditStream {
     /// `None` until the first round has ended.
     written: watch::Sender<Option<WrittenRound>>,
     readers: Semaphore,
+    /// Each [`PendingRecord`] has a clone.
+    pending: Arc<()>,
     failed_posts: AtomicU64,
+    /// By the name of a webhook: since when every post to it has failed.
+    failing_since: Mutex<BTreeMap<String, Instant>>,
+}
+
+/// A request holds this until it has queued its records. A stop that finds one does not count as orderly.
+#[must_use]
+pub struct PendingRecord {
+    _pending: Arc<()>,
 }
 
 #[derive(Clone, Copy)]
@@ -77,7 +91,9 @@ impl AuditStream {
             queue: AuditQueue::default(),
             written: watch::channel(None).0,
             readers: Semaphore::new(READERS_MAX),
+            pending: Arc::default(),
             failed_posts: AtomicU64::new(0),
+            failing_since: Mutex::default(),
         }
     }
 
@@ -106,6 +122,11 @@ impl AuditStream {
         }
         recording.settings.mode = mode;
         recording.since_ms = now_ms;
+    }
+
+    /// Announces a record that comes when its request ends.
+    pub fn announce(&self) -> PendingRecord {
+        PendingRecord { _pending: self.pending.clone() }
     }
 
     /// Queues a record, unless its ring is off. Never waits.
@@ -146,9 +167,19 @@ impl AuditStream {
         }
     }
 
-    /// Writes what waits, and notes that the node stops in order. Without this, its next start reports a gap. Later records are not kept.
+    /// Writes what waits, and notes that the node stops in order. Without this, its next start reports a gap.
+    /// Call it when no request can begin any more, because later records are not kept.
     pub async fn stop(&self) {
-        if timeout(STOP_WAIT, self.round(self.queue.ask_for_round(true))).await.is_err() {
+        let deadline = time::now() + PENDING_WAIT;
+        let is_quiet = || Arc::strong_count(&self.pending) == 1;
+        while !is_quiet() && time::now() < deadline {
+            time::sleep(PENDING_PAUSE).await;
+        }
+        let is_orderly = is_quiet();
+        if !is_orderly {
+            tracing::warn!("a request has not ended, so the next start will report a gap in the audit stream");
+        }
+        if timeout(STOP_WAIT, self.round(self.queue.ask_for_round(is_orderly))).await.is_err() {
             tracing::warn!("the last audit records may be lost: their drive does not answer");
         }
     }
@@ -184,8 +215,23 @@ impl AuditStream {
         self.failed_posts.load(Ordering::Relaxed)
     }
 
-    pub(super) fn count_failed_post(&self) {
+    /// The webhooks whose last post has failed, with the seconds since the first failure in a row.
+    pub fn failing_webhooks(&self) -> BTreeMap<String, u64> {
+        self.failing_since().iter().map(|(name, since)| (name.clone(), time::since(*since).as_secs())).collect()
+    }
+
+    pub(super) fn count_failed_post(&self, webhook: &str) {
         self.failed_posts.fetch_add(1, Ordering::Relaxed);
+        self.failing_since().entry(webhook.to_owned()).or_insert_with(time::now);
+    }
+
+    /// The webhook has taken a post, or is owed none any more.
+    pub(super) fn clear_failures(&self, webhook: &str) {
+        self.failing_since().remove(webhook);
+    }
+
+    fn failing_since(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        self.failing_since.lock().expect("nothing panics under this lock")
     }
 
     /// Shows the last round, and wakes after each.

@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use runtime::disk::{Disk, Open, open_folder};
+use runtime::disk::intercept::{self, Interceptor};
+use runtime::disk::{Disk, FileSystem, Open, Space, open_folder};
 use runtime::process::block_on;
 use runtime::task::{Task, spawn};
 use runtime::time::wall_ms;
@@ -295,5 +296,72 @@ fn a_change_of_the_mode_counts_at_once_and_leaves_a_gap_for_the_time_without_rec
         assert_eq!(keys(&page), ["recorded"]);
         assert!(page.gaps.iter().any(|gap| gap.cause == GapCause::Off && covers(*gap, unrecorded_ms)), "{:?}", page.gaps);
         assert!(run.stream.last_gap_ms().is_none());
+    });
+}
+
+#[test]
+fn a_stop_waits_for_a_request_that_is_ending_and_leaves_a_gap_for_one_that_is_not() {
+    let machine = Machine::new();
+    block_on(async {
+        let run = machine.start();
+        let pending = run.stream.announce();
+        let ending = async {
+            run.record("late");
+            drop(pending);
+        };
+        futures::future::join(run.stream.stop(), ending).await;
+        drop(run);
+        let run = machine.start();
+        let page = run.read().await;
+        assert_eq!((keys(&page), causes(&page)), (vec!["late"], vec![]));
+
+        let _pending = run.stream.announce();
+        run.stream.stop().await;
+        drop(run);
+        assert_eq!(causes(&machine.start().read().await), [GapCause::Crash]);
+    });
+}
+
+/// A drive that always reports so many free bytes.
+struct FreeBytes(u64);
+
+impl Interceptor for FreeBytes {
+    fn space(&self, real: Space) -> Space {
+        Space { free: self.0, ..real }
+    }
+}
+
+#[test]
+fn on_a_full_drive_a_ring_reuses_its_oldest_file_but_no_second_while_another_program_takes_the_room() {
+    for (free_bytes, kept) in [(64 << 10, &["2", "3", "a", "b", "c"][..]), (0, &["2", "3"][..])] {
+        let machine = Machine::new();
+        let is_reusable = !machine.disks[0].file_system().is_some_and(FileSystem::has_snapshots);
+        let kept = if is_reusable { kept } else { &["1", "2", "3"] };
+        block_on(async {
+            for key in ["1", "2", "3"] {
+                machine.run_once(key).await;
+            }
+            *machine.present.lock().unwrap() = vec![intercept::wrap(machine.disks[0].clone(), Arc::new(FreeBytes(free_bytes)))];
+            let run = machine.start();
+            for key in ["a", "b", "c"] {
+                run.record(key);
+                run.read().await;
+            }
+            let page = run.read().await;
+            assert_eq!(keys(&page), kept);
+            assert_eq!((page.has_wrapped, page.gaps.is_empty()), (is_reusable, kept.contains(&"c")));
+        });
+    }
+}
+
+#[test]
+fn a_webhook_counts_as_failing_until_it_takes_a_post() {
+    block_on(async {
+        let stream = AuditStream::new(AuditSettings::default(), Vec::new);
+        for name in ["dead", "back"] {
+            stream.count_failed_post(name);
+        }
+        stream.clear_failures("back");
+        assert_eq!(Vec::from_iter(stream.failing_webhooks().into_keys()), ["dead"]);
     });
 }

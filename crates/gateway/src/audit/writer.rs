@@ -2,7 +2,8 @@
 //!
 //! Always holds:
 //! - A run begins new files, so nothing is written behind the remains of a crash.
-//! - A ring's oldest files are removed only after its newest is durable. A drive that takes nothing costs the ring no history.
+//! - A ring's oldest files are removed only after its newest is durable, except to make room on a full drive. Even then it removes no
+//!   more until it has filled that room, so a drive that takes nothing cannot empty the ring.
 //! - The writer keeps a gap until a frame that names it is durable.
 
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use super::gap::{AuditGap, GapCause};
 use super::queue::{AuditQueue, RingBatch};
 use super::retention;
 use super::ring::AuditRing;
-use super::ring_file::{AuditFolder, RingFile, RingFileName};
+use super::ring_file::{AuditFolder, RingFile, RingFileName, SpaceSource};
 use super::settings::AuditSettings;
 
 /// A ring drops whole files, so even an idle one must begin another now and then.
@@ -47,11 +48,14 @@ struct RingWriter {
     open: Option<OpenFile>,
     /// The size at which the ring stays while its drive is short of space.
     short_bytes: Option<u64>,
+    /// What the ring has removed from a full drive, and not filled again.
+    freed_bytes: u64,
 }
 
 struct OpenFile {
     file: RingFile,
     bytes_max: u64,
+    source: SpaceSource,
     begun: Instant,
 }
 
@@ -105,7 +109,7 @@ impl AuditWriter {
             let tail = &tails[ring as usize];
             let gap = tail.gap(settled_ms, started_ms).inspect(|gap| queue.count_gap(*gap));
             let progress = RingProgress { end: ends[ring as usize], gaps: Vec::from_iter(gap) };
-            RingWriter { ring, settings, progress, next, latest_ms: tail.latest_ms, open: None, short_bytes: None }
+            RingWriter { ring, settings, progress, next, latest_ms: tail.latest_ms, open: None, short_bytes: None, freed_bytes: 0 }
         });
         AuditWriter { rings }
     }
@@ -233,10 +237,12 @@ impl RingWriter {
         if count == 0 {
             return 0;
         }
-        if let Err(error) = open.file.append(bytes).await {
+        let held_bytes = retention::occupied_bytes(open.file.bytes);
+        if let Err(error) = open.file.append(bytes, open.source).await {
             tracing::debug!(%error, "a file takes no more audit records");
             return 0;
         }
+        self.freed_bytes = self.freed_bytes.saturating_sub(retention::occupied_bytes(open.file.bytes) - held_bytes);
         self.open = Some(open);
         count
     }
@@ -249,17 +255,47 @@ impl RingWriter {
         let begun_ms = wall_ms().max(self.latest_ms);
         let name = RingFileName { ring: self.ring, first: frame.head.first, previous_end: self.progress.end, begun_ms };
         for folder in &folders {
-            match RingFile::create(folder.disk.clone(), name, frame.bytes.clone()).await {
+            match RingFile::create(folder.disk.clone(), name, frame.bytes.clone(), SpaceSource::Free).await {
                 Ok(file) => {
                     let bytes_max = self.make_room(&folders, folder, &file).await;
-                    self.open = Some(OpenFile { file, bytes_max, begun: time::now() });
+                    self.open = Some(OpenFile { file, bytes_max, source: SpaceSource::Free, begun: time::now() });
                     self.latest_ms = 0;
+                    self.freed_bytes = 0;
                     return true;
                 }
                 Err(error) => tracing::debug!(%error, "a drive takes no audit records"),
             }
         }
-        false
+        // A frame without records is not worth older ones.
+        frame.head.count > 0 && self.reuse_oldest(&folders, name, frame).await
+    }
+
+    /// Whether a full drive has taken the file `name` with `frame`, in place of the ring's oldest. The newest stays, for the next start.
+    async fn reuse_oldest(&mut self, folders: &[AuditFolder], name: RingFileName, frame: &EncodedFrame) -> bool {
+        let mut files = RingFile::all_of(folders, self.ring);
+        let Some(disk) = files.first().map(|oldest| oldest.disk.clone()) else { return false };
+        files.pop();
+        let spare = Vec::from_iter(files.into_iter().take_while(|file| Arc::ptr_eq(&file.disk, &disk)));
+        let spare_bytes: u64 = spare.iter().map(|file| retention::occupied_bytes(file.bytes)).sum();
+        let needed_bytes = retention::occupied_bytes(frame.bytes.len() as u64);
+        let is_full = folders.iter().any(|folder| Arc::ptr_eq(&folder.disk, &disk) && folder.can_only_reuse());
+        if !is_full || self.freed_bytes + spare_bytes < needed_bytes {
+            return false;
+        }
+        for file in &spare {
+            if self.freed_bytes >= needed_bytes {
+                break;
+            }
+            if file.remove().await.is_err() {
+                return false;
+            }
+            self.freed_bytes += retention::occupied_bytes(file.bytes);
+        }
+        let Ok(file) = RingFile::create(disk, name, frame.bytes.clone(), SpaceSource::Reused).await else { return false };
+        self.open = Some(OpenFile { file, bytes_max: self.freed_bytes, source: SpaceSource::Reused, begun: time::now() });
+        self.latest_ms = 0;
+        self.freed_bytes -= needed_bytes;
+        true
     }
 
     /// Removes the oldest files in `folders`, which were listed before `new` was made in `chosen`. Returns the size that `new` may reach.

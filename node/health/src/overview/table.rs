@@ -453,6 +453,10 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such node")
         .says("no node has had a gap in its audit stream in the last hour", "run `keepstone audit --since 1h` to see when and why")
         .see("audit.md#gaps"),
+    Check::new("audit-delivered", Warning, EachNode(Overview::failing_audit_webhook))
+        .counts("such node")
+        .says("no node has failed to post to an audit webhook for a minute", "mend the receiver; the node's log says why the posts fail")
+        .see("audit.md#send-records-to-a-webhook"),
     Check::new("session-names-unique", Warning, WithRoot(Overview::shared_session_names))
         .needs(&[Rows])
         .counts("such sign-on")

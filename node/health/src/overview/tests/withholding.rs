@@ -151,6 +151,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("backup-held", |seen| root(seen).backups.age_s = Some(1)),
     ("metadata-copied", |seen| (root(seen).standing.level, report(seen, 2).running_s) = (9, 601)),
     ("audit-complete", |seen| report(seen, 2).facts.audit_gap_ms = Some(u64::MAX)),
+    ("audit-delivered", |seen| report(seen, 2).facts.failing_audit_webhooks = Some([(why(), 60)].into())),
     ("session-names-unique", |seen| root(seen).session_names.push((why(), Default::default()))),
     ("address-recorded", |seen| root(seen).unrecorded_addresses = [(NODE, why())].into()),
     ("names-distinct", |seen| seen.map.nodes[0].zone = "Z1".into()),
