@@ -3,9 +3,9 @@
 //! Always holds: a confirmation covers only recoveries that the rows of their groups have recorded, and never a later one.
 
 use super::{COUNTERS, SKIPPED, Verdict, counters, decode_row, groups, tables, time};
+use crate::Error;
 use crate::commands::Reply;
 use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
-use crate::{Error, feature};
 use consensus::group_recovery::recovered_counter;
 use consensus::{Rows, RowsMut};
 use protocol::wire;
@@ -51,11 +51,8 @@ pub(super) fn skip_by_time(rows: &mut RowsMut<'_>, recovery_number: u64) {
         *number = recovered_counter(*number, SKIPPED, recovery_number, COMMANDS_PER_MS);
     }
     rows.put(COUNTERS, &wire::encode(&counters));
-    // The next change of a setting is stamped with this. It must outrank the lost ones, which a node's note may still bring.
-    // Below that level, a replica of 0.5.0 may apply the same recovery, and must get the same rows.
-    if tables::standing(rows).level >= feature::CLUSTER_SETTINGS {
-        tables::set_standing(rows, |standing| standing.edited = counters.revision);
-    }
+    // A change of a setting is stamped from this, and must outrank the lost changes that nodes bring back in their notes.
+    tables::set_standing(rows, |standing| standing.edited = counters.revision);
 }
 
 #[cfg(test)]
@@ -98,16 +95,13 @@ mod tests {
     }
 
     #[test]
-    fn from_level_11_on_the_first_edit_after_a_recovery_outranks_the_lost_ones() {
-        for (level, outranks) in [(feature::CLUSTER_SETTINGS - 1, false), (feature::CLUSTER_SETTINGS, true)] {
-            let mut model = Model::founded(3, 2, 2);
-            let rows = &mut model.0.rows_mut();
-            tables::set_standing(rows, |standing| standing.level = level);
-            let lost_revision = counters(rows).revision + 1000;
-            crate::Root.after_recovery(rows);
-            crate::Root.note_recovery(rows, 1_800_000_000);
-            assert_eq!(tables::standing(rows).edited > lost_revision, outranks);
-        }
+    fn the_first_edit_after_a_recovery_ranks_above_the_lost_ones() {
+        let mut model = Model::founded(3, 2, 2);
+        let rows = &mut model.0.rows_mut();
+        let last_lost = counters(rows).revision + SKIPPED;
+        crate::Root.after_recovery(rows);
+        crate::Root.note_recovery(rows, 1_800_000_000);
+        assert!((last_lost..=counters(rows).revision).contains(&tables::standing(rows).edited));
     }
 
     #[test]
