@@ -13,11 +13,12 @@ use crate::workspace::{self, Flavour};
 use crate::{circles, copied_texts, invariants, links, planted, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
-const TABLE: [(&str, &[&str]); 33] = [
+const TABLE: [(&str, &[&str]); 34] = [
     ("protocol", &[]),
     ("erasure", &[]),
     ("access", &[]),
     ("select", &[]),
+    ("minio-volume", &["erasure"]),
     ("runtime", &["protocol"]),
     ("remote", &["runtime", "protocol"]),
     ("drive", &["runtime", "protocol", "erasure"]),
@@ -286,7 +287,7 @@ const RESERVED: [(&str, &[&str], &str); 7] = [
     ("madsim", &["runtime", "drills"], "the seam: use runtime::{time, task, net, sync}"),
     ("madsim-tokio", &["runtime"], "the seam: use runtime::{time, task, net, sync}"),
     ("tokio", &["runtime"], "the seam: use runtime::{time, task, net, sync}"),
-    ("rustix", &["runtime"], "system calls stand behind runtime::disk"),
+    ("rustix", &["runtime", "minio-volume"], "system calls stand behind runtime::disk"),
     ("getrandom", &["runtime"], "use runtime::entropy"),
     ("futures-timer", &[], "starts threads: use runtime::time"),
     ("reed-solomon-erasure/simd-accel", &[], "C for the build machine's processor; the binary must run on any"),

@@ -39,7 +39,9 @@ fn excluded(flavour: Flavour) -> &'static [&'static str] {
     match flavour {
         Flavour::Production => &["sim", "sim-base", "crate-drills", "drills"],
         // Tools, and crates with tests that no simulator could change. What `sim` needs of them is built as its dependency.
-        Flavour::Simulation => &["ci", "bench", "chaos", "keepstone", "node-*", "remote", "protocol", "erasure", "access", "jepsen-like"],
+        Flavour::Simulation => {
+            &["ci", "bench", "chaos", "keepstone", "node-*", "remote", "protocol", "erasure", "access", "minio-volume", "jepsen-like"]
+        }
     }
 }
 
