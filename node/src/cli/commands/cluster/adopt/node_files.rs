@@ -50,7 +50,7 @@ impl AdoptionRun<'_> {
         self.notes.extend([
             format!("TLS and all other local settings are lost: S3 listens on {} without TLS", setup.listen),
             "if other nodes have certificates, S3 stays closed until `[s3]` has one too, or `plain = true`".to_owned(),
-            format!("check {} and `stand_ins` in {CLUSTER_FILE}", setup.node_file().display()),
+            format!("check {}. The cluster keeps its settings: see `keepstone settings` after the start", setup.node_file().display()),
             format!("start the node with: {}", setup.start_command()),
         ]);
         Ok(true)
