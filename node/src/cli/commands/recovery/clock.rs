@@ -5,8 +5,7 @@ use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure};
 use clap::Subcommand;
 use control::clock::ClockDoubt;
-use control::root::time::MARK_EVERY;
-use control::root::time::STEP_MS_MAX;
+use control::root::time::{AGREE_MS, MARK_EVERY, STEP_MS_MAX};
 use node_local::units::lasting;
 use remote::format_time;
 use runtime::time::{now, since};
@@ -58,7 +57,14 @@ pub(crate) async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> R
         }
         (_, None) => return Err("clocks before 2025 cannot be accepted: set them".into()),
         (Some(ClockDoubt::Ahead), Some(next_ms)) if next_ms == clocks_ms => {
-            outln!("Cluster time goes back to the clocks. No lock ends sooner, and open invitations end. Take a new backup afterwards.");
+            outln!("Cluster time goes back to the clocks, and open invitations end. Take a new backup afterwards.");
+            match release_warning(status.reached_ms, status.cluster_ms, clocks_ms) {
+                Some(warning) => {
+                    outln!("{warning}");
+                    show_ending_locks(&operator, status.reached_ms + 1..=clocks_ms).await;
+                }
+                None => outln!("No lock ends sooner."),
+            }
             outln!("Lifecycles count the days of objects anew that were written while it was ahead.");
             outln!("If the clocks are slow, those objects may later expire EARLY, and new default retentions are too short.");
         }
@@ -66,6 +72,9 @@ pub(crate) async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> R
             outln!("Cluster time goes on from {}, and catches up in about {}.", format_time(next_ms), catching_up(next_ms));
             outln!("That is running time. A later stop closes as much of the gap as it has lasted.");
             outln!("Locks and holds end as it passes their dates: if the clocks are wrong, they end EARLY.");
+            if let Some(warning) = release_warning(status.reached_ms, status.cluster_ms, clocks_ms) {
+                outln!("{warning}");
+            }
             show_ending_locks(&operator, status.reached_ms + 1..=clocks_ms).await;
             if status.doubt == Some(ClockDoubt::Behind) {
                 outln!("Default retentions work at once. Lifecycles count the days of all objects anew.");
@@ -83,6 +92,18 @@ pub(crate) async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> R
     Ok(())
 }
 
+/// An acceptance releases every withheld step of the clocks, whatever the doubt is. The status does not name the steps, but one that
+/// matters keeps the time that ends locks behind both cluster time and the clocks.
+fn release_warning(reached_ms: u64, cluster_ms: u64, clocks_ms: u64) -> Option<String> {
+    let released_ms = cluster_ms.min(clocks_ms);
+    (released_ms.saturating_sub(reached_ms) > AGREE_MS).then(|| {
+        format!(
+            "This also accepts every earlier step of the clocks that still waits: locks and holds up to {} may end AT ONCE.",
+            format_time(released_ms)
+        )
+    })
+}
+
 /// Says how many retentions have their dates in the gap, or why that is unknown.
 async fn show_ending_locks(operator: &node_operator::operator::Operator, gap_ms: RangeInclusive<u64>) {
     let mut shown_at = now();
@@ -95,5 +116,19 @@ async fn show_ending_locks(operator: &node_operator::operator::Operator, gap_ms:
     match operator.count_ending_locks(gap_ms, &mut progress).await {
         Ok(count) => outln!("Retentions that end in this gap: {} COMPLIANCE, {} GOVERNANCE.", count.compliance, count.governance),
         Err(error) => outln!("The retentions that end in this gap COULD NOT BE COUNTED: {error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_preview_warns_only_if_locks_end_behind_both_times() {
+        let at = |hours: u64| 1_800_000_000_000 + hours * 3_600_000;
+        let warning = |reached, cluster, clocks| release_warning(at(reached), at(cluster), at(clocks));
+        assert!(warning(0, 8, 100).unwrap().contains(&format_time(at(8))));
+        assert!(warning(0, 8, 6).unwrap().contains(&format_time(at(6))));
+        assert_eq!([warning(8, 8, 100), warning(6, 8, 6)], [None, None]);
     }
 }
