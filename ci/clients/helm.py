@@ -47,6 +47,7 @@ SHAPES: dict[str, Document] = {
         "nodesPerZone": 2,
         "drives": {"count": 3, "size": "1.5Ti", "storageClass": "fast"},
         "imagePullSecrets": ["registry"],
+        "holdLevel": 10,
         "service": {"type": "LoadBalancer", "annotations": {"a/b": "true"}},
         "tolerations": [{"key": "storage", "operator": "Exists"}],
     },
@@ -72,6 +73,7 @@ REFUSALS: list[tuple[Document, str]] = [
     ({"ingress": {"className": "nginx"}}, "Set ingress.host"),
     ({"persistence": {"enabled": False}}, "persistence"),
     ({"plainHttp": True, "tlsSecret": "tls"}, "either HTTPS or plain HTTP"),
+    ({"holdLevel": 9}, "holdLevel"),
     ({"domains": ['a"b']}, "domains"),
 ]
 

@@ -28,6 +28,8 @@ fsGroup: 10001
 # Neither can change once the cluster is founded. Partitions split by themselves. Give 16 if there will be 12 nodes or more.
 region: us-east-1
 partitions: 4
+# Set it to 10 together with the new image, to keep the way back to release 0.5.0 open. With 0, the level rises by itself.
+holdLevel: 0
 
 # A Secret of type kubernetes.io/tls. With it, the S3 port serves only HTTPS.
 tlsSecret: ""

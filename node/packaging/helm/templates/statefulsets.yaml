@@ -106,7 +106,11 @@ spec:
         - name: node
           # SIGTERM does not wait until the pod has left the Service.
           args: [node, --stop-delay, "10"]
-          env: [{name: KEEPSTONE_CONFIG, value: /data/node.toml}]
+          env:
+            - {name: KEEPSTONE_CONFIG, value: /data/node.toml}
+            {{- with $.Values.holdLevel }}
+            - {name: KEEPSTONE_HOLD_LEVEL, value: {{ int . | quote }}}
+            {{- end }}
           ports: [{name: s3, containerPort: 9000}, {name: rpc, containerPort: 7100}, {name: metrics, containerPort: 9180}]
           # On the metrics port, which opens without a quorum. Large drives can take long to open.
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
