@@ -16,7 +16,6 @@ pub struct S3Endpoint {
     pub(crate) failed_writes: gateway::FailedWrites,
     pub figures: gateway::Figures,
     pub region: String,
-    pub spool: Weak<gateway::Spool>,
     pub websites: Weak<gateway::WebsitePort>,
     pub console: Weak<gateway::admin::ConsoleEntry>,
     pub tls: Option<runtime::tls::Acceptor>,

@@ -83,6 +83,7 @@ pub struct Roles {
     pub audit: Arc<AuditStream>,
     reporter: Arc<Reporter>,
     metrics: watch::Receiver<ListenerState>,
+    spool: watch::Receiver<std::sync::Weak<gateway::Spool>>,
     follower: Arc<MapFollower>,
     admissions: Arc<Admissions>,
     identity: Arc<IdentityCheck>,
@@ -205,7 +206,8 @@ impl Roles {
         launch.guard_copies(view, &keys);
         launch.copy_metadata(&reporter, &keys, &progress_watch, copies_deferral, repairer.record_check().clone(), member.is_new_cluster);
         launch.confirm_founding(std::mem::take(&mut member.mounted));
-        let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), sender);
+        let (spools, spool) = watch::channel(std::sync::Weak::new());
+        let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), sender, spools);
         let audit_writer = launch.write_audit();
 
         let Launch { follower, audit, tasks, .. } = launch;
@@ -224,6 +226,7 @@ impl Roles {
             audit,
             reporter,
             metrics,
+            spool,
             follower,
             admissions,
             identity,
@@ -354,7 +357,7 @@ impl Roles {
     pub async fn shut_down(self) {
         self.finish_requests(Duration::ZERO, departure::REQUESTS_WAIT).await;
         self.cut_requests().await;
-        let spool = self.ready.borrow().iter().flatten().find_map(|served| served.spool.upgrade());
+        let spool = self.spool.borrow().upgrade();
         if let Some(spool) = spool
             && time::timeout(SPOOL_WAIT, spool.flush()).await.is_err()
         {

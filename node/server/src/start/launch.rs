@@ -374,6 +374,7 @@ impl<'a> Launch<'a> {
         reporter: &Arc<Reporter>,
         (shards, keys, expiries): (storage::Client, SecretKeys, repair::Expiries),
         ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
+        spools: watch::Sender<std::sync::Weak<gateway::Spool>>,
     ) -> Arc<Admissions> {
         let (settings, Stores { host, storage, .. }) = (self.settings, self.stores);
         let local = Local {
@@ -386,6 +387,7 @@ impl<'a> Launch<'a> {
             identity: member.identity.clone(),
             reporter: reporter.clone(),
             view: self.view(member),
+            spools,
         };
         let joined = member.founded.map.node(settings.node).is_none().then(|| (self.follower.clone(), member.pending.clone()));
         let held = keys::object_keys::StoreKey::new(&keys).fingerprint();

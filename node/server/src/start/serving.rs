@@ -11,7 +11,7 @@ use node_local::report::{self, Reporter};
 use node_local::state_folder::StateFolder;
 use runtime::sync::watch;
 use runtime::time;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// One try to get a writer id from the root group.
@@ -36,6 +36,8 @@ pub(crate) struct Local {
     pub reporter: Arc<Reporter>,
     /// Writes that a full store refuses ask it whether space is returning.
     pub view: ClusterView,
+    /// Gets the spool of access logs before the S3 port opens, because expiries are logged while it is closed too.
+    pub spools: watch::Sender<Weak<gateway::Spool>>,
 }
 
 /// Get a writer id, then run the gateway's jobs for as long as the node lives. Serve S3 as soon as the TLS rule allows it.
@@ -45,7 +47,7 @@ pub(crate) async fn serve_s3(
     groups: consensus::Client,
     storage: storage::Client,
     secret_keys: keys::secret_keys::SecretKeys,
-    Local { pace, drive_table, state, led, leads_root, expiries, identity, reporter, view }: Local,
+    Local { pace, drive_table, state, led, leads_root, expiries, identity, reporter, view, spools }: Local,
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
@@ -95,6 +97,7 @@ pub(crate) async fn serve_s3(
             });
             let disks = move || drive_table.disks().into_iter().chain(state.disk()).collect();
             let spool = Arc::new(gateway.spool(disks));
+            spools.send_replace(Arc::downgrade(&spool));
             // The website port and the console reach the gateway only through `ready`, so they stay closed with the S3 port.
             let opening = async {
                 live.until_serving().await;
@@ -110,7 +113,6 @@ pub(crate) async fn serve_s3(
                     failed_writes: gateway.failed_writes(),
                     figures: gateway.figures().clone(),
                     region,
-                    spool: Arc::downgrade(&spool),
                     websites: Arc::downgrade(gateway.websites()),
                     console: Arc::downgrade(gateway.console()),
                     tls,
