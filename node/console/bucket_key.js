@@ -26,7 +26,7 @@ export function askForBucketKey(bucket) {
     if (isUser()) return iam.createUserWithKey(user, policy, expiry.moment(), description.value);
     /** @type {Bucket} */
     const { account } = await call("GET", path`buckets/${bucket}`);
-    return call("POST", "identities", { account, user, policies: [policy], description: description.value });
+    return call("POST", "identities", { account, user, policies: [policy], description: description.value, expires_s: expiry.seconds() });
   }
   ask({
     title: `A key for ${bucket}`,
@@ -34,7 +34,7 @@ export function askForBucketKey(bucket) {
       paragraph("The key belongs to a new user that is named after the bucket. It gets no right to any other bucket."),
       field("Rights", rights, "Writing includes deleting objects. Neither changes the bucket's settings."),
       descriptionField(description),
-      isUser() && field("Expires", expiry),
+      field("Expires", expiry),
     ],
     verb: "Create",
     submit,

@@ -31,9 +31,13 @@ export function nearestSpan(lifetimeMs) {
   return SPANS.map(([hours]) => hours).reduce((best, hours) => (distance(hours) < distance(best) ? hours : best));
 }
 
-/** `moment` gives the choice in ISO 8601; empty for never. @param {[hours: string, label: string][]} first Offered before the spans. */
+/**
+ * `moment` gives the choice in ISO 8601, and `seconds` as a lifetime. Both are empty for never.
+ * @param {[hours: string, label: string][]} first Offered before the spans.
+ */
 export function expiryChoice(first = [NEVER], chosen = "") {
   const box = select([...first, ...SPANS], chosen);
   const moment = () => box.value && new Date(Date.now() + Number(box.value) * HOUR_MS).toISOString().replace(/\.\d+/, "");
-  return Object.assign(box, { moment });
+  const seconds = () => (box.value ? (Number(box.value) * HOUR_MS) / 1000 : undefined);
+  return Object.assign(box, { moment, seconds });
 }

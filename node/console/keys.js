@@ -8,7 +8,7 @@ import { clientSettings } from "./client_settings.js";
 import { ask, copyable, openDialog } from "./dialogs.js";
 import { actions, directory, policyBadges, removeButton } from "./directory.js";
 import { div, element, fill, literal, paragraph, small } from "./dom.js";
-import { expiryLabel } from "./expiry.js";
+import { expiryChoice, expiryLabel } from "./expiry.js";
 import { date } from "./format.js";
 import { redraw } from "./route.js";
 import { addButton, badge, button, checkbox, facts, field, input, notice } from "./widgets.js";
@@ -85,6 +85,7 @@ export async function createKey() {
   const account = await accountChoice();
   const policies = await policyChoice(account, undefined, "");
   const [description, user, root] = [input(), input({ required: true }), input()];
+  const expiry = expiryChoice();
   const userFields = [field("User", user, "A new user. For an existing one, choose “Add key” under Users."), policies];
   const rights = div("stack", userFields);
   root.onchange = () => fill(rights, !root.checked && userFields);
@@ -102,9 +103,16 @@ export async function createKey() {
       checkbox("Root key: may do everything in the account", root),
       rights,
       descriptionField(description),
+      field("Expires", expiry, "A key with rights on IAM, such as a root key, can remove its own expiry."),
     ],
     verb: "Create",
-    submit: async () => call("POST", "identities", { description: description.value, account: account.value, ...(await owner()) }),
+    submit: async () =>
+      call("POST", "identities", {
+        description: description.value,
+        account: account.value,
+        expires_s: expiry.seconds(),
+        ...(await owner()),
+      }),
     done: (pair) => showSecret(pair, !root.checked && policies.isEmpty() && notice("warn", NO_RIGHTS)),
   });
 }

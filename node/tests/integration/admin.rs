@@ -119,6 +119,17 @@ fn each_route_refuses_a_missing_or_lesser_token() {
 }
 
 #[test]
+fn a_new_key_gets_the_lifetime_that_is_asked_for() {
+    let (admin, _up) = start();
+    assert_eq!(admin.call("POST identities", json!({ "expires_s": 0 })).status, 400);
+    let before_ms = runtime::time::wall_ms();
+    let pair = admin.ok("POST identities", json!({ "expires_s": 3600 }));
+    let listed = admin.get("identities");
+    let key = listed["items"].as_array().unwrap().iter().find(|key| key["access_key"] == pair["access_key"]).unwrap();
+    assert!((before_ms..=runtime::time::wall_ms()).contains(&(key["expires_ms"].as_u64().unwrap() - 3_600_000)), "{key}");
+}
+
+#[test]
 fn a_user_sees_only_what_its_key_may_see_and_only_while_the_key_lasts() {
     let (admin, _up) = start();
     admin.ok("POST accounts", json!({ "name": "acme" }));

@@ -2,12 +2,13 @@
 
 use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
-use crate::schema::Schema::{Flag, Text};
+use crate::schema::Schema::{Flag, Text, Whole};
 use crate::schema::{COUNT, Fields, TEXTS};
 use crate::state::ANSWER_WAIT;
+use control::directory::iam::KeyExpiry;
 use node_operator::answers::{AccessKeyRow, KeyPair, UserRow};
 use node_operator::operator::{KeyRights, RequestedOwner};
-use runtime::time::now;
+use runtime::time::{now, wall_ms};
 use std::collections::BTreeMap;
 
 pub(super) const USER: Fields = &[("account", Text), ("name", Text), ("id", Text), ("policies", TEXTS), ("keys", TEXTS)];
@@ -26,8 +27,15 @@ pub(super) const IDENTITY: Fields = &[
     ("last_used_service?", Text),
     ("last_use_known?", Flag),
 ];
-pub(super) const NEW_IDENTITY: Fields =
-    &[("name?", Text), ("description?", Text), ("account?", Text), ("root?", Flag), ("user?", Text), ("policies?", TEXTS)];
+pub(super) const NEW_IDENTITY: Fields = &[
+    ("name?", Text),
+    ("description?", Text),
+    ("account?", Text),
+    ("root?", Flag),
+    ("user?", Text),
+    ("policies?", TEXTS),
+    ("expires_s?", Whole(1, 36_500 * 86_400)),
+];
 
 pub(super) async fn list_users(call: &Call) -> Outcome<Page<UserRow>> {
     let users = call.operator().users(now() + ANSWER_WAIT).await?;
@@ -55,7 +63,8 @@ pub(super) async fn create_identity(call: &Call) -> Outcome<KeyPair> {
     let [account, user] = ["account", "user"].map(|name| call.optional(name).map(str::to_owned));
     let owner = RequestedOwner { account, root: call.flag("root"), user, policies: call.texts("policies") };
     let (name, description) = (call.text("name"), call.text("description"));
-    Ok(KeyPair::from(&call.operator().create_described_identity(name, description, Default::default(), owner, ANSWER_WAIT).await?))
+    let expiry = KeyExpiry { at_ms: call.number("expires_s").map(|lifetime_s| wall_ms() + lifetime_s * 1000) };
+    Ok(KeyPair::from(&call.operator().create_described_identity(name, description, expiry, owner, ANSWER_WAIT).await?))
 }
 
 pub(super) async fn change_identity(call: &Call) -> Outcome<Done> {
