@@ -43,7 +43,7 @@ pub struct StatedSettings {
     /// The node may begin to serve plain HTTP although other nodes have certificates.
     pub is_plain: bool,
     pub serves_websites: bool,
-    /// The node has drawn its root key at this start, because it found none.
+    /// The node has generated its root key, at this start or an earlier one, because it found none.
     pub has_generated_root_key: bool,
 }
 

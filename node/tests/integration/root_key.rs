@@ -62,6 +62,25 @@ mod slow {
     use super::*;
 
     #[test]
+    fn a_pair_that_a_failed_start_has_generated_replaces_no_root_key() {
+        let mut machines = Machines::new();
+        let up = "keepstone up --data /data --folders 1 --admin off --rpc a1.example.com:7100";
+        machines.serve("a1", up);
+        machines.until("a1", "keepstone settings set audit_days=9 --data /data", "");
+        machines.run("a1", "keepstone node invite --data /data > invitation");
+        machines.serve("g1", "keepstone node join --token-file invitation --address g1.example.com:7100");
+        let first = machines.root_key("g1");
+        machines.stop("a1", "TERM");
+
+        let file = machines.path("a1", "data/credentials.toml");
+        fs::remove_file(&file).unwrap();
+        machines.refuses("a1", &format!("{up} --tls-certificate /absent.pem --tls-key /absent.key"), "absent.");
+        let generated = rotated(&fs::read_to_string(&file).unwrap());
+        machines.serve("a1", up);
+        accepts_only(&machines, "a1", &first, &generated);
+    }
+
+    #[test]
     fn a_join_brings_the_current_pair_and_a_rotation_names_the_node_that_misses_it() {
         let mut machines = founded();
         let first = machines.root_key("a1");

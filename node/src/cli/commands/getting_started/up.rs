@@ -312,15 +312,15 @@ impl Store {
         // Read once: the file may be a pipe.
         self.flags.keys.known = self.flags.keys.given()?;
         let own_file = self.flags.keys.known.is_none().then(|| keys_folder.join(CREDENTIALS));
-        let has_generated_root_key = own_file.as_deref().is_some_and(|file| !files::exists(file));
+        let (cluster, secrets) = identity.proved()?;
+        let (credentials, placeholder) = self.credentials(&found, keys_folder, cluster)?;
+        let has_generated_root_key = own_file.as_deref().map_or(Ok(false), |file| key_flags::is_generated(file, cluster, &credentials))?;
         let credentials_file = own_file.or_else(|| self.flags.keys.credentials_file.clone());
-        let (credentials, placeholder) = self.credentials(&found, keys_folder)?;
         let domains = [&self.flags.domains[..], &self.flags.websites.website_domains[..]].concat();
         let certificate = match self.certificate.take() {
             None => self.flags.tls.certificate(tls_folder, self.listen, &domains)?,
             read => read,
         };
-        let (cluster, secrets) = identity.proved()?;
         let watch = self.watch_folders(&found, &identity, &folders, keys_folder, tls_folder)?;
         let paths = folders.listed.clone();
         let mut bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
@@ -475,14 +475,19 @@ impl Store {
     }
 
     /// As [`KeyFlags::credentials`]. Release 0.3.0 kept generated keys only beside `drive-1`, so they may be away with it.
-    fn credentials(&self, found: &StoreFolders, keys_folder: &Path) -> Result<(Credentials, Option<HiddenSecret>), Failure> {
+    fn credentials(
+        &self,
+        found: &StoreFolders,
+        keys_folder: &Path,
+        cluster: protocol::ClusterId,
+    ) -> Result<(Credentials, Option<HiddenSecret>), Failure> {
         if self.flags.keys.known.is_none() && found.has_stand_in_home() && !files::exists(&keys_folder.join(CREDENTIALS)) {
             tracing::warn!(
                 "no folder that works has {CREDENTIALS}, so a store of one node gets a NEW root key. To keep the former one, give it at the \
                  start, or copy that file to all folders"
             );
         }
-        Ok(self.flags.keys.credentials(keys_folder)?)
+        Ok(self.flags.keys.credentials(keys_folder, cluster)?)
     }
 
     /// Keys and a certificate are copied from these folders only if the store has made them.

@@ -7,6 +7,8 @@ use crate::cli::startup::setup::CREDENTIALS;
 use clap::Args;
 use keys::root_key::RootKey;
 use node_local::config::Credentials;
+use protocol::ClusterId;
+use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 
 /// Not AWS's variables: those often hold the keys of a real AWS account.
@@ -64,8 +66,8 @@ pub(crate) enum Error {
 
 impl KeyFlags {
     /// The keys, and what to print in place of a secret key that was given privately. Makes keys in `data` if there are no others.
-    pub(crate) fn credentials(&self, data: &Path) -> Result<(Credentials, Option<HiddenSecret>), Error> {
-        self.given()?.map_or_else(|| Ok((read_or_make(&data.join(CREDENTIALS))?, None)), Ok)
+    pub(crate) fn credentials(&self, data: &Path, cluster: ClusterId) -> Result<(Credentials, Option<HiddenSecret>), Error> {
+        self.given()?.map_or_else(|| Ok((read_or_make(&data.join(CREDENTIALS), cluster)?, None)), Ok)
     }
 
     /// The same, without a look at the data folder. `None`: no keys were given.
@@ -111,9 +113,38 @@ fn read(path: &Path) -> Result<Credentials, files::Error> {
     fault.map_or(Ok(credentials), Err)
 }
 
-fn read_or_make(path: &Path) -> Result<Credentials, files::Error> {
+/// Whether this store has generated the `credentials` that were read from `path`, in this run or an earlier one. Such a pair is no edit.
+pub(super) fn is_generated(path: &Path, cluster: ClusterId, credentials: &Credentials) -> Result<bool, files::Error> {
+    Ok(files::read_secret_text(path)?.text.contains(&generated_mark(cluster, credentials)))
+}
+
+/// A comment in the file, so that it is written and copied with the pair. It no longer fits after an edit, or in another store.
+fn generated_mark(cluster: ClusterId, credentials: &Credentials) -> String {
+    let digest = Sha256::digest(format!("{} {} {}", cluster.0, credentials.access_key, credentials.secret_key));
+    format!("# generated {}", hex::encode(&digest[..8]))
+}
+
+fn read_or_make(path: &Path, cluster: ClusterId) -> Result<Credentials, files::Error> {
     if !files::exists(path) {
-        files::write_secret(path, &files::new_credentials())?;
+        let text = files::new_credentials();
+        let credentials: Credentials = toml::from_str(&text).expect("generated keys are valid TOML");
+        files::write_secret(path, &format!("{text}{}\n", generated_mark(cluster, &credentials)))?;
     }
     read(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pair_counts_as_generated_until_it_is_edited_and_only_in_its_store() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(CREDENTIALS);
+        let start = |cluster| is_generated(&path, ClusterId(cluster), &read_or_make(&path, ClusterId(cluster)).unwrap()).unwrap();
+        assert_eq!([1, 1, 2].map(start), [true, true, false]);
+        let edited = std::fs::read_to_string(&path).unwrap().replace("secret_key = \"", "secret_key = \"new");
+        files::write_secret(&path, &edited).unwrap();
+        assert!(!start(1));
+    }
 }
