@@ -26,8 +26,10 @@ pub fn passes_pause(command: &[u8]) -> bool {
         return matches!(
             RootCommand::decode(command),
             Some(
-                // Reads wait for the base level. If the store goes on from the absent drive, that one rises in its turn.
+                // Reads wait for the base level, and changes of settings for level 11. If the store goes on from the absent drive, that
+                // one rises in its turn.
                 RootCommand::EnterTenthLevel
+                    | RootCommand::EnterEleventhLevel
                     | RootCommand::NoteClockJump { .. }
                     | RootCommand::NoteClockStep { .. }
                     | RootCommand::NoteKeyUses { .. }
@@ -82,8 +84,9 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_mirror_may_enter_the_base_level() {
+    fn a_paused_mirror_may_enter_the_base_level_and_that_of_the_settings() {
         assert!(passes_pause(&RootCommand::EnterTenthLevel.encode()));
+        assert!(passes_pause(&RootCommand::EnterEleventhLevel.encode()));
     }
 
     #[test]
