@@ -4,7 +4,8 @@
 //! fingerprints of the pairs that it has replaced. The rules here are pure, and see only ciphertexts and keyed fingerprints.
 //!
 //! Always holds:
-//! - No file brings back one of the last 32 replaced pairs, except that a store of one node may undo an edit.
+//! - No file brings back one of the last 32 replaced pairs, except that a store of one node may undo an edit, and that a pair which
+//!   only a change of the store secret has ended returns with its secret.
 //! - A first statement, an unchanged file and a node with a wrong store secret replace no key that is in force.
 //! - A key from a backup is not in force until a node's note or file confirms it.
 
@@ -50,8 +51,11 @@ impl SettingsTables {
         };
         let replacement = stored.replacement_of(own);
         if stored.pair.fingerprint.store_secret != own.store_secret {
+            // An earlier store secret is back. The pair that was in force under it returns too, unless this node's file was stale.
+            let may_return =
+                stored.has_only_changed_secret_since(own) && previous.is_none_or(|previous| previous == stored.pair.fingerprint);
             // Without a recorded fingerprint, it may be this node that has the wrong secret.
-            if self.store_secret.is_none() || replacement.is_some() {
+            if self.store_secret.is_none() || (replacement.is_some() && !may_return) {
                 return;
             }
             // The new secret cannot read the old fingerprints. But the node's last statement tells whether its file was stale.

@@ -43,6 +43,14 @@ impl Cluster {
         self.tables.rotate_root_key(pair(self.secret, number)).unwrap();
     }
 
+    /// Adopts the store secret `secret`, and starts the first node twice with the pair `number`.
+    fn adopt(&mut self, secret: u8, number: u8) {
+        self.secret = secret;
+        self.tables.store_secret = Some(Fingerprint([secret; 8]));
+        self.start(ONE, number);
+        self.start(ONE, number);
+    }
+
     fn restore(&mut self, backup: &SettingsRow) {
         self.tables.row = backup.clone();
         self.tables.row.root_key.as_mut().unwrap().is_restored = true;
@@ -170,6 +178,25 @@ fn a_new_store_secret_takes_the_file_once_it_is_adopted_unless_the_file_was_stal
         assert_eq!(cluster.in_force(), expected);
         cluster.rotate(2);
         assert_eq!(cluster.in_force(), Some(2));
+    }
+}
+
+#[test]
+fn an_earlier_store_secret_brings_its_pair_back_unless_that_was_rotated_or_edited_away() {
+    let mut cluster = Cluster::of(&[0, 0]);
+    for secret in [2, 1, 2, 3, 1] {
+        cluster.adopt(secret, 0);
+        assert_eq!(cluster.in_force(), Some(0));
+    }
+    for is_rotated in [false, true] {
+        let mut cluster = Cluster::of(&[0, 0]);
+        cluster.adopt(2, 0);
+        if is_rotated {
+            cluster.rotate(1);
+        }
+        cluster.start(ONE, 1);
+        cluster.adopt(1, 0);
+        assert_eq!(cluster.in_force(), None);
     }
 }
 
