@@ -201,7 +201,8 @@ mod tests {
         let mut store = Store::start();
         (0..300).for_each(|_| store.step(HOUR));
         store.run(12);
-        assert_eq!(store.lags(), [0, 300]);
+        // Cluster time is still catching up, at its limited speed.
+        assert_eq!(store.lags(), [132, 300]);
         store.run(12);
         assert_eq!(store.lags(), [0, 0]);
     }
