@@ -208,6 +208,9 @@ impl SlotRepairer {
     /// Broken and hedged writes leave unreferenced gaps in every volume; those are ignored. A referenced gap waits for silent slots. It is
     /// lost only if none is left to wait for, and the switch from the slot's current file `loses_nothing` or its drive was declared lost.
     ///
+    /// A slot that leaves a silent drive does not wait for queued garbage. The collector may have deleted some of its shards, and may be
+    /// unable to go on before this rebuild has ended. The former drive keeps its shard for as long as the entry is queued.
+    ///
     /// With `may_lack` stray slots hold last copies, and the slot goes without the gaps. Any shards of them stay on the former drive,
     /// which reports them when it is there. Returns the referenced gaps.
     async fn check_gaps(
@@ -219,18 +222,22 @@ impl SlotRepairer {
         may_lack: bool,
         loses_nothing: bool,
     ) -> Result<BTreeSet<BlobId>, FillError> {
-        let named = self.named(gaps.iter().copied()).await?;
+        let drive = volume.slots[usize::from(slot.0)].drive;
+        let is_away = sources.silent_drives().contains(&drive);
+        let mut named = self.named(gaps.iter().copied()).await?;
+        if !named.is_empty() && is_away && !loses_nothing && !may_lack {
+            let garbage = self.certain_garbage(volume.id).await;
+            named.retain(|blob| !garbage.contains(blob));
+        }
         if named.is_empty() {
             return Ok(named);
         }
-        let drive = volume.slots[usize::from(slot.0)].drive;
         if may_lack {
             runtime::probe!("repair: a slot came back without all that its volume had");
             report_gaps(volume.id, &named, "until the offline drives are back");
             return Ok(named);
         }
         let lost = self.control.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
-        let is_away = sources.silent_drives().contains(&drive);
         if !sources.all_answered_but(slot, &lost) || (loses_nothing && is_away) {
             return Err(stuck(format!("{} blobs of it can be read from too few slots now: {}", named.len(), sources.failures())));
         }

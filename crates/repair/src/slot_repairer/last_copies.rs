@@ -71,7 +71,7 @@ impl SlotRepairer {
     }
 
     /// Blobs of `volume` that are certainly garbage, as far as the queues can be read.
-    async fn certain_garbage(&self, volume: VolumeId) -> BTreeSet<BlobId> {
+    pub(super) async fn certain_garbage(&self, volume: VolumeId) -> BTreeSet<BlobId> {
         let mut garbage = self.fetch_garbage(volume).await.blobs;
         // A command that a group recovery has lost may have locked their objects.
         if !garbage.is_empty() && crate::references::check_trusted(&self.control, &self.partitions()).await.is_err() {

@@ -2,6 +2,7 @@
 
 use super::bench::{Bench, HOME, secs};
 use super::fills::Ending::{Abandoned, Filled, FilledWithLoss};
+use super::fills::Queue;
 use super::script::Call;
 use crate::{Verdict, done, same};
 use protocol::limits::SHARD_BLOCK_BYTES;
@@ -59,6 +60,20 @@ impl Bench {
         }
         self.ends(FilledWithLoss(gap)).await?;
         if has_last_copies { Ok(()) } else { self.seeks_the_loss(gap, silent).await }
+    }
+
+    /// The collector has left too few shards of a blob, and waits for the slot's drive. The rebuild goes on if that is certainly garbage.
+    pub(super) async fn meets_half_collected_garbage(&mut self, queue: Queue) -> Verdict {
+        self.stock_with(2, &self.layout()).await;
+        let (files, partition) = ([&self.others[..self.k - 1], &[self.own()]].concat(), self.some_partition());
+        let deleted = [self.put(&files).await];
+        self.queue_blob(partition, 0, deleted[0]);
+        self.lose_own(false);
+        if queue == Queue::Recovered {
+            self.recover(partition);
+        }
+        self.fill().await;
+        self.ends(if queue == Queue::Recovered { Abandoned } else { Filled(&deleted) }).await
     }
 
     /// Lost blobs hold up no repair in place, even more of them than a slot keeps suspects. Their remains stay, and bring no further

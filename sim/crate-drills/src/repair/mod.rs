@@ -102,6 +102,7 @@ enum Case {
     OtherScheme,
     UndoneDeletion,
     MoveBack(Queue),
+    GapOfGarbage(Queue),
     Trust(Cause),
     Mount,
     BelowBase,
@@ -177,7 +178,7 @@ const CASES: [(Case, usize); 58] = [
 /// These come once more, each alone: only then does a warning in the log tell something about them.
 const ALONE: [Case; 2] = [Case::Stray, Case::Rot];
 /// These draw little, and come once at the end.
-const LAST: [Case; 9] = [
+const LAST: [Case; 11] = [
     Case::Mount,
     Case::SkippedRevision,
     Case::ReusedBlobId,
@@ -187,6 +188,8 @@ const LAST: [Case; 9] = [
     Case::LeftOut(LastSource::NeededAndSilent),
     Case::AbsentFileOfAReopenedVolume,
     Case::BelowBase,
+    Case::GapOfGarbage(Queue::Readable),
+    Case::GapOfGarbage(Queue::Recovered),
 ];
 
 pub(crate) async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -235,6 +238,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::Deletion => bench.meets_a_deletion().await,
         Case::StraySources => bench.reads_stray_slots().await,
         Case::MoveBack(queue) => bench.moves_back_to_garbage(queue).await,
+        Case::GapOfGarbage(queue) => bench.meets_half_collected_garbage(queue).await,
         Case::OtherScheme => bench.leaves_a_file_of_another_scheme().await,
         Case::UndoneDeletion => bench.records_what_lacks_shards().await,
         Case::Salvage => bench.goes_stripe_by_stripe().await,
