@@ -26,8 +26,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One try to edit the directory. After it the node serves by the committed values, and tries again.
-pub const EDIT_WAIT: Duration = Duration::from_secs(2);
+/// One try to edit the directory. After it the node serves by the committed values, and tries again. It outlasts an election and a slow
+/// sync, so that an edited file counts from the first request after the restart.
+pub const EDIT_WAIT: Duration = Duration::from_secs(10);
 /// One try to read the directory.
 const READ_WAIT: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
