@@ -28,6 +28,7 @@ task("a deleted object's audit names the access key, and hostile texts stay text
   assert.equal(await tab.dialog.locator("img").count(), 0);
   assert.equal(await tab.dialog.getByText("Records may be missing").count(), 0);
   await tab.screenshots("audit");
+  assert.ok(await tab.dialog.getByRole("table").evaluate((table) => table.scrollWidth <= table.clientWidth), "a time leaves the table");
   await tab.press("Close");
   await tab.press("kept.txt");
   await tab.press("Audit");

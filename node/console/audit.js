@@ -71,5 +71,5 @@ function row(record) {
   const lines = Object.entries(details).map(([label, value]) => value && small(`${label}: `, literal(value)));
   const subject = record.change || [record.bucket, record.key].filter(Boolean).join("/");
   const title = div("row", element("strong", {}, record.operation), badge(isDone ? "plain" : "warn", outcome));
-  return [div("tight", title, literal(subject), ...lines), div("tight", figure(date(record.time_ms)), small(`Node ${record.node}`))];
+  return [div("tight", title, literal(subject), ...lines), [figure(date(record.time_ms)), div("", small(`Node ${record.node}`))]];
 }

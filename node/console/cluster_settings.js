@@ -45,7 +45,7 @@ function row(setting) {
   const { key, value, source, nodes } = setting;
   const differing = Object.entries(nodes).map(([node, own]) => div("", `Node ${node}: ${own || "none"}`));
   return [
-    div("tight", element("code", {}, key), small(prose(MEANINGS[key] ?? ""))),
+    div("tight", div("", element("code", {}, key)), small(prose(MEANINGS[key] ?? ""))),
     typeof value === "string" ? value.replaceAll(",", ", ") || "None" : differing,
     badge(differing.length > 0 ? "bad" : "plain", capitalized(source)),
     isAdmin() &&
