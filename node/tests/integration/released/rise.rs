@@ -235,16 +235,25 @@ mod slow {
         archive::unpack(&release.join(STORE), mount.folder.path());
         let data = mount.folder.path().join("data");
         fill_holes(&data);
+        let has_address_file = data.join("rpc-address").exists();
         mount.fill();
+        // A new address file needs space. Without one the store must say so and still serve, and `status` must find it once there is space.
+        let start = || {
+            let up = Up::start(&data);
+            if has_address_file || !up.printed.contains("cannot write the address file") {
+                status::assert_has_risen(|| status_of(&data, &["--json"]).stdout);
+            }
+            up
+        };
 
         let mut want = ExpectedContent::read(&release.join("want.json"));
-        let up = start_risen(&data);
+        let up = start();
         block_on(want.delete_object(&up.client(), "plain", "sizes/1"));
         nothing_wrong(&release, &block_on(want.check(&up.client())));
 
         // The drives may have had no room for their notes of the rise.
         up.kill();
-        let up = start_risen(&data);
+        let up = start();
         nothing_wrong(&release, &block_on(want.check(&up.client())));
         mount.free();
         status::assert_no_doubt(|| status_of(&data, &["--json"]).stdout);
@@ -255,7 +264,7 @@ mod slow {
         rise_on_full_drives("2e20483");
     }
 
-    /// That release kept neither a spare log segment nor a reserve.
+    /// That release kept no spare log segment, no reserve and no address file.
     #[test]
     fn a_store_of_the_first_release_rises_on_full_drives_and_then_reads_and_deletes() {
         rise_on_full_drives("32541a8");
