@@ -237,10 +237,10 @@ mod slow {
         fill_holes(&data);
         let has_address_file = data.join("rpc-address").exists();
         mount.fill();
-        // A new address file needs space. Without one the store must say so and still serve, and `status` must find it once there is space.
+        // A new address file needs space. Without one the store must still serve, and `status` must say why it fails until there is space.
         let start = || {
             let up = Up::start(&data);
-            if has_address_file || !up.printed.contains("cannot write the address file") {
+            if has_address_file || !status_of(&data, &[]).stderr.contains("has no address file") {
                 status::assert_has_risen(|| status_of(&data, &["--json"]).stdout);
             }
             up
