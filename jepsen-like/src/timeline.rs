@@ -160,7 +160,7 @@ mod tests {
     fn a_state_lasts_until_another_one_is_seen() {
         let mut timeline = Timeline::default();
         for (us, state) in [(0, "up"), (100, "up"), (200, "down"), (300, "up")] {
-            timeline.note(us, Kind::Node, "node-1", "zone 0", state.to_owned());
+            timeline.note(us, Kind::Node, "node-1", "zone-1", state.to_owned());
         }
         let spans: Vec<(u64, u64, &str)> =
             timeline.lanes[0].spans.iter().map(|(from, until, state)| (*from, *until, state.as_str())).collect();

@@ -8,7 +8,7 @@ pub use addresses::Site;
 pub use sim_base::outsider::Outsider;
 
 use crate::canary::{Canary, LyingDisk};
-use crate::plan::{DriveAddress, Knobs, Plan, Shape};
+use crate::plan::{DriveAddress, Knobs, Plan, Shape, zone_name};
 use crate::{next, tap};
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::scenario::{Fault, Scenario, SlowHardware};
@@ -610,11 +610,6 @@ fn lock(seat: &Mutex<MachineState>) -> MutexGuard<'_, MachineState> {
     seat.lock().expect("nothing panics under this lock")
 }
 
-/// The name of a zone in the map.
-pub fn zone_name(zone: usize) -> String {
-    format!("zone-{zone}")
-}
-
 fn file(site: Site, shape: &Shape, knobs: &Knobs, scenario: Option<&Scenario>) -> ClusterFile {
     let roster = scenario.filter(|scenario| !scenario.changes.is_empty()).map(|scenario| &scenario.roster);
     ClusterFile {
@@ -656,7 +651,7 @@ fn edited(site: Site, file: &ClusterFile, random: &mut ChaCha12Rng) -> EditedCon
             2 => file.node.iter_mut().for_each(|node| node.drives += 1),
             3 => file.node[any].drives = file.node[any].drives.saturating_sub(1),
             4 => file.partitions = random.random_range(1..=9),
-            5 => file.node[any].zone = format!("zone-{}", random.random_range(0..5)),
+            5 => file.node[any].zone = zone_name(random.random_range(0..5)),
             6 => file.scheme = "replicas(2)".to_string(),
             _ => file.node.shuffle(random),
         }

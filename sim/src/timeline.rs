@@ -14,7 +14,7 @@ use runtime::task::{self, Task};
 use runtime::time::{self, Instant};
 
 use crate::cluster::Cluster;
-use crate::plan::{DriveAddress, Plan, Shape};
+use crate::plan::{DriveAddress, Plan, Shape, zone_name};
 use crate::violation::Violation;
 
 /// Between two looks.
@@ -130,7 +130,7 @@ fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Inst
             None => "starting",
             Some(_) => "up",
         };
-        watching.timeline.note(us, Kind::Node, &name, &format!("zone {}", shape.zone_of(index)), state.to_owned());
+        watching.timeline.note(us, Kind::Node, &name, &zone_name(shape.zone_of(index)), state.to_owned());
         let drives = running.as_ref().map(|node| node.storage().status()).unwrap_or_default();
         for (position, drive) in machine.drives().iter().enumerate() {
             let seen = drives.iter().find(|status| status.label == drive.label());

@@ -159,6 +159,7 @@ impl Campaign<'_> {
         let scenario = plan.scenario()?;
         println!("scenario {} seed {}: {}", plan.scenario, plan.seed, scenario.claim);
         plan.faults.iter().for_each(|fault| println!("  {fault}"));
+        plan.left_out().iter().for_each(|fault| println!("  {fault}"));
         let setup = self.setup(&plan)?;
         let (folder, begun) = (setup.logs.clone(), Instant::now());
         let saved = folder.join("plan.json");

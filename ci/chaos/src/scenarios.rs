@@ -3,6 +3,7 @@
 use crate::error::{Result, at};
 use crate::gaps;
 use crate::knobs::Plan;
+use jepsen_like::plan::check_fixed_faults;
 use jepsen_like::scenario::{RunsOn, Scenario, Sweep, Timing, folder};
 use jepsen_like::swarm;
 use std::collections::BTreeMap;
@@ -20,7 +21,9 @@ pub(crate) fn draw(name: &str, seed: u64) -> Result<Plan> {
     if name == swarm::NAME {
         return fit(Plan::draw(name, &swarm::scenario_on(RunsOn::Processes, seed), seed)?);
     }
-    fit(Plan::draw(name, &text(name)?, seed)?)
+    let plan = Plan::draw(name, &text(name)?, seed)?;
+    check_fixed_faults(&plan.scenario()?).map_err(|error| format!("scenario {name}: {error}"))?;
+    fit(plan)
 }
 
 fn text(name: &str) -> Result<String> {

@@ -1,6 +1,7 @@
 //! Reads the metrics of all nodes during a run. They give the lanes of the report, and tell the nemesis which node leads.
 
 use crate::cluster::Cluster;
+use jepsen_like::plan::zone_name;
 use jepsen_like::timeline::{Kind, Timeline};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
@@ -106,7 +107,7 @@ impl Watch<'_> {
                 None if self.cluster.is_running(node) => "silent",
                 None => "down",
             };
-            timeline.note(us, Kind::Node, &name, &format!("zone {}", shape.zone_of(node)), state.to_owned());
+            timeline.note(us, Kind::Node, &name, &zone_name(shape.zone_of(node)), state.to_owned());
             for place in shape.drives_of(node) {
                 let state = sight.as_ref().map_or(state, |sight| if sight.open.contains(&place.drive) { "open" } else { "closed" });
                 timeline.note(us, Kind::Drive, &place.to_string(), &name, state.to_owned());

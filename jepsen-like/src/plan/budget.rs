@@ -126,6 +126,19 @@ fn gives_all_back(fault: Fault) -> bool {
     !matches!(fault, Fault::LastBatchRot | Fault::GroupsRecovered | Fault::DriveMountedTwice)
 }
 
+/// Why the budget does not admit a fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error("it would damage more drives than the {damage_max} that the fault budget allows")]
+    Durability { damage_max: usize },
+    #[error(
+        "the fault budget does not let it overlap an outage that counts until {:.3} s, which includes {} s to catch up",
+        until.as_secs_f64(),
+        CATCH_UP.as_secs()
+    )]
+    Reach { until: Duration },
+}
+
 /// Decides which faults a plan may have, in the order of their times.
 pub struct Budget {
     shape: Shape,
@@ -189,8 +202,8 @@ impl Budget {
         Budget { mended_within: within.map(|within| within + TAKEN_WITHIN), ..self }
     }
 
-    /// The fault as it may strike: with fewer drives to choose among, or not at all.
-    pub fn admit(&mut self, mut fault: PlannedFault) -> Option<PlannedFault> {
+    /// The fault as it may strike: perhaps with fewer drives to choose among.
+    pub fn admit(&mut self, mut fault: PlannedFault) -> Result<PlannedFault, Refusal> {
         for (place, _) in self.replaced.extract_if(.., |_, until| *until <= fault.from()) {
             self.damaged.remove(&place);
             self.stateless.remove(&place);
@@ -202,7 +215,7 @@ impl Budget {
         };
         self.timed.extend(timed.then_some(fault.number));
         match cost(fault.fault) {
-            Cost::Nothing => Some(fault),
+            Cost::Nothing => Ok(fault),
             Cost::Damage | Cost::State => {
                 match fault.aim.places(&self.shape) {
                     Some(places) => {
@@ -218,60 +231,74 @@ impl Budget {
                         }
                     }
                     // One drive of whichever node it will be.
-                    None if fault.beyond || self.may_damage(&BTreeSet::new(), 1, &fault) => self.unknown += 1,
-                    None => return None,
+                    None => {
+                        self.check_damage(&BTreeSet::new(), 1, &fault)?;
+                        self.unknown += 1;
+                    }
                 }
-                Some(fault)
+                Ok(fault)
             }
             Cost::Outage => {
                 if timed {
                     let outage = self.outage(&fault)?;
                     self.outages.push(outage);
                 }
-                Some(fault)
+                Ok(fault)
             }
         }
     }
 
     /// The drives among `all` that `fault` may damage.
-    fn damage(&self, fault: &PlannedFault, all: BTreeSet<DriveAddress>) -> Option<BTreeSet<DriveAddress>> {
+    fn damage(&self, fault: &PlannedFault, all: BTreeSet<DriveAddress>) -> Result<BTreeSet<DriveAddress>, Refusal> {
         if !matches!(fault.aim, Aim::Shards { .. } | Aim::Logs { .. }) {
-            return (fault.beyond || self.may_damage(&all, 0, fault)).then_some(all);
+            return self.check_damage(&all, 0, fault).map(|()| all);
         }
         if fault.beyond {
-            return Some(all);
+            return Ok(all);
         }
         // One of them is chosen here; if another one would be too many, one that is damaged already.
         let mut random = fault.stream();
         let any: Vec<DriveAddress> = all.iter().copied().collect();
         let damaged: Vec<DriveAddress> =
             all.iter().filter(|place| self.damaged.contains(place) || self.stateless.contains(place)).copied().collect();
+        let mut refusal = Refusal::Durability { damage_max: self.damage_max };
         for choices in [any, damaged] {
             if choices.is_empty() {
                 continue;
             }
             let one = BTreeSet::from([choices[random.random_range(0..choices.len())]]);
-            if self.may_damage(&one, 0, fault) {
-                return Some(one);
+            match self.check_damage(&one, 0, fault) {
+                Ok(()) => return Ok(one),
+                Err(reason) => refusal = reason,
             }
         }
-        None
+        Err(refusal)
     }
 
-    fn may_damage(&self, more: &BTreeSet<DriveAddress>, unknown: usize, fault: &PlannedFault) -> bool {
+    fn check_damage(&self, more: &BTreeSet<DriveAddress>, unknown: usize, fault: &PlannedFault) -> Result<(), Refusal> {
+        if fault.beyond {
+            return Ok(());
+        }
         let damaged: BTreeSet<DriveAddress> = self.damaged.union(more).copied().collect();
         if damaged.union(&self.stateless).count() + self.unknown + unknown > self.damage_max {
-            return false;
+            return Err(Refusal::Durability { damage_max: self.damage_max });
         }
         if cost(fault.fault) == Cost::State {
-            return true;
+            return Ok(());
         }
         let meanwhile = self.overlapping(fault.from(), fault.until());
-        meanwhile.iter().any(|outage| outage.alone) || self.within_reach(&damaged, &meanwhile)
+        let fits = meanwhile.iter().any(|outage| outage.alone) || self.within_reach(&damaged, &meanwhile);
+        if fits { Ok(()) } else { Err(self.refusal_beside(&meanwhile)) }
+    }
+
+    /// Why a fault that leaves too little in reach during `outages` is refused. Without any, the damage alone is too much.
+    fn refusal_beside(&self, outages: &[&Outage]) -> Refusal {
+        let until = outages.iter().map(|outage| outage.until).max();
+        until.map_or(Refusal::Durability { damage_max: self.damage_max }, |until| Refusal::Reach { until })
     }
 
     /// What `fault` takes away, if it may.
-    fn outage(&self, fault: &PlannedFault) -> Option<Outage> {
+    fn outage(&self, fault: &PlannedFault) -> Result<Outage, Refusal> {
         let of_node = |node| self.shape.drives_of(node).collect::<BTreeSet<DriveAddress>>();
         let either: Vec<BTreeSet<DriveAddress>> = match (&fault.aim, fault.fault) {
             // One after another.
@@ -291,18 +318,19 @@ impl Budget {
         let mut outage = Outage { from: fault.from(), until: fault.until() + CATCH_UP, either, alone: false, gives_all_back };
         outage.alone = !self.within_reach(&self.damaged, &[&outage]);
         if fault.beyond {
-            return Some(outage);
+            return Ok(outage);
         }
         let mut together = self.overlapping(outage.from, outage.until);
         let costs_nothing = gives_all_back && together.iter().all(|other| other.gives_all_back);
         if together.is_empty() || (costs_nothing && (self.in_haste || fault.follows().is_some())) {
-            return Some(outage);
+            return Ok(outage);
         }
+        let refusal = self.refusal_beside(&together);
         if outage.alone || together.iter().any(|other| other.alone) {
-            return None;
+            return Err(refusal);
         }
         together.push(&outage);
-        self.within_reach(&self.damaged, &together).then(|| outage.clone())
+        self.within_reach(&self.damaged, &together).then(|| outage.clone()).ok_or(refusal)
     }
 
     fn overlapping(&self, from: Duration, until: Duration) -> Vec<&Outage> {

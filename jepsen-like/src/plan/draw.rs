@@ -4,9 +4,11 @@
 //! out by one seed in four, so that faults meet in every combination and also stand alone. Nemeses that the scenario wants
 //! `always` are never left out. In half of the seeds some deaths of nodes are followed by another one while the nodes come back, see
 //! `again.rs`, and in half of them outages need not wait for each other, see `budget.rs`.
+//!
+//! Always holds: each strike that a seed draws is either planned, or left out with a reason.
 
 use super::again;
-use super::budget::Budget;
+use super::budget::{Budget, Refusal};
 use super::{Aim, DriveAddress, Error, Moment, PlannedFault, Shape, micros, pick};
 use crate::scenario::{self, Fault, Hardware, Nemesis, Scenario, Side, Strikes, Target, Unit, When};
 use rand::RngExt;
@@ -22,10 +24,120 @@ use std::time::Duration;
 const LASTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3);
 /// Numbers of one nemesis's strikes; more than it can have.
 const NUMBERS: u64 = 1_000_000;
+/// The fixed faults of a file are tried with the targets and durations of so many seeds.
+const FIXED_SEEDS: u64 = 32;
 
-/// The faults that `seed` draws, in the order of their times.
-pub(crate) fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<PlannedFault>, Error> {
+/// A fault that a seed has drawn, but that its plan does not have.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LeftOutFault {
+    pub fault: PlannedFault,
+    pub reason: Reason,
+}
+
+/// Why a fault is left out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Reason {
+    #[error(transparent)]
+    Budget(Refusal),
+    #[error("one seed in four omits a nemesis that lacks `always`")]
+    NemesisOmitted,
+    #[error("one seed in eight keeps at most one fault that lacks `always`")]
+    QuietSeed,
+    #[error("the fault that it follows is left out")]
+    FollowsNothing,
+}
+
+impl std::fmt::Display for LeftOutFault {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "left out: {} ({})", self.fault, self.reason)
+    }
+}
+
+/// All that a seed draws, each list in the order of times.
+pub(super) struct DrawnFaults {
+    pub planned: Vec<PlannedFault>,
+    pub left_out: Vec<LeftOutFault>,
+}
+
+impl DrawnFaults {
+    pub(super) fn of(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<DrawnFaults, Error> {
+        let mut drawn = strikes(scenario, shape, seed)?;
+        let mut budget = Budget::of(scenario, stream_for(seed, "plan haste", 0, 0).random());
+        drawn.sift(|fault| budget.admit(fault).map_err(Reason::Budget));
+        let always = |fault: &PlannedFault| nemesis_of(scenario, fault.number).is_some_and(|index| scenario.nemeses[index].always);
+        let mut swarm = stream_for(seed, "plan swarm", 0, 0);
+        let kept = match swarm.random_range(0..16) {
+            0 => Some(None),
+            1 if !drawn.planned.is_empty() => {
+                // One that follows another would strike nothing without it.
+                let first: Vec<u64> = drawn.planned.iter().filter(|fault| fault.follows().is_none()).map(|fault| fault.number).collect();
+                Some(Some(first[swarm.random_range(0..first.len())]))
+            }
+            _ => None,
+        };
+        if let Some(kept) = kept {
+            drawn.sift(|fault| if always(&fault) || kept == Some(fault.number) { Ok(fault) } else { Err(Reason::QuietSeed) });
+        }
+        drawn.left_out.sort_by_key(|left_out| (left_out.fault.from(), left_out.fault.number));
+        Ok(drawn)
+    }
+
+    /// Leaves out the faults that `admit` refuses, and those that follow one that is left out.
+    fn sift(&mut self, mut admit: impl FnMut(PlannedFault) -> Result<PlannedFault, Reason>) {
+        let mut admitted = BTreeSet::new();
+        for fault in std::mem::take(&mut self.planned) {
+            let has_its_first = fault.follows().is_none_or(|first| admitted.contains(&first));
+            match if has_its_first { admit(fault.clone()) } else { Err(Reason::FollowsNothing) } {
+                Ok(fault) => {
+                    admitted.insert(fault.number);
+                    self.planned.push(fault);
+                }
+                Err(reason) => self.left_out.push(LeftOutFault { fault, reason }),
+            }
+        }
+    }
+}
+
+/// The faults that `seed` plans, in the order of their times.
+pub fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<PlannedFault>, Error> {
+    Ok(DrawnFaults::of(scenario, shape, seed)?.planned)
+}
+
+/// The place in the file, from 0, of the nemesis that has drawn the fault `number`.
+pub fn nemesis_of(scenario: &Scenario, number: u64) -> Option<usize> {
+    scenario.nemesis_numbers.iter().position(|own| *own == number / NUMBERS)
+}
+
+/// Fails if the budget cannot admit the *fixed* faults of a file together: those that have `always` and strike once.
+/// The answer depends on no run's seed, so a file is refused in all runs or in none. The swarm is not checked, since it draws more than
+/// the budget admits on purpose.
+pub fn check_fixed_faults(scenario: &Scenario) -> Result<(), Error> {
+    let mut fixed = BTreeSet::new();
+    let mut is_fixed = false;
+    for (nemesis, own) in scenario.nemeses.iter().zip(&scenario.nemesis_numbers) {
+        is_fixed = match nemesis.when {
+            When::At(_) | When::On { .. } => nemesis.always,
+            When::After(_) => nemesis.always && is_fixed,
+            When::During { .. } => false,
+        };
+        fixed.extend(is_fixed.then_some(own * NUMBERS));
+    }
+    for seed in 0..FIXED_SEEDS {
+        let mut planned = strikes(scenario, &Shape::of(scenario), seed)?.planned;
+        planned.retain(|fault| fixed.contains(&fault.number));
+        let mut budget = Budget::of(scenario, false);
+        for fault in planned {
+            let nemesis = nemesis_of(scenario, fault.number).expect("a nemesis has drawn it") + 1;
+            budget.admit(fault.clone()).map_err(|refusal| Error::FixedFault { nemesis, fault: fault.to_string(), refusal })?;
+        }
+    }
+    Ok(())
+}
+
+/// The strikes of all nemeses, before the budget is asked.
+fn strikes(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<DrawnFaults, Error> {
     let mut drawn = Vec::new();
+    let mut left_out = Vec::new();
     let mut before: Vec<PlannedFault> = Vec::new();
     let some_again: bool = stream_for(seed, "plan again", 0, 0).random();
     for (index, nemesis) in scenario.nemeses.iter().enumerate() {
@@ -50,38 +162,12 @@ pub(crate) fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Ve
         let may_be_left_out = scenario.nemeses.len() > 1 && !nemesis.always;
         if !may_be_left_out || stream("swarm".to_string()).random_range(0..4) > 0 {
             drawn.extend(of_this);
+        } else {
+            left_out.extend(of_this.into_iter().map(|fault| LeftOutFault { fault, reason: Reason::NemesisOmitted }));
         }
     }
     drawn.sort_by_key(|fault| (fault.from(), fault.number));
-    let in_haste = stream_for(seed, "plan haste", 0, 0).random();
-    let mut budget = Budget::of(scenario, in_haste);
-    let mut admitted = BTreeSet::new();
-    let mut faults: Vec<PlannedFault> = Vec::new();
-    for fault in drawn {
-        if fault.follows().is_none_or(|first| admitted.contains(&first))
-            && let Some(fault) = budget.admit(fault)
-        {
-            admitted.insert(fault.number);
-            faults.push(fault);
-        }
-    }
-    let numbered = || scenario.nemeses.iter().zip(&scenario.nemesis_numbers);
-    let always = |fault: &PlannedFault| numbered().any(|(nemesis, own)| nemesis.always && *own == fault.number / NUMBERS);
-    let mut swarm = stream_for(seed, "plan swarm", 0, 0);
-    match swarm.random_range(0..16) {
-        0 => faults.retain(always),
-        1 if !faults.is_empty() => {
-            // One that follows another would strike nothing without it.
-            let first: Vec<u64> = faults.iter().filter(|fault| fault.follows().is_none()).map(|fault| fault.number).collect();
-            let kept = first[swarm.random_range(0..first.len())];
-            faults.retain(|fault| fault.number == kept || always(fault));
-        }
-        _ => {}
-    }
-    // What follows nothing would strike nothing.
-    let left: BTreeSet<u64> = faults.iter().map(|fault| fault.number).collect();
-    faults.retain(|fault| fault.follows().is_none_or(|first| left.contains(&first)));
-    Ok(faults)
+    Ok(DrawnFaults { planned: drawn, left_out })
 }
 
 /// When a nemesis strikes; `before` are the strikes of the one before it.
@@ -211,3 +297,6 @@ fn drives(fault: Fault, count: usize, shape: &Shape, random: &mut ChaCha12Rng) -
     }
     chosen
 }
+
+#[cfg(test)]
+mod tests;

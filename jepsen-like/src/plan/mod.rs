@@ -11,9 +11,9 @@ mod draw;
 mod fault;
 mod shape;
 
-pub(crate) use draw::faults;
+pub use draw::{LeftOutFault, Reason, check_fixed_faults, faults, nemesis_of};
 pub use fault::{Aim, Moment, PlannedFault};
-pub use shape::{DriveAddress, Shape, node_names, sides};
+pub use shape::{DriveAddress, Shape, node_names, sides, zone_name};
 
 use crate::scenario::{Scenario, Target};
 use crate::workload::{self, Step};
@@ -66,6 +66,8 @@ pub enum Error {
     Target { fault: &'static str, target: Target },
     #[error("`{0}` on drives that hold logs is beyond any budget: budget = \"beyond\"")]
     ForgetfulLog(&'static str),
+    #[error("nemesis {nemesis} has `always`, but would be left out: {fault} ({refusal}). Move it, or give it budget = \"beyond\"")]
+    FixedFault { nemesis: usize, fault: String, refusal: budget::Refusal },
     #[error("no code has the waypoint `{0}`: see the list in sim/lists/waypoints.md")]
     Waypoint(String),
     #[error("the plan cannot be read: {0}")]
@@ -99,6 +101,12 @@ impl<Knobs: WorldKnobs> Plan<Knobs> {
     /// The scenario that it was drawn for.
     pub fn scenario(&self) -> Result<Scenario, Error> {
         Ok(Scenario::parse(&self.scenario, &self.text)?)
+    }
+
+    /// The faults that its seed has drawn and left out. A plan whose faults were shrunk, varied or edited has no such list.
+    pub fn left_out(&self) -> Vec<LeftOutFault> {
+        let drawn = self.scenario().and_then(|scenario| draw::DrawnFaults::of(&scenario, &Shape::of(&scenario), self.seed));
+        drawn.ok().filter(|drawn| drawn.planned == self.faults).map(|drawn| drawn.left_out).unwrap_or_default()
     }
 
     /// From JSON.

@@ -36,6 +36,11 @@ pub fn node_names(nodes: &[usize]) -> String {
     names.join(", ")
 }
 
+/// The name of the zone with this index, in the cluster's map and in reports. It counts from 1, as scenarios do.
+pub fn zone_name(zone: usize) -> String {
+    format!("zone-{}", zone + 1)
+}
+
 /// Groups of nodes that are cut off from one another.
 pub fn sides(groups: &[Vec<usize>]) -> String {
     groups.iter().map(|nodes| node_names(nodes)).collect::<Vec<_>>().join(" | ")
@@ -85,4 +90,15 @@ fn write_scheme<S: Serializer>(scheme: &Scheme, serializer: S) -> Result<S::Ok, 
 
 fn read_scheme<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Scheme, D::Error> {
     String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::Hardware;
+
+    #[test]
+    fn a_zone_has_the_same_number_in_a_scenario_and_in_the_map() {
+        assert_eq!(zone_name(1), Hardware::Zone(1).to_string().replace(' ', "-"));
+    }
 }

@@ -50,7 +50,7 @@ impl Cluster {
     /// The name of a machine's rack; `None` if each machine has its own.
     pub fn rack_of(&self, node: usize) -> Option<String> {
         let (zone, rack) = (node / self.nodes_per_zone, node % self.nodes_per_zone / self.nodes_per_rack);
-        (self.nodes_per_rack > 1).then(|| format!("rack-{zone}-{rack}"))
+        (self.nodes_per_rack > 1).then(|| format!("rack-{}-{}", zone + 1, rack + 1))
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use jepsen_like::plan::{self, PlannedFault, Shape};
 use jepsen_like::scenario::{Acknowledged, Budget, Error, Fault, Knobs, Nemesis, Rate, RunsOn, Scenario, Side, Target, Unit, When, folder};
 use protocol::Scheme;
 
@@ -185,6 +186,28 @@ fn every_scenario_in_the_repository_parses() {
     for (name, path) in files {
         Scenario::parse(&name, &std::fs::read_to_string(path).unwrap()).unwrap();
     }
+}
+
+/// Only a sweep shows whether a planned fault finds something to strike.
+#[test]
+fn every_scenario_in_the_repository_often_plans_each_of_its_nemeses() {
+    const SEEDS: u64 = 100;
+    let mut wrong = Vec::new();
+    for (name, path) in [repository().join("drills"), repository()].iter().flat_map(|root| folder::files(root).unwrap()) {
+        let scenario = Scenario::parse(&name, &std::fs::read_to_string(path).unwrap()).unwrap();
+        wrong.extend(plan::check_fixed_faults(&scenario).err().map(|error| format!("{name}: {error}")));
+        let plans: Vec<_> = (0..SEEDS).map(|seed| plan::faults(&scenario, &Shape::of(&scenario), seed).unwrap()).collect();
+        for (index, nemesis) in scenario.nemeses.iter().enumerate() {
+            let is_its = |fault: &PlannedFault| plan::nemesis_of(&scenario, fault.number) == Some(index);
+            let seeds = plans.iter().filter(|faults| faults.iter().any(is_its)).count();
+            // Most runs must have the fault that their claim is about, and a sweep must not miss any other by chance.
+            let seeds_min = if nemesis.always { 60 } else { 12 };
+            if seeds < seeds_min {
+                wrong.push(format!("{name}: only {seeds} of {SEEDS} plans have nemesis {} ({})", index + 1, nemesis.fault.name()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]

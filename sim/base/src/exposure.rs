@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use jepsen_like::plan::PlannedFault;
+use jepsen_like::plan::{PlannedFault, nemesis_of};
 use jepsen_like::scenario::{Fault, Scenario};
 use jepsen_like::swarm;
 use jepsen_like::timeline::{FaultEvent, Stage};
@@ -27,6 +27,9 @@ pub struct Exposure {
     /// It is a branch, and has struck at its waypoint.
     #[serde(default)]
     pub has_second_strike: bool,
+    /// The nemeses that struck nothing, by their places in the file, from 1.
+    #[serde(default)]
+    pub idle_nemeses: BTreeMap<usize, Fault>,
 }
 
 impl Exposure {
@@ -39,10 +42,20 @@ impl Exposure {
             features: swarm::features(scenario).into_iter().map(str::to_owned).collect(),
             faults: planned.iter().filter(|planned| spans.contains_key(&planned.number)).map(|planned| planned.fault).collect(),
             is_beyond_budget: scenario.beyond_budget(),
+            idle_nemeses: idle_nemeses(scenario, deeds),
             has_second_strike: spans.contains_key(&SECOND_STRIKE),
             seconds: covered(spans.into_values().collect()).as_secs_f64(),
         }
     }
+}
+
+fn idle_nemeses(scenario: &Scenario, deeds: &[FaultEvent]) -> BTreeMap<usize, Fault> {
+    let numbers = |stage: Stage| deeds.iter().filter(|deed| deed.stage == stage).map(|deed| deed.number).collect::<BTreeSet<u64>>();
+    // Some faults learn only after they have begun that they cannot strike.
+    let struck = &numbers(Stage::Struck) - &numbers(Stage::Idle);
+    let active: BTreeSet<usize> = struck.into_iter().filter_map(|number| nemesis_of(scenario, number)).collect();
+    let idle = scenario.nemeses.iter().enumerate().filter(|(index, _)| !active.contains(index));
+    idle.map(|(index, nemesis)| (index + 1, nemesis.fault)).collect()
 }
 
 /// By feature: the faults that struck in no run that had it. Features that have met all are left out.
@@ -67,6 +80,17 @@ fn covered(mut spans: Vec<(Duration, Duration)>) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_nemesis_is_idle_unless_one_of_its_faults_has_struck_to_the_end() {
+        let head = "# Claim: none.\ninvariants = []\nruns_on = [\"sim\"]\n\
+            cluster = { zones = 3, nodes_per_zone = 1, drives_per_node = 1, scheme = \"replicas(3)\" }\n";
+        let table = "[[nemesis]]\nat = \"1s\"\nfault = \"kill\"\ntarget = \"one node\"\n";
+        let scenario = Scenario::parse("test", &format!("{head}{}", table.repeat(3))).unwrap();
+        let deed = |(number, stage)| FaultEvent { number, at: Duration::ZERO, stage, what: String::new() };
+        let deeds = [(0, Stage::Idle), (1, Stage::Struck), (1_000_000, Stage::Struck), (1_000_000, Stage::Idle)].map(deed);
+        assert_eq!(idle_nemeses(&scenario, &deeds), BTreeMap::from([(2, Fault::Kill), (3, Fault::Kill)]));
+    }
 
     #[test]
     fn overlaps_count_once_and_long_pauses_not_at_all() {

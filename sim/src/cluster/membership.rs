@@ -1,7 +1,7 @@
 //! Machines that join and leave. [`NodeFiles`] stands for what `keepstone init` and `keepstone node join` write beside the drives.
 
-use super::{Cluster, MachineState, RPC_PORT, lock, zone_name};
-use crate::plan::{DRIVE_BYTES, DriveAddress};
+use super::{Cluster, MachineState, RPC_PORT, lock};
+use crate::plan::{DRIVE_BYTES, DriveAddress, zone_name};
 use node_local::discovery::{AddressBook, Contacts};
 use node_local::notes::map_note::{MAP, MapNote};
 use node_local::settings::Settings;

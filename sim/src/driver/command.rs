@@ -169,7 +169,7 @@ fn run(arguments: &Run) -> Result<ExitCode, String> {
     }
     if arguments.plan {
         if plan.faults.is_empty() {
-            println!("  this seed draws no faults");
+            println!("  this seed plans no faults");
         }
         once::print_faults(&plan);
         return Ok(ExitCode::SUCCESS);

@@ -54,9 +54,12 @@ pub(super) fn run_plan(plan: Plan, options: &Options) -> Result<Report, String> 
     Ok(report)
 }
 
-/// The faults of a plan, one a line, and the phases that it skips.
+/// The faults of a plan, one a line, those that it leaves out, and the phases that it skips.
 pub(super) fn print_faults(plan: &Plan) {
     for fault in &plan.faults {
+        println!("  {fault}");
+    }
+    for fault in plan.left_out() {
         println!("  {fault}");
     }
     if !plan.knobs.skipped_phases.is_empty() {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
+use jepsen_like::plan::check_fixed_faults;
 use jepsen_like::scenario::{RunsOn, Scenario, Sweep, folder};
 use jepsen_like::swarm;
 
@@ -46,15 +47,23 @@ pub(super) fn load(name: &str) -> Result<Scenario, String> {
     Scenario::parse(name, &text(name)?).map_err(|error| error.to_string())
 }
 
-/// The plan that `seed` draws for the scenario `name`. For the swarm it draws the scenario too.
+/// The plan that `seed` draws for the scenario `name`. For the swarm it draws the scenario too. Refuses a file whose fixed faults
+/// exceed the budget.
 pub(super) fn draw(name: &str, seed: u64) -> Result<Plan, String> {
     if let Some(narrowed) = narrowed::find(name) {
         return narrowed.draw(seed);
     }
     let text = if name == swarm::NAME { swarm::scenario(seed) } else { text(name)? };
-    // Files of results are named after a plan's scenario.
-    let title = Path::new(name).file_stem().filter(|_| is_path(name)).map_or(name.into(), |stem| stem.to_string_lossy());
-    crate::plan::draw(&title, &text, seed).map_err(|error| format!("{name}: {error}"))
+    let plan = crate::plan::draw(&title(name), &text, seed).map_err(|error| format!("{name}: {error}"))?;
+    if name != swarm::NAME {
+        plan.scenario().and_then(|scenario| check_fixed_faults(&scenario)).map_err(|error| format!("{name}: {error}"))?;
+    }
+    Ok(plan)
+}
+
+/// What plans and outcomes call the scenario `name`. It is no path, because files of results are named after it.
+pub(super) fn title(name: &str) -> String {
+    Path::new(name).file_stem().filter(|_| is_path(name)).map_or_else(|| name.to_owned(), |stem| stem.to_string_lossy().into_owned())
 }
 
 /// The names of all scenarios, in order.

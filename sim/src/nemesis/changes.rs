@@ -4,8 +4,8 @@
 use super::World;
 use super::replaced::{answer, id_of};
 use super::transient::TransientFaults;
-use crate::cluster::{Outsider, zone_name};
-use crate::plan::{DRIVE_BYTES, DriveAddress, budget};
+use crate::cluster::Outsider;
+use crate::plan::{DRIVE_BYTES, DriveAddress, budget, zone_name};
 use crate::protection::{follows_standard, further_classes};
 use crate::violation::Violation;
 use control::policy::durability::Domain;

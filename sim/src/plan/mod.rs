@@ -2,7 +2,7 @@
 
 mod knobs;
 
-pub use jepsen_like::plan::{Aim, DriveAddress, Moment, PlannedFault, Shape, budget, node_names, sides};
+pub use jepsen_like::plan::{Aim, DriveAddress, Moment, PlannedFault, Shape, budget, node_names, sides, zone_name};
 pub use jepsen_like::scenario::Phase;
 pub use knobs::{DRIVE_BYTES, Knobs, LOAD_LIMIT};
 pub use sim_base::inventory::SPLIT_LIMIT;

@@ -4,6 +4,7 @@ use super::{Founder, Setup};
 use crate::error::{Result, at};
 use crate::knobs::Knobs;
 use crate::network::End;
+use jepsen_like::plan::zone_name;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -22,11 +23,6 @@ const CLUSTER_ID: &str = "c4a05c4a05e1d2b3968778695a4b3c2d";
 /// The mount point of a drive, within its node's folder.
 pub(crate) fn drive_name(drive: usize) -> String {
     format!("drive-{}", drive + 1)
-}
-
-/// The name of the zone at this position.
-pub(crate) fn zone_name(zone: usize) -> String {
-    format!("zone-{zone}")
 }
 
 /// Create `folder`. If `node` is a founder, write all files that it needs.

@@ -1,14 +1,14 @@
 //! Makes a scenario's changes with the real commands, beside its faults. A command that fails is repeated.
 
 use super::Nemesis;
-use crate::cluster::files::{METRICS_PORT, NODE_FILE, RPC_PORT, S3_PORT, drive_name, zone_name};
+use crate::cluster::files::{METRICS_PORT, NODE_FILE, RPC_PORT, S3_PORT, drive_name};
 use crate::cluster::{Cluster, ProcessOutput};
 use crate::drives::Image;
 use crate::error::Result;
 use crate::network::End;
 use crate::wait;
 use jepsen_like::deadline::ProgressDeadline;
-use jepsen_like::plan::DriveAddress;
+use jepsen_like::plan::{DriveAddress, zone_name};
 use jepsen_like::scenario::{ChangeKind, Hardware, Scenario};
 use jepsen_like::violation::Violation;
 use runtime::time::now;

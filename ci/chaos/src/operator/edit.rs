@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use jepsen_like::plan::zone_name;
 use toml::{Table, Value};
 
 use super::sequence::{DRIVES, Edit, MEMBERS};
@@ -34,7 +35,7 @@ impl Files {
         let (mut cluster, mut node) = (read(folder.join(CLUSTER_FILE))?, read(folder.join(NODE_FILE))?);
         let mut entries = list(&mut cluster, "node").clone();
         for (index, entry) in entries.iter_mut().enumerate() {
-            entry["zone"] = zone_name(if index < MEMBERS.len() { index / 2 } else { index % 3 });
+            entry["zone"] = zone_name(if index < MEMBERS.len() { index / 2 } else { index % 3 }).into();
             entry["drives"] = integer(DRIVES.len());
         }
         cluster["node"] = entries[..MEMBERS.len()].to_vec().into();
@@ -55,7 +56,7 @@ impl Files {
             Edit::Region(region) => drop(cluster.insert("region".to_owned(), region.as_str().into())),
             Edit::Zone { node, zone } => {
                 let moved = list(cluster, "node").iter_mut().filter(|entry| entry["id"] == integer(*node));
-                moved.for_each(|entry| entry["zone"] = zone_name(usize::from(*zone)));
+                moved.for_each(|entry| entry["zone"] = zone_name(usize::from(*zone)).into());
             }
             Edit::AddNodes(nodes) => list(cluster, "node").extend(nodes.iter().map(|node| self.entries[node - 1].clone())),
             Edit::RemoveNode(node) => list(cluster, "node").retain(|entry| entry["id"] != integer(*node)),
@@ -89,10 +90,6 @@ fn list<'a>(table: &'a mut Table, key: &str) -> &'a mut Vec<Value> {
 
 fn integer(number: usize) -> Value {
     Value::Integer(number.try_into().expect("a small number"))
-}
-
-fn zone_name(zone: usize) -> Value {
-    format!("zone-{zone}").into()
 }
 
 #[cfg(test)]

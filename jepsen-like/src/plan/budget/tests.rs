@@ -39,7 +39,7 @@ fn admitted(seed: u64, shape: Shape) -> Vec<PlannedFault> {
     let mut faults: Vec<PlannedFault> = (0..20).map(|number| any_fault(&mut random, number, &shape)).collect();
     faults.sort_by_key(|fault| (fault.from(), fault.number));
     let mut budget = Budget::new(shape, false);
-    faults.into_iter().filter_map(|fault| budget.admit(fault)).collect()
+    faults.into_iter().filter_map(|fault| budget.admit(fault).ok()).collect()
 }
 
 /// `seats` even over zones, then nodes, on distinct drives: a layout as the allocator makes them, another one each time.
@@ -143,32 +143,32 @@ fn planned(fault: Fault, at_s: u64, aim: Aim) -> PlannedFault {
 #[test]
 fn a_zone_may_be_away_alone_but_not_together_with_another_node() {
     let mut budget = Budget::new(shape(4, 2), false);
-    assert!(budget.admit(planned(Fault::Partition, 1, Aim::Nodes(vec![0, 1]))).is_some());
-    assert!(budget.admit(planned(Fault::Kill, 2, Aim::Nodes(vec![2]))).is_none());
-    assert!(budget.admit(planned(Fault::Kill, 2, Aim::Nodes(vec![1]))).is_some());
-    assert!(budget.admit(planned(Fault::BitRot, 2, Aim::Drives(vec![DriveAddress { node: 3, drive: 0 }]))).is_none());
-    assert!(budget.admit(planned(Fault::PowerCut, 20, Aim::Nodes((0..6).collect()))).is_some());
-    assert!(budget.admit(planned(Fault::Kill, 21, Aim::Nodes(vec![2]))).is_none());
+    assert!(budget.admit(planned(Fault::Partition, 1, Aim::Nodes(vec![0, 1]))).is_ok());
+    assert!(budget.admit(planned(Fault::Kill, 2, Aim::Nodes(vec![2]))).is_err());
+    assert!(budget.admit(planned(Fault::Kill, 2, Aim::Nodes(vec![1]))).is_ok());
+    assert!(budget.admit(planned(Fault::BitRot, 2, Aim::Drives(vec![DriveAddress { node: 3, drive: 0 }]))).is_err());
+    assert!(budget.admit(planned(Fault::PowerCut, 20, Aim::Nodes((0..6).collect()))).is_ok());
+    assert!(budget.admit(planned(Fault::Kill, 21, Aim::Nodes(vec![2]))).is_err());
 }
 
 #[test]
 fn power_may_fail_again_at_once_but_not_while_rotten_entries_are_fetched() {
     let all = || Aim::Nodes((0..6).collect());
     let mut calm = Budget::new(shape(4, 2), false);
-    assert!(calm.admit(planned(Fault::Kill, 1, all())).is_some());
-    assert!(calm.admit(planned(Fault::PowerCut, 2, all())).is_none());
+    assert!(calm.admit(planned(Fault::Kill, 1, all())).is_ok());
+    assert!(calm.admit(planned(Fault::PowerCut, 2, all())).is_err());
     let follows = |fault, at_s: u64, number| {
         let us = at_s * 1_000_000;
         PlannedFault { when: Moment::After { number, gap_us: 0, from_us: us, until_us: us }, ..planned(fault, at_s, all()) }
     };
-    assert!(calm.admit(follows(Fault::PowerCut, 3, 1)).is_some());
+    assert!(calm.admit(follows(Fault::PowerCut, 3, 1)).is_ok());
 
     let mut hasty = Budget::new(shape(4, 2), true);
-    assert!(hasty.admit(planned(Fault::Kill, 1, all())).is_some());
-    assert!(hasty.admit(planned(Fault::PowerCut, 2, all())).is_some());
-    assert!(hasty.admit(planned(Fault::LastBatchRot, 20, Aim::Nodes(vec![0]))).is_some());
-    assert!(hasty.admit(planned(Fault::PowerCut, 22, all())).is_none());
-    assert!(hasty.admit(follows(Fault::PowerCut, 23, 20)).is_none());
+    assert!(hasty.admit(planned(Fault::Kill, 1, all())).is_ok());
+    assert!(hasty.admit(planned(Fault::PowerCut, 2, all())).is_ok());
+    assert!(hasty.admit(planned(Fault::LastBatchRot, 20, Aim::Nodes(vec![0]))).is_ok());
+    assert!(hasty.admit(planned(Fault::PowerCut, 22, all())).is_err());
+    assert!(hasty.admit(follows(Fault::PowerCut, 23, 20)).is_err());
 }
 
 #[test]
@@ -192,8 +192,8 @@ fn states_that_rot_count_as_lost_and_hold_no_outage_off() {
     assert_eq!(struck.len(), 2);
     let elsewhere = |node: usize| struck.iter().all(|place| place.node != node);
     let node = (0..6).find(|node| elsewhere(*node)).unwrap();
-    assert!(budget.admit(planned(Fault::BitRot, 600, Aim::Drives(vec![DriveAddress { node, drive: 0 }]))).is_none());
-    assert!(budget.admit(planned(Fault::Kill, 610, Aim::Nodes(vec![node]))).is_some());
+    assert!(budget.admit(planned(Fault::BitRot, 600, Aim::Drives(vec![DriveAddress { node, drive: 0 }]))).is_err());
+    assert!(budget.admit(planned(Fault::Kill, 610, Aim::Nodes(vec![node]))).is_ok());
 }
 
 #[test]
@@ -201,8 +201,8 @@ fn beyond_the_budget_everything_is_admitted_and_counted() {
     let mut budget = Budget::new(shape(4, 2), false);
     let mut many = planned(Fault::DriveGone, 1, Aim::Drives(shape(4, 2).drives()));
     many.beyond = true;
-    assert!(budget.admit(many).is_some());
-    assert!(budget.admit(planned(Fault::BitRot, 2, Aim::Drives(vec![DriveAddress { node: 0, drive: 0 }]))).is_none());
+    assert!(budget.admit(many).is_ok());
+    assert!(budget.admit(planned(Fault::BitRot, 2, Aim::Drives(vec![DriveAddress { node: 0, drive: 0 }]))).is_err());
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn drives_that_were_replaced_count_until_they_are_mended() {
     let replaced = |at: u64, node| planned(Fault::DriveReplaced, at, Aim::Drives(vec![DriveAddress { node, drive: 0 }]));
     let outcome = |mended: Option<Duration>| {
         let mut budget = Budget::new(shape(4, 2), false).mending(mended);
-        [(0, 0), (10, 2), (50, 4), (100, 4), (101, 1)].map(|(at, node)| budget.admit(replaced(at, node)).is_some())
+        [(0, 0), (10, 2), (50, 4), (100, 4), (101, 1)].map(|(at, node)| budget.admit(replaced(at, node)).is_ok())
     };
     assert_eq!(outcome(None), [true, true, false, false, false]);
     assert_eq!(outcome(Some(Duration::from_secs(60))), [true, true, false, true, true]);

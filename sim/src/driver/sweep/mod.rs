@@ -1,11 +1,12 @@
 //! Scenarios and drills under many seeds, each run in a process of its own. A sweep fails if any run fails, if two runs of a seed differ,
-//! if a canary is missed, or if it ran no scenario.
+//! if a canary is missed, if a nemesis never struck, or if it ran no scenario.
 
 mod branching;
 mod choice;
 mod drill_turns;
 mod failure;
 pub(super) mod harness;
+mod idle;
 mod order;
 mod rarity;
 mod schedule;
@@ -150,7 +151,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let canary_found = sweep.canaries_found == Canary::value_variants().len();
     // A suite also runs the swarm.
     let scenarios_total = sweep.scenarios.len() + usize::from(arguments.suite.is_some());
-    let summary = Summary::of(sweep.findings, scenarios_total, canary_found, sweep.progress.elapsed());
+    let summary = Summary::of(sweep.findings, &sweep.scenarios, scenarios_total, canary_found, sweep.progress.elapsed());
     sweep.schedule.order.coverage().iter().for_each(|line| println!("{line}"));
     arguments.extent.count.iter().for_each(|text| summary.print_probes(text));
     summary.print();

@@ -10,6 +10,7 @@ use jepsen_like::swarm::FEATURES;
 use serde::Serialize;
 
 use super::Purpose;
+use super::idle::{self, IdleScenario};
 use crate::driver::drill::Drill;
 use crate::driver::outcome::Outcome;
 use crate::driver::reproduce::Origin;
@@ -48,6 +49,8 @@ pub(super) struct Summary {
     differ: usize,
     /// Every canary was found by its check.
     canary_found: bool,
+    /// The files with a nemesis that struck in none of their seeds.
+    idle_scenarios: Vec<IdleScenario>,
     probes_never_reached: Vec<&'static str>,
     /// Simulated seconds under faults for each processor second, in all runs but those of the canaries.
     fault_seconds_per_second: f64,
@@ -73,7 +76,7 @@ fn count_armed(runs: &[Finding], is_beyond_budget: bool) -> (usize, BTreeMap<Str
 }
 
 impl Summary {
-    pub(super) fn of(runs: Vec<Finding>, scenarios_total: usize, canary_found: bool, took: Duration) -> Summary {
+    pub(super) fn of(runs: Vec<Finding>, scenarios: &[String], scenarios_total: usize, canary_found: bool, took: Duration) -> Summary {
         let judged = |finding: &&Finding| finding.purpose != Purpose::Canary;
         let reached: BTreeSet<&str> =
             runs.iter().filter(judged).flat_map(|finding| finding.outcome.probes.keys()).map(String::as_str).collect();
@@ -84,7 +87,9 @@ impl Summary {
         let exposures: Vec<&Exposure> = runs.iter().filter(judged).map(|finding| &finding.outcome.exposure).collect();
         let processor_seconds: f64 = runs.iter().filter(judged).map(|finding| finding.outcome.processor_seconds).sum();
         let ((within_budget, armed), (beyond_budget, armed_beyond_budget)) = (count_armed(&runs, false), count_armed(&runs, true));
+        let seeds: Vec<&Outcome> = runs.iter().filter(|finding| finding.purpose == Purpose::Seed).map(|finding| &finding.outcome).collect();
         Summary {
+            idle_scenarios: scenarios.iter().filter_map(|name| IdleScenario::find(name, &seeds)).collect(),
             within_budget,
             armed,
             beyond_budget,
@@ -106,9 +111,13 @@ impl Summary {
         }
     }
 
-    /// Whether all is well: a scenario was run, nothing failed or differs, and the canaries were found.
+    /// Whether all is well: a scenario was run, nothing failed or differs, no nemesis is known to be idle, and the canaries were found.
     pub(super) fn passed(&self) -> bool {
-        self.scenarios_run > 0 && self.failed == 0 && self.differ == 0 && self.canary_found
+        self.scenarios_run > 0
+            && self.failed == 0
+            && self.differ == 0
+            && self.canary_found
+            && !self.idle_scenarios.iter().any(IdleScenario::fails)
     }
 
     /// For people; the last line says it all.
@@ -122,6 +131,7 @@ impl Summary {
         }
         self.print_exposure();
         self.print_armed();
+        idle::print(&self.idle_scenarios);
         if self.scenarios_run == 0 {
             println!("no scenario was run: raise --wall or --seeds; past failures and canaries come first");
         }
@@ -234,11 +244,27 @@ mod tests {
     }
 
     #[test]
+    fn a_long_sweep_fails_if_a_nemesis_struck_only_in_varied_plans() {
+        let passed = |purpose_of_the_strike| {
+            let run = |purpose, idle_nemeses| {
+                let exposure = Exposure { idle_nemeses, ..Exposure::default() };
+                let outcome = Outcome { scenario: "rot".to_owned(), hash: Some(String::new()), exposure, ..Outcome::default() };
+                Finding { purpose, differs: false, outcome }
+            };
+            let idle = (0..50).map(|_| run(Purpose::Seed, BTreeMap::from([(1, Fault::BitRot)])));
+            let runs = idle.chain([run(purpose_of_the_strike, BTreeMap::new())]).collect();
+            Summary::of(runs, &["rot".to_owned()], 1, true, Duration::ZERO).passed()
+        };
+        assert!(passed(Purpose::Seed));
+        assert!(!passed(Purpose::Varied));
+    }
+
+    #[test]
     fn a_sweep_passes_only_with_a_scenario_and_its_canaries() {
         let passed = |purposes: &[Purpose], canary_found| {
             let outcome = Outcome { hash: Some(String::new()), ..Outcome::default() };
             let runs = purposes.iter().map(|&purpose| Finding { purpose, differs: false, outcome: outcome.clone() }).collect();
-            Summary::of(runs, 1, canary_found, Duration::ZERO).passed()
+            Summary::of(runs, &[], 1, canary_found, Duration::ZERO).passed()
         };
         assert!(passed(&[Purpose::Seed], true));
         assert!(!passed(&[Purpose::Seed], false));

@@ -98,7 +98,7 @@ fn varied(plan: Plan, lenders: &[String], seed: u64) -> Result<Plan, String> {
     for fault in std::mem::take(&mut plan.faults) {
         // What follows a fault that is not there would wait for it for ever.
         if fault.follows().is_none_or(|first| admitted.contains(&first))
-            && let Some(fault) = budget.admit(fault)
+            && let Ok(fault) = budget.admit(fault)
         {
             admitted.insert(fault.number);
             plan.faults.push(fault);
