@@ -7,15 +7,7 @@ import { eventually, keepstone, up } from "./store.js";
 /** @typedef {import("./browser.js").Tab} Tab */
 /** @typedef {{access_key: string, secret_key: string}} Pair */
 
-const { link, origin, token, s3 } = await up();
-
-/** @param {string} method @param {string} route @param {object} body */
-async function admin(method, route, body) {
-  const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
-  const response = await fetch(`${origin}/admin/v1/${route}`, { method, headers, body: JSON.stringify(body) });
-  assert.ok(response.ok, `${route}: ${await response.clone().text()}`);
-  return response.json();
-}
+const { link, origin, admin, s3 } = await up();
 
 /** The status of an S3 request with this key; 401 if it cannot log in. @param {Pair} pair @param {string} method @param {string} target */
 async function status(pair, method = "GET", target = "orders") {
@@ -155,6 +147,29 @@ task("an expired key shows as such and gives way to a rotation, which keeps the 
   await becomes(403, pair);
   assert.equal(await status(pair, "GET", "payroll"), 200);
   await iam({ Action: "DetachUserPolicy", UserName: "temp", PolicyArn: "arn:aws:iam::aws:policy/bucket:payroll:read-only" });
+});
+
+task("an operator's new key expires when it was chosen to, or never", link, async (tab) => {
+  async function hoursLeft() {
+    const { access_key } = await keyPair(tab);
+    const { items } = await admin("GET", "identities");
+    const { expires_ms } = items.find((/** @type {Pair} */ key) => key.access_key === access_key);
+    return expires_ms && Math.round((expires_ms - Date.now()) / 3_600_000);
+  }
+  await tab.follow("Access");
+  await tab.press("Create key");
+  await tab.fill({ User: "visitor", Expires: "In 7 days" });
+  await tab.screenshots("create-key");
+  await tab.confirm("Create");
+  assert.equal(await hoursLeft(), 168);
+  await tab.see(/Expires/, tab.row("visitor"));
+  await tab.press("Create key");
+  await tab.confirm("Create", { User: "resident" });
+  assert.equal(await hoursLeft(), undefined);
+  await tab.follow("Buckets", "orders");
+  await tab.press("A key for this bucket");
+  await tab.confirm("Create", { Expires: "In 1 day" });
+  assert.equal(await hoursLeft(), 24);
 });
 
 task("a key for a bucket takes one dialog, and reaches that bucket only", link, async (tab) => {
