@@ -31,7 +31,12 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await tab.see("Offline", tab.page.locator(".drive.bad"));
   await tab.see("to rebuild", tab.region("Repair"));
   await tab.screenshots("drive-dead");
+  await tab.press("Scrub all drives");
+  await tab.see("Scrub started on 5 drives", tab.dialog);
+  await tab.see("is not being scrubbed", tab.dialog);
+  await tab.confirm("Close");
   await tab.page.locator(".drive.bad").click();
+  await tab.see("add the --data or --config", tab.dialog);
   const command = (await tab.field("Command").inputValue()).split(" ").slice(1);
   await tab.screenshots("drive");
   await tab.press("Close");
@@ -42,6 +47,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await items.nth(1).waitFor({ state: "detached" });
   await tab.see("Reads and writes go on", items);
   await tab.see("keepstone recover", items);
+  await tab.see("add the --data or --config");
   const printed = await keepstone("status", "--brief").catch((failure) => failure.stdout);
   await tab.see(/^\* (drive .* is offline.*)/m.exec(printed)?.[1] ?? assert.fail(printed), items);
   await tab.screenshots("trouble");

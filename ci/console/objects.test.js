@@ -226,6 +226,12 @@ task(`${KEYS} keys come in pages, and the search finds the last`, `${origin}/#to
   await open(tab, "many", keys);
   for (const versions of [false, true]) {
     await tab.field("Show versions").setChecked(versions);
+    if (versions) {
+      await tab.page.waitForURL(/versions=yes/);
+      await tab.settled();
+      assert.equal(await tab.field("Find by prefix").inputValue(), key(KEYS - 1));
+      await tab.fill({ "Find by prefix": "" });
+    }
     const began = Date.now();
     for (let first = 0; first < Math.min(KEYS, 1000); first += 100) {
       if (first > 0) await tab.press("Next");

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Fingerprints } from "../../node/console/fingerprints.js";
+import { exactSize, parseOrigin, parsePath, parseSize } from "../../node/console/format.js";
 import { restoreSteps } from "../../node/console/restore_rule.js";
 import { isSafeName, Spool, Zip } from "../../node/console/zip.js";
 import { unzip } from "./unzip.js";
@@ -48,4 +49,23 @@ test("an archive holds more files than a plain ZIP can count", async () => {
 test("no name in an archive leaves its folder", () => {
   assert.deepEqual(["../a", "a/../b", "a/.. /b", "a/./b", "/a", "a//b", "a\\b", "c:/a", "a/b\n", ""].filter(isSafeName), []);
   assert.ok(["a/", "a/.b", "a/b..", "a/12:00 ü"].every(isSafeName));
+});
+
+test("a size is shown as it was typed, and never rounded", () => {
+  for (const text of ["0 B", "999 B", "4 KiB", "1.5 GB", "1.5 GiB", "500 GiB", "2 TB", "1 TiB"])
+    assert.equal(exactSize(parseSize(text)), text);
+  for (const bytes of [1023, 1025, 1_500_000_001, 2 ** 53 - 1]) assert.equal(parseSize(exactSize(bytes)), bytes);
+});
+
+test("an origin is spelt as browsers send it, or refused", () => {
+  for (const text of ["*", "null", "*.example.com", "https://*.example.com", "http://localhost:3000", "app://local"])
+    assert.equal(parseOrigin(text), text);
+  assert.equal(parseOrigin("HTTPS://Example.com:443/"), "https://example.com");
+  for (const text of ["example.com", "localhost:3000", "https://example.com/app", "https://example.com/*", "https://"])
+    assert.throws(() => parseOrigin(text), /never match/, text);
+});
+
+test("a typed path has no part that tools lose", () => {
+  assert.deepEqual(["/a/b/", " a b ", "/", ".a/b.."].map(parsePath), ["a/b/", "a b", "", ".a/b.."]);
+  for (const text of ["..", "a/./b", "a//b", "a/ /b", "s3://a/b"]) assert.throws(() => parsePath(text), Error, text);
 });

@@ -225,6 +225,7 @@ task("accounts, policies, keys, users and roles are made, explained and removed"
   await tab.press("Policies", tab.row("ingest"));
   await tab.confirm("Save", { Policies: "full no-reads" });
   await tab.press("Add key");
+  await tab.confirm("Create");
   const second = await keyPair(tab);
   await tab.screenshots("users");
   await tab.follow("Test");

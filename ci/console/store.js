@@ -95,7 +95,7 @@ export async function up() {
   return { endpoint: `http://${endpoint}`, ...(await connect()) };
 }
 
-/** A link that signs in, and S3 requests beside the browser, to prepare and verify. @param {string[]} flags */
+/** A link that signs in, and S3 and admin requests beside the browser, to prepare and verify. @param {string[]} flags */
 export async function connect(...flags) {
   await eventually(() => keepstone("status", ...flags));
   const link = await keepstone("console", ...flags);
@@ -110,5 +110,12 @@ export async function connect(...flags) {
     assert.ok(response.ok, `${method} ${bucket}: ${response.status} ${text}`);
     return text;
   }
-  return { link, origin, token, s3 };
+  /** @param {string} method @param {string} route @param {object} [body] */
+  async function admin(method, route, body) {
+    const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+    const response = await fetch(`${origin}/admin/v1/${route}`, { method, headers, body: JSON.stringify(body) });
+    assert.ok(response.ok, `${route}: ${await response.clone().text()}`);
+    return response.json();
+  }
+  return { link, origin, token, s3, admin };
 }

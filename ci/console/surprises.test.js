@@ -7,15 +7,7 @@ import { eventually, file, keepstone, up } from "./store.js";
 /** @typedef {import("./browser.js").Tab} Tab */
 /** @typedef {{access_key: string, secret_key: string}} Pair */
 
-const { link, origin, token, s3 } = await up();
-
-/** @param {string} method @param {string} route @param {object} [body] */
-async function admin(method, route, body) {
-  const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
-  const response = await fetch(`${origin}/admin/v1/${route}`, { method, headers, body: JSON.stringify(body) });
-  assert.ok(response.ok, `${route}: ${await response.clone().text()}`);
-  return response.json();
-}
+const { link, origin, admin, s3 } = await up();
 
 /** The status of a request with this key. @param {Pair} pair @param {string} method @param {string} target */
 async function status(pair, method, target) {
@@ -268,6 +260,7 @@ task("a list that is out of date neither gives rights back nor leaves them unsee
   await tab.see("have changed meanwhile");
   await tab.confirm("Cancel");
   await tab.press("Add key", tab.row("leaver"));
+  await tab.confirm("Create");
   await tab.confirm("Close");
   await tab.follow("Roles");
   await admin("PUT", `${ACCOUNT}/roles/narrowed`, { trust, policies: ["read-only"] });

@@ -7,15 +7,7 @@ import { eventually, keepstone, up } from "./store.js";
 /** @typedef {import("./browser.js").Tab} Tab */
 /** @typedef {{access_key: string, secret_key: string}} Pair */
 
-const { link, origin, token, s3 } = await up();
-
-/** @param {string} method @param {string} route @param {object} body */
-async function admin(method, route, body) {
-  const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
-  const response = await fetch(`${origin}/admin/v1/${route}`, { method, headers, body: JSON.stringify(body) });
-  assert.ok(response.ok, `${route}: ${await response.clone().text()}`);
-  return response.json();
-}
+const { link, origin, admin, s3 } = await up();
 
 /** The status of an S3 request with this key; 401 if it cannot log in. @param {Pair} pair @param {string} method @param {string} target */
 async function status(pair, method = "GET", target = "orders") {

@@ -8,11 +8,11 @@ import { div, element, literal, paragraph, small } from "./dom.js";
 import { AT_ONCE, expiryChoice, expiryLabel, nearestSpan } from "./expiry.js";
 import { date, reason } from "./format.js";
 import * as iam from "./iam.js";
-import { creation, describeButton, descriptionField, showSecret } from "./keys.js";
+import { creation, describeButton, descriptionField, KEY_UNSEEN, newUserName, showSecret } from "./keys.js";
 import { paged } from "./loading.js";
 import { redraw } from "./route.js";
 import { changeRights } from "./user_rights.js";
-import { addButton, badge, button, empty, field, iconButton, input, notice, prose, select } from "./widgets.js";
+import { addButton, badge, button, empty, field, iconButton, input, nameInput, notice, prose, select } from "./widgets.js";
 import * as xml from "./xml.js";
 
 /** @typedef {{user: string, id: string, isActive: boolean, created: string, expiration: string, description: string}} Key */
@@ -118,7 +118,7 @@ function keyRow(key) {
 }
 
 function createUser() {
-  const [name, expiry] = [input({ required: true }), expiryChoice()];
+  const [name, expiry] = [nameInput(), expiryChoice()];
   const description = input();
   const rights = select([
     ["", "None yet"],
@@ -134,7 +134,8 @@ function createUser() {
       descriptionField(description),
     ],
     verb: "Create",
-    submit: () => iam.createUserWithKey(name.value, rights.value, expiry.moment(), description.value),
+    ifLost: KEY_UNSEEN,
+    submit: async () => iam.createUserWithKey(newUserName(name.value), rights.value, expiry.moment(), description.value),
     done: showSecret,
   });
 }
@@ -151,7 +152,7 @@ function addKey(user) {
   const description = input();
   const content = [paragraph("The key has all the rights of its user."), field("Expires", expiry), descriptionField(description)];
   const submit = () => iam.createKey(user, expiry.moment(), description.value);
-  ask({ title: `Add a key for ${user}`, content, verb: "Create", submit, done: showSecret });
+  ask({ title: `Add a key for ${user}`, content, verb: "Create", ifLost: KEY_UNSEEN, submit, done: showSecret });
 }
 
 /** @param {Key} key */
@@ -205,6 +206,7 @@ async function rotate(key) {
       field("New key expires", expiry),
     ],
     verb: "Rotate",
+    ifLost: `The old key still works. ${KEY_UNSEEN}`,
     submit,
     done: ({ pair, warning }) => showSecret(pair, warning),
   });

@@ -7,13 +7,13 @@ import { actions, directory, policyBadges, removeButton } from "./directory.js";
 import { div, element, small } from "./dom.js";
 import { count } from "./format.js";
 import { addKey, createKey, findUser } from "./keys.js";
-import { bytesUsed, editQuota, objectsUsed } from "./quota.js";
+import { bytesUsed, editQuota, objectsUsed, USAGE_NOTE } from "./quota.js";
 import { redraw } from "./route.js";
-import { addButton, button, field, figure, input } from "./widgets.js";
+import { addButton, button, field, figure, nameInput } from "./widgets.js";
 
 export function accounts() {
   const effect = "Its users and quota go with it. An account that has buckets, keys or roles is not removed.";
-  return directory({
+  const list = directory({
     route: "accounts",
     advice: "An account owns buckets and users.",
     create: addButton("Create account", createAccount),
@@ -29,10 +29,11 @@ export function accounts() {
       ),
     ],
   });
+  return div("stack", list, small(USAGE_NOTE));
 }
 
 function createAccount() {
-  const name = input({ required: true });
+  const name = nameInput();
   const content = field("Name", name, "An account owns buckets and users. Other accounts reach them only by a grant.");
   ask({ title: "Create account", content, verb: "Create", submit: () => call("POST", "accounts", { name: name.value }), done: redraw });
 }

@@ -56,6 +56,8 @@ export class Refusal extends Error {
         : "The node does not answer. Check that it runs, or open another node's console.",
     );
     this.status = status;
+    /** The request was a change, and no answer of the node says whether it was made. */
+    this.mayBeDone = false;
     /** S3's name for the error. */
     this.code = /<Code>(\w+)/.exec(body)?.[1];
     if (status === 403) this.message = "Access denied.";
@@ -90,8 +92,13 @@ async function sendAs(bearer, url, request) {
   if (bearer) headers.set("authorization", `Bearer ${bearer}`);
   const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS), ...request, headers }).catch(() => null);
   if (response?.ok) return response;
-  throw new Refusal(response?.status ?? 0, await response?.text());
+  const refusal = new Refusal(response?.status ?? 0, await response?.text());
+  refusal.mayBeDone = isUnanswered(refusal) && !["GET", "HEAD"].includes(request.method ?? "GET");
+  throw refusal;
 }
+
+/** Whether the node's answer was lost. A proxy reports that with 502 or 504. @param {unknown} error */
+export const isUnanswered = (error) => error instanceof Refusal && [0, 502, 504].includes(error.status);
 
 /** Whether the node, and not the request, is at fault. @param {unknown} error */
 export const mayPass = (error) => error instanceof Refusal && [0, 429, 500, 502, 503, 504].includes(error.status);

@@ -25,6 +25,8 @@ export function askToDownload(bucket, prefix) {
   let [zip, expected] = [new Zip(spool), 0];
   /** @type {FileSystemWritableFileStream | undefined} */
   let file;
+  /** The added files whose names begin the latest name. Keys come in order, so no other file can be in a later folder's way. @type {string[]} */
+  let stems = [];
 
   /** @param {Preview} preview */
   async function begin({ all }) {
@@ -41,6 +43,9 @@ export function askToDownload(bucket, prefix) {
   async function add({ entry }, run) {
     const name = `${top}/${entry.key.slice(prefix.length)}`;
     if (!isSafeName(name) || (name.endsWith("/") && entry.bytes > 0)) throw new Error("A file cannot have its name. Download it alone.");
+    stems = stems.filter((stem) => name.startsWith(stem));
+    if (stems.some((stem) => name.startsWith(`${stem}/`)))
+      throw new Error("A file has the name of its folder. Download that folder alone.");
     const first = entry.bytes ? await fetchPiece(bucket, entry, 0, run.signal) : new Uint8Array();
     async function* pieces() {
       for (let start = 0; start < entry.bytes; start += PIECE_BYTES) {
@@ -53,6 +58,7 @@ export function askToDownload(bucket, prefix) {
       if (!run.signal.aborted) run.obstacle = reason(error);
       throw error;
     });
+    if (!name.endsWith("/")) stems.push(name);
   }
 
   /** @param {Run} run */

@@ -2,7 +2,7 @@
 
 import { ask } from "./dialogs.js";
 import { div, literal, paragraph } from "./dom.js";
-import { count } from "./format.js";
+import { count, parseOrigin, parsePath } from "./format.js";
 import { redraw } from "./route.js";
 import * as s3 from "./s3.js";
 import { badge, button, checkbox, facts, field, iconButton, input, prose, table } from "./widgets.js";
@@ -51,8 +51,8 @@ async function changeCors(bucket, edit) {
 function allowOrigins(bucket) {
   const [origins, sent, exposed] = [input({ required: true }), input({ value: "*" }), input({ value: "ETag" })];
   const boxes = METHODS.map((value) => input({ value, checked: ["GET", "HEAD"].includes(value) }));
-  /** @param {string} name @param {HTMLInputElement} box */
-  const tags = (name, box) => box.value.split(/[\s,]+/).flatMap((word) => (word ? [tag(name, word)] : []));
+  /** @param {string} name @param {HTMLInputElement} box @param {(word: string) => string} parse */
+  const tags = (name, box, parse = String) => box.value.split(/[\s,]+/).flatMap((word) => (word ? [tag(name, parse(word))] : []));
   async function submit() {
     const methods = boxes.filter((box) => box.checked).map((box) => tag("AllowedMethod", box.value));
     if (methods.length === 0) throw new Error("Choose a method.");
@@ -60,7 +60,7 @@ function allowOrigins(bucket) {
       "CORSRule",
       ...tags("AllowedHeader", sent),
       ...methods,
-      ...tags("AllowedOrigin", origins),
+      ...tags("AllowedOrigin", origins, parseOrigin),
       ...tags("ExposeHeader", exposed),
     );
     await changeCors(bucket, (rules) => [...rules, rule]);
@@ -116,9 +116,11 @@ export async function website(bucket) {
 /** @param {string} bucket @param {Element | null} site */
 function setPages(bucket, site) {
   const index = input({ required: true, value: text(site, "IndexDocument Suffix") || "index.html" });
-  const error = input({ value: text(site, "ErrorDocument Key") });
+  const stored = text(site, "ErrorDocument Key");
+  const error = input({ value: stored });
   async function submit() {
-    const pages = [error.value && tag("ErrorDocument", tag("Key", error.value)), tag("IndexDocument", tag("Suffix", index.value))];
+    const [suffix, key] = [parsePath(index.value), error.value === stored ? stored : parsePath(error.value)];
+    const pages = [key && tag("ErrorDocument", tag("Key", key)), tag("IndexDocument", tag("Suffix", suffix))];
     const rules = all(await s3.setting(bucket, { website: "" }), "RoutingRules");
     await s3.putSetting(bucket, "website", tag("WebsiteConfiguration", ...pages, ...rules));
   }

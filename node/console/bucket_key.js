@@ -6,7 +6,7 @@ import { ask } from "./dialogs.js";
 import { paragraph } from "./dom.js";
 import { expiryChoice } from "./expiry.js";
 import * as iam from "./iam.js";
-import { descriptionField, showSecret } from "./keys.js";
+import { descriptionField, KEY_UNSEEN, showSecret } from "./keys.js";
 import { field, input, select } from "./widgets.js";
 
 /** A user's name has at most 64 characters. */
@@ -37,6 +37,7 @@ export function askForBucketKey(bucket) {
       field("Expires", expiry),
     ],
     verb: "Create",
+    ifLost: KEY_UNSEEN,
     submit,
     done: showSecret,
   });

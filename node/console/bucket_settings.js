@@ -12,15 +12,22 @@ import { date, number, size } from "./format.js";
 import { lifecycle } from "./lifecycle.js";
 import { loaded } from "./loading.js";
 import { objectLock } from "./lock.js";
-import { bytesUsed, editQuota, objectsUsed } from "./quota.js";
+import { bytesUsed, editQuota, objectsUsed, USAGE_NOTE } from "./quota.js";
 import { replication } from "./replication.js";
 import { address, redraw } from "./route.js";
 import * as s3 from "./s3.js";
-import { badge, button, card, facts } from "./widgets.js";
+import { badge, button, card, empty, facts } from "./widgets.js";
 import * as xml from "./xml.js";
 
 /** @param {string} bucket */
-export function bucketSettings(bucket) {
+export const bucketSettings = (bucket) =>
+  loaded(async () => {
+    const isGone = await s3.versioning(bucket).then(() => false, s3.isNoBucket);
+    return isGone ? empty("bucket", "No such bucket", "It was deleted, or its name is misspelt.") : settingCards(bucket);
+  });
+
+/** @param {string} bucket */
+function settingCards(bucket) {
   /** @param {string} title @param {(bucket: string) => Promise<import("./dom.js").Content>} draw */
   const part = (title, draw) =>
     card(
@@ -94,6 +101,7 @@ export function bucketUsage(name) {
     });
     return [
       known,
+      small(USAGE_NOTE),
       isAdmin() &&
         div(
           "row",

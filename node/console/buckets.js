@@ -1,33 +1,45 @@
 // The Buckets screen: the list, and the frame around one bucket.
 
-/** @import { Bucket } from "./answers.js" */
 import { call, isAdmin, isUser, list, login, path, tolerate } from "./api.js";
 import { askForBucketKey } from "./bucket_key.js";
 import { accessBadge } from "./bucket_policy.js";
 import { bucketSettings, bucketUsage } from "./bucket_settings.js";
 import { accountChoice } from "./choices.js";
 import { ask } from "./dialogs.js";
-import { div, element } from "./dom.js";
+import { div, element, small } from "./dom.js";
+/** @import { Bucket } from "./answers.js" */
+import { parsePlace } from "./format.js";
 import { icon } from "./icons.js";
 import { paged } from "./loading.js";
 import { objects } from "./objects.js";
-import { bytesUsed, objectsUsed } from "./quota.js";
+import { bytesUsed, objectsUsed, USAGE_NOTE } from "./quota.js";
 import { address, parameter } from "./route.js";
 import * as s3 from "./s3.js";
 import { unfinished } from "./unfinished.js";
-import { addButton, badge, button, empty, field, heading, input, searchBox, tab, table } from "./widgets.js";
+import { addButton, badge, button, empty, field, heading, input, nameInput, searchBox, tab, table } from "./widgets.js";
+
+/** S3's rules beyond length and characters. Its refusal does not name them. @type {[broken: RegExp, rule: string][]} */
+const NAME_RULES = [
+  [/^\d{1,3}(\.\d{1,3}){3}$/, "A bucket's name must not look like an IP address."],
+  [/^[.-]|[.-]$/, "A bucket's name must begin and end with a letter or a digit."],
+  [/\.\./, "A bucket's name must not have two dots in a row."],
+  [/^xn--/, "A bucket's name must not begin with `xn--`."],
+];
 
 export function buckets() {
   if (parameter("bucket")) return oneBucket(parameter("bucket"));
   const search = searchBox("Find buckets by prefix", () => listing.restart());
   const listing = paged(async (after) => {
-    const page = await list("buckets", after, search.value).catch(tolerate(403));
+    const page = await list("buckets", after, search.value.trim()).catch(tolerate(403));
     if (page?.items.length)
-      return { content: table(["Name", "Account", "Size", "Objects", "Settings"], page.items.map(row)), next: page.next };
+      return {
+        content: [table(["Name", "Account", "Size", "Objects", "Settings"], page.items.map(row)), small(USAGE_NOTE)],
+        next: page.next,
+      };
     const advice = isUser()
       ? "A bucket that your key cannot list may still open by its name."
       : "A bucket holds objects. Create one to upload files.";
-    return { content: empty("bucket", search.value ? "No bucket matches" : "No buckets", advice), next: page?.next };
+    return { content: empty("bucket", search.value ? "No bucket matches" : "No buckets", advice), next: page?.next, isEmpty: true };
   });
   const create = (isAdmin() || isUser()) && addButton("Create bucket", createBucket);
   return [heading("Buckets", isUser() && button("Open by name", openByName), create), div("row", search), listing];
@@ -55,9 +67,11 @@ function oneBucket(bucket) {
 }
 
 async function createBucket() {
-  const name = input({ required: true });
+  const name = nameInput();
   const account = isAdmin() && (await accountChoice());
   async function submit() {
+    const rule = NAME_RULES.find(([broken]) => broken.test(name.value));
+    if (rule) throw new Error(rule[1]);
     await requireFreeName(name.value, account ? account.value : login.session?.account);
     await s3.request("PUT", name.value, {}, { headers: account ? { "x-keepstone-account": account.value } : {} });
   }
@@ -92,7 +106,10 @@ function openByName() {
     title: "Open a bucket",
     content: [field("Name", name), field("Folder", folder, "Needed if your key may list only a part of the bucket.")],
     verb: "Open",
-    submit: async () => address("buckets", { bucket: name.value, prefix: folder.value.replace(/[^/]$/, "$&/") }),
+    async submit() {
+      const [bucket = "", ...folders] = parsePlace(name.value).split("/");
+      return address("buckets", { bucket, prefix: (folder.value || folders.join("/")).replace(/[^/]$/, "$&/") });
+    },
     done: (target) => location.assign(target),
   });
 }

@@ -2,6 +2,7 @@
 
 import { call, listAll, path, tolerate } from "./api.js";
 import { div, element, fill } from "./dom.js";
+import * as s3 from "./s3.js";
 import { limitsOf, requireEffect, widerWarning } from "./wider_rights.js";
 import { field, input, select } from "./widgets.js";
 
@@ -21,6 +22,25 @@ export const accountNames = async () => new Map((await listAll("accounts")).map(
 export const accountChoice = async (chosen = FIRST_ACCOUNT) => select([...(await accountNames())], chosen);
 
 /**
+ * Throws if a `bucket:NAME` policy names a bucket that does not exist, or one of another account that does not admit this one.
+ * @param {string} policy @param {string} [account] Left out for a tenant, which may not see the buckets of others.
+ */
+export async function requireBucketOf(policy, account) {
+  const name = /^bucket:([^:]+)/.exec(policy)?.[1];
+  if (!name) return;
+  // Only a bucket that exists is refused with 403.
+  const bucket = await call("GET", path`buckets/${name}`).catch((error) => (error.status === 403 ? {} : tolerate(404)(error)));
+  if (!bucket) throw new Error(`There is no bucket “${name}”. Check its name, or create it first.`);
+  if (!account || !bucket.account || bucket.account === account || bucket.public) return;
+  const granted = await s3.request("GET", name, { policy: "" }).then((answer) => answer.text(), tolerate(404));
+  const owner = bucket.account_name ?? bucket.account;
+  if (!granted?.includes(account))
+    throw new Error(
+      `The bucket “${name}” belongs to the account ${owner}. Choose that account, or name this one in the bucket's policy first.`,
+    );
+}
+
+/**
  * The policies of a user or role, with a picker of its account's buckets.
  * @param {string | HTMLSelectElement} account Its number, or the field that has it.
  * @param {string[]} [present] Those that it has.
@@ -30,7 +50,8 @@ export async function policyChoice(account, present, suggested = "read-only") {
   const [stored, buckets] = await Promise.all([listAll("policies"), listAll("buckets")]);
   const box = input({ value: (present ?? [suggested]).join(" ") });
   box.setAttribute("list", "policies");
-  const typed = () => box.value.split(" ").filter(Boolean);
+  const accountNumber = () => (typeof account === "string" ? account : account.value);
+  const typed = () => box.value.split(/,?\s+/).filter(Boolean);
   const [bucket, rights] = [select([]), select(BUCKET_RIGHTS, ":read-write")];
   const warning = div("stack");
   /** What the picker has added, and takes back when another bucket is picked. A change to rights that were there before stays. */
@@ -63,7 +84,7 @@ export async function policyChoice(account, present, suggested = "read-only") {
     fill(warning, widerWarning([...fresh(), ...own], typed()));
   }
   function offerBuckets() {
-    const own = buckets.filter((one) => one.account === (typeof account === "string" ? account : account.value));
+    const own = buckets.filter((one) => one.account === accountNumber());
     const hadBucket = bucket.value;
     fill(bucket, new Option("None", ""), ...own.map(({ name }) => new Option(name)));
     if (hadBucket) pickBucket();
@@ -75,15 +96,11 @@ export async function policyChoice(account, present, suggested = "read-only") {
   rights.onchange = pickRights;
   box.oninput = describe;
 
-  /** Throws if a new one names a bucket that does not exist, or would limit nothing. */
+  /** Throws if a new one names a bucket that it cannot reach, or would limit nothing. */
   async function chosen() {
     const names = typed();
     requireEffect([...fresh(), ...names.filter(isOfBucket)], names);
-    for (const name of fresh()) {
-      const named = /^bucket:([^:]+)/.exec(name)?.[1];
-      if (named && !(await call("GET", path`buckets/${named}`).catch(tolerate(404))))
-        throw new Error(`There is no bucket “${named}”. Check its name, or create it first.`);
-    }
+    for (const name of fresh()) await requireBucketOf(name, accountNumber());
     return names;
   }
   const offered = [...READY_MADE_POLICIES, ...stored.map(({ name }) => name)].map((name) => new Option(name));

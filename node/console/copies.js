@@ -1,12 +1,13 @@
 // The Copies screen: the metadata copy, metadata backups, replication links and remotes.
 
-/** @import { Backup, Backups, Link } from "./answers.js" */
 import { call, get, isAdmin, listAll, path } from "./api.js";
 import { ask } from "./dialogs.js";
 import { div, literal, paragraph, small } from "./dom.js";
 import { capitalized, count, date, duration, number, size } from "./format.js";
 import { loaded, polled } from "./loading.js";
 import { redraw } from "./route.js";
+/** @import { Backup, Backups, Link } from "./answers.js" */
+import { storeFlagNote } from "./verdict.js";
 import { badge, button, card, facts, figure, heading, notice, prose, table } from "./widgets.js";
 
 export const LINK_TITLES = ["Bucket", "Remote", "State", "Pending", "Lag"];
@@ -24,6 +25,7 @@ export function copies() {
       polled(async () => links(await listAll("replication"))),
     ),
     card("Remotes", loaded(remotes)),
+    storeFlagNote(),
   ];
 }
 
@@ -31,6 +33,7 @@ async function metadataCopy() {
   const { summary } = await get("status");
   const advice =
     "The store copies its names and settings to its data drives, and `keepstone recover` restores from there. " +
+    "It renews the copy after about a minute for each MiB of its size, and usually at least hourly. " +
     "`keepstone backup copy` renews the copy now. Unlike a backup, it is lost with those drives.";
   return [paragraph(prose(capitalized(summary.metadata_copy ?? "none known"))), small(prose(advice))];
 }

@@ -1,9 +1,13 @@
 // Modal dialogs, forms and short confirmations.
 
-/** @import { Content } from "./dom.js" */
+import { Refusal } from "./api.js";
 import { div, element, fill, paragraph } from "./dom.js";
 import { reason } from "./format.js";
+/** @import { Content } from "./dom.js" */
+import { redraw } from "./route.js";
 import { button, field, iconButton, input, notice, prose } from "./widgets.js";
+
+const MAY_BE_DONE = "The change may have been made all the same.";
 
 /** It leaves the document when it closes. @param {Content} title @param {Content} content */
 export function openDialog(title, content, className = "") {
@@ -49,21 +53,36 @@ export function form(content, buttons, submit) {
 
 /**
  * Asks before a change. `submit` gets a signal that fires when the dialog closes. `done` runs after it has succeeded.
+ * If the answer to the change is lost, the dialog says so and adds `ifLost`. The screen is then drawn afresh when the dialog closes.
  * @template Result
- * @param {{title: Content, content: Content, verb: string, danger?: boolean,
+ * @param {{title: Content, content: Content, verb: string, danger?: boolean, ifLost?: string,
  *   submit: (closed: AbortSignal) => Promise<Result>, done: (result: Result) => unknown}} question
  */
-export function ask({ title, content, verb, danger, submit, done }) {
+export function ask({ title, content, verb, danger, ifLost = "Close this dialog to see how things stand.", submit, done }) {
   const closed = new AbortController();
   const cancel = button("Cancel", () => dialog.close());
   const buttons = element("footer", "row", cancel, element("button", danger ? "danger" : "primary", verb));
   async function confirm() {
-    const result = await submit(closed.signal);
+    const result = await submit(closed.signal).catch((error) => {
+      if (!(error instanceof Refusal && error.mayBeDone)) throw error;
+      dialog.addEventListener("close", redraw);
+      throw new Error(`${error.message} ${MAY_BE_DONE} ${ifLost}`);
+    });
+    // A redraw would remove what `done` shows, such as a secret key.
+    dialog.removeEventListener("close", redraw);
     dialog.close();
     done(result);
   }
   const dialog = openDialog(title, form(content, buttons, confirm));
   dialog.addEventListener("close", () => closed.abort());
+}
+
+/** For an action that has no form to show its failure. @param {unknown} error */
+export function showFailure(error) {
+  const isLost = error instanceof Refusal && error.mayBeDone;
+  const content = notice("bad", paragraph(prose(reason(error))), isLost && paragraph(MAY_BE_DONE));
+  const dialog = openDialog(isLost ? "No answer" : "The action failed", content);
+  if (isLost) dialog.addEventListener("close", redraw);
 }
 
 /** A field that blocks its form until `word` is typed. @param {string} word */

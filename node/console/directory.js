@@ -12,16 +12,21 @@ import { badge, empty, iconButton, searchBox, table } from "./widgets.js";
 
 /**
  * A list that is fetched whole, so that the search covers every field. `row` also gets the name of the item's account.
+ * `terms` gives the words that a row shows and its fields do not have.
  * @template {keyof Lists} Route
- * @param {{route: Route, advice: string, create: Content, titles: string[], row: (item: Lists[Route], account: string) => Content[]}} list
+ * @param {{route: Route, advice: string, create: Content, titles: string[], row: (item: Lists[Route], account: string) => Content[],
+ *   terms?: (item: Lists[Route], account: string) => string}} list
  */
-export function directory({ route, advice, create, titles, row }) {
+export function directory({ route, advice, create, titles, row, terms = (_, account) => account }) {
   return loaded(async () => {
     const [items, names] = await Promise.all([listAll(route), accountNames()]);
     const accountOf = (/** @type {object} */ item) => names.get(Reflect.get(item, "account")) ?? "";
     const search = searchBox("Search", () => listing.restart());
     const listing = paged(async (cursor) => {
-      const found = items.filter((item) => `${Object.values(item)} ${accountOf(item)}`.toLowerCase().includes(search.value.toLowerCase()));
+      const wanted = search.value.trim().toLowerCase();
+      const found = items.filter(
+        (item) => !wanted || `${Object.values(item)} ${terms(item, accountOf(item))}`.toLowerCase().includes(wanted),
+      );
       const end = Number(cursor) + PAGE_ITEMS;
       const rows = found.slice(Number(cursor), end).map((item) => row(item, accountOf(item)));
       const content = rows.length ? table(titles, rows) : empty("key", search.value ? "Nothing matches" : "None yet", advice);

@@ -15,10 +15,12 @@ export function size(bytes) {
   return `${number(Math.round(bytes) / 1024 ** power)} ${UNITS[power]}`;
 }
 
-/** Text that `parseSize` turns into the same number. @param {number} bytes */
+/** The shortest text that `parseSize` turns into the same number. @param {number} bytes */
 export function exactSize(bytes) {
-  const power = bytes ? UNITS.findLastIndex((_, power) => bytes % 1024 ** power === 0) : 0;
-  return `${bytes / 1024 ** power} ${UNITS[power]}`;
+  const texts = UNITS.flatMap((unit, power) => [`${bytes / 1024 ** power} ${unit}`, `${bytes / 1000 ** power} ${unit.replace("i", "")}`]);
+  const exact = texts.filter((text) => /^[1-9]\d*(\.\d{1,3})? /.test(text) && parseSize(text) === bytes);
+  const digits = (/** @type {string} */ text) => text.replace(/\D/g, "").length;
+  return exact.toReversed().toSorted((a, b) => digits(a) - digits(b))[0] ?? `${bytes} B`;
 }
 
 /** @param {string} text */
@@ -27,6 +29,27 @@ export function parseSize(text) {
   const bytes = Math.round(Number(digits) * (binary ? 1024 : 1000) ** "bkmgtp".indexOf(prefix));
   if (!Number.isSafeInteger(bytes)) throw new Error("Give a size below 8 PiB with its unit, such as 500 GiB or 2 TB.");
   return bytes;
+}
+
+/** `bucket/key`, from that or from a pasted `s3://` address, ARN or path. @param {string} text */
+export const parsePlace = (text) => text.trim().replace(/^(s3:\/\/|arn:aws:s3:::)?\/*/i, "");
+
+/** A typed key or folder, without a leading slash. S3 takes the names that this refuses, but most tools lose them. @param {string} text */
+export function parsePath(text) {
+  const path = text.trim().replace(/^\/+/, "");
+  if (/^s3:\/\//i.test(path)) throw new Error("Give the path within the bucket, without `s3://` and the bucket's name.");
+  const parts = path ? path.replace(/\/$/, "").split("/") : [];
+  if (parts.some((part) => /^\.{0,2}$/.test(part.trim()))) throw new Error("No part of a name may be empty, blank, `.` or `..`.");
+  return path;
+}
+
+/** A CORS origin as a browser sends it. Any other spelling would never match. @param {string} text */
+export function parseOrigin(text) {
+  const origin = text.toLowerCase().replace(/\/$/, "");
+  if (origin !== "null" && !/^([a-z*][a-z\d+.*-]*:\/\/[^/?#@]+|[a-z]*\*[^/?#@]*)$/.test(origin))
+    throw new Error(`“${text}” would never match. An origin has a scheme and a host, and no path, such as \`https://example.com\`.`);
+  // This drops a scheme's usual port, and encodes a host beyond ASCII.
+  return /^https?:[^*]*$/.test(origin) && URL.canParse(origin) ? new URL(origin).origin : origin;
 }
 
 /** @param {number} seconds */

@@ -10,7 +10,7 @@ import { icon } from "./icons.js";
 import { polled } from "./loading.js";
 import { partitions } from "./partitions.js";
 import { redraw } from "./route.js";
-import { verdict } from "./verdict.js";
+import { storeFlagNote, verdict } from "./verdict.js";
 import { badge, bar, button, card, facts, heading, notice, prose } from "./widgets.js";
 
 export function hardware() {
@@ -118,22 +118,30 @@ function replacement({ folder, state }, node) {
     "tight",
     steps.map((step) => step && element("li", {}, step)),
   );
-  return div("stack", element("h3", {}, "Replace this drive"), list, copyable("Command", "keepstone recover"));
+  return div("stack", element("h3", {}, "Replace this drive"), list, copyable("Command", "keepstone recover"), storeFlagNote());
 }
 
 /** @param {ClusterNode} node */
 function silence(node) {
   const advice = "If the machine is dead, restore its configuration and secrets on a new one, and run `keepstone recover` there.";
-  return notice("bad", paragraph(`The node does not answer. Check ${machineOf(node)}, and start it again.`), paragraph(prose(advice)));
+  return notice(
+    "bad",
+    paragraph(`The node does not answer. Check ${machineOf(node)}, and start it again.`),
+    paragraph(prose(advice)),
+    storeFlagNote(),
+  );
 }
 
 /** @param {number} [drive] */
 async function scrub(drive) {
   /** @type {{drives: {drive: number, error: Maybe<string>}[]}} */
   const { drives } = await call("POST", "scrubs", { drive });
-  const failed = drives.find(({ error }) => error);
-  if (failed) throw new Error(`Drive ${failed.drive} is not being scrubbed: ${failed.error}`);
-  toast(`Scrub started on ${count(drives.length, "drive")}`);
+  const failed = drives.filter(({ error }) => error);
+  const started = `Scrub started on ${count(drives.length - failed.length, "drive")}`;
+  if (failed.length === 0) return toast(started);
+  const reasons = failed.map(({ drive, error }) => paragraph(prose(`Drive ${drive} is not being scrubbed: ${error}`)));
+  if (failed.length === drives.length) openDialog("No scrub started", notice("bad", reasons));
+  else openDialog(started, notice("warn", reasons));
 }
 
 /** @param {number} drive */

@@ -11,9 +11,22 @@ import { div, element, fill, literal, paragraph, small } from "./dom.js";
 import { expiryChoice, expiryLabel } from "./expiry.js";
 import { date } from "./format.js";
 import { redraw } from "./route.js";
-import { addButton, badge, button, checkbox, facts, field, input, notice } from "./widgets.js";
+import { addButton, badge, button, checkbox, facts, field, input, nameInput, notice } from "./widgets.js";
 
 const NO_RIGHTS = "Its user has no policy yet. Give it one under Users.";
+/** For a dialog that makes a key, if its answer is lost. */
+export const KEY_UNSEEN = "If Access lists a new key, remove it: its secret key cannot be shown again.";
+/** The IAM API refuses a further one. The admin API does not. */
+const KEYS_PER_USER_MAX = 2;
+
+/** A user may be named `root`, and must not pass for the account's root. @param {string | null | undefined} user */
+export const ownerName = (user) => (user?.toLowerCase() === "root" ? `user ${user}` : (user ?? "root"));
+
+/** Returns the name, or throws if a new user should not have it. @param {string} name */
+export function newUserName(name) {
+  if (name.toLowerCase() === "root") throw new Error("A user of this name would be taken for the account's root. Choose another name.");
+  return name;
+}
 
 export function keys() {
   const list = directory({
@@ -21,6 +34,8 @@ export function keys() {
     advice: "Give each application a key of its own.",
     create: addButton("Create key", createKey),
     titles: ["Access key", "Owner", "Policies", "Last used", ""],
+    terms: (key, account) =>
+      `${account} / ${ownerName(key.user)} ${key.enabled ? "" : "Disabled"} ${expiryLabel(key.expires_ms)?.textContent ?? ""}`,
     row: (key, account) => [
       div(
         "tight",
@@ -28,7 +43,7 @@ export function keys() {
         div("", literal([key.name, key.description].filter(Boolean).join(": "))),
         small(creation(key.created_ms)),
       ),
-      `${account} / ${key.user ?? "root"}`,
+      `${account} / ${ownerName(key.user)}`,
       key.user ? policyBadges(key.policies) : badge("warn", "Whole account"),
       lastUse(key),
       keyActions(key),
@@ -62,8 +77,12 @@ export function describeButton(accessKey, present, save) {
 function keyActions({ access_key, enabled, description }) {
   const route = path`identities/${access_key}`;
   /** @param {string} verb @param {string} effect @param {() => ReturnType<typeof call>} submit @param {typeof showSecret} done */
-  const asking = (verb, effect, submit, done) =>
-    button(verb, () => ask({ title: `${verb} key ${access_key}?`, content: paragraph(effect), verb, danger: true, submit, done }), "quiet");
+  const asking = (verb, effect, submit, done, more = {}) =>
+    button(
+      verb,
+      () => ask({ title: `${verb} key ${access_key}?`, content: paragraph(effect), verb, danger: true, submit, done, ...more }),
+      "quiet",
+    );
   const toggle = () => call("PATCH", route, { enabled: !enabled });
   return actions(
     auditButton(`key ${access_key}`, { access_key }, "quiet"),
@@ -76,6 +95,7 @@ function keyActions({ access_key, enabled, description }) {
       "You get a new secret key. The old one stops working, with its shared links.",
       () => call("POST", `${route}/rotate`),
       showSecret,
+      { ifLost: "The old secret key may have stopped working. Rotate again to get a new one." },
     ),
     removeButton(`key ${access_key}`, "It stops working permanently, with its sessions and shared links. Objects stay.", () => route),
   );
@@ -84,7 +104,7 @@ function keyActions({ access_key, enabled, description }) {
 export async function createKey() {
   const account = await accountChoice();
   const policies = await policyChoice(account, undefined, "");
-  const [description, user, root] = [input(), input({ required: true }), input()];
+  const [description, user, root] = [input(), nameInput(), input()];
   const expiry = expiryChoice();
   const userFields = [field("User", user, "A new user. For an existing one, choose “Add key” under Users."), policies];
   const rights = div("stack", userFields);
@@ -94,7 +114,7 @@ export async function createKey() {
     // The API would give the key to that user, with all that buckets grant it, and replace its policies if it has no key.
     if (await findUser(account.value, user.value))
       throw new Error("The account already has a user of this name. Choose another name, or “Add key” under Users.");
-    return { user: user.value, policies: await policies.chosen() };
+    return { user: newUserName(user.value), policies: await policies.chosen() };
   }
   ask({
     title: "Create key",
@@ -106,6 +126,7 @@ export async function createKey() {
       field("Expires", expiry, "A key with rights on IAM, such as a root key, can remove its own expiry."),
     ],
     verb: "Create",
+    ifLost: KEY_UNSEEN,
     submit: async () =>
       call("POST", "identities", {
         description: description.value,
@@ -120,12 +141,20 @@ export async function createKey() {
 /** @param {string} account @param {string} name */
 export const findUser = async (account, name) => (await listAll("users")).find((user) => user.account === account && user.name === name);
 
-/** It names the policies: a user that was removed meanwhile would otherwise come back with `full`. @param {User} user */
-export async function addKey({ account, name }) {
-  // A user without a key gets the policies that are named. Those on the screen could give back rights that were taken away since.
-  const user = await findUser(account, name);
-  if (!user) throw new Error(`The user ${name} no longer exists.`);
-  showSecret(await call("POST", "identities", { account, user: name, policies: user.policies }));
+/** @param {User} user */
+export function addKey({ account, name }) {
+  const [expiry, description] = [expiryChoice(), input()];
+  async function submit() {
+    const user = await findUser(account, name);
+    if (!user) throw new Error(`The user ${name} no longer exists.`);
+    if (user.keys.length >= KEYS_PER_USER_MAX) throw new Error("A user has at most two keys, expired ones included. Remove one first.");
+    // The policies are named, because a user that is removed meanwhile would otherwise come back with `full`.
+    // A user without a key gets them, so those on the screen could give back rights that were taken away since.
+    const { policies } = user;
+    return call("POST", "identities", { account, user: name, policies, description: description.value, expires_s: expiry.seconds() });
+  }
+  const content = [paragraph("The key has all the rights of its user."), field("Expires", expiry), descriptionField(description)];
+  ask({ title: `Add a key for ${name}`, content, verb: "Create", ifLost: KEY_UNSEEN, submit, done: showSecret });
 }
 
 /** @param {{access_key: string, secret_key: string}} pair @param {import("./dom.js").Content} [warning] */

@@ -31,13 +31,14 @@ export async function lifecycle(bucket) {
       iconButton("remove", "Remove rule", () => removeRule(bucket, rule)),
     ),
   ]);
+  const hasNoVersions = (await s3.versioning(bucket).catch(tolerate(403))) === "";
   const summary = rows.length ? "Rules apply to existing and new objects." : "No rules: objects stay until they are deleted.";
   return [
     rows.length > 0 && table(["Rule", "Applies to", "Effect", ""], rows),
     div(
       "spread",
       summary,
-      button("Add rule", () => addRule(bucket)),
+      button("Add rule", () => addRule(bucket, hasNoVersions)),
     ),
   ];
 }
@@ -80,10 +81,13 @@ async function change(bucket, edit) {
   );
 }
 
-/** @param {string} bucket */
-function addRule(bucket) {
+/** @param {string} bucket @param {boolean} hasNoVersions */
+function addRule(bucket, hasNoVersions) {
   const [name, prefix] = [input({ required: true }), input({ placeholder: "The whole bucket" })];
-  const action = select(Object.entries(ACTIONS).map(([name, { label }]) => [name, label]));
+  const action = select(
+    Object.entries(ACTIONS).map(([name, { label }]) => [name, label]),
+    hasNoVersions ? "AbortIncompleteMultipartUpload" : "",
+  );
   const [days, target] = [input({ type: "number", min: "0", value: "30", required: true }), select(CLASSES)];
   const [targetField, summary] = [div("stack"), div("stack")];
   const moves = () => action.value.endsWith("Transition");
@@ -91,7 +95,13 @@ function addRule(bucket) {
     const effect = tag(action.value, tag(ACTIONS[action.value]?.days ?? "", days.value), moves() ? tag("StorageClass", target.value) : "");
     return tag("Rule", tag("ID", name.value), tag("Filter", tag("Prefix", prefix.value)), tag("Status", "Enabled"), effect);
   }
-  const describe = () => fill(summary, notice("warn", `${effects(rule())}, for ${scope(rule())}. This includes what is already that old.`));
+  function describe() {
+    const isIdle = hasNoVersions && action.value.startsWith("Noncurrent");
+    const reach = isIdle
+      ? "The bucket keeps no old versions, so this does nothing until you enable versioning."
+      : "This includes what is already that old.";
+    fill(summary, notice("warn", `${effects(rule())}, for ${scope(rule())}. ${reach}`));
+  }
   const content = div(
     "stack",
     field("Name", name),

@@ -26,7 +26,7 @@ export function loaded(draw, place = fill) {
 
 /** A region that reloads while it is on a visible page. @param {() => Promise<Content>} draw */
 export function polled(draw) {
-  const region = loaded(draw, update);
+  const region = loaded(draw, updateKeepingFocus);
   async function poll() {
     if (!region.isConnected) return;
     if (!document.hidden) await region.reload();
@@ -36,19 +36,38 @@ export function polled(draw) {
   return region;
 }
 
+/** If the focused control is drawn anew, its successor gets the focus. @param {Element} region @param {Content[]} content */
+function updateKeepingFocus(region, ...content) {
+  const focused = document.activeElement;
+  const alike = () => [...region.querySelectorAll("a, button")].filter(({ textContent }) => textContent === focused?.textContent);
+  const before = alike();
+  update(region, ...content);
+  const after = alike();
+  // With another number of such controls, the one in its place may belong to another row.
+  const successor = focused && !focused.isConnected && after.length === before.length && after[before.indexOf(focused)];
+  if (successor instanceof HTMLElement) successor.focus({ preventScroll: true });
+}
+
 /**
  * A region that holds one page of a list at a time.
- * @param {(cursor: string) => Promise<{content: Content, next?: string | null}>} draw The first page's cursor is empty.
+ * A last page that `isEmpty` gives way to the one before it, so only the first page can say that the list has nothing.
+ * @param {(cursor: string) => Promise<{content: Content, next?: string | null, isEmpty?: boolean}>} draw The first page's cursor is empty.
  */
 export function paged(draw) {
   let cursors = [""];
-  const region = loaded(async () => {
+  const region = loaded(drawPage);
+  /** @returns {Promise<Content>} */
+  async function drawPage() {
     const shown = cursors;
-    const { content, next } = await draw(shown.at(-1) ?? "");
+    const { content, next, isEmpty } = await draw(shown.at(-1) ?? "");
     if (!next && shown.length === 1) return content;
+    if (!next && isEmpty) {
+      if (cursors === shown) cursors = shown.slice(0, -1);
+      return drawPage();
+    }
     const back = turner("Previous", shown.slice(0, -1));
     return [content, div("spread", small(`Page ${shown.length}`), div("row", back, turner("Next", next ? [...shown, next] : [])))].flat();
-  });
+  }
   /** @param {string} label @param {string[]} target */
   function turner(label, target) {
     async function turn() {

@@ -1,16 +1,17 @@
 // The entry point: finds out who is signed in, and draws the frame with the screen that the address names.
 
-/** @import { Session } from "./answers.js" */
 import { access } from "./access.js";
 import { callAs, isUser, login, Refusal, rememberedToken, setToken, token } from "./api.js";
 import { buckets } from "./buckets.js";
 import { clusterSettings } from "./cluster_settings.js";
 import { copies } from "./copies.js";
-import { ask, openDialog } from "./dialogs.js";
+import { ask, showFailure } from "./dialogs.js";
 import { div, element, fill, paragraph, small } from "./dom.js";
 import { count, reason } from "./format.js";
 import { hardware } from "./hardware.js";
 import { icon } from "./icons.js";
+/** @import { Session } from "./answers.js" */
+import { ownerName } from "./keys.js";
 import { overview } from "./overview.js";
 import { address, parameter, redraw } from "./route.js";
 import { begin, endSession, enter } from "./session.js";
@@ -77,7 +78,7 @@ function drawFrame(session) {
   const shown = screens.find((screen) => screen.name === parameter("screen")) ?? screens[0];
   const links = screens.map((screen) => tab([icon(screen.icon), screen.title], address(screen.name), screen === shown));
   const standing = { admin: "Administrator", view: "View only", user: session.account_name }[session.scope];
-  const name = isUser() && !session.role ? (session.user ?? "root") : session.name;
+  const name = isUser() && !session.role ? ownerName(session.user) : session.name;
   const caller = div("", element("strong", { title: name }, name), small(standing));
   const footer = element("footer", {}, caller, iconButton("theme", "Switch theme", switchTheme), iconButton("leave", "Sign out", signOut));
   const main = element("main", { className: "stack", tabIndex: -1 }, shown?.draw());
@@ -106,7 +107,7 @@ addEventListener("hashchange", async ({ newURL }) => {
 });
 addEventListener("unhandledrejection", (event) => {
   // Requests that a sign-out has cut off are no news.
-  if (token() || event.reason?.status !== 401) openDialog("The action failed", notice("bad", paragraph(prose(reason(event.reason)))));
+  if (token() || event.reason?.status !== 401) showFailure(event.reason);
 });
 // The browser would leave the page for a file that is dropped beside the target.
 for (const name of ["dragover", "drop"]) addEventListener(name, (event) => event.preventDefault());

@@ -5,16 +5,17 @@
 // - Without versioning, a source that the destination had already is deleted only if the user chose that: see object_copy.js.
 // - An object at the destination is replaced only if the preview named it, and the user chose that.
 
-/** @import { Preview, Run, Step } from "./bulk.js" */
-/** @import { Entry } from "./s3.js" */
 import { tolerate } from "./api.js";
 import { publicWarning } from "./bucket_policy.js";
 import { NONE, named, propose } from "./bulk.js";
 import { ask } from "./dialogs.js";
 import { literal, paragraph, small } from "./dom.js";
-import { count, size } from "./format.js";
+import { count, parsePath, parsePlace, size } from "./format.js";
 import { lockWarning } from "./lock.js";
 import { copyObject, describe, holdTheSame, KEPT, moveObject } from "./object_copy.js";
+/** @import { Preview, Run, Step } from "./bulk.js" */
+/** @import { Entry } from "./s3.js" */
+import { address, parameter } from "./route.js";
 import * as s3 from "./s3.js";
 import { checkbox, field, input, notice } from "./widgets.js";
 
@@ -28,32 +29,35 @@ export function askToMove(verb, from, reload) {
   const whole = from.isFolder ? from.key.slice(0, -1) : from.key;
   const parent = verb === "Rename" ? whole.slice(0, whole.lastIndexOf("/") + 1) : "";
   const bucket = input({ value: from.bucket, required: true });
-  const name = input({ value: whole.slice(parent.length), required: verb === "Rename" || !from.isFolder });
+  const name = input({ defaultValue: whole.slice(parent.length), required: verb === "Rename" || !from.isFolder });
   const hint = from.isFolder ? "The folder's whole new name, such as `archive/2024`." : "The whole new key. After a slash, the name stays.";
   function destination() {
-    const key = parent + name.value;
+    // A name that was left as it is may be odd, but is no slip.
+    const typed = name.value === name.defaultValue ? name.value : parsePath(name.value);
+    if (!typed && verb === "Rename") throw new Error("Give a new name.");
+    const key = parent + typed;
     if (from.isFolder) return key.replace(/[^/]$/, "$&/");
-    return key.endsWith("/") ? key + whole.slice(whole.lastIndexOf("/") + 1) : key;
+    return !key || key.endsWith("/") ? key + whole.slice(whole.lastIndexOf("/") + 1) : key;
   }
   async function submit() {
-    const to = { ...from, bucket: bucket.value, key: destination() };
+    const to = { ...from, bucket: parsePlace(bucket.value).replace(/\/$/, ""), key: destination() };
     const overlap = from.isFolder ? to.key.startsWith(from.key) || from.key.startsWith(to.key) : to.key === from.key;
     if (to.bucket === from.bucket && overlap)
       throw new Error(to.key === from.key ? "Choose another name." : "Neither folder may lie within the other. Choose one beside it.");
-    await s3.list(to.bucket, { prefix: to.key, limit: 1 });
-    return to;
+    const { entries } = await s3.list(to.bucket, { prefix: to.key, limit: 1 });
+    return { to, merges: from.isFolder && to.key !== "" && entries.length > 0 };
   }
   ask({
     title: [`${verb} `, literal(from.key || from.bucket)],
     content: verb === "Rename" ? field("New name", name) : [field("Bucket", bucket, "In the same account."), field("Path", name, hint)],
     verb: "Preview",
     submit,
-    done: (to) => proposeMove(verb, from, to, reload),
+    done: ({ to, merges }) => proposeMove(verb, from, to, merges, reload),
   });
 }
 
-/** @param {Verb} verb @param {Subject} from @param {Subject} to @param {() => unknown} reload */
-async function proposeMove(verb, from, to, reload) {
+/** @param {Verb} verb @param {Subject} from @param {Subject} to @param {boolean} merges @param {() => unknown} reload */
+async function proposeMove(verb, from, to, merges, reload) {
   const moves = verb !== "Copy";
   const [here, there] = await Promise.all([from, to].map(({ bucket }) => s3.versioning(bucket).catch(tolerate(403))));
   const [lock, replace, finish] = [await lockWarning(to.bucket), input(), input()];
@@ -95,6 +99,7 @@ async function proposeMove(verb, from, to, reload) {
     const content = [
       paragraph(`${size(all.bytes)} to `, literal(`${to.bucket}/${to.key}`), ":"),
       named(all),
+      merges && notice("warn", "That folder exists already. These objects are mixed with those that it has."),
       same > 0 && paragraph(`Already there${moves ? "" : ", and not copied again"}: ${count(same, "object")}.`),
       of("there").count > 0 &&
         here !== "Enabled" &&
@@ -132,8 +137,18 @@ async function proposeMove(verb, from, to, reload) {
       if (moves && here === "Enabled") await s3.requireStillVersioned(from.bucket, run.signal);
       await run.each(batch, (step) => act(step, run));
     },
-    end: async () => reload(),
+    async end({ done, failures, uncounted, obstacle }) {
+      const isOpen = from.isFolder && parameter("bucket") === from.bucket && parameter("prefix") === from.key;
+      const hasLeft = moves && done > 0 && failures.length + uncounted === 0 && !obstacle;
+      await (isOpen && hasLeft ? openFolder(to) : reload());
+    },
   });
+}
+
+/** Resolves when the screen has changed, because that removes any report that is shown earlier. @param {Subject} folder */
+function openFolder({ bucket, key }) {
+  location.assign(address("buckets", { bucket, prefix: key }));
+  return new Promise((changed) => addEventListener("hashchange", changed, { once: true }));
 }
 
 /** @param {Subject} subject @param {AbortSignal} signal */

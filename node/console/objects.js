@@ -6,9 +6,9 @@ import { openActions } from "./actions_menu.js";
 import { tolerate } from "./api.js";
 import { publicWarning } from "./bucket_policy.js";
 import { askToDelete, undelete } from "./deletion.js";
-import { ask } from "./dialogs.js";
+import { ask, toast } from "./dialogs.js";
 import { div, element, fill, literal } from "./dom.js";
-import { count, date, size } from "./format.js";
+import { count, date, parsePath, size } from "./format.js";
 import { icon } from "./icons.js";
 import { download, share } from "./links.js";
 import { paged } from "./loading.js";
@@ -31,7 +31,8 @@ const ORDERS = [
 ];
 
 /** @param {Folder} folder @param {string} prefix */
-const addressOf = ({ bucket, versions }, prefix) => address("buckets", { bucket, prefix, versions: versions ? "yes" : "" });
+const addressOf = ({ bucket, versions }, prefix, more = {}) =>
+  address("buckets", { bucket, prefix, versions: versions ? "yes" : "", ...more });
 
 /** @param {string} bucket @param {string} prefix */
 export function objects(bucket, prefix) {
@@ -42,8 +43,9 @@ export function objects(bucket, prefix) {
     isAnywhere = false;
     return listing.restart();
   });
-  const order = Object.assign(select(ORDERS), { ariaLabel: "Order", onchange: () => listing.restart() });
-  let isAnywhere = false;
+  search.value = parameter("search");
+  const order = Object.assign(select(ORDERS, parameter("order")), { ariaLabel: "Order", onchange: () => listing.restart() });
+  let isAnywhere = Boolean(parameter("anywhere"));
   function searchAnywhere() {
     isAnywhere = true;
     return listing.restart();
@@ -62,11 +64,17 @@ export function objects(bucket, prefix) {
     const wider = search.value && !isAnywhere && div("row", button("Search anywhere in names and subfolders", searchAnywhere));
     if (shown.length > 0) return { content: [entryTable(folder, shown), wider], next };
     if (next) return { content: empty("folder", "Nothing on this page", "More keys follow."), next };
+    if (cursor && isAnywhere) return { content: empty("folder", "No more keys match", "The earlier pages have all that was found.") };
+    if (cursor) return { content: null, isEmpty: true };
     if (!search.value) return { content: await emptyFolder(folder) };
     const advice = isAnywhere ? "No name here or below has this text." : "The search compares the beginning of names, with their case.";
     return { content: [empty("folder", "No key matches", advice), wider] };
   });
-  const toggle = input({ checked: versions, onchange: () => location.assign(addressOf({ ...folder, versions: !versions }, prefix)) });
+  function toggleVersions() {
+    const kept = { search: search.value, order: order.value, anywhere: isAnywhere ? "yes" : "" };
+    location.assign(addressOf({ ...folder, versions: !versions }, prefix, kept));
+  }
+  const toggle = input({ checked: versions, onchange: toggleVersions });
   const actions = div(
     "row",
     button("More", () => openActions({ bucket, key: prefix, isFolder: true }, folder.reload)),
@@ -168,18 +176,25 @@ function row(folder, entry, box) {
 /** @param {Folder} folder @param {boolean} webkitdirectory */
 function pickFiles(folder, webkitdirectory) {
   const picker = input({ type: "file", multiple: true, webkitdirectory });
-  picker.onchange = () =>
-    upload(
-      folder,
-      [...(picker.files ?? [])].map((file) => ({ name: file.webkitRelativePath || file.name, file })),
-    );
+  picker.onchange = () => {
+    if (webkitdirectory) toast("The browser leaves out empty folders. Drop the folder here to keep them.", true);
+    const files = [...(picker.files ?? [])].map((file) => ({ name: file.webkitRelativePath || file.name, file }));
+    return upload(folder, files);
+  };
   picker.click();
 }
 
 /** @param {Folder} folder */
 async function createFolder({ bucket, prefix, reload }) {
   const name = input({ required: true });
-  const submit = () =>
-    s3.request("PUT", bucket, { key: `${prefix}${name.value.replace(/\/$/, "")}/` }, { headers: { "if-none-match": "*" } });
+  async function submit() {
+    const path = parsePath(name.value).replace(/[^/]$/, "$&/");
+    if (!path) throw new Error("Give the folder a name.");
+    const key = prefix + path;
+    // A folder also exists without an object of its own, if it holds others.
+    const inside = await s3.list(bucket, { prefix: key, limit: 1 }).catch(tolerate(403));
+    const create = () => s3.request("PUT", bucket, { key }, { headers: { "if-none-match": "*" } }).catch(tolerate(412));
+    if (inside?.entries.length || !(await create())) throw new Error("A folder of this name exists already.");
+  }
   ask({ title: "New folder", content: [field("Name", name), await lockWarning(bucket)], verb: "Create", submit, done: reload });
 }

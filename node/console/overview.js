@@ -34,7 +34,9 @@ function tile(title, value, ...notes) {
 /** @param {Status} status */
 function space({ objects, available_bytes }) {
   const least = objects?.all_counted === false ? "≥ " : "";
-  const stored = objects ? least + count(objects.count, "object") : NO_QUORUM;
+  const stored = objects
+    ? `${least}${count(objects.count, "object")}, old versions included. Unfinished uploads count only under Buckets and Accounts.`
+    : NO_QUORUM;
   const used = objects && bar("Space used", objects.bytes / (objects.bytes + (available_bytes ?? 0)));
   const room = typeof available_bytes === "number" ? "After parity" : NO_QUORUM;
   return [tile("Stored", least + size(objects?.bytes), small(stored)), tile("Available", size(available_bytes), small(room), used)];

@@ -6,7 +6,7 @@ import { ask, openDialog } from "./dialogs.js";
 import { actions, directory, policyBadges, removeButton } from "./directory.js";
 import { div, element, small } from "./dom.js";
 import { redraw } from "./route.js";
-import { addButton, button, editor, field, input, notice } from "./widgets.js";
+import { addButton, button, editor, field, input, nameInput, notice } from "./widgets.js";
 
 /** @param {object} statement */
 const template = (statement) => JSON.stringify({ Version: "2012-10-17", Statement: [{ Effect: "Allow", ...statement }] }, null, 2);
@@ -31,7 +31,7 @@ async function editPolicy(stored) {
     ? (await call("GET", path`policies/${stored}`)).document
     : template({ Action: "s3:GetObject", Resource: "arn:aws:s3:::BUCKET/*" });
   if (!isAdmin()) return void openDialog(stored, element("pre", {}, source));
-  const [name, text] = [input({ required: true, value: stored }), editor(source)];
+  const [name, text] = [nameInput(stored), editor(source)];
   async function submit() {
     if (!stored && (await listAll("policies")).some((other) => other.name === name.value))
       throw new Error("A policy has this name. Choose another.");
@@ -78,7 +78,7 @@ async function editRole(role) {
   if (!isAdmin()) return void openDialog(role?.name, element("pre", {}, role?.trust));
   const account = await accountChoice(role?.account);
   const policies = await policyChoice(account, role?.policies);
-  const name = input({ required: true, value: role?.name ?? "" });
+  const name = nameInput(role?.name);
   const trust = editor(role?.trust ?? template({ Principal: { AWS: "arn:aws:iam::NUMBER:user/NAME" }, Action: "sts:AssumeRole" }), 12);
   const seconds = input({ type: "number", required: true, min: "900", max: "43200", value: `${role?.duration_s_max ?? 3600}` });
   async function submit() {

@@ -2,8 +2,8 @@
 
 import { call } from "./api.js";
 import { form } from "./dialogs.js";
-import { div, element, fill, paragraph, small } from "./dom.js";
-import { capitalized } from "./format.js";
+import { div, element, fill, literal, paragraph, small } from "./dom.js";
+import { capitalized, parsePlace } from "./format.js";
 import { card, editor, field, input, notice, prose } from "./widgets.js";
 
 export function policyTest() {
@@ -18,13 +18,19 @@ export function policyTest() {
   ];
   const question = form(fields, div("row", element("button", "primary", "Explain")), async () => {
     fill(answer);
+    const typed = resource.value.trim();
+    const arn = /^(arn:|\*$)/.test(typed) ? typed : `arn:aws:s3:::${parsePlace(typed)}`;
     const { allowed, reason, bucket_is_missing, depends_on_object } = await call("POST", "policy-tests", {
       access_key: key.value.trim() || undefined,
       action: action.value.trim(),
-      resource: /^(arn:|\*$)/.test(resource.value) ? resource.value : `arn:aws:s3:::${resource.value}`,
-      values: values.value.split("\n").filter(Boolean),
+      resource: arn,
+      values: values.value
+        .split("\n")
+        .map((line) => line.trim())
+        .filter(Boolean),
     });
     const assumptions = [
+      small("Resource: ", literal(arn)),
       bucket_is_missing && small("The bucket does not exist. It was taken to be a new one of the caller's account."),
       depends_on_object && small("No object was read. It was taken to be private, and tagged only as the conditions say."),
     ];

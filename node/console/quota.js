@@ -9,6 +9,8 @@ import { loaded } from "./loading.js";
 import { redraw } from "./route.js";
 import { bar, card, facts, field, figure, input, prose } from "./widgets.js";
 
+export const USAGE_NOTE = "Old versions count as objects. The size includes them, and unfinished uploads.";
+
 /** @param {Bucket | Account} owner */
 export function bytesUsed({ usage, quota }) {
   if (typeof quota?.bytes !== "number") return figure(size(usage?.bytes));
@@ -35,6 +37,7 @@ export function accountUsage(id) {
     const hasQuota = Object.values(account.quota ?? {}).some((limit) => typeof limit === "number");
     return [
       facts({ Size: bytesUsed(account), Objects: objectsUsed(account), Buckets: typeof most === "number" ? `${held} of ${most}` : held }),
+      small(USAGE_NOTE),
       small(hasQuota ? "Writes beyond the quota are refused. An operator can raise it." : "The account has no quota."),
     ];
   });
@@ -49,7 +52,7 @@ export function editQuota(owner, route) {
   const objects = input({ placeholder, type: "number", min: "0", value: `${quota?.objects ?? ""}` });
   const buckets = input({ placeholder, type: "number", min: "0", value: `${quota?.buckets ?? ""}` });
   /** @param {HTMLInputElement} box @param {(text: string) => number} parse */
-  const limit = (box, parse = Number) => (box.value ? parse(box.value) : undefined);
+  const limit = (box, parse = Number) => (box.value.trim() ? parse(box.value) : undefined);
   ask({
     title: `Quota of ${name}`,
     content: [

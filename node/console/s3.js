@@ -44,8 +44,12 @@ export async function result(response) {
   return root;
 }
 
-/** Null if it is not set. @param {string} bucket @param {Query} query */
-export const setting = (bucket, query) => request("GET", bucket, query).then(result, tolerate(404));
+/** @param {unknown} error */
+export const isNoBucket = (error) => error instanceof Refusal && error.code === "NoSuchBucket";
+
+/** Null if it is not set. Throws if the bucket does not exist. @param {string} bucket @param {Query} query */
+export const setting = (bucket, query) =>
+  request("GET", bucket, query).then(result, (error) => (isNoBucket(error) ? Promise.reject(error) : tolerate(404)(error)));
 
 /** Without a document, the setting is removed. @param {string} bucket @param {string} name @param {Element | null} root */
 export const putSetting = (bucket, name, root) =>

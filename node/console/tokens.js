@@ -6,7 +6,7 @@ import { actions, directory, removeButton } from "./directory.js";
 import { div } from "./dom.js";
 import { date } from "./format.js";
 import { redraw } from "./route.js";
-import { addButton, badge, field, figure, input, notice, select } from "./widgets.js";
+import { addButton, badge, field, figure, input, nameInput, notice, select } from "./widgets.js";
 
 const DAY_S = 86_400;
 
@@ -33,7 +33,7 @@ export function tokens() {
 }
 
 function createToken() {
-  const [name, scope] = [input({ required: true }), select(["view", "admin"])];
+  const [name, scope] = [nameInput(), select(["view", "admin"])];
   const days = input({ type: "number", min: "1", max: "36500", value: "90", placeholder: "Never" });
   ask({
     title: "Create token",
@@ -43,6 +43,7 @@ function createToken() {
       field("Expires after days", days),
     ],
     verb: "Create",
+    ifLost: "If the token is listed once you close this dialog, remove it: it cannot be shown again.",
     submit: () => call("POST", "tokens", { name: name.value, scope: scope.value, expires_s: Number(days.value) * DAY_S || undefined }),
     done: ({ token }) =>
       openDialog("Save the token", [notice("warn", "It is shown only this once."), copyable("Token", token)]).addEventListener(

@@ -1,6 +1,6 @@
 // Sends one file. Always holds: the file is never read into memory, and it replaces only the object that `replaces` names.
 
-import { Refusal, resumption, retried, token, tolerate } from "./api.js";
+import { isUnanswered, Refusal, resumption, retried, token, tolerate } from "./api.js";
 import * as s3 from "./s3.js";
 import * as xml from "./xml.js";
 
@@ -8,11 +8,15 @@ const PART_BYTES = 16 << 20;
 const PARTS_MAX = 10_000;
 const PARTS_AT_ONCE = 2;
 const STALL_MS_MAX = 120_000;
+const COMPARE_MS_MAX = 600_000;
 
 /** Stands for the ETag of an object that the caller cannot read. */
 const UNREADABLE = "unreadable";
 
-/** @typedef {{bucket: string, key: string, file: File, replaces?: string, sentBytes: number}} Transfer */
+/**
+ * `mayBeStored` is set once the answer to a request that stores the file was lost.
+ * @typedef {{bucket: string, key: string, file: File, replaces?: string, sentBytes: number, mayBeStored?: boolean}} Transfer
+ */
 
 /**
  * Returns null once the file is stored. If an object is in the way, it returns the value of `replaces` that would replace that object.
@@ -23,22 +27,45 @@ export async function sendFile(transfer, signal) {
   const head = () => s3.request("HEAD", bucket, { key }).catch(tolerate(400, 403, 404));
   const fetchEtag = async () => (await retried(head, signal))?.headers.get("etag");
   const etag = await fetchEtag();
-  if (etag && etag !== replaces) return etag;
+  if (etag && etag !== replaces) return (await isStored(transfer, signal)) ? null : etag;
   // The server judges the condition again when it stores the file, which may be hours from now.
   /** @type {Record<string, string>} */
   const condition = etag ? { "if-match": etag } : replaces === UNREADABLE ? {} : { "if-none-match": "*" };
   const isRefused = (await write(transfer, condition, signal).catch(tolerate(412))) === null;
-  return isRefused ? ((await fetchEtag()) ?? UNREADABLE) : null;
+  return isRefused && !(await isStored(transfer, signal)) ? ((await fetchEtag()) ?? UNREADABLE) : null;
+}
+
+/** After a lost answer, the object in the way may be this file. False unless its bytes prove that. @param {Transfer} transfer @param {AbortSignal} signal */
+async function isStored({ bucket, key, file, mayBeStored }, signal) {
+  async function compare() {
+    const { body } = await s3.request("GET", bucket, { key }, { signal: AbortSignal.any([signal, AbortSignal.timeout(COMPARE_MS_MAX)]) });
+    const reader = body?.getReader();
+    for (let start = 0; reader;) {
+      const { done, value } = await reader.read();
+      if (done) return start === file.size;
+      const own = new Uint8Array(await file.slice(start, start + value.length).arrayBuffer());
+      if (!value.every((byte, place) => byte === own[place])) break;
+      start += value.length;
+    }
+    await reader?.cancel();
+    return false;
+  }
+  return Boolean(mayBeStored) && (await compare().catch(() => false));
 }
 
 /** @param {Transfer} transfer @param {Record<string, string>} condition @param {AbortSignal} signal */
 async function write(transfer, condition, signal) {
   const { bucket, key, file } = transfer;
   const headers = { "content-type": file.type || "application/octet-stream" };
+  /** @param {unknown} error */
+  function noteLoss(error) {
+    transfer.mayBeStored ||= isUnanswered(error);
+    throw error;
+  }
   if (file.size <= PART_BYTES) {
     // After a lost answer, the retry would otherwise find its own object in the way.
     const conditional = { ...headers, ...condition, ...s3.invocation() };
-    await retried(() => put(transfer, { key }, file, conditional, signal), signal);
+    await retried(() => put(transfer, { key }, file, conditional, signal).catch(noteLoss), signal);
     return;
   }
   const begun = await retried(() => s3.request("POST", bucket, { key, uploads: "" }, { headers }).then(s3.result), signal);
@@ -47,7 +74,7 @@ async function write(transfer, condition, signal) {
   try {
     const parts = await sendParts(transfer, upload, AbortSignal.any([signal, failed.signal]));
     const body = xml.serialize(xml.tag("CompleteMultipartUpload", ...parts));
-    await retried(() => s3.request("POST", bucket, upload, { body, headers: condition }).then(s3.result), signal);
+    await retried(() => s3.request("POST", bucket, upload, { body, headers: condition }).then(s3.result, noteLoss), signal);
   } catch (error) {
     failed.abort();
     // The first failure is the one to report.

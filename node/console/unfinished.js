@@ -26,6 +26,7 @@ export function unfinished(bucket) {
       return {
         content: empty("upload", "No unfinished uploads", "Uploads in parts appear here until they are completed or aborted."),
         next,
+        isEmpty: true,
       };
     const rows = await Promise.all(entries.map((upload) => row(bucket, upload, listing.reload)));
     const all = button("Abort all", () => abortAll(bucket, listing.restart));

@@ -7,6 +7,7 @@
 
 import { div, element, fill, literal, small, update } from "./dom.js";
 import { count, duration, number, reason, size, sum } from "./format.js";
+import * as s3 from "./s3.js";
 import { sendFile } from "./transfer.js";
 import { bar, button, iconButton } from "./widgets.js";
 
@@ -122,12 +123,20 @@ async function send(upload, signal) {
   upload.state = "sending";
   try {
     const found = await sendFile(upload, signal);
-    const conflict = upload.replaces ? "The object has changed since you were asked." : "Exists already.";
-    const problem = `${conflict} Without versioning, replacing it cannot be undone.`;
-    Object.assign(upload, found ? { state: "exists", found, problem } : { state: "done" });
+    // An empty folder that exists is no conflict.
+    const isDone = !found || upload.key.endsWith("/");
+    Object.assign(upload, isDone ? { state: "done" } : { found, problem: await conflictOf(upload), state: "exists" });
   } catch (error) {
     Object.assign(upload, { state: "failed", problem: reason(error) });
   }
+}
+
+/** @param {Upload} upload */
+async function conflictOf({ bucket, replaces, mayBeStored }) {
+  const isKept = (await s3.versioning(bucket).catch(() => null)) === "Enabled";
+  const effect = isKept ? "The bucket keeps what you replace as an old version." : "Without versioning, replacing it cannot be undone.";
+  if (mayBeStored) return `An answer was lost, and the object of this name could not be confirmed to be your file. ${effect}`;
+  return `${replaces ? "The object has changed since you were asked." : "Exists already."} ${effect}`;
 }
 
 /** @param {Upload["state"][]} states */
@@ -192,7 +201,7 @@ function progress() {
   return div("tight", bar("Uploaded", sent / total), div("spread", small(`${size(sent)} of ${size(total)}`), left));
 }
 
-/** All files of a drop, named by their paths within it. @param {DataTransfer} dropped */
+/** All files and empty folders of a drop, named by their paths within it. @param {DataTransfer} dropped */
 export async function droppedFiles(dropped) {
   /** @type {NamedFile[]} */
   const files = [];
@@ -207,7 +216,9 @@ export async function droppedFiles(dropped) {
     const reader = /** @type {FileSystemDirectoryEntry} */ (entry).createReader();
     /** @returns {Promise<FileSystemEntry[]>} */
     const read = () => new Promise((resolve, reject) => reader.readEntries(resolve, reject));
+    const known = entries.length;
     for (let batch = await read(); batch.length > 0; batch = await read()) entries.push(...batch);
+    if (entries.length === known) files.push({ name: `${entry.fullPath.slice(1)}/`, file: new File([], entry.name) });
   }
   return files;
 }

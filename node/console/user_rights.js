@@ -1,6 +1,7 @@
 // A tenant changes the rights of one of its users. Always holds: nothing is removed unless the new policy was attached.
 
 import { tolerate } from "./api.js";
+import { requireBucketOf } from "./choices.js";
 import { ask } from "./dialogs.js";
 import { div, element, fill, paragraph } from "./dom.js";
 import * as iam from "./iam.js";
@@ -41,6 +42,7 @@ export async function changeRights(user) {
     const PolicyArn = added.value.trim() && arnOf(added.value.trim());
     if (PolicyArn) {
       requireEffect([nameOf(PolicyArn)], kept());
+      await requireBucketOf(nameOf(PolicyArn));
       await iam.call("AttachUserPolicy", { UserName: user, PolicyArn });
     }
     for (const { box, action, parameters, label } of grants) {

@@ -14,6 +14,14 @@ const PLAN_TIMEOUT_MS = 600_000;
 /** @param {string} text */
 export const sentence = (text) => prose(capitalized(text));
 
+/** Goes with commands to copy. The admin API does not say which files the node was started with. */
+export function storeFlagNote() {
+  const note =
+    "A command finds the store in `./keepstone-data` or by `/etc/keepstone/node.toml`. For any other, add the `--data` or `--config` " +
+    "that the node was started with. With `keepstone server`, give one of its working folders as `--data`.";
+  return small(prose(note));
+}
+
 /** @param {string[]} lines */
 function bullets(lines) {
   const entries = lines.map((line) => element("li", {}, sentence(line)));
@@ -28,6 +36,7 @@ export function verdict({ well, summary }) {
     element("h2", {}, `${capitalized(summary.verdict)}: ${summary.objects}`),
     paragraph(prose(`Protection: ${summary.protection}.`)),
     summary.items.map(item),
+    summary.items.some(({ command }) => command) && storeFlagNote(),
     !well && div("row", plan),
   );
 }
@@ -47,7 +56,7 @@ function item({ text, consequences, clients, command, checks }) {
 function openPlan() {
   const advice =
     "This page changes nothing. To take a step, run `keepstone recover` on the machine concerned: it also sees new disks there.";
-  openDialog("Recovery plan", [loaded(fetchPlan), small(prose(advice))]);
+  openDialog("Recovery plan", [loaded(fetchPlan), small(prose(advice)), storeFlagNote()]);
 }
 
 async function fetchPlan() {

@@ -69,8 +69,12 @@ export const empty = (name, title, advice) => div("card empty", icon(name), elem
 /** @param {string[]} titles @param {Content[][]} rows */
 export function table(titles, rows) {
   const head = titles.map((title) => element("th", title ? {} : { ariaLabel: "Actions" }, title));
-  /** @param {Content} content */
-  const cell = (content) => element("td", {}, content);
+  /** A narrow screen has no columns, and shows the title in each cell. @param {Content} content @param {number} column */
+  function cell(content, column) {
+    const made = element("td", {}, content);
+    if (column > 0 && titles[column]) made.dataset.title = titles[column];
+    return made;
+  }
   const body = rows.map((cells) => element("tr", {}, cells.map(cell)));
   return element("table", {}, element("thead", {}, element("tr", {}, head)), element("tbody", {}, body));
 }
@@ -87,6 +91,15 @@ export const tab = (label, href, isCurrent) => element("a", { href, ariaCurrent:
 /** @param {Partial<HTMLInputElement>} properties */
 export const input = (properties = {}) =>
   element("input", { autocomplete: "off", autocapitalize: "off", spellcheck: false, ...properties });
+
+/** For a name that cannot have spaces. It drops those that are pasted around the name. */
+export function nameInput(value = "") {
+  const box = input({ required: true, value });
+  box.onchange = () => {
+    box.value = box.value.trim();
+  };
+  return box;
+}
 
 /** @param {string} value */
 export const editor = (value, rows = 14) => element("textarea", { value, rows, spellcheck: false });
