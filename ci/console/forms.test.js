@@ -45,8 +45,10 @@ task("a user in a group and with an inline policy gets other policies, and a sec
   for (const call of calls) assert.ok((await fetch(`${origin}/iam?${new URLSearchParams(call)}`, request)).ok);
   await tab.follow("Access", "Users");
   await tab.press("Add key", tab.row("member"));
-  await tab.confirm("Create");
+  await tab.confirm("Create", { Expires: "In 1 day" });
   await tab.confirm("Close");
+  const { items } = await admin("GET", "identities");
+  assert.ok(items.some((/** @type {{user: string, expires_ms: number | null}} */ key) => key.user === "member" && key.expires_ms));
   await tab.see("2 keys", tab.row("member"));
   await tab.press("Add key", tab.row("member"));
   await refused(tab, "Create", {}, "at most two keys");

@@ -104,7 +104,7 @@ task("an archive leaves out, and names, what lies in a folder that has a file's 
 
 task("figures say what they count, and a narrow table names them", link, async (tab) => {
   await s3("PUT", "counted");
-  await tab.see("old versions included. Unfinished uploads count only under", tab.region("Stored"));
+  await tab.see("old versions included. Unlike Buckets and Accounts", tab.region("Stored"));
   await tab.follow("Copies");
   await tab.see("It renews the copy after", tab.region("Metadata copy"));
   for (const links of [["Access", "Accounts"], ["Buckets"]]) {

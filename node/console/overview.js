@@ -35,7 +35,7 @@ function tile(title, value, ...notes) {
 function space({ objects, available_bytes }) {
   const least = objects?.all_counted === false ? "≥ " : "";
   const stored = objects
-    ? `${least}${count(objects.count, "object")}, old versions included. Unfinished uploads count only under Buckets and Accounts.`
+    ? `${least}${count(objects.count, "object")}, old versions included. Unlike Buckets and Accounts, this leaves out unfinished uploads.`
     : NO_QUORUM;
   const used = objects && bar("Space used", objects.bytes / (objects.bytes + (available_bytes ?? 0)));
   const room = typeof available_bytes === "number" ? "After parity" : NO_QUORUM;
