@@ -89,12 +89,12 @@ impl StoredRootKey {
     }
 
     /// Whether changes of the store secret alone lead from the replaced pair `fingerprint` to this one. A rotation would have left an
-    /// entry that is not `by_edit`, and an edit would have left two pairs under one secret.
-    pub(super) fn has_only_changed_secret_since(&self, fingerprint: PairFingerprint) -> bool {
+    /// entry that is not `by_edit`, and an edit would have left two pairs under one secret. With `may_undo_edits`, edits do not count.
+    pub(super) fn has_only_changed_secret_since(&self, fingerprint: PairFingerprint, may_undo_edits: bool) -> bool {
         let Some(ended) = self.replacement_of(fingerprint) else { return false };
         let mut secrets = BTreeSet::from([self.pair.fingerprint.store_secret]);
         let mut since = self.replaced.iter().filter(|entry| entry.revision >= ended.revision);
-        since.all(|entry| entry.by_edit && secrets.insert(entry.fingerprint.store_secret))
+        since.all(|entry| entry.by_edit && (may_undo_edits || secrets.insert(entry.fingerprint.store_secret)))
     }
 
     pub(super) fn replacement_of(&self, fingerprint: PairFingerprint) -> Option<ReplacedPair> {

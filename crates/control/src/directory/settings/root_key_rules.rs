@@ -53,7 +53,7 @@ impl SettingsTables {
         if stored.pair.fingerprint.store_secret != own.store_secret {
             // An earlier store secret is back. The pair that was in force under it returns too, unless this node's file was stale.
             let may_return =
-                stored.has_only_changed_secret_since(own) && previous.is_none_or(|previous| previous == stored.pair.fingerprint);
+                stored.has_only_changed_secret_since(own, is_alone) && previous.is_none_or(|previous| previous == stored.pair.fingerprint);
             // Without a recorded fingerprint, it may be this node that has the wrong secret.
             if self.store_secret.is_none() || (replacement.is_some() && !may_return) {
                 return;

@@ -188,15 +188,16 @@ fn an_earlier_store_secret_brings_its_pair_back_unless_that_was_rotated_or_edite
         cluster.adopt(secret, 0);
         assert_eq!(cluster.in_force(), Some(0));
     }
-    for is_rotated in [false, true] {
-        let mut cluster = Cluster::of(&[0, 0]);
+    // Only a store of one node may undo an edit, and none may undo a rotation.
+    for (nodes, is_rotated, in_force) in [(2, false, None), (2, true, None), (1, false, Some(0)), (1, true, None)] {
+        let mut cluster = Cluster::of(&vec![0; nodes]);
         cluster.adopt(2, 0);
         if is_rotated {
             cluster.rotate(1);
         }
         cluster.start(ONE, 1);
         cluster.adopt(1, 0);
-        assert_eq!(cluster.in_force(), None);
+        assert_eq!(cluster.in_force(), in_force);
     }
 }
 
