@@ -62,6 +62,11 @@ impl Node {
         self.0.root_key()
     }
 
+    /// Returns a function that tells `status` why the credentials file is refused, or that it no longer is.
+    pub fn credentials_reporter(&self) -> impl Fn(Option<String>) + use<> {
+        self.0.credentials_reporter()
+    }
+
     /// The map as this node knows it; `None` until the cluster stores one.
     pub fn map_note(&self) -> Option<Arc<MapNote>> {
         self.0.map_note()

@@ -139,6 +139,7 @@ case "$command" in
     for node in 1 2 3 4 5 6; do start_node "$node"; done
     for node in 1 2 3 4 5 6; do wait_for_s3 "$node"; done
     echo "six nodes run; S3 at http://127.0.0.1:$((s3_port + 1)) to :$((s3_port + 6))"
+    echo "the first root key, which is valid unless you have rotated it:"
     cat "$data/credentials.toml"
     ;;
   kill-zone)

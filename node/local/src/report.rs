@@ -232,6 +232,8 @@ pub struct Reporter {
     repairer: Weak<repair::SlotRepairer>,
     rounds: Arc<storage::Rounds>,
     not_in_force: Mutex<Vec<String>>,
+    /// Why the credentials file, as it is now, was not taken.
+    refused_credentials: Mutex<Option<String>>,
     /// The settings in force, and the lines of the node's own configuration.
     statement: OnceLock<(LiveSettings, BTreeMap<SettingKey, SettingValue>)>,
     unapplied: Mutex<Vec<String>>,
@@ -270,6 +272,7 @@ impl Reporter {
             repairer,
             rounds,
             not_in_force: Mutex::new(not_in_force),
+            refused_credentials: Mutex::default(),
             statement: OnceLock::new(),
             unapplied: Mutex::default(),
             store_secret: Mutex::default(),
@@ -294,6 +297,11 @@ impl Reporter {
         *self.not_in_force.lock().expect("nothing panics under this lock") = ignored;
     }
 
+    /// Sets why the credentials file is not in force. Without that, an operator could believe that an edit has ended a leaked key.
+    pub fn note_refused_credentials(&self, why: Option<String>) {
+        *self.refused_credentials.lock().expect("nothing panics under this lock") = why;
+    }
+
     /// Sets the source of the facts about the cluster's settings, once. The report names the `lines` that are not in force.
     pub fn note_statement(&self, live: LiveSettings, lines: BTreeMap<SettingKey, SettingValue>) {
         self.statement.get_or_init(|| (live, lines));
@@ -301,6 +309,7 @@ impl Reporter {
 
     fn not_in_force(&self) -> Vec<String> {
         let mut ignored = self.not_in_force.lock().expect("nothing panics under this lock").clone();
+        ignored.extend(self.refused_credentials.lock().expect("nothing panics under this lock").clone());
         if let Some((live, lines)) = self.statement.get() {
             let in_force = live.in_force();
             for key in in_force.row.overrides(lines) {

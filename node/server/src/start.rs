@@ -274,6 +274,16 @@ impl Roles {
         self.admissions.root_key.clone()
     }
 
+    /// Returns a function that tells `status` why the credentials file is refused, or that it no longer is.
+    pub fn credentials_reporter(&self) -> impl Fn(Option<String>) + use<> {
+        let reporter = Arc::downgrade(&self.reporter);
+        move |why| {
+            if let Some(reporter) = reporter.upgrade() {
+                reporter.note_refused_credentials(why);
+            }
+        }
+    }
+
     /// The map as this node knows it; `None` until the cluster stores one.
     pub fn map_note(&self) -> Option<Arc<MapNote>> {
         self.follower.note()

@@ -46,9 +46,15 @@ fn a_rotation_outlasts_a_restart_and_an_edit_needs_none() {
     accepts_only(&machines, "a1", &second, &first);
     assert_eq!(holding(&machines.path("a1", ""), &second.secret_key), [""; 0]);
 
+    let refusal = "the root key stays as it is";
+    fs::write(machines.path("a1", FILE), "access_key = 'EDITED'\nsecret_key = a-secret-without-quotes\n").unwrap();
+    machines.until("a1", "keepstone status", refusal);
+    assert!(!machines.run("a1", "keepstone status --json").contains("without-quotes"));
+
     let third = Credentials::new("EDITED", "a-secret-of-an-edit");
     edit(&machines, "a1", &third);
     accepts_only(&machines, "a1", &third, &second);
+    assert!(!machines.run("a1", "keepstone status").contains(refusal));
     assert!(machines.run("a1", "keepstone access-key list").contains("its root key, EDITED"));
     machines.refuses("a1", "keepstone access-key remove EDITED", "is the root key");
 

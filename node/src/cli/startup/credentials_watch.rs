@@ -16,8 +16,9 @@ const READ_WAIT: Duration = Duration::from_secs(1);
 /// Each read of a hung disk leaves a thread behind.
 const HUNG_PAUSE_MAX: Duration = Duration::from_mins(10);
 
-/// Tells `root_key` of each edit of `file`. It waits for reads without yielding, so it must not run on a thread that serves requests.
-pub(crate) async fn follow(file: Option<PathBuf>, root_key: RootKey) -> Infallible {
+/// Tells `root_key` of each edit of `file`, and `report` why an edit is refused. It waits for reads without yielding, so it must not run
+/// on a thread that serves requests.
+pub(crate) async fn follow(file: Option<PathBuf>, root_key: RootKey, report: impl Fn(Option<String>)) -> Infallible {
     let file = match file {
         Some(file) => file,
         None => std::future::pending().await,
@@ -31,6 +32,7 @@ pub(crate) async fn follow(file: Option<PathBuf>, root_key: RootKey) -> Infallib
         match found {
             Some(Ok(pair)) => {
                 logged = None;
+                report(None);
                 hung_pause = RELOAD_EVERY;
                 if let Some(pair) = pair.filter(|pair| *pair != *root_key.stated()) {
                     errln!("keepstone: {} has changed", file.display());
@@ -39,7 +41,9 @@ pub(crate) async fn follow(file: Option<PathBuf>, root_key: RootKey) -> Infallib
             }
             Some(Err(problem)) if logged.as_ref() == Some(&problem) => {}
             Some(Err(problem)) => {
-                tracing::error!("{problem}; the root key stays as it is");
+                let remark = format!("{problem}; the root key stays as it is");
+                tracing::error!("{remark}");
+                report(Some(remark));
                 logged = Some(problem);
             }
             None => {

@@ -79,7 +79,8 @@ pub(crate) async fn run(
     }
     let mut secrets = SecretWatch { cluster_file: config.secret_files.cluster_file.clone(), in_use: config.secrets.clone() };
     let credentials_file = files::beside(node_file, &config.file.s3.credentials_file);
-    let mut credentials = Box::pin(startup::credentials_watch::follow(Some(credentials_file), running.root_key()));
+    let report = running.credentials_reporter();
+    let mut credentials = Box::pin(startup::credentials_watch::follow(Some(credentials_file), running.root_key(), report));
     let waiting = async {
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
         if let Some(website) = &config.file.website {

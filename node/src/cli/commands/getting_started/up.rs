@@ -273,7 +273,8 @@ pub(crate) async fn run(Up { data, folders, listen, admin, flags }: Up) -> Resul
 pub(crate) async fn serve(running: RunningCluster) -> Result<(), Failure> {
     let (status_file, stop) = (running.status_file, running.stop);
     running.node.open();
-    let credentials = Box::pin(credentials_watch::follow(running.credentials_file, running.node.root_key()));
+    let report = running.node.credentials_reporter();
+    let credentials = Box::pin(credentials_watch::follow(running.credentials_file, running.node.root_key(), report));
     // Polled second, when signals are listened for: a script may answer the banner with one at once.
     let announced = async {
         out!("{}", running.banner);
