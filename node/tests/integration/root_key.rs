@@ -46,15 +46,9 @@ fn a_rotation_outlasts_a_restart_and_an_edit_needs_none() {
     accepts_only(&machines, "a1", &second, &first);
     assert_eq!(holding(&machines.path("a1", ""), &second.secret_key), [""; 0]);
 
-    let refusal = "the root key stays as it is";
-    fs::write(machines.path("a1", FILE), "access_key = 'EDITED'\nsecret_key = a-secret-without-quotes\n").unwrap();
-    machines.until("a1", "keepstone status", refusal);
-    assert!(!machines.run("a1", "keepstone status --json").contains("without-quotes"));
-
     let third = Credentials::new("EDITED", "a-secret-of-an-edit");
     edit(&machines, "a1", &third);
     accepts_only(&machines, "a1", &third, &second);
-    assert!(!machines.run("a1", "keepstone status").contains(refusal));
     assert!(machines.run("a1", "keepstone access-key list").contains("its root key, EDITED"));
     machines.refuses("a1", "keepstone access-key remove EDITED", "is the root key");
 
@@ -62,6 +56,23 @@ fn a_rotation_outlasts_a_restart_and_an_edit_needs_none() {
     machines.stop("a1", "KILL");
     machines.serve("a1", "keepstone node");
     accepts_only(&machines, "a1", &third, &first);
+}
+
+#[test]
+fn the_status_names_a_refused_edit_until_the_file_is_corrected() {
+    let mut machines = Machines::new();
+    machines.serve("a1", "keepstone up --data /data --folders 1 --admin off");
+    let file = machines.path("a1", "data/credentials.toml");
+    let valid = fs::read(&file).unwrap();
+    let refusal = "the root key stays as it is";
+    let status = "keepstone status --data /data";
+
+    fs::write(&file, "access_key = 'EDITED'\nsecret_key = a-secret-without-quotes\n").unwrap();
+    machines.until("a1", status, refusal);
+    assert!(!machines.run("a1", status).contains("without-quotes"));
+
+    fs::write(&file, valid).unwrap();
+    eventually(|| machines.attempt("a1", status).and_then(|text| if text.contains(refusal) { Err(text) } else { Ok(()) }));
 }
 
 mod slow {
