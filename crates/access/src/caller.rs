@@ -21,6 +21,17 @@ pub struct Caller {
     pub policies: Vec<Arc<Policy>>,
     /// Set if the credentials are temporary.
     pub session: Option<Session>,
+    /// Set if the key is a service account. The principal is then its parent.
+    pub key_policy: Option<KeyPolicy>,
+}
+
+/// How much of its parent's rights a service account has.
+#[derive(Clone, Debug)]
+pub enum KeyPolicy {
+    /// All of them.
+    Inherited,
+    /// One of these policies must allow a request, too, and none may deny it. They grant nothing by themselves.
+    Own(Vec<Arc<Policy>>),
 }
 
 /// What temporary credentials add to a caller.
@@ -37,13 +48,20 @@ pub struct Session {
 impl Caller {
     /// The caller of a request without a signature.
     pub fn anonymous() -> Caller {
-        Caller { principal: Principal::Anonymous, canonical_id: None, incarnation: None, policies: Vec::new(), session: None }
+        Caller {
+            principal: Principal::Anonymous,
+            canonical_id: None,
+            incarnation: None,
+            policies: Vec::new(),
+            session: None,
+            key_policy: None,
+        }
     }
 
     /// A caller without a session, in the cluster with this id.
     pub fn new(principal: Principal, cluster: &[u8; 16], policies: Vec<Arc<Policy>>) -> Caller {
         let canonical_id = principal.account().map(|account| CanonicalId::of(cluster, account));
-        Caller { principal, canonical_id, incarnation: None, policies, session: None }
+        Caller { principal, canonical_id, incarnation: None, policies, session: None, key_policy: None }
     }
 
     /// The same user or role with this IAM path, such as `/staff/`, and these tags. An empty path is `/`.
@@ -70,6 +88,23 @@ impl Caller {
     /// Whether this is `account` itself, not one of its users or roles.
     pub fn is_root_of(&self, account: AccountId) -> bool {
         self.principal == Principal::Root { account }
+    }
+
+    /// Whether the key is a service account. Those are only for S3: a key or a session that one made would escape its policy.
+    pub fn is_service_account(&self) -> bool {
+        self.key_policy.is_some()
+    }
+
+    /// Whether a policy of its session or key narrows what the principal may do.
+    pub fn is_limited(&self) -> bool {
+        self.session_policy().is_some() || self.own_policies().is_some()
+    }
+
+    pub(crate) fn own_policies(&self) -> Option<&[Arc<Policy>]> {
+        match &self.key_policy {
+            Some(KeyPolicy::Own(policies)) => Some(policies),
+            Some(KeyPolicy::Inherited) | None => None,
+        }
     }
 
     pub(crate) fn session_policy(&self) -> Option<&Policy> {

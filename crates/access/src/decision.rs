@@ -1,4 +1,4 @@
-//! The decision: denials first, then the consent of the caller's account and of the resource's owner, then the session policy.
+//! The decision: denials first, then the consent of the caller's account and of the resource's owner, then the policies of session and key.
 
 use std::fmt;
 
@@ -73,6 +73,8 @@ pub enum Reason<'a> {
     NotByOwner,
     /// It would be allowed but for the session policy.
     NotBySession,
+    /// The parent may do it, but not this service account.
+    NotByKey,
 }
 
 impl fmt::Display for Reason<'_> {
@@ -85,6 +87,7 @@ impl fmt::Display for Reason<'_> {
             Reason::NotByIdentity => formatter.write_str("no policy of the caller allows it"),
             Reason::NotByOwner => formatter.write_str("no policy or ACL that is in effect for the resource allows it"),
             Reason::NotBySession => formatter.write_str("the session policy does not allow it"),
+            Reason::NotByKey => formatter.write_str("the key is a service account, and its own policy does not allow it"),
         }
     }
 }
@@ -137,11 +140,15 @@ pub(crate) fn conclude<'a>(
     of_resource: Option<&'a Policy>,
     consent: impl FnOnce() -> Verdict<'a>,
 ) -> Decision<'a> {
-    let mut policies = caller.policies.iter().map(|policy| &**policy).chain(caller.session_policy()).chain(of_resource);
+    let of_key = caller.own_policies();
+    let own = caller.policies.iter().chain(of_key.into_iter().flatten());
+    let allows = |policy: &Policy| policy.allowance(inquiry, Naming::Directly).is_some();
+    let mut policies = own.map(|policy| &**policy).chain(caller.session_policy()).chain(of_resource);
     let verdict = match policies.find_map(|policy| policy.denial(inquiry)) {
         Some(denial) => Err(Reason::Denied(denial)),
         None => consent().and_then(|reason| match caller.session_policy() {
-            Some(policy) if policy.allowance(inquiry, Naming::Directly).is_none() => Err(Reason::NotBySession),
+            Some(policy) if !allows(policy) => Err(Reason::NotBySession),
+            _ if of_key.is_some_and(|parts| !parts.iter().any(|part| allows(part))) => Err(Reason::NotByKey),
             _ => Ok(reason),
         }),
     };

@@ -31,11 +31,14 @@ impl<'a> IamAsk<'a> {
 }
 
 /// Whether `caller` may make a call. Nothing of another account is ever allowed. Of temporary credentials only a role's can be: any
-/// others could make themselves a key that outlasts them.
+/// others could make themselves a key that outlasts them. For the same reason no service account can be.
 pub fn decide_iam<'a>(caller: &'a Caller, ask: &IamAsk<'_>) -> Decision<'a> {
     let refused = |reason| Decision { allowed: false, reason, looked_at_object: false };
     if caller.session.is_some() && !matches!(caller.principal, Principal::Role { .. }) {
         return refused(Reason::NotBySession);
+    }
+    if caller.is_service_account() {
+        return refused(Reason::NotByKey);
     }
     let is_own = |owner: &str| caller.account().is_some_and(|account| owner == "aws" || owner == account.to_string());
     let parts = ask.arn.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(':'));

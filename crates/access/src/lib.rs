@@ -33,7 +33,7 @@ mod suggestion;
 pub use account::{AccountId, CanonicalId, is_valid_name};
 pub use acl::{Acl, CannedAcl, GRANTS_MAX, Grant, Grantee, Ownership, Permission, PublicAccessBlock};
 pub use action::Action;
-pub use caller::{Caller, Session};
+pub use caller::{Caller, KeyPolicy, Session};
 pub use decision::{BucketFacts, Decision, Facts, ObjectFacts, Reason, decide, decide_for_prefix, decide_trust};
 pub use document::{
     BUCKET_POLICY_BYTES_MAX, DocumentError, IDENTITY_POLICY_BYTES_MAX, Kind, POLICY_TEXT_BYTES_MAX, SESSION_POLICY_BYTES_MAX,

@@ -340,6 +340,10 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
             | RootCommand::ClaimInvitation { .. }
             | RootCommand::SkipVolumes { .. } => None,
             RootCommand::EnterNinthLevel | RootCommand::EnterTenthLevel | RootCommand::EnterEleventhLevel => Some(Change::Standing),
+            RootCommand::ReplaceSecret { access_key, .. } => {
+                let identity = identities::find(rows, &access_key);
+                Some(Change::Identity { access_key, identity })
+            }
         };
     }
     match wire::decode::<Command>(command).ok()? {

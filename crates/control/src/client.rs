@@ -28,6 +28,7 @@ mod drive_index;
 mod groups;
 mod healing;
 mod identities;
+mod key_updates;
 pub(crate) mod key_uses;
 mod levels;
 mod maps;

@@ -15,6 +15,7 @@ pub mod iam;
 pub mod imported_keys;
 pub(crate) mod key_description;
 pub(crate) mod key_ring;
+pub mod key_terms;
 pub(crate) mod missed_restores;
 pub(crate) mod restriction;
 pub mod roles;

@@ -15,6 +15,10 @@ pub const LEVEL_11: u32 = 11;
 pub const TASK_CAUSES: u32 = LEVEL_11;
 /// The row `settings` of the directory, which all nodes obey.
 pub const CLUSTER_SETTINGS: u32 = LEVEL_11;
+/// The rows `key-terms` of the directory. An older node would give such a key all the rights of its parent.
+pub const SERVICE_ACCOUNTS: u32 = LEVEL_11;
+/// The command `ReplaceSecret`.
+pub const REPLACED_SECRETS: u32 = LEVEL_11;
 
 /// The rows `audit-target` of the directory. An older node would post none of its audit records to them.
 pub const AUDIT_WEBHOOKS: u32 = LEVEL_11;

@@ -223,6 +223,11 @@ fn apply_root_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: 
             Ok(clock_steps::note(rows, expected_ms, shown_ms, is_confirmed))
         }
         RootCommand::AcceptClock { cluster_ms, clocks_ms } => clock::accept(rows, counters, cluster_ms, clocks_ms),
+        RootCommand::ReplaceSecret { access_key, salt, enabled, writes } => {
+            let verdict = owners::replace_secret(rows, counters, &access_key, salt, enabled, writes)?;
+            rights::note_change(rows, counters.revision + 1);
+            Ok(verdict.done())
+        }
         RootCommand::NoteKeyUses { uses } => Ok(key_uses::note(rows, &uses)),
         RootCommand::SkipVolumes { horizon } => Ok(jumps::skip_volumes(counters, horizon)),
         RootCommand::ClaimInvitation { hash, claimed } => invitations::claim(rows, &hash, &claimed).map(Verdict::done),

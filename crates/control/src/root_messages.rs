@@ -8,6 +8,8 @@ use crate::Error;
 use crate::catch_up::CatchUp;
 use crate::clock::ClockStatus;
 use crate::commands::{VERSION_11, VERSION_12, VERSION_13};
+use crate::directory::Writes;
+use crate::rows::SALT_BYTES;
 use crate::rows::key_use::KeyUse;
 use protocol::wire;
 use serde::de::DeserializeOwned;
@@ -39,6 +41,9 @@ pub enum RootCommand {
     /// The clocks show `shown_ms`, and would show `expected_ms` without a step. `is_confirmed`: a time service vouches for them.
     /// [`RootReply::WithheldMs`]
     NoteClockStep { expected_ms: u64, shown_ms: u64, is_confirmed: bool },
+    /// Give an identity the [imported](crate::directory::imported_keys) secret key with this salt, which is among `writes`, and set its
+    /// status if one is given. `StaleAttempt` if the directory changed since it was read.
+    ReplaceSecret { access_key: String, salt: [u8; SALT_BYTES], enabled: Option<bool>, writes: Writes },
 }
 
 /// A read of the root group's state.
@@ -81,6 +86,7 @@ impl RootCommand {
             RootCommand::NoteClockJump { .. } | RootCommand::EnterTenthLevel | RootCommand::SkipVolumes { .. } => VERSION_12,
             RootCommand::NoteKeyUses { .. } => VERSION_12,
             RootCommand::EnterEleventhLevel | RootCommand::NoteClockStep { .. } => VERSION_13,
+            RootCommand::ReplaceSecret { .. } => VERSION_13,
         }
     }
 

@@ -126,10 +126,29 @@ impl Client {
     /// Create an identity with the keys that it had in another store. Refused if the access key is taken.
     #[runtime::boxed]
     pub async fn import_key(&self, key: &ImportedKey, deadline: Instant) -> Result<(), Error> {
+        self.import_key_if(key, deadline, |_| Ok(())).await
+    }
+
+    /// As [`import_key`](Self::import_key), if `check` accepts the directory that the key is added to.
+    pub async fn import_key_if(
+        &self,
+        key: &ImportedKey,
+        deadline: Instant,
+        check: impl Fn(&Directory) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        if key.details.terms.is_some() {
+            self.require_level_of(crate::feature::SERVICE_ACCOUNTS, deadline).await?;
+        }
         let (access_key, salt, enabled) = (&key.access_key, key.secret.salt, key.enabled);
         let command = |writes| Command::ImportKey { access_key: access_key.clone(), name: key.label.clone(), salt, enabled, writes };
         let change = |directory: &Directory, edit: &mut Edit| {
+            check(directory)?;
             edit.put(access_key, &key.secret);
+            key.details.description.put(directory, edit, access_key);
+            edit.put_unless_default(directory, access_key, &key.details.expiry);
+            if let Some(terms) = &key.details.terms {
+                edit.put(access_key, terms);
+            }
             // The same keys may have been here before. The sessions that their removal ended must stay ended.
             edit.put(access_key, &KeyMark(SessionMark::draw()));
             give_key(directory, edit, access_key, &key.holder)
@@ -147,6 +166,11 @@ impl Client {
         };
         self.edit(deadline, |directory, edit| {
             let owner = directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
+            if directory.is_service_account(access_key) {
+                return refuse(
+                    "this is a service account: restrict its parent, or give it a policy with `mc admin user svcacct edit`".into(),
+                );
+            }
             let name = user.or(owner.user.as_deref()).unwrap_or(access_key);
             check_name(name)?;
             let (user, keys) = (Entity::new(owner.account, EntityKind::User, name), directory.keys_of_users());
@@ -161,7 +185,10 @@ impl Client {
                 }
                 edit.put(access_key, &KeyOwner { account: owner.account, user: Some(name.to_owned()) });
             }
-            match has_other_key(&user.row()) {
+            // Service accounts are meant to lose what their parent loses.
+            let is_parent = name == access_key && owner.user.as_deref() == Some(name);
+            let follows = |key: &String| key == access_key || (is_parent && directory.is_service_account(key));
+            match keys.get(&user.row()).is_some_and(|keys| !keys.iter().all(follows)) {
                 false => restriction.write(edit),
                 true if restriction.changes_nothing() => Ok(()),
                 true => refuse_shared(name),

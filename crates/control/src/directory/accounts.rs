@@ -157,10 +157,11 @@ impl Directory {
         }
         let owner = self.get::<KeyOwner>(access_key)?;
         let account = self.account(owner.account)?.id;
-        let caller = Arc::new(match &owner.user {
+        let parent = match &owner.user {
             None => Caller::new(Principal::Root { account }, self.cluster(), Vec::new()),
             Some(name) => self.user_caller(account, name)?,
-        });
+        };
+        let caller = Arc::new(Caller { key_policy: self.key_policy(access_key, &owner), ..parent });
         callers().insert(access_key.to_owned(), caller.clone());
         Some(caller)
     }

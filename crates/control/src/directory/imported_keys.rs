@@ -4,10 +4,13 @@
 
 use crate::directory::Row;
 use crate::directory::accounts::Holder;
+use crate::directory::iam::KeyExpiry;
+use crate::directory::key_description::KeyDescription;
+use crate::directory::key_terms::KeyTerms;
 use crate::rows::SALT_BYTES;
 use serde::{Deserialize, Serialize};
 
-/// The generation of an imported identity until its first rotation. All others begin at 1.
+/// The generation of an imported identity until its first rotation, and of one whose secret was replaced. All others begin at 1.
 pub const GENERATION: u64 = 0;
 /// Why [`is_access_key`] refuses one.
 pub const ACCESS_KEY_RULE: &str = "an access key must have 3 to 64 letters, digits and characters of .@_-";
@@ -35,6 +38,16 @@ pub struct ImportedKey {
     pub enabled: bool,
     pub secret: ImportedSecret,
     pub holder: Holder,
+    pub details: KeyDetails,
+}
+
+/// The rows that are written in one command with a key, so that it never works without them.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KeyDetails {
+    pub description: KeyDescription,
+    pub expiry: KeyExpiry,
+    /// Set for a service account.
+    pub terms: Option<KeyTerms>,
 }
 
 /// Whether every kind of signature can carry `text`, and a user can be named after it. The root group applies this rule.

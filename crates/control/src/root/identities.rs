@@ -81,6 +81,14 @@ pub(super) fn rotate(rows: &mut RowsMut<'_>, access_key: &str, salt: [u8; SALT_B
     Ok(store(rows, Identity { generation: identity.generation + 1, salt, ..identity }))
 }
 
+/// Make the imported secret key with this salt that of an identity. `None` keeps its status.
+pub(super) fn adopt_secret(rows: &mut RowsMut<'_>, access_key: &str, salt: [u8; SALT_BYTES], enabled: Option<bool>) -> Result<(), Error> {
+    let identity = find(rows, access_key).ok_or(Error::NoSuchIdentity)?;
+    let enabled = enabled.unwrap_or(identity.enabled);
+    store(rows, Identity { generation: imported_keys::GENERATION, salt, enabled, ..identity });
+    Ok(())
+}
+
 /// Enable or disable an identity.
 pub(super) fn set_enabled(rows: &mut RowsMut<'_>, access_key: &str, enabled: bool) -> Result<Verdict, Error> {
     let identity = find(rows, access_key).ok_or(Error::NoSuchIdentity)?;

@@ -9,6 +9,7 @@ use crate::directory::accounts::{Account, KeyOwner, User};
 use crate::directory::iam::{KeyExpiry, Profile};
 use crate::directory::imported_keys::ImportedSecret;
 use crate::directory::key_description::KeyDescription;
+use crate::directory::key_terms::KeyTerms;
 use crate::directory::roles::KeyMark;
 use crate::directory::{EncodedRow, KEY_BYTES_MAX, ROW_BYTES_MAX, Row, Writes, key};
 use crate::rows::{Identity, SALT_BYTES};
@@ -95,6 +96,20 @@ pub(super) fn rotate_key(rows: &mut RowsMut<'_>, counters: &Counters, access_key
     Ok(verdict)
 }
 
+/// Replace the secret key of an identity, together with the edit that stores it. Its owner and its other rows stay.
+pub(super) fn replace_secret(
+    rows: &mut RowsMut<'_>,
+    counters: &Counters,
+    access_key: &str,
+    salt: [u8; SALT_BYTES],
+    enabled: Option<bool>,
+    writes: Writes,
+) -> Result<Verdict, Error> {
+    check(rows, &writes)?;
+    identities::adopt_secret(rows, access_key, salt, enabled)?;
+    Ok(write(rows, counters, writes, Reply::Done))
+}
+
 fn remove_imported_secret(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str) {
     // Below level 6 there is none, and nothing may be written that an older replica does not write.
     if tables::find::<ImportedSecret>(rows, access_key).is_some() {
@@ -131,6 +146,11 @@ fn remove_with_rows(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &st
         remove_if_present::<KeyMark>(rows, counters, access_key);
         remove_if_present::<KeyExpiry>(rows, counters, access_key);
         remove_if_present::<KeyDescription>(rows, counters, access_key);
+    }
+    // Terms that cannot be read go too. They would bar a later key of this name.
+    let terms = key::<KeyTerms>(access_key);
+    if tables::revision(rows, &terms).is_some() {
+        tables::write(rows, counters, &terms, None);
     }
     Ok(verdict)
 }
@@ -286,6 +306,34 @@ mod tests {
             model.apply(removal).result.unwrap();
             assert_eq!(index(&model).1.len(), left);
         }
+    }
+
+    #[test]
+    fn a_replaced_secret_keeps_owner_and_terms_and_a_removal_takes_even_unreadable_terms() {
+        use crate::root_messages::{RootCommand, RootReply};
+        let mut model = Model::at_second_level();
+        model.0.set_version(crate::commands::VERSION_13);
+        model.apply_root(RootCommand::EnterEleventhLevel).1.unwrap();
+        let stale = index(&model).0.edited;
+        let seen = model.apply(issue(stale, KEYS[0])).revision;
+        let replace = |access_key: &str, seen| {
+            let secret = EncodedRow::of(&ImportedSecret { salt: [2; 16], ciphertext: vec![3] });
+            let rows = [(key::<ImportedSecret>(access_key), Some(secret)), (key::<KeyTerms>(access_key), Some(EncodedRow(vec![200])))];
+            let writes = Writes { seen, rows: rows.into() };
+            RootCommand::ReplaceSecret { access_key: access_key.into(), salt: [2; 16], enabled: None, writes }
+        };
+        assert_eq!(model.apply_root(replace(KEYS[0], stale)).1, Err(Error::StaleAttempt));
+        assert_eq!(model.apply_root(replace(KEYS[1], seen)).1, Err(Error::NoSuchIdentity));
+        assert_eq!(model.apply_root(replace(KEYS[0], seen)), (seen + 1, Ok(RootReply::Done)));
+        let identity = identities::find(&model.0.rows_mut(), KEYS[0]).unwrap();
+        assert_eq!((identity.generation, identity.salt, identity.enabled), (0, [2; 16], true));
+        assert_eq!(index(&model).1.len(), 4);
+        model.apply(Command::RemoveIdentity { access_key: KEYS[0].into() }).result.unwrap();
+        assert_eq!(index(&model).1, ["user/000000000001/ann"]);
+
+        let writes = Writes { seen: 5, rows: [].into() };
+        let command = RootCommand::ReplaceSecret { access_key: "a".into(), salt: [7; 16], enabled: Some(false), writes };
+        assert_eq!(command.encode(), [&[1u8, 127, 9, 1, b'a'][..], &[7; 16], &[1, 0, 5, 0]].concat());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use protocol::wire;
 
 const ROW: &[u8] = b"rights";
 /// The tables of the directory that decide who may do what.
-const TABLES: [&str; 15] = [
+const TABLES: [&str; 16] = [
     "account",
     "account-policy",
     "admin-token",
@@ -19,6 +19,7 @@ const TABLES: [&str; 15] = [
     "imported-secret",
     "key-expiry",
     "key-owner",
+    "key-terms",
     "oidc",
     "oidc-token",
     "operator",

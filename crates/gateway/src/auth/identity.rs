@@ -201,6 +201,9 @@ impl Identities {
         if control.last_directory().is_some_and(|directory| directory.key_expiry(access_key).has_passed(now_ms)) {
             return Err(s3_error!(InvalidAccessKeyId, "The access key has expired."));
         }
+        if caller.is_service_account() {
+            Box::pin(check_service_account(control, &caller, api, now_ms)).await?;
+        }
         control.note_key_use(access_key, KeyUse { at_ms: now_ms, api });
         Ok(caller)
     }
@@ -233,6 +236,20 @@ impl Identities {
         })?;
         found.ok_or_else(|| S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, UNKNOWN))
     }
+}
+
+/// 403 outside S3, and while the key of the parent user is disabled or has expired, whichever API has made it so.
+async fn check_service_account(control: &control::Client, caller: &Caller, api: SignedApi, now_ms: u64) -> S3Result<()> {
+    if !matches!(api, SignedApi::S3) {
+        return Err(s3_error!(AccessDenied, "A service account can only use S3."));
+    }
+    let Principal::User { name, .. } = &caller.principal else { return Ok(()) };
+    let parent = control.identity_even_if_new(name, now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
+    let has_expired = control.last_directory().is_some_and(|directory| directory.key_expiry(name).has_passed(now_ms));
+    if has_expired || !parent.is_some_and(|parent| parent.enabled) {
+        return Err(s3_error!(AccessDenied, "The parent of this service account is disabled, has expired or was removed."));
+    }
+    Ok(())
 }
 
 /// 400 for a session token beside an access key that is not temporary, or beside none.

@@ -128,7 +128,12 @@ impl ConsoleEntry {
             Proof::Role(role) => return self.role_holder(role).await,
         };
         let Some(identity) = self.proved(parent).await? else { return Ok(None) };
-        self.0.gate.identities.caller(identity.access_key(), None, control::SignedApi::S3).await.map(Some)
+        let caller = self.0.gate.identities.caller(identity.access_key(), None, control::SignedApi::S3).await?;
+        // The console shows and changes more than S3 does, and a key's own policy does not govern that.
+        if caller.is_service_account() {
+            return Err(s3s::s3_error!(AccessDenied, "A service account cannot use the console. Log in with the key of its parent."));
+        }
+        Ok(Some(caller))
     }
 
     /// The client's address, and the condition keys that follow from its connection.

@@ -187,9 +187,9 @@ impl Permit {
         if let Holder::Client(client) = &self.holder { Some(client) } else { None }
     }
 
-    /// A root under a session policy does not count: it must not learn what that policy hides.
+    /// A root under the policy of a session or key does not count: it must not learn what that policy hides.
     pub(crate) fn is_root_of(&self, account: AccountId) -> bool {
-        if self.client().and_then(|client| client.caller.session.as_ref()).is_some_and(|session| session.policy.is_some()) {
+        if self.client().is_some_and(|client| client.caller.is_limited()) {
             return false;
         }
         self.client().map_or(self.account() == Some(account), |client| client.caller.is_root_of(account))
@@ -412,8 +412,10 @@ impl Permit {
     }
 
     /// Whoever began an upload may list and abort it, unless that is denied. A session gets only what its policies say.
+    /// So does a limited service account, whose uploads cannot be told from its parent's.
     fn is_open_to_initiator(&self, action: Action, verdict: Verdict) -> bool {
-        let has_a_key = self.client().is_some_and(|client| client.caller.account().is_some() && client.caller.session.is_none());
+        let caller = self.client().map(|client| &client.caller);
+        let has_a_key = caller.is_some_and(|caller| caller.account().is_some() && caller.session.is_none() && !caller.is_limited());
         matches!(action, Action::AbortMultipartUpload | Action::ListMultipartUploadParts) && has_a_key && !verdict.explicitly_denied
     }
 

@@ -2,6 +2,7 @@
 //! that the operator could not compute.
 
 use super::Operator;
+use control::directory::accounts::KeyOwner;
 use control::directory::iam::KeyExpiry;
 use control::{Error, Holder, Identity, KeyDescription, SALT_BYTES};
 use gateway::gate::signing::format_iso;
@@ -124,8 +125,18 @@ impl Operator {
     }
 
     /// Removes an identity for good, and ends its sessions. Its user stays, unless it is named after the key.
+    /// The service accounts of such a user are removed too.
     #[runtime::boxed]
     pub async fn remove_identity(&self, access_key: &str, deadline: Instant) -> Result<(), Error> {
+        let directory = self.control.directory_now(deadline).await?;
+        let parent = directory.get::<KeyOwner>(access_key).filter(|owner| owner.user.as_deref() == Some(access_key));
+        // They go first, because the user ends only with the last of its keys.
+        for service_account in parent.map(|parent| directory.service_accounts_of(&parent)).unwrap_or_default() {
+            match self.control.remove_identity(&service_account, deadline).await {
+                Ok(()) | Err(Error::NoSuchIdentity) => {}
+                Err(error) => return Err(error),
+            }
+        }
         self.control.remove_identity(access_key, deadline).await
     }
 

@@ -3,7 +3,7 @@
 use super::{Error, Operator, RequestedOwner};
 use control::Holder;
 use control::directory::accounts::{KeyOwner, User};
-use control::directory::imported_keys::{ImportedKey, ImportedSecret};
+use control::directory::imported_keys::{ImportedKey, ImportedSecret, KeyDetails};
 use keys::imported_keys;
 use runtime::time::Instant;
 
@@ -37,6 +37,9 @@ impl Operator {
         let account = self.account_id(owner.account.as_deref(), deadline).await?;
         let directory = self.control.directory_now(deadline).await?;
         if let Some(present) = directory.get::<KeyOwner>(&access_key) {
+            if directory.is_service_account(&access_key) {
+                return Err(invalid("it is a service account here: to replace it, run `keepstone access-key remove` first"));
+            }
             return match self.is_imported(&directory, &access_key, &secret_key) && present.account == account {
                 true => Ok(false),
                 false => {
@@ -58,7 +61,36 @@ impl Operator {
             RequestedOwner { policies, .. } => Holder::User { account, name, policies },
         };
         let secret = imported_keys::encrypt(&self.secret_keys, &access_key, &secret_key);
-        self.control.import_key(&ImportedKey { access_key, label, enabled, secret, holder }, deadline).await?;
+        let key = ImportedKey { access_key, label, enabled, secret, holder, details: KeyDetails::default() };
+        // They stopped with the former key of this name, and would work again with this one.
+        let namesake = KeyOwner { account, user: Some(key.access_key.clone()) };
+        let check = |directory: &control::Directory| match directory.service_accounts_of(&namesake).first() {
+            None => Ok(()),
+            Some(left) => Err(control::Error::Refused(format!(
+                "a former key of this name has left a service account: run `keepstone access-key remove {left}` first"
+            ))),
+        };
+        self.control.import_key_if(&key, deadline, check).await?;
         Ok(true)
+    }
+
+    /// Gives a key this secret key, and ends its sessions. Its owner, status and service accounts stay.
+    /// Returns false, and changes nothing, if it has that secret key already.
+    #[runtime::boxed]
+    pub async fn replace_secret(&self, access_key: &str, secret_key: &str, deadline: Instant) -> Result<bool, Error> {
+        let secret = self.encrypt_secret(access_key, secret_key, deadline).await?;
+        let directory = self.control.directory_now(deadline).await?;
+        if self.is_imported(&directory, access_key, secret_key) {
+            return Ok(false);
+        }
+        self.control.update_key(access_key, Some(&secret), None, deadline, |_, _| Ok(())).await?;
+        Ok(true)
+    }
+
+    /// [`Error::Invalid`] if the keys break a rule.
+    pub(super) async fn encrypt_secret(&self, access_key: &str, secret_key: &str, deadline: Instant) -> Result<ImportedSecret, Error> {
+        imported_keys::check(access_key, secret_key).map_err(|rule| Error::Invalid(rule.to_owned()))?;
+        self.check_store_secret(deadline).await?;
+        Ok(imported_keys::encrypt(&self.secret_keys, access_key, secret_key))
     }
 }

@@ -108,13 +108,24 @@ impl Operator {
                 .user_caller(account, name)
                 .ok_or_else(|| Error::NotFound(format!("account {account} has no user {name:?}: see `keepstone user list`"))),
             SigningIdentity::Stored(access_key) => {
-                if !self.control.identity_even_if_new(access_key, deadline).await?.ok_or(NoSuchIdentity)?.enabled {
-                    return Err(Error::Invalid("the access key is disabled, so all of its requests are refused".to_owned()));
+                let caller = directory.caller(access_key).ok_or(NoSuchIdentity)?;
+                let mut keys = vec![(access_key, "the access key")];
+                if let Principal::User { name, .. } = &caller.principal
+                    && caller.is_service_account()
+                {
+                    keys.push((name.as_str(), "the key of this service account's parent"));
                 }
-                if directory.key_expiry(access_key).has_passed(wall_ms()) {
-                    return Err(Error::Invalid("the access key has expired, so all of its requests are refused".to_owned()));
+                for (key, subject) in keys {
+                    let state = match self.control.identity_even_if_new(key, deadline).await? {
+                        None if key == access_key => return Err(NoSuchIdentity.into()),
+                        None => "was removed",
+                        Some(identity) if !identity.enabled => "is disabled",
+                        Some(_) if directory.key_expiry(key).has_passed(wall_ms()) => "has expired",
+                        Some(_) => continue,
+                    };
+                    return Err(Error::Invalid(format!("{subject} {state}, so all of its requests are refused")));
                 }
-                Ok(Caller::clone(&*directory.caller(access_key).ok_or(NoSuchIdentity)?))
+                Ok(Caller::clone(&caller))
             }
         }
     }

@@ -3,8 +3,9 @@
 use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step, UNREADABLE};
 use access::AccountId;
 use control::directory::accounts::{KeyOwner, StoredPolicy, User};
-use control::directory::iam::{EntityKind, KeyExpiry};
-use control::directory::imported_keys::{GENERATION, ImportedKey, ImportedSecret};
+use control::directory::iam::EntityKind;
+use control::directory::imported_keys::{GENERATION, ImportedKey, ImportedSecret, KeyDetails};
+use control::directory::key_terms::KeyTerms;
 use control::directory::roles::{Role, SessionMark};
 use control::directory::tenants::{Quota, RateLimit};
 use control::settings::SettingsRow;
@@ -18,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The tables that are taken over, and those that mean something only in their own cluster, as do all that begin with `link-`.
 const KNOWN_TABLES: &str = "account admin-token backup import-source imported-secret incarnation key-mark key-owner lost-secret \
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
-    trust-binding upload-expiry user account-policy group key-description key-expiry profile \
+    trust-binding upload-expiry user account-policy group key-description key-expiry key-terms profile \
     counted-orphans declared-key diverged-replica doubt first-login metadata-copy moving-key operator session-names sign-on sign-out \
     acknowledged-loss clock-readings key-obstacle quota-baseline settings stated";
 
@@ -262,25 +263,29 @@ impl Planner<'_> {
             };
             let Identity { access_key, name: label, enabled, .. } = identity.clone();
             let expiry = saved.directory.key_expiry(&access_key);
+            // Without its terms, a service account would have all the rights of its parent.
+            let mut terms = saved.directory.get::<KeyTerms>(&access_key).as_deref().cloned();
+            if saved.directory.is_service_account(&access_key) && terms.is_none() {
+                self.conflict(what, "it is a service account, and its policy cannot be read");
+                continue;
+            }
+            if terms.is_some() && here.directory.level() < control::feature::SERVICE_ACCOUNTS {
+                self.conflict(what, "it is a service account, which needs cluster level 11");
+                continue;
+            }
+            for part in terms.iter_mut().filter_map(|terms| terms.policy.as_mut()).flat_map(|policy| &mut policy.parts) {
+                *part = self.translation.policy(part);
+            }
             let is_same = own.get(&access_key).map(|present| {
                 here.directory.get::<KeyOwner>(&access_key).as_deref() == Some(&KeyOwner { account, user: owner.user.clone() })
                     && present.enabled == enabled
                     && here.directory.key_expiry(&access_key) == expiry
+                    && here.directory.get::<KeyTerms>(&access_key).as_deref() == terms.as_ref()
                     && secret_of(&here.directory, self.keys, present).as_ref() == Some(&secret_key)
             });
-            // An interrupted run may have written the expiry, and not yet the key.
-            if is_same.is_none() && here.directory.key_expiry(&access_key) != expiry {
-                let before = here.directory.get::<KeyExpiry>(&access_key);
-                self.steps.push(Step::Row(RowWrite::new(access_key.clone(), expiry, before.as_deref())));
-            }
-            if let Some(description) = saved.directory.get::<KeyDescription>(&access_key)
-                && is_same.is_none()
-                && here.directory.get::<KeyDescription>(&access_key).is_none()
-            {
-                self.steps.push(Step::Row(RowWrite::new(access_key.clone(), KeyDescription::clone(&description), None)));
-            }
+            let details = KeyDetails { description: KeyDescription::of(&saved.directory, &access_key), expiry, terms };
             let secret = imported_keys::encrypt(self.keys, &access_key, &secret_key);
-            self.offer(what, is_same, Step::Key(ImportedKey { access_key, label, enabled, secret, holder }));
+            self.offer(what, is_same, Step::Key(ImportedKey { access_key, label, enabled, secret, holder, details }));
         }
     }
 
