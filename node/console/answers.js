@@ -51,7 +51,8 @@
  * @typedef {{account: string, name: string, keys: number, usage: Maybe<Usage>, quota: Maybe<Quota>}} Account
  * @typedef {{account: string, name: string, policies: string[], keys: string[]}} User
  * @typedef {{access_key: string, name: string, enabled: boolean, account: Maybe<string>, user: Maybe<string>, policies: string[],
- *   expires_ms: Maybe<number>, created_ms: number, description: string, last_used_ms: Maybe<number>, last_use_known: boolean}} Identity
+ *   expires_ms: Maybe<number>, created_ms: number, description: string, last_used_ms: Maybe<number>, last_use_known: boolean,
+ *   service_account: Maybe<string>}} Identity
  * @typedef {{arn: string, account: string, name: string, trust: string, policies: string[], duration_s_max: number,
  *   warning: Maybe<string>}} Role
  * @typedef {{name: string, scope: string, created_ms: number, expires_ms: Maybe<number>}} Token

@@ -44,7 +44,7 @@ export function keys() {
         small(creation(key.created_ms)),
       ),
       `${account} / ${ownerName(key.user)}`,
-      key.user ? policyBadges(key.policies) : badge("warn", "Whole account"),
+      keyRights(key),
       lastUse(key),
       keyActions(key),
     ],
@@ -54,6 +54,14 @@ export function keys() {
 
 /** @param {number} ms 0 for a key from the cluster's first seconds. */
 export const creation = (ms) => (ms ? `Created ${date(ms)}` : "Created with the cluster");
+
+/** @param {Identity} key */
+function keyRights({ user, policies, service_account }) {
+  const isLimited = service_account === "limited";
+  const ofOwner = user ? policyBadges(policies) : !isLimited && badge("warn", "Whole account");
+  if (!service_account) return ofOwner;
+  return div("tight", ofOwner, small(isLimited ? "Service account, limited by a policy of its own" : "Service account"));
+}
 
 /** @param {Identity} key */
 function lastUse({ last_used_ms, last_use_known }) {

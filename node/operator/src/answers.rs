@@ -6,6 +6,7 @@
 use crate::operator::{GroupStatus, IssuedKeys, KeyRights, ListedAccount, ListedProvider, ListedRole, ListedTarget, ListedUser, MapChange};
 use access::{PublicAccessBlock, Resource};
 use consensus::ReplicaPlace;
+use control::directory::key_terms::KeyTerms;
 use control::{Directory, Identity, KeyDescription, LastUses, MapNode, RingKey};
 use protocol::{GroupId, NodeId, ReplicaId};
 use serde::Serialize;
@@ -81,13 +82,19 @@ pub struct AccessKeyRow {
     pub last_used_service: Option<&'static str>,
     /// False if a later use may be missing, because a node did not answer or the cluster is below level 10.
     pub last_use_known: bool,
+    /// Set for a service account, whose parent is `user` or the root: `limited` if it has a policy of its own, otherwise `inherited`.
+    pub service_account: Option<&'static str>,
 }
 
 impl AccessKeyRow {
     /// The same, with its expiry, description and last use. `uses` is `None` below level 10.
     pub fn with_details(self, directory: &Directory, uses: Option<&LastUses>) -> AccessKeyRow {
         let used = uses.and_then(|uses| uses.by_key.get(&self.access_key));
+        let terms = directory.get::<KeyTerms>(&self.access_key);
+        let kind = if terms.as_ref().is_some_and(|terms| terms.policy.is_none()) { "inherited" } else { "limited" };
         AccessKeyRow {
+            name: terms.map_or_else(|| self.name.clone(), |terms| terms.name.clone()),
+            service_account: directory.is_service_account(&self.access_key).then_some(kind),
             description: KeyDescription::of(directory, &self.access_key).text().to_owned(),
             last_used_ms: used.map(|used| used.at_ms),
             last_used_service: used.map(|used| used.api.name()),
@@ -113,6 +120,7 @@ impl AccessKeyRow {
             last_used_ms: None,
             last_used_service: None,
             last_use_known: false,
+            service_account: None,
         }
     }
 }

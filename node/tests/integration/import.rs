@@ -129,18 +129,22 @@ fn the_zip_of_minio_brings_each_key_with_the_rights_that_it_had() {
     site.write("iam.zip", include_bytes!("import/minio-iam.zip"));
     ["identities", "payroll"].into_iter().for_each(|bucket| drop(site.change(Request::bucket("PUT", bucket))));
     site.run("access-key import iam.zip", 1, "give --minio-root rootkey");
-    site.run("access-key import iam.zip --minio-root rootkey", 0, "ann-pub is imported as a user of its own");
+    site.run("access-key import iam.zip --minio-root rootkey", 0, "ann-pub is imported as a limited key of ann");
     let keys = |name: &str| Credentials::new(name, format!("{name}-secret"));
-    for (name, answer) in [("ann", "served"), ("ann-app", "served"), ("root-app", "served"), ("bob-app", "403 InvalidAccessKeyId")] {
+    for (name, answer) in [("ann", "served"), ("ann-app", "served"), ("root-app", "served"), ("bob-app", "403 AccessDenied")] {
         block_on(async { until(&[site.up.client()], &keys(name), answer).await });
     }
     let listing =
         block_on(async { site.up.client().with_credentials(keys("ann-app")).call_whole(&Request::bucket("GET", "payroll")).await });
     assert_eq!(listing.unwrap_err().status(), Some(403));
-    let policy = site.run("policy get keepstone/user/ann-pub/minio", 0, "*/pub/*");
-    assert!(policy.contains("payroll") && !policy.contains(":::*\""), "{policy}");
+    site.run("access-key list", 0, "service account, limited within: group:team");
     site.run("access-key enable bob", 0, "");
+    block_on(async { until(&[site.up.client()], &keys("bob-app"), "served").await });
     site.run("access-key import iam.zip --minio-root rootkey", 1, "user bob is left out: its key exists here with another");
+    site.run("policy detach group:team --user bob", 0, "");
+    block_on(async { until(&[site.up.client()], &keys("bob-app"), "403 AccessDenied").await });
+    site.run("access-key remove ann", 0, "");
+    assert!(!site.run("access-key list", 0, "bob-app").contains("ann-"), "service accounts go with their parent");
 }
 
 /// MinIO 2025-01-20 wrote the zip. Its user `alice` may write, and `nobody` has no policy. Each `key-NAME` is a service account of `alice`,

@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 /// The name of the inline policy that denies a [disabled user](crate::Client::switch_user) everything.
 pub const SUSPENSION: &str = "disabled-by-admin-api";
-const NAME_BYTES_MAX: usize = 64;
+/// The longest name of a service account.
+pub const NAME_BYTES_MAX: usize = 64;
 /// For the original and all parts together. Users make service accounts themselves, and every node holds all rows in memory.
 const POLICY_BYTES_MAX: usize = 24 << 10;
 

@@ -110,15 +110,19 @@ impl KeyProof {
     }
 }
 
+fn refuse_service_account() -> s3s::S3Error {
+    s3s::s3_error!(AccessDenied, "A service account cannot use the console. Log in with the key of its parent.")
+}
+
 impl ConsoleEntry {
-    /// `None` unless this is the key pair of an enabled identity. 503 if that is not known.
+    /// `None` unless this is the key pair of an enabled identity. 403 for a service account, and 503 if that is not known.
     pub async fn log_in(&self, access_key: &str, secret_key: &str) -> S3Result<Option<KeyProof>> {
         let given = self.keys().fingerprint(secret_key);
-        Ok(self
-            .present(access_key)
-            .await?
-            .filter(|(_, parent)| parent.fingerprint.ct_eq(&given).into())
-            .map(|(_, parent)| KeyProof(Proof::Key(parent))))
+        let proved = self.present(access_key).await?.filter(|(_, parent)| parent.fingerprint.ct_eq(&given).into());
+        if proved.is_some() && self.control().last_directory().is_some_and(|directory| directory.is_service_account(access_key)) {
+            return Err(refuse_service_account());
+        }
+        Ok(proved.map(|(_, parent)| KeyProof(Proof::Key(parent))))
     }
 
     /// The holder of the key; `None` once that is rotated, disabled or removed, or its sessions are ended.
@@ -131,7 +135,7 @@ impl ConsoleEntry {
         let caller = self.0.gate.identities.caller(identity.access_key(), None, control::SignedApi::S3).await?;
         // The console shows and changes more than S3 does, and a key's own policy does not govern that.
         if caller.is_service_account() {
-            return Err(s3s::s3_error!(AccessDenied, "A service account cannot use the console. Log in with the key of its parent."));
+            return Err(refuse_service_account());
         }
         Ok(Some(caller))
     }

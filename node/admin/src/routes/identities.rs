@@ -26,6 +26,7 @@ pub(super) const IDENTITY: Fields = &[
     ("last_used_ms?", COUNT),
     ("last_used_service?", Text),
     ("last_use_known?", Flag),
+    ("service_account?", Text),
 ];
 pub(super) const NEW_IDENTITY: Fields = &[
     ("name?", Text),

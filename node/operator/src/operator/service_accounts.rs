@@ -101,6 +101,8 @@ impl Operator {
             let present = directory.get::<KeyTerms>(access_key).ok_or(control::Error::NoSuchIdentity)?;
             let name = change.name.as_ref().unwrap_or(&present.name).clone();
             let terms = KeyTerms { name, policy: change.policy.as_ref().unwrap_or(&present.policy).clone() };
+            let parent = directory.get::<KeyOwner>(access_key).ok_or(control::Error::NoSuchIdentity)?;
+            check_variables(&parent, terms.policy.as_ref())?;
             if terms != *present {
                 edit.put(access_key, &terms);
             }
@@ -164,6 +166,7 @@ impl NewServiceAccount {
         if !has_user || !directory.can_have_service_accounts(&self.parent) {
             return Err(control::Error::NoSuchIdentity);
         }
+        check_variables(&self.parent, self.policy.as_ref())?;
         let is_root_key = SettingsRow::of(directory).root_key.is_some_and(|stored| stored.pair.access_key == access_key);
         if is_root_key || directory.get::<KeyOwner>(access_key).is_some() {
             return Err(control::Error::Refused("the access key is taken".to_owned()));
@@ -185,6 +188,15 @@ impl ListedServiceAccount {
         let expiry = directory.key_expiry(&access_key);
         Some(ListedServiceAccount { access_key, parent, enabled, name, description, policy, expiry })
     }
+}
+
+/// MinIO's root has a user name, and an account's root has none. So a Deny that selects by that name would not apply here.
+fn check_variables(parent: &KeyOwner, policy: Option<&OwnPolicy>) -> Result<(), control::Error> {
+    if parent.user.is_none() && policy.is_some_and(|policy| policy.parts.iter().any(|part| part.contains("aws:username"))) {
+        let why = "the root has no user name here, so the policy of its service account cannot use aws:username: write the name out";
+        return Err(control::Error::Refused(why.to_owned()));
+    }
+    Ok(())
 }
 
 fn random<const BYTES: usize>() -> [u8; BYTES] {

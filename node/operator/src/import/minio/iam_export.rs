@@ -130,7 +130,7 @@ impl PolicyMappings {
 
 /// Whether a service account's `policy` has no id, no version and no list of statements. MinIO takes that for no policy, and until 2024 its
 /// console stored one for every key that was to inherit. An empty list of statements is a policy, which allows nothing.
-fn is_empty_policy(policy: &Value) -> bool {
+pub(super) fn is_empty_policy(policy: &Value) -> bool {
     let is_unset = |(name, value): (&String, &Value)| match name.to_ascii_lowercase().as_str() {
         "id" | "version" => value.is_null() || value == "",
         "statement" => value.is_null(),

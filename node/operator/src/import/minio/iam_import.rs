@@ -5,19 +5,19 @@
 //! - Nothing that exists is changed, so the import can be repeated. What differs from the export is named.
 
 use super::iam_export::{IamExport, MinioUser, ServiceAccount, is_enabled};
+use super::key_policy;
 use super::policy::TranslatedPolicy;
-use super::rule::{AccessRule, allow_nothing, identity_policies};
+use super::rule::{AccessRule, allow_nothing, allow_nothing_together, identity_policies};
 use crate::import::destination::REPLY_TIMEOUT;
-use crate::operator::{Error, ExistingKeys, Operator, RequestedOwner};
-use access::{AccountId, Kind, Policy};
+use crate::operator::{Error, ExistingKeys, NewServiceAccount, Operator, RequestedOwner};
+use access::AccountId;
 use control::directory::accounts::KeyOwner;
-use control::directory::iam::{Attachment, Entity, EntityKind, KeyExpiry, Profile};
+use control::directory::iam::{Attachment, Entity, EntityKind, KeyExpiry};
+use control::directory::key_terms::{self, KeyTerms};
 use control::{Directory, Edit, KeyDescription};
 use runtime::time::now;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-
-const LABEL_BYTES_MAX: usize = 64;
 
 /// What became of one policy, group, user or service account.
 #[derive(Debug)]
@@ -152,7 +152,7 @@ impl IamImport<'_> {
     async fn group(&self, name: &str, enabled: bool) -> Result<ImportedItem, Error> {
         let policies = if enabled { self.export.group_policies.of(name) } else { Vec::new() };
         let ImportedRights { attachments, rules } = self.rights_of(&policies, &[])?;
-        self.create_holder(EntityKind::Group, name, &attachments, &BTreeMap::new()).await?;
+        self.create_holder(EntityKind::Group, name, &attachments).await?;
         let rights = ImportedRights { attachments: [Attachment::Group(name).to_string()].into(), rules };
         let remark = if enabled { "" } else { " without policies, because it is disabled" };
         Ok(ImportedItem { rights, remark: remark.to_owned(), ..ImportedItem::default() })
@@ -162,9 +162,10 @@ impl IamImport<'_> {
         let groups = Vec::from_iter(self.export.groups_of(name).map(|(group, _)| group.as_str()));
         let rights = self.rights_of(&self.export.user_policies.of(name), &groups)?;
         let suspension = self.suspension_of(name);
-        let keys = self.keys(name, &user.secret_key, name, suspension.is_none())?;
-        self.create_holder(EntityKind::User, name, &rights.attachments, &BTreeMap::new()).await?;
-        self.create_key(keys, None).await?;
+        // Before the user is created.
+        self.check_keys(name, &user.secret_key)?;
+        self.create_holder(EntityKind::User, name, &rights.attachments).await?;
+        self.create_key(name, &user.secret_key, suspension.is_none()).await?;
         let has_no_rights = allow_nothing(&rights.rules, name);
         let remark = suspension.unwrap_or_default();
         Ok(ImportedItem { rights, remark, losses: BTreeSet::new(), access_key: Some(name.to_owned()), has_no_rights })
@@ -173,32 +174,36 @@ impl IamImport<'_> {
     async fn service_account(&self, name: &str, account: &ServiceAccount) -> Result<ImportedItem, Error> {
         let parent = account.parent.as_str();
         let inherited = self.rules_of_parent(account)?;
-        // Rights belong to users here, so a key with rights of its own needs a user of its own.
-        let policy = match account.own_policy().map_err(invalid)? {
-            Some(document) => {
-                let session = TranslatedPolicy::new(document, None).map_err(|why| invalid(format!("its policy: {why}")))?;
-                Some(TranslatedPolicy::of_service_account(parent, &inherited, session))
-            }
-            None if self.export.users.contains_key(parent) => None,
-            None => Some(TranslatedPolicy { rules: inherited.clone(), ..TranslatedPolicy::default() }),
+        let own = account.own_policy().map_err(invalid)?.map(key_policy::translate).transpose();
+        let (policy, translated) = own.map_err(|why| invalid(format!("its policy: {why}")))?.unzip();
+        let own_rules = translated.as_ref().map_or(&inherited, |translated| &translated.rules);
+        let has_no_rights = allow_nothing_together(&inherited, own_rules, parent);
+        self.check_keys(name, &account.secret_key)?;
+        // A text that is too long keeps no key out.
+        let one_line = |text: &Option<String>| text.as_deref().unwrap_or_default().replace(char::is_control, " ");
+        let description = Some(one_line(&account.description)).filter(|text| KeyDescription::new(text).is_ok());
+        let omission = if description.is_some() { "" } else { ", without its description" };
+        let new = NewServiceAccount {
+            parent: KeyOwner { account: self.account, user: self.export.users.contains_key(parent).then(|| parent.to_owned()) },
+            access_key: Some(name.to_owned()),
+            secret_key: Some(account.secret_key.clone()),
+            name: Some(one_line(&account.name)).filter(|label| label.len() <= key_terms::NAME_BYTES_MAX).unwrap_or_default(),
+            description: description.unwrap_or_default(),
+            policy,
+            expiry: KeyExpiry { at_ms: account.expiry_ms().map_err(invalid)? },
+            enabled: is_enabled(&account.status),
+            is_by_parent: false,
         };
-        let user = if policy.is_some() { name } else { parent };
-        let has_no_rights = allow_nothing(policy.as_ref().map_or(&inherited, |policy| &policy.rules), user);
-        let suspension = if is_enabled(&account.status) { self.suspension_of(parent) } else { Some(", disabled".to_owned()) };
-        let label = account.name.clone().filter(|label| label.len() <= LABEL_BYTES_MAX).unwrap_or_default();
-        let keys = ExistingKeys { label, ..self.keys(name, &account.secret_key, user, suspension.is_none())? };
-        let expiry_ms = account.expiry_ms().map_err(invalid)?;
-        if let Some(policy) = &policy {
-            let inline = identity_policies("minio", &policy.rules);
-            let attachments = inline.keys().map(|part| Attachment::Inline(part).to_string()).collect();
-            self.create_holder(EntityKind::User, name, &attachments, &inline).await?;
-        }
-        self.create_key(keys, expiry_ms).await?;
-        let is_described = self.describe_key(name, account.description.as_deref().unwrap_or_default()).await?;
-        let omission = if is_described { "" } else { ", without its description" };
-        let owner = if policy.is_some() { "a user of its own".to_owned() } else { format!("a key of {parent}") };
-        let remark = format!(" as {owner}{}{omission}", suspension.unwrap_or_default());
-        let losses = policy.unwrap_or_default().losses;
+        self.create_service_account(name, &account.secret_key, &new).await?;
+        let kind = if new.policy.is_some() { "a limited key" } else { "a key" };
+        let owner = new.parent.user.as_deref().unwrap_or("the root");
+        let state = match (new.enabled, self.suspension_of(parent)) {
+            (false, _) => ", disabled",
+            (true, Some(_)) => ", and works once that user is enabled",
+            (true, None) => "",
+        };
+        let remark = format!(" as {kind} of {owner}{state}{omission}");
+        let losses = translated.unwrap_or_default().losses;
         Ok(ImportedItem { remark, losses, access_key: Some(name.to_owned()), has_no_rights, ..ImportedItem::default() })
     }
 
@@ -209,7 +214,7 @@ impl IamImport<'_> {
             Err(invalid("its rights come from LDAP, OpenID Connect or groups of its own. Import it from a CSV file, with a policy"))
         } else if self.export.users.contains_key(parent) {
             Ok(self.find("user", parent)?.rules.clone())
-        } else if self.minio_root == Some(parent) && access::is_valid_name(parent) {
+        } else if self.minio_root == Some(parent) {
             Ok(vec![AccessRule::allow_all()])
         } else {
             Err(invalid(format!("its parent {parent} is no user in the export. If that is MinIO's root, give --minio-root {parent}")))
@@ -241,85 +246,71 @@ impl IamImport<'_> {
         self.imported.get(&(kind, name.to_owned())).ok_or_else(|| invalid(format!("it needs the {kind} {name}, which is left out")))
     }
 
-    /// Checks a key pair before its user is created.
-    fn keys(&self, access_key: &str, secret_key: &str, user: &str, enabled: bool) -> Result<ExistingKeys, Error> {
+    fn check_keys(&self, access_key: &str, secret_key: &str) -> Result<(), Error> {
         keys::imported_keys::check(access_key, secret_key).map_err(invalid)?;
         if self.node_key == Some(access_key) {
             return Err(invalid("the root key has this access key"));
         }
-        let owner = RequestedOwner { account: Some(self.account.to_string()), root: false, user: Some(user.to_owned()), policies: None };
-        Ok(ExistingKeys { access_key: access_key.to_owned(), secret_key: secret_key.to_owned(), label: String::new(), enabled, owner })
+        Ok(())
     }
 
     /// Creates a user or group in one edit, or finds it with exactly these rights.
-    async fn create_holder(
-        &self,
-        kind: EntityKind,
-        name: &str,
-        attachments: &BTreeSet<String>,
-        inline: &BTreeMap<String, String>,
-    ) -> Result<(), Error> {
+    async fn create_holder(&self, kind: EntityKind, name: &str, attachments: &BTreeSet<String>) -> Result<(), Error> {
         if !access::is_valid_name(name) {
             return Err(invalid("a name has 1 to 64 letters, digits and characters of +=,.@_- here: rename it at MinIO"));
         }
-        if inline.values().map(String::len).sum::<usize>() > Profile::INLINE_BYTES_MAX {
-            return Err(invalid("its policy is too long when combined with its parent's. Import it from a CSV file, with a policy"));
-        }
-        inline.values().try_for_each(|text| Policy::parse(Kind::Identity, text).map(drop)).map_err(invalid)?;
         let holder = Entity::new(self.account, kind, name);
         let attachments = Vec::from_iter(attachments.clone());
         let create = |directory: &Directory, edit: &mut Edit| {
-            if directory.attachments(&holder).as_ref() == Some(&attachments) && directory.profile(&holder).inline == *inline {
+            if directory.attachments(&holder).as_ref() == Some(&attachments) {
                 return Ok(());
             }
             if let Some(present) = directory.entities(self.account, kind).iter().find(|other| other.name.eq_ignore_ascii_case(name)) {
                 let why = format!("the {present} exists here and differs, and stays so. At MinIO it has [{}]", attachments.join(", "));
                 return Err(control::Error::Refused(why));
             }
-            let mut profile = Profile::default();
-            profile.inline.clone_from(inline);
-            edit.set_attachments(directory, &holder, attachments.clone())?;
-            edit.put_unless_default(directory, &holder.profile_row(), &profile);
-            Ok(())
+            edit.set_attachments(directory, &holder, attachments.clone())
         };
         Ok(self.operator.control().edit(now() + REPLY_TIMEOUT, create).await?)
     }
 
-    /// A description that the key has here stays. Returns false if `text` is too long, which keeps no key out.
-    async fn describe_key(&self, access_key: &str, text: &str) -> Result<bool, Error> {
-        if text.is_empty() {
-            return Ok(true);
+    /// Creates the key of the user `name`, or finds it as it would be created.
+    async fn create_key(&self, name: &str, secret_key: &str, enabled: bool) -> Result<(), Error> {
+        let owner = RequestedOwner { account: Some(self.account.to_string()), root: false, user: Some(name.to_owned()), policies: None };
+        let keys = ExistingKeys { access_key: name.to_owned(), secret_key: secret_key.to_owned(), label: String::new(), enabled, owner };
+        if self.operator.import_identity(&keys, now() + REPLY_TIMEOUT).await? {
+            return Ok(());
         }
-        let Ok(description) = KeyDescription::new(&text.replace(char::is_control, " ")) else { return Ok(false) };
-        let control = self.operator.control();
-        let directory = control.directory_now(now() + REPLY_TIMEOUT).await?;
-        if directory.get::<KeyDescription>(access_key).is_none() {
-            control.describe_key(access_key, &description, now() + REPLY_TIMEOUT).await?;
-        }
-        Ok(true)
-    }
-
-    async fn create_key(&self, keys: ExistingKeys, expiry_ms: Option<u64>) -> Result<(), Error> {
-        let control = self.operator.control();
-        let access_key = keys.access_key.as_str();
-        let expiry = KeyExpiry { at_ms: expiry_ms };
-        // An interruption must not leave a working key that never expires.
-        let at_first = ExistingKeys { enabled: keys.enabled && expiry_ms.is_none(), ..keys.clone() };
-        if !self.operator.import_identity(&at_first, now() + REPLY_TIMEOUT).await? {
-            let directory = control.directory_now(now() + REPLY_TIMEOUT).await?;
-            let has_user = directory.get::<KeyOwner>(access_key).is_some_and(|owner| owner.user == keys.owner.user);
-            if !has_user || directory.key_expiry(access_key) != expiry || self.earlier_keys.get(access_key) != Some(&keys.enabled) {
-                return Err(invalid("its key exists here with another user, status or expiry: run `keepstone access-key remove` first"));
-            }
-        } else if expiry_ms.is_some() {
-            let limit = |_: &Directory, edit: &mut Edit| {
-                edit.put(access_key, &expiry);
-                Ok(())
-            };
-            control.edit(now() + REPLY_TIMEOUT, limit).await?;
-            self.operator.set_identity_enabled(access_key, keys.enabled, now() + REPLY_TIMEOUT).await?;
+        let directory = self.operator.control().directory_now(now() + REPLY_TIMEOUT).await?;
+        let owner = KeyOwner { account: self.account, user: keys.owner.user };
+        if !self.is_alike(&directory, name, &owner, enabled, KeyExpiry::default()) {
+            return Err(invalid("its key exists here with another user, status or expiry: run `keepstone access-key remove` first"));
         }
         Ok(())
+    }
+
+    /// Creates a service account, or finds it with exactly these rights.
+    async fn create_service_account(&self, access_key: &str, secret_key: &str, new: &NewServiceAccount) -> Result<(), Error> {
+        let directory = self.operator.control().directory_now(now() + REPLY_TIMEOUT).await?;
+        if directory.get::<KeyOwner>(access_key).is_none() {
+            return self.operator.add_service_account(new, now() + REPLY_TIMEOUT).await.map(drop);
+        }
+        let is_same = directory.get::<KeyTerms>(access_key).is_some_and(|terms| terms.policy == new.policy)
+            && self.operator.is_imported(&directory, access_key, secret_key)
+            && self.is_alike(&directory, access_key, &new.parent, new.enabled, new.expiry);
+        if !is_same {
+            return Err(invalid(
+                "its key exists here and differs, or is from an import by release 0.5.0 or older: run `keepstone access-key remove` first",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether a key that existed before the import has these properties.
+    fn is_alike(&self, directory: &Directory, access_key: &str, owner: &KeyOwner, enabled: bool, expiry: KeyExpiry) -> bool {
+        directory.get::<KeyOwner>(access_key).as_deref() == Some(owner)
+            && directory.key_expiry(access_key) == expiry
+            && self.earlier_keys.get(access_key) == Some(&enabled)
     }
 }
 

@@ -7,6 +7,7 @@ mod conditions;
 mod glob;
 mod iam_export;
 mod iam_import;
+mod key_policy;
 pub(super) mod lifecycle;
 pub(super) mod policy;
 pub(super) mod quota;
@@ -15,6 +16,7 @@ mod zip;
 
 pub use iam_export::IamExport;
 pub use iam_import::IamOutcome;
+pub use key_policy::translate_key_policy;
 
 /// Said once in each import. No listing shows whether an application relies on this.
 pub(super) const LEADING_SLASH_REMARK: &str = "MinIO serves the key /a as a, and this store by default does not. If an application may \

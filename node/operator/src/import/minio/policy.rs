@@ -59,23 +59,6 @@ impl TranslatedPolicy {
         Ok(policy)
     }
 
-    /// What a service account of `user` may do: what both its `parent` and its own `session` policy allow, and neither denies.
-    pub(super) fn of_service_account(user: &str, parent: &[AccessRule], session: TranslatedPolicy) -> TranslatedPolicy {
-        let inherited = Vec::from_iter(parent.iter().filter_map(|rule| rule.of_user(user)));
-        let own = Vec::from_iter(session.rules.iter().filter_map(|rule| rule.of_user(user)));
-        let mut policy = TranslatedPolicy { rules: inherited.iter().chain(&own).filter(|rule| !rule.allows).cloned().collect(), ..session };
-        for one in inherited.iter().filter(|rule| rule.allows) {
-            for other in own.iter().filter(|rule| rule.allows) {
-                match one.intersect(other) {
-                    Some(both) => policy.rules.push(both),
-                    None => _ = policy.losses.insert("one of its Allows cannot be combined with one of its parent's".to_owned()),
-                }
-            }
-        }
-        policy.rules.retain(|rule| !rule.is_void());
-        policy
-    }
-
     /// `None` if it has no statement.
     pub(crate) fn to_bucket_policy(&self) -> Option<String> {
         let mut statements = Vec::from_iter(self.rules.iter().map(AccessRule::to_statement));
@@ -287,21 +270,11 @@ mod tests {
         for (parent, has_none) in [
             (all.clone(), false),
             (Vec::new(), true),
-            (translate("Allow", "s3:*", "other/*", json!({})).rules, true),
             (but("pay/*", json!({})), true),
             (but("pay/a/b/*", json!({})), false),
             (but("pay/*", json!({ "Bool": { "aws:SecureTransport": "false" } })), false),
         ] {
-            let rules = TranslatedPolicy::of_service_account("ann", &parent, own()).rules;
-            assert_eq!(rule::allow_nothing(&rules, "key"), has_none, "{parent:?}");
+            assert_eq!(rule::allow_nothing_together(&parent, &own().rules, "ann"), has_none, "{parent:?}");
         }
-    }
-
-    #[test]
-    fn a_service_account_stays_within_the_folder_of_its_parent() {
-        let parent = translate("Allow", "s3:*", "home/${aws:username}/*", json!({}));
-        let policy = TranslatedPolicy::of_service_account("ann", &parent.rules, translate("Allow", "s3:GetObject", "*.jpg", json!({})));
-        assert_eq!(resources(&policy, Action::GetObject), "home/ann/*.jpg");
-        assert_eq!(resources(&policy, Action::PutObject), "");
     }
 }

@@ -56,34 +56,6 @@ impl AccessRule {
         Some(AccessRule { resources: fill(&self.resources), conditions, ..self.clone() })
     }
 
-    /// An Allow of what both allow. `None` if no single statement can say that. Neither may have variables.
-    pub(super) fn intersect(&self, other: &AccessRule) -> Option<AccessRule> {
-        let mut both = AccessRule { actions: &self.actions & &other.actions, ..self.clone() };
-        match (self.is_negated, other.is_negated) {
-            _ if both.is_void() => {}
-            (false, false) => both.resources = glob::intersect(&self.resources, &other.resources)?,
-            (true, true) => both.resources = &self.resources | &other.resources,
-            (true, false) if other.resources.contains("*") => {}
-            (true, false) if glob::intersect(&self.resources, &other.resources)?.is_empty() => {
-                both = AccessRule { resources: other.resources.clone(), is_negated: false, ..both };
-            }
-            (true, false) => return None,
-            (false, true) => return other.intersect(self),
-        }
-        for (test, values) in &other.conditions {
-            let (operator, _) = test;
-            let common = match self.conditions.get(test).filter(|own| *own != values && !both.is_void()) {
-                None => values.clone(),
-                Some(own) if operator.contains("Not") => own | values,
-                Some(own) if operator == "StringEquals" => own & values,
-                Some(own) if operator == "StringLike" => glob::intersect(own, values)?,
-                Some(_) => return None,
-            };
-            both.conditions.insert(test.clone(), common);
-        }
-        Some(both)
-    }
-
     pub(super) fn to_statement(&self) -> Value {
         let mut statement = json!({ "Effect": if self.allows { "Allow" } else { "Deny" } });
         let others: Actions = actions::all().filter(|action| !self.actions.contains(action)).collect();
@@ -112,6 +84,15 @@ pub(super) fn allow_nothing(rules: &[AccessRule], user: &str) -> bool {
     rules.iter().filter(|rule| rule.allows).all(|rule| {
         let mut resources = rule.resources.iter().map(|resource| if rule.is_negated { "*" } else { resource });
         resources.all(|resource| rule.actions.iter().all(|action| is_denied(action, resource)))
+    })
+}
+
+/// Whether a service account of `user` can do nothing, because its `parent` or its `own` rules allow nothing beside the other's denials.
+/// It does not notice Allows that merely have no request in common.
+pub(super) fn allow_nothing_together(parent: &[AccessRule], own: &[AccessRule], user: &str) -> bool {
+    [(parent, own), (own, parent)].into_iter().any(|(one, other)| {
+        let rules = Vec::from_iter(one.iter().chain(other.iter().filter(|rule| !rule.allows)).cloned());
+        allow_nothing(&rules, user)
     })
 }
 

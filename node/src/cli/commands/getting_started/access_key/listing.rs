@@ -62,6 +62,11 @@ impl Listed for KeyInAccount {
             Some(user) => (user.clone(), key.policies.join(", ")),
             None => ("(root)".to_owned(), "(all rights)".to_owned()),
         };
+        let policies = match key.service_account {
+            Some("limited") => format!("service account, limited within: {policies}"),
+            Some(_) => format!("service account: {policies}"),
+            None => policies,
+        };
         let state = match key.expires_ms {
             _ if !key.enabled => "disabled".to_owned(),
             None => "enabled".to_owned(),

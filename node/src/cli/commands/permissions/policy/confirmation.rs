@@ -8,6 +8,7 @@ use clap::Args;
 use control::Directory;
 use control::directory::backups::BackupCatalog;
 use control::directory::iam::{AccountPolicy, KeyExpiry, UserGroup};
+use control::directory::key_terms::KeyTerms;
 use gateway::gate::signing::format_iso;
 use node_local::units::lasting;
 use node_operator::operator::{BucketPermissions, Operator};
@@ -75,7 +76,7 @@ impl Confirmation {
     }
 }
 
-/// What stands behind the entries `group:NAME` and `account:NAME`, and when keys expire.
+/// What stands behind the entries `group:NAME` and `account:NAME`, when keys expire, and what limits service accounts.
 fn print_of_tenants(directory: &Directory) {
     for (row, group) in directory.all::<UserGroup>() {
         outln!("group {row} with {}", if group.policies.is_empty() { "no policy".to_owned() } else { group.policies.join(", ") });
@@ -85,6 +86,13 @@ fn print_of_tenants(directory: &Directory) {
     }
     for (access_key, expiry) in directory.all::<KeyExpiry>() {
         expiry.at_ms.iter().for_each(|at_ms| outln!("access key {access_key} works until {}", format_iso(*at_ms)));
+    }
+    for (access_key, terms) in directory.all::<KeyTerms>() {
+        match &terms.policy {
+            // A client wrote it, and a terminal shows it.
+            Some(policy) => outln!("service account {access_key} is limited to {}", policy.original.replace(char::is_control, "?")),
+            None => outln!("service account {access_key} has all the rights of its parent in S3"),
+        }
     }
 }
 
