@@ -2,6 +2,7 @@
 
 mod denials;
 mod every_action;
+mod service_accounts;
 
 use super::sessions::{assume, call};
 use super::*;
