@@ -2,7 +2,7 @@
 # base.sh FOLDER SUITE: makes a minimal Debian SUITE in FOLDER/root, in place of a pulled image. FOLDER/pool gets the packages that builds
 # and containers install, as they have no network. Both are kept.
 set -eu
-packages="adduser ca-certificates curl dbus systemd systemd-sysv"
+packages="adduser ca-certificates curl dbus gcc libc6-dev systemd systemd-sysv"
 mkdir -p "$1/pool/partial"
 cd "$1"
 if [ ! -d root ]; then

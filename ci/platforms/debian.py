@@ -44,7 +44,7 @@ def is_logged(machine: str, priority: str, text: str) -> None:
 
 with step("the packages build, and three machines boot"):
     engine.prepare()
-    for name, binary in ("released", engine.RELEASED), ("tested", BINARY):
+    for name, binary in ("released", os.environ["RELEASED"]), ("tested", BINARY):
         Path("packages", name).mkdir(parents=True)
         run(PACKAGING / "debian/build.sh", binary, f"packages/{name}")
     engine.build("machine", "packages", RECIPE)

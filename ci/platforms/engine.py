@@ -10,10 +10,11 @@ from typing import Any
 
 from story import BINARY, PACKAGING, Word, eventually, execute, must, run
 
-RELEASED = os.environ["RELEASED"]
 BASE, NETWORK = "localhost/base", "inner"
 # Where `apt-get` finds packages.
 POOL = f"--volume={os.environ['BASE']}/pool:/var/pool:ro"
+# Only Docker's format has health checks.
+BUILD = "build", "--format=docker", "--pull=never", "--network=none", POOL
 # Podman's default limits can exceed what this process may grant.
 OPEN_FILES = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 # crun refuses machines that have both versions of cgroups.
@@ -60,17 +61,14 @@ def remove_all() -> None:
 
 def build(tag: str, folder: Word, recipe: str, *flags: str) -> None:
     Path("Containerfile").write_text(recipe)
-    # Only Docker's format has health checks.
-    podman(
-        "build", "--format=docker", "--pull=never", "--network=none", POOL, f"--file={Path.cwd()}/Containerfile", "-t", tag, *flags, folder
-    )
+    podman(*BUILD, f"--file={Path.cwd()}/Containerfile", "-t", tag, *flags, folder)
 
 
 def build_images() -> None:
     """`keepstone`, `keepstone:server` and `keepstone:test`, and `keepstone:released` with the binary of the last release."""
     recipe, arguments = (PACKAGING / "Containerfile").read_text(), (f"--build-arg=BASE={BASE}", "--build-arg=BINARY=given")
     Path("given").mkdir()
-    run("strip", "-o", "given/keepstone", RELEASED)
+    run("strip", "-o", "given/keepstone", os.environ["RELEASED"])
     build("keepstone:released", "given", recipe, *arguments)
     run("strip", "-o", "given/keepstone", BINARY)
     build("keepstone", "given", recipe, *arguments)

@@ -9,6 +9,8 @@ use std::process::{Command, ExitCode, Stdio};
 use crate::{last_release, server, tools, workspace};
 
 pub const PLATFORMS: [&str; 8] = ["images", "test_image", "compose", "debian", "chart", "alerts", "btrfs", "zfs"];
+/// The image's compiling stage. It runs only by name, because it is an optimised build from nothing.
+const COMPILED: &str = "compiled";
 /// These run in containers, and get the last release, at which an upgrade begins.
 const IN_CONTAINERS: [&str; 4] = ["images", "test_image", "compose", "debian"];
 /// What containers need: a program or file, and its Debian package.
@@ -49,17 +51,27 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let lock = std::fs::create_dir_all(&folder).and_then(|()| std::fs::File::create(folder.join("lock")));
     let lock = lock.map_err(|error| format!("{}: {error}", folder.display()))?;
     lock.try_lock().map_err(|error| format!("another `cargo ci platforms` seems to run in this checkout: {error}"))?;
-    let chosen =
-        Vec::from_iter(PLATFORMS.into_iter().filter(|name| options.only.is_empty() || options.only.iter().any(|only| only == name)));
+    let is_named = |name: &str| options.only.iter().any(|only| only == name);
+    let mut chosen = Vec::from_iter(PLATFORMS.into_iter().filter(|name| options.only.is_empty() || is_named(name)));
+    let needs_binary = !chosen.is_empty();
+    chosen.extend(is_named(COMPILED).then_some(COMPILED));
     let venv = tools::python_environment(folder.join("venv"), &["boto3", "pyyaml", "testcontainers[minio]==4.16.0"])?;
     chosen.iter().try_for_each(|name| install(name, &folder))?;
-    let binary = options.binary.map_or_else(|| server::build("dist", "keepstone"), Ok)?;
+    let binary = match options.binary {
+        Some(binary) => binary,
+        None if needs_binary => server::build("dist", "keepstone")?,
+        None => folder.join("work").join(COMPILED).join("keepstone"),
+    };
 
     let mut failed = Vec::new();
     for name in &chosen {
         let mut driver = driver(name, &folder, &venv)?;
         if IN_CONTAINERS.contains(name) {
             driver.env("RELEASED", options.released.clone().map_or_else(last_release::released, Ok)?);
+        }
+        if *name == COMPILED {
+            let toolchain = workspace::output(Command::new("rustc").args(["--print", "sysroot"]).current_dir(workspace::root()))?;
+            driver.env("TOOLCHAIN", toolchain).env("CARGO_HOME", cargo_home()?);
         }
         println!("{name}:");
         if !workspace::run(driver.env("BINARY", &binary))?.success() {
@@ -76,8 +88,8 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
     let file = |name: &str| Path::new(name).canonicalize().map_err(|error| format!("{name}: {error}"));
     while let Some(flag) = rest.next() {
         match (flag.as_str(), rest.next()) {
-            ("--only", Some(name)) if PLATFORMS.contains(&name.as_str()) => options.only.push(name.clone()),
-            ("--only", _) => return Err(format!("--only needs one of {}", PLATFORMS.join(", "))),
+            ("--only", Some(name)) if PLATFORMS.contains(&name.as_str()) || name == COMPILED => options.only.push(name.clone()),
+            ("--only", _) => return Err(format!("--only needs one of {}, {COMPILED}", PLATFORMS.join(", "))),
             ("--binary", Some(name)) => options.binary = Some(file(name)?),
             ("--released", Some(name)) => options.released = Some(file(name)?),
             ("--binary" | "--released", None) => return Err(format!("{flag} needs a file")),
@@ -90,7 +102,7 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
 fn install(name: &str, folder: &Path) -> Result<(), String> {
     let conda = |packages: &[&str]| tools::conda_environment(&folder.join(format!("tools-{name}")), packages);
     tools::debian_file("ip", "iproute2")?;
-    if IN_CONTAINERS.contains(&name) {
+    if IN_CONTAINERS.contains(&name) || name == COMPILED {
         ENGINE.into_iter().try_for_each(|(program, package)| tools::debian_file(program, package).map(drop))?;
         let mut make = Command::new(workspace::root().join("ci/platforms/base.sh"));
         workspace::must("making the base image", make.arg(base(name, folder)).arg(suite(name)))?;
@@ -102,6 +114,9 @@ fn install(name: &str, folder: &Path) -> Result<(), String> {
             let mut build = Command::new("sh");
             build.args(["-ec", BUILD_MODULES]).arg(workspace::root().join("ci/platforms/modules")).current_dir(folder);
             workspace::must("building the Testcontainers modules", &mut build)
+        }
+        COMPILED => {
+            workspace::must("fetching the crates", Command::new("cargo").args(["fetch", "--locked"]).current_dir(workspace::root()))
         }
         "compose" => conda(&["docker-compose"]),
         "chart" => conda(&["kubernetes-server", "kubernetes-client", "kubernetes-helm", "etcd", "openssl"]),
@@ -115,9 +130,14 @@ fn install(name: &str, folder: &Path) -> Result<(), String> {
 }
 
 /// The Debian release in the containers of a platform. The images have that of their Containerfile. The package is tried on the oldest
-/// release that it must install on.
+/// release that it must install on, and what is compiled there runs on that release too.
 fn suite(name: &str) -> &'static str {
-    if name == "debian" { "bookworm" } else { "trixie" }
+    if name == "debian" || name == COMPILED { "bookworm" } else { "trixie" }
+}
+
+fn cargo_home() -> Result<PathBuf, String> {
+    let home = std::env::var_os("CARGO_HOME").map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".cargo")));
+    home.ok_or_else(|| "neither CARGO_HOME nor HOME is set".to_owned())
 }
 
 /// Where the base image of a platform is kept.
