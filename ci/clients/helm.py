@@ -26,6 +26,7 @@ import boto3
 import kubernetes_validate
 import yaml
 from botocore.config import Config
+from botocore.exceptions import ClientError
 from cloudcoil.models.prometheus_operator.v1 import ServiceMonitor
 
 from kubernetes_api import Api, Document, of_kind
@@ -37,9 +38,11 @@ CHART = str(PACKAGING / "helm")
 # The oldest and a recent release whose schemas the validator has.
 KUBERNETES = ["1.25", "1.36"]
 BUCKET, DOMAIN = "chart", "s3.example.com"
-ONE_NODE, EXPOSED = (yaml.safe_load(block) for block in documented("yaml", "../operating/kubernetes"))
+ONE_POD, ON_MINIOS_CLAIM, ONE_NODE, EXPOSED = (yaml.safe_load(block) for block in documented("yaml", "../operating/kubernetes"))
 SHAPES: dict[str, Document] = {
     "defaults": {},
+    "one pod": ONE_POD,
+    "one pod on a claim, exposed": ON_MINIOS_CLAIM | EXPOSED | {"nodeSelector": {"a": "b"}, "extraEnv": [{"name": "A", "value": "b"}]},
     "one node": ONE_NODE,
     "exposed": EXPOSED,
     "all other values": {
@@ -75,6 +78,20 @@ REFUSALS: list[tuple[Document, str]] = [
     ({"plainHttp": True, "tlsSecret": "tls"}, "either HTTPS or plain HTTP"),
     ({"holdLevel": 9}, "holdLevel"),
     ({"domains": ['a"b']}, "domains"),
+    (ONE_POD, "cannot change its mode"),
+    ({"buckets": [{"name": "photos"}]}, "only `mode: single`"),
+    ({"root": {"existingSecret": "root"}}, "only `mode: single`"),
+]
+# The same after `ONE_POD`.
+ONE_POD_REFUSALS: list[tuple[Document, str]] = [
+    ({"mode": "cluster"}, "cannot change its mode"),
+    ({"existingClaim": "other"}, "cannot change its volumes"),
+    ({"drives": {"count": 2}}, "cannot change its volumes"),
+    ({"nodesPerZone": 2}, "has one pod"),
+    ({"root": {"accessKey": "admin"}}, "root: give either"),
+    ({"users": [{"name": "app"}]}, "give app either"),
+    ({"buckets": [{"name": "photos"}] * 2}, "listed twice"),
+    ({"buckets": [{"name": "photos", "purge": True}]}, "purge"),
 ]
 
 
@@ -111,19 +128,25 @@ def manifest_is_rendered() -> None:
     must(is_same, "in node/packaging/, run: helm template keepstone helm > kubernetes.yaml")
 
 
-def refuses() -> str:
+def refuses_after(installed: Document, refusals: list[tuple[Document, str]]) -> Api:
     api = Api(Path.cwd())
-    api.apply(install(api, LARGE)[0])
-    for values, reason in REFUSALS:
+    api.apply(install(api, installed)[0])
+    for values, reason in refusals:
         try:
-            install(api, LARGE | values)
+            install(api, installed | values)
         except Failed as error:
             must(reason in str(error), f"{values} is refused for another reason: {error}")
         else:
             must(False, f"{values} is not refused")
+    return api
+
+
+def refuses() -> str:
+    refuses_after(ONE_POD, ONE_POD_REFUSALS)
+    api = refuses_after(LARGE, REFUSALS)
     must("/setup/" not in install(api, LARGE | {"image": "keepstone:next"})[1], "the notes of an upgrade set up a pod again")
     install(api, LARGE | {"nodesPerZone": 1, "removedPods": [f"keepstone-{zone}-1" for zone in "abc"]})
-    return f"{len(REFUSALS)} sets of values"
+    return f"{len(REFUSALS) + len(ONE_POD_REFUSALS)} sets of values"
 
 
 class Release:
@@ -222,10 +245,77 @@ class Release:
         self.serves()
 
 
+class OnePod(Release):
+    """The mode `single`. No operator types a command."""
+
+    def upgrade(self, values: Document) -> None:
+        self.documents = install(self.api, values)[0]
+        self.api.apply(self.documents)
+        self.cluster.apply(self.documents)
+        until("the pod to be ready", self.cluster.pods["keepstone-0"].is_ready)
+
+    def answer(self, access: str, secret: str, call: str) -> str:
+        """`ok`, or the error code of a call for one object."""
+        keys = {"aws_access_key_id": access, "aws_secret_access_key": secret}
+        s3 = boto3.client("s3", endpoint_url=f"http://{self.cluster.pods['keepstone-0'].host}:9000", config=Config(proxies={}), **keys)
+        try:
+            getattr(s3, call)(Bucket="photos", Key="key")
+        except ClientError as error:
+            return str(error.response["Error"]["Code"])
+        return "ok"
+
+    def answers(self, *expected: tuple[str, str, str, str]) -> None:
+        for access, secret, call, code in expected:
+            found = self.answer(access, secret, call)
+            must(found == code, f"{call} of {access} with {secret} gets {found}, not {code}")
+
+    def installs(self) -> None:
+        self.cluster.files["store-root"] = {"rootUser": "admin", "rootPassword": "first-of-root"}
+        self.cluster.files["app-s3"] = {"secretKey": "first-of-app"}
+        self.upgrade(ONE_POD)
+        self.answers(
+            ("app", "first-of-app", "put_object", "ok"),
+            ("viewer", "a-long-secret", "get_object", "ok"),
+            ("viewer", "a-long-secret", "put_object", "AccessDenied"),
+        )
+
+    def follows_changes(self) -> None:
+        self.cluster.files["store-root"]["rootPassword"] = "second-of-root"
+        self.cluster.files["app-s3"]["secretKey"] = "second-of-app"
+        [app, viewer], [policy] = ONE_POD["users"], ONE_POD["policies"]
+        policy = policy | {"document": json.dumps(policy["document"]).replace("GetObject", "PutObject")}
+        users = [app | {"policies": ["bucket:photos:read-only"]}, viewer | {"secretKey": "another-secret"}]
+        self.upgrade(ONE_POD | {"users": users, "policies": [policy]})
+        self.answers(
+            ("admin", "first-of-root", "get_object", "SignatureDoesNotMatch"),
+            ("admin", "second-of-root", "get_object", "ok"),
+            ("app", "first-of-app", "get_object", "SignatureDoesNotMatch"),
+            ("app", "second-of-app", "get_object", "ok"),
+            ("app", "second-of-app", "put_object", "AccessDenied"),
+            ("viewer", "a-long-secret", "put_object", "SignatureDoesNotMatch"),
+            ("viewer", "another-secret", "put_object", "ok"),
+            ("viewer", "another-secret", "get_object", "AccessDenied"),
+        )
+        status = self.cluster.shell("kubectl exec keepstone-0 -- keepstone status || true")
+        must("all is well" in status, status)
+
+    def returns_on_its_claim(self) -> None:
+        """As after an uninstall, which leaves only the claim."""
+        self.api.apply([])
+        self.upgrade({"mode": "single", "existingClaim": "data-keepstone-0", "root": ONE_POD["root"]})
+        self.answers(("app", "second-of-app", "get_object", "ok"))
+
+
 def run_releases() -> None:
     zone = "reads and writes survive the loss of any one zone"
     single, zones, drives = Release("single", is_ipv6=True), Release("zones"), {"drives": ONE_NODE["drives"]}
+    one_pod = OnePod("one-pod", is_ipv6=True)
     stories: dict[Release, list[tuple[Any, ...]]] = {
+        one_pod: [
+            ("one pod: install on IPv6", one_pod.installs),
+            ("one pod: change keys and policies", one_pod.follows_changes),
+            ("one pod: an existing claim", one_pod.returns_on_its_claim),
+        ],
         single: [
             ("one node: found on IPv6", single.deploy, ONE_NODE),
             ("one node: serve", single.serves),

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 Document = dict[str, Any]
 KINDS = {
-    "/api/v1": {"services": "Service", "configmaps": "ConfigMap", "persistentvolumeclaims": "PersistentVolumeClaim"},
+    "/api/v1": {"services": "Service", "configmaps": "ConfigMap", "secrets": "Secret", "persistentvolumeclaims": "PersistentVolumeClaim"},
     "/apis/apps/v1": {"statefulsets": "StatefulSet"},
     "/apis/policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
     "/apis/networking.k8s.io/v1": {"ingresses": "Ingress"},
@@ -54,7 +54,7 @@ class Api:
     def apply(self, documents: list[Document]) -> None:
         self.sets = of_kind(documents, "StatefulSet")
         for pod, one in pods_of(documents).items():
-            for template in one["spec"]["volumeClaimTemplates"]:
+            for template in one["spec"].get("volumeClaimTemplates", []):
                 metadata = {"name": f"{template['metadata']['name']}-{pod}", "labels": one["spec"]["selector"]["matchLabels"]}
                 self.claims[metadata["name"]] = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata}
 

@@ -5,6 +5,7 @@ Run as a program, this file is `kubectl exec` and `kubectl wait` for the pods in
 """
 
 import argparse
+import base64
 import json
 import os
 import shutil
@@ -62,20 +63,22 @@ class Pod:
             ip(f"-n {self.network} {arguments}")
 
     def start(self, stateful_set: Document) -> None:
-        """Returns once the init container runs, or has ended."""
+        """Returns once the init container runs, or has ended, if there is one."""
         spec = stateful_set["spec"]["template"]["spec"]
         group = spec["securityContext"]["fsGroup"]
-        for claim in stateful_set["spec"]["volumeClaimTemplates"]:
-            volume = self.folder / claim["metadata"]["name"]
+        existing = [volume["name"] for volume in spec["volumes"] if "persistentVolumeClaim" in volume]
+        for name in existing + [claim["metadata"]["name"] for claim in stateful_set["spec"].get("volumeClaimTemplates", [])]:
+            volume = self.folder / name
             (volume / "lost+found").mkdir(0o700, parents=True, exist_ok=True)
             # The worst that `fsGroup` does: it opens every file to the group.
             subprocess.run(["chgrp", "-R", str(group), volume], check=True)
             subprocess.run(["chmod", "-R", "g+rwX", volume], check=True)
         for projected in spec["volumes"]:
-            self.project(projected, group)
-        [setup], [node] = spec["initContainers"], spec["containers"]
-        self.launch(setup, group)
-        self.thread = threading.Thread(target=self.supervise, args=(node, group), daemon=True)
+            if projected["name"] not in existing:
+                self.project(projected, group)
+        [node] = spec["containers"]
+        setup = self.launch(spec["initContainers"][0], group) if "initContainers" in spec else None
+        self.thread = threading.Thread(target=self.supervise, args=(setup, node, group), daemon=True)
         self.thread.start()
 
     def project(self, volume: Document, group: int) -> None:
@@ -100,8 +103,7 @@ class Pod:
         for mount in container["volumeMounts"]:
             sandbox += ["--ro-bind" if mount.get("readOnly") else "--bind", str(self.folder / mount["name"]), mount["mountPath"]]
         for variable in container["env"]:
-            is_name = variable.get("valueFrom") == {"fieldRef": {"fieldPath": "metadata.name"}}
-            sandbox += ["--setenv", variable["name"], self.name if is_name else variable["value"]]
+            sandbox += ["--setenv", variable["name"], self.value_of(variable)]
         sandbox += ["--remount-ro", "/", "--chdir", "/data", "setpriv", f"--reuid={USER}", f"--regid={USER}", f"--groups={group}"]
         (self.folder / f"{container['name']}.json").write_text(json.dumps(sandbox))
         with open(self.folder / "log", "ab") as log:
@@ -109,12 +111,18 @@ class Pod:
             self.process = subprocess.Popen(sandbox + command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         return self.process
 
-    def supervise(self, node: Document, group: int) -> None:
-        assert self.process
-        code = self.process.wait()
-        (self.folder / "setup.json").unlink()
-        if code:
-            return
+    def value_of(self, variable: Document) -> str:
+        source = variable.get("valueFrom", {})
+        if secret := source.get("secretKeyRef"):
+            return self.cluster.files[secret["name"]][secret["key"]]
+        return self.name if source == {"fieldRef": {"fieldPath": "metadata.name"}} else variable["value"]
+
+    def supervise(self, setup: subprocess.Popen[bytes] | None, node: Document, group: int) -> None:
+        if setup:
+            code = setup.wait()
+            (self.folder / "setup.json").unlink()
+            if code:
+                return
         process = self.launch(node, group)
         while process.poll() is None:
             if all(self.passes(node, probe) for probe in ("startupProbe", "livenessProbe", "readinessProbe")):
@@ -163,9 +171,17 @@ class Cluster:
         self.folder.mkdir()
 
     def apply(self, documents: list[Document]) -> None:
-        """Start new pods and stop those that are gone. The others stay as they are, as with `OnDelete`."""
+        """Start new pods and stop those that are gone. A pod whose template has changed restarts, except with `OnDelete`."""
         self.files |= {one["metadata"]["name"]: one["data"] for one in of_kind(documents, "ConfigMap")}
-        self.sets = pods_of(documents)
+        for one in of_kind(documents, "Secret"):
+            self.files[one["metadata"]["name"]] = {key: base64.b64decode(value).decode() for key, value in one["data"].items()}
+        former, self.sets = self.sets, pods_of(documents)
+        for name in former.keys() & self.sets.keys():
+            spec, pod = self.sets[name]["spec"], self.pods[name]
+            if spec.get("updateStrategy") != {"type": "OnDelete"} and spec["template"] != former[name]["spec"]["template"]:
+                pod.send(signal.SIGTERM)
+                pod.ended(spec["template"]["spec"]["terminationGracePeriodSeconds"])
+                pod.start(self.sets[name])
         for name in self.pods.keys() - self.sets.keys():
             self.pods.pop(name).send(signal.SIGKILL)
         new = {name: Pod(self, name) for name in self.sets if name not in self.pods}

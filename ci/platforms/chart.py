@@ -106,3 +106,14 @@ with step("the claims outlast the release, and are still guarded"):
     until_pods(0)
     must(get("pvc", "metadata.uid") == claims, "the claims have changed")
     must_say(refused(*INSTALL), "would vanish")
+
+with step("the one pod of the mode single passes Pod Security, and an upgrade replaces it although it was never ready"):
+    must_say(refused(*INSTALL, "--set=mode=single,root.existingSecret=root"), "cannot change its mode")
+    run("kubectl", "delete", "pvc", "--selector=app=keepstone")
+    run(*INSTALL, "--set=mode=single,root.existingSecret=root")
+    until_pods(1)
+    first = get("pods", "metadata.uid")
+    # The same values: only the Secret may have changed.
+    run(*INSTALL, "--reuse-values")
+    eventually(lambda: must(get("pods", "metadata.uid") not in ([], first), "the pod stays"))
+    must_say(refused(*INSTALL, "--reset-values"), "cannot change its mode")

@@ -1,6 +1,7 @@
 """The Debian package under systemd, on three machines that are containers."""
 
 import atexit
+import os
 from pathlib import Path
 
 import engine

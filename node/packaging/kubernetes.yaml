@@ -100,14 +100,14 @@ spec:
     spec:
       nodeSelector:
         topology.kubernetes.io/zone: zone-a
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      # A stop takes up to --stop-delay, --stop-wait (15 s) and 10 s more.
-      terminationGracePeriodSeconds: 60
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: "keepstone"}}}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # A stop takes up to --stop-delay, --stop-wait (15 s) and 10 s more.
+      terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         fsGroup: 10001
@@ -137,7 +137,8 @@ spec:
         - name: node
           # SIGTERM does not wait until the pod has left the Service.
           args: [node, --stop-delay, "10"]
-          env: [{name: KEEPSTONE_CONFIG, value: /data/node.toml}]
+          env:
+            - {name: KEEPSTONE_CONFIG, value: /data/node.toml}
           ports: [{name: s3, containerPort: 9000}, {name: rpc, containerPort: 7100}, {name: metrics, containerPort: 9180}]
           # On the metrics port, which opens without a quorum. Large drives can take long to open.
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
@@ -178,14 +179,14 @@ spec:
     spec:
       nodeSelector:
         topology.kubernetes.io/zone: zone-b
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      # A stop takes up to --stop-delay, --stop-wait (15 s) and 10 s more.
-      terminationGracePeriodSeconds: 60
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: "keepstone"}}}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # A stop takes up to --stop-delay, --stop-wait (15 s) and 10 s more.
+      terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         fsGroup: 10001
@@ -215,7 +216,8 @@ spec:
         - name: node
           # SIGTERM does not wait until the pod has left the Service.
           args: [node, --stop-delay, "10"]
-          env: [{name: KEEPSTONE_CONFIG, value: /data/node.toml}]
+          env:
+            - {name: KEEPSTONE_CONFIG, value: /data/node.toml}
           ports: [{name: s3, containerPort: 9000}, {name: rpc, containerPort: 7100}, {name: metrics, containerPort: 9180}]
           # On the metrics port, which opens without a quorum. Large drives can take long to open.
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
@@ -256,14 +258,14 @@ spec:
     spec:
       nodeSelector:
         topology.kubernetes.io/zone: zone-c
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      # A stop takes up to --stop-delay, --stop-wait (15 s) and 10 s more.
-      terminationGracePeriodSeconds: 60
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: "keepstone"}}}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # A stop takes up to --stop-delay, --stop-wait (15 s) and 10 s more.
+      terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         fsGroup: 10001
@@ -293,7 +295,8 @@ spec:
         - name: node
           # SIGTERM does not wait until the pod has left the Service.
           args: [node, --stop-delay, "10"]
-          env: [{name: KEEPSTONE_CONFIG, value: /data/node.toml}]
+          env:
+            - {name: KEEPSTONE_CONFIG, value: /data/node.toml}
           ports: [{name: s3, containerPort: 9000}, {name: rpc, containerPort: 7100}, {name: metrics, containerPort: 9180}]
           # On the metrics port, which opens without a quorum. Large drives can take long to open.
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}

@@ -1,5 +1,5 @@
 apiVersion: v2
 name: keepstone
-description: An S3-compatible object store, on one node or over three or more zones
+description: An S3-compatible object store, in one pod or over three or more zones
 type: application
 version: 0.5.0

@@ -2,11 +2,16 @@
 # After a change of these defaults or of the templates, render the plain manifest again, in node/packaging/:
 #   helm template keepstone helm > kubernetes.yaml
 
+# `cluster`: you found the store with commands that Helm prints. `single`: one pod that sets itself up, and cannot grow to more.
+# A release cannot change its mode.
+mode: cluster
+
 # The default target of node/packaging/Containerfile, not `server`.
 image: registry.example.com/keepstone:0.5.0
 # Names of Secrets.
 imagePullSecrets: []
 
+# Only for the mode `cluster`, as is `partitions`.
 # One zone with one node, or at least three zones. Each is a StatefulSet. No two pods share a machine.
 zones:
   - {name: a, nodeSelector: {topology.kubernetes.io/zone: zone-a}}
@@ -60,3 +65,28 @@ serviceMonitor:
 resources:
   requests: {cpu: "1", memory: 2Gi}
 tolerations: []
+
+# The rest is only for the mode `single`.
+
+# The root key: either both keys, or a Secret that has them in these two fields.
+root:
+  accessKey: ""
+  secretKey: ""
+  existingSecret: ""
+  accessKeyField: rootUser
+  secretKeyField: rootPassword
+# A volume claim in place of `drives`. It may hold a store, or MinIO's data.
+existingClaim: ""
+# The owner of the files on that claim. With 0, the pod runs as the image's user, 10001.
+runAsUser: 0
+# Each has the keys of a [[bucket]] in docs/operating/apply.md, such as {name: photos, versioning: true}.
+buckets: []
+# Each has a `name` and a `document`, as YAML or as JSON text.
+policies: []
+# Each has a `name`, which is also its access key, and `policies`. Give either its `secretKey`, or an `existingSecret` that has the key in
+# the field `secretKey`, or in the one that `secretKeyField` names.
+users: []
+nodeSelector: {}
+# More variables, in the form of Kubernetes, and more flags for `keepstone server`.
+extraEnv: []
+extraArgs: []

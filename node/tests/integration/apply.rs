@@ -225,6 +225,36 @@ mod slow {
     use super::*;
 
     #[test]
+    fn a_start_enforces_changed_secrets_and_policies_but_undoes_no_remedy() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        let deny = r#"{"Statement": [{"Effect": "Deny", "Action": "s3:DeleteBucket", "Resource": "*"}]}"#;
+        let declared = ["given", "manual"].map(|name| format!("[[policy]]\nname='{name}'\ndocument='{deny}'\n")).concat();
+        let user = "[[key]]\naccess_key='app'\nuser='app'\nsecret_key_variable='APP_SECRET'\n[[user]]\nname='app'";
+        let start = |secret: &str, policies: &str| {
+            fs::write(folder.join("store.toml"), format!("enforce=true\n{declared}{user}\npolicies={policies}")).unwrap();
+            server(folder, "keepstone-data --apply store.toml", &[("APP_SECRET", secret)]).unwrap()
+        };
+        let up = start("the-first-secret", "['full', 'given']");
+        fs::write(folder.join("other.toml"), "[[user]]\nname='app'\npolicies=['manual', 'read-write']").unwrap();
+        assert!(run(folder, "apply other.toml", &[]).0);
+        up.kill();
+
+        let up = start(SECRET, "['read-only']");
+        assert!(is_accepted(&up, "app"), "{}", up.printed);
+        let detached = ["full", "given", "read-write", "manual"].map(|name| up.printed.contains(&format!("detach policy {name} from")));
+        assert_eq!(detached, [true, true, true, false], "{}", up.printed);
+        assert!(run(folder, "access-key rotate app", &[]).0);
+        up.kill();
+
+        let up = start(SECRET, "['read-only']");
+        assert!(!is_accepted(&up, "app") && up.printed.contains("key app: its secret was replaced"), "{}", up.printed);
+        up.kill();
+        let up = start("the-third-secret", "['read-only']");
+        assert!(up.printed.contains("replace the secret of key app"), "{}", up.printed);
+    }
+
+    #[test]
     fn a_later_start_serves_despite_differences_and_revives_no_key() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();

@@ -17,14 +17,22 @@
 {{/*
 The release's volume claims that may hold data, separated by blanks. They outlast `helm uninstall`. Empty without an API server.
 A claim that was never bound holds none, unless it waits for a certain volume or for a copy.
+It takes a list of the root context and a pattern for their names.
 */}}
-{{- define "keepstone.claims" -}}
-  {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}
+{{- define "keepstone.claimsLike" -}}
+  {{- $release := (first .).Release -}}
+  {{- $pattern := last . -}}
+  {{- range (lookup "v1" "PersistentVolumeClaim" $release.Namespace "").items -}}
     {{- $isBlank := and (eq (dig "status" "phase" "" .) "Pending") (not (pick (.spec | default dict) "volumeName" "selector" "dataSource" "dataSourceRef")) -}}
-    {{- if and (not $isBlank) (eq (dig "metadata" "labels" "app" "" .) $.Release.Name) (regexMatch (printf "^data[0-9]*-%s-[a-z0-9]+-[0-9]+$" $.Release.Name) .metadata.name) -}}
+    {{- if and (not $isBlank) (eq (dig "metadata" "labels" "app" "" .) $release.Name) (regexMatch $pattern .metadata.name) -}}
       {{- print .metadata.name " " -}}
     {{- end -}}
   {{- end -}}
+{{- end -}}
+
+{{/* Those of the pods of a cluster. */}}
+{{- define "keepstone.claims" -}}
+  {{- include "keepstone.claimsLike" (list . (printf "^data[0-9]*-%s-[a-z0-9]+-[0-9]+$" .Release.Name)) -}}
 {{- end -}}
 
 {{/* What an existing StatefulSet cannot change, as its annotations. */}}

@@ -1,5 +1,24 @@
 {{- /* Renders nothing. It refuses values that would lose data, or that the cluster would not follow. */ -}}
+{{- if and .Values.plainHttp .Values.tlsSecret -}}
+  {{- fail "plainHttp: the pods serve either HTTPS or plain HTTP. Remove tlsSecret or plainHttp." -}}
+{{- end -}}
+{{- with .Values.ingress -}}
+  {{- if and (not .host) (or .className .tlsSecret .annotations) -}}
+    {{- fail "ingress: there is no Ingress without a host. Set ingress.host." -}}
+  {{- end -}}
+{{- end -}}
+
+{{- if include "keepstone.isSingle" . -}}
+  {{- include "keepstone.singleRefusals" . -}}
+{{- else -}}
 {{- $name := .Release.Name -}}
+{{- if or (include "keepstone.singleClaims" .) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "keepstone/storage" "") -}}
+  {{- fail "mode: a release cannot change its mode, and the volume of its one pod may hold data. Keep `mode: single`, or install under another name." -}}
+{{- end -}}
+{{- $root := pick (.Values.root | default dict) "accessKey" "secretKey" "existingSecret" | values | compact -}}
+{{- range $key, $value := set (pick .Values "existingClaim" "runAsUser" "buckets" "policies" "users" "nodeSelector" "extraEnv" "extraArgs") "root" $root -}}
+  {{- if $value }}{{ fail (printf "%s: only `mode: single` has this value. Set that mode, or leave the value out." $key) }}{{ end -}}
+{{- end -}}
 {{- $zones := list -}}
 {{- range .Values.zones -}}
   {{- if has .name $zones -}}
@@ -15,14 +34,6 @@
 {{- end -}}
 {{- if and (eq (len $zones) 1) (gt (int .Values.nodesPerZone) 1) -}}
   {{- fail "nodesPerZone: several nodes need at least three zones. If your machines have no zones, list three without a nodeSelector: no two pods share a machine." -}}
-{{- end -}}
-{{- if and .Values.plainHttp .Values.tlsSecret -}}
-  {{- fail "plainHttp: the pods serve either HTTPS or plain HTTP. Remove tlsSecret or plainHttp." -}}
-{{- end -}}
-{{- with .Values.ingress -}}
-  {{- if and (not .host) (or .className .tlsSecret .annotations) -}}
-    {{- fail "ingress: there is no Ingress without a host. Set ingress.host." -}}
-  {{- end -}}
 {{- end -}}
 
 {{- $pods := include "keepstone.pods" . | splitList " " -}}
@@ -56,4 +67,5 @@
   {{- if ne (get $present "keepstone/drives") (get $wanted "keepstone/drives") -}}
     {{- fail (printf "drives: the pods of %s have %s, and a StatefulSet cannot change its volumes. Keep the former values, and delete no volume claim. For more space, raise nodesPerZone or expand the claims." $set (get $present "keepstone/drives")) -}}
   {{- end -}}
+{{- end -}}
 {{- end -}}

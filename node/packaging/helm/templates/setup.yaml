@@ -1,3 +1,4 @@
+{{- if not (include "keepstone.isSingle" .) -}}
 {{- $name := .Release.Name -}}
 {{- $machine := printf `--zone "$ZONE" --address "$POD.%s-nodes:7100" --listen "$any:9000" --rpc-listen "$any:7100" --metrics "$any:9180"` $name -}}
 {{- range include "keepstone.volumes" . | splitList " " -}}
@@ -9,8 +10,7 @@ kind: ConfigMap
 metadata: {name: {{ $name }}-setup}
 data:
   interfaces: |
-    # A pod with a global IPv6 address listens on both families.
-    if grep -Eqs '^([0-9a-f]+ ){3}00 ' /proc/net/if_inet6; then any='[::]'; else any=; fi
+    {{- include "keepstone.interfaces" . | nindent 4 }}
   init: |
     #!/bin/sh -e
     . /setup/interfaces
@@ -43,3 +43,4 @@ data:
       sync /data/node.toml.new
       mv /data/node.toml.new /data/node.toml
     fi
+{{- end }}

@@ -21,7 +21,7 @@ const KNOWN_TABLES: &str = "account admin-token backup import-source imported-se
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
     trust-binding upload-expiry user account-policy group key-description key-expiry key-terms profile \
     counted-orphans declared-key diverged-replica doubt first-login metadata-copy moving-key operator session-names sign-on sign-out \
-    acknowledged-loss clock-readings key-obstacle quota-baseline settings stated";
+    acknowledged-loss clock-readings declared-policies declared-secret key-obstacle quota-baseline settings stated";
 
 impl Planner<'_> {
     /// Decides which account here each of the backup's becomes. Fails if a name in `same_accounts` is not in both clusters.

@@ -9,6 +9,7 @@ mod declared_keys;
 mod document;
 mod events;
 mod inputs;
+mod last_declared;
 mod plan;
 mod quota;
 mod settings;

@@ -22,6 +22,8 @@ const TABLES_MAX: usize = 10_000;
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Declaration {
+    /// Declared keys get a changed secret, and declared users lose the policies that they no longer list.
+    pub(super) enforce: bool,
     pub(super) account: Vec<DeclaredAccount>,
     pub(super) policy: Vec<DeclaredPolicy>,
     pub(super) user: Vec<DeclaredUser>,

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 
 /// Keeps an edit well below the size of a Raft command.
 const NOTED_AT_ONCE: usize = 500;
+pub(super) const NOTED_MAX: usize = KeyOwner::ROWS_MAX + 2000;
 
 /// The row's name is the access key.
 #[derive(Serialize, Deserialize)]
@@ -23,7 +24,7 @@ struct DeclaredKeyRow {
 
 impl Row for DeclaredKeyRow {
     const TABLE: &'static str = "declared-key";
-    const ROWS_MAX: usize = KeyOwner::ROWS_MAX + 2000;
+    const ROWS_MAX: usize = NOTED_MAX;
 }
 
 /// Whether the store has had this key while a file declared it.

@@ -10,17 +10,18 @@ mod surplus;
 mod undeclared;
 
 use super::declaration::{Declaration, DeclaredAccount, DeclaredPolicy, DeclaredUser, in_account};
-use super::declared_keys;
 use super::document::is_same;
 use super::events::DeclaredWebhook;
 use super::inputs::require;
+use super::last_declared;
 use super::quota::DeclaredQuota;
 use super::step::{ChosenGateway, Step};
 use crate::cli::commands::permissions::quota;
 use crate::cli::{ANSWER_WAIT, Failure};
 use ::keys::event_target::Target;
-use access::AccountId;
+use access::{AccountId, Policy};
 use control::directory::accounts::User;
+use control::directory::iam::Attachment;
 use control::directory::tenants::Quota;
 use control::settings::SettingsRow;
 use control::{Directory, Identity};
@@ -122,7 +123,7 @@ impl<'a> Plan<'a> {
     pub(super) async fn carry_out(&mut self) -> Result<(), Failure> {
         let taken = self.take_steps().await;
         // Also after a failure: some keys may exist by then.
-        let noted = declared_keys::note(self.operator.control(), &self.declaration.key).await;
+        let noted = last_declared::note(self.operator, self.declaration).await;
         Ok(taken.and(noted)?)
     }
 
@@ -181,7 +182,8 @@ impl<'a> Plan<'a> {
     fn add_user(&mut self, user: &'a DeclaredUser) -> Result<(), Failure> {
         self.check_policies(user)?;
         let subject = user.subject();
-        let Some(present) = self.user(self.owner(user.account.as_deref())?, &user.name) else {
+        let owner = self.owner(user.account.as_deref())?;
+        let (Owner::Present(account), Some(present)) = (owner, self.user(owner, &user.name)) else {
             let policies = if user.policies.is_empty() { "no policy".to_owned() } else { user.policies.join(", ") };
             self.steps.push((format!("create {subject} with {policies}"), Step::CreateUser(user)));
             return Ok(());
@@ -189,7 +191,35 @@ impl<'a> Plan<'a> {
         for name in user.policies.iter().filter(|name| !present.policies.contains(name)) {
             self.steps.push((format!("attach policy {name} to {subject}"), Step::Attach(user, name)));
         }
+        for name in self.withdrawn_policies(user, account, &present.policies) {
+            self.steps.push((format!("detach policy {name} from {subject}"), Step::Detach(user, name)));
+        }
         Ok(())
+    }
+
+    /// The `held` policies that `enforce` detaches. Those with a Deny go only if the file had given them. They come last, so that no
+    /// other policy is in force without them meanwhile.
+    fn withdrawn_policies(&self, user: &DeclaredUser, account: AccountId, held: &[String]) -> Vec<String> {
+        if !self.declaration.enforce {
+            return Vec::new();
+        }
+        let given = last_declared::policies(&self.directory, &User::row_name(account, &user.name));
+        let only_allows = |name: &String| {
+            self.planned_policy_text(name).is_some_and(|text| Policy::parse_with_iam(&text).is_ok_and(|policy| !policy.has_denial()))
+        };
+        let unlisted =
+            held.iter().filter(|name| !user.policies.contains(name) && matches!(Attachment::parse(name), Attachment::Operator(_)));
+        let (mut withdrawn, confining): (Vec<String>, Vec<String>) = unlisted.cloned().partition(only_allows);
+        withdrawn.extend(confining.into_iter().filter(|name| given.contains(name)));
+        withdrawn
+    }
+
+    /// The document that a stored or ready-made policy has once the plan is carried out.
+    fn planned_policy_text(&self, name: &str) -> Option<String> {
+        match self.declaration.policy.iter().find(|policy| policy.name == name) {
+            Some(declared) => Some(declared.document.clone()),
+            None => self.directory.policy_text(name),
+        }
     }
 
     /// Fails unless the user has or can get each of its declared policies.

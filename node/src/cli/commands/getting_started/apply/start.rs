@@ -4,9 +4,10 @@
 //! applies what it can, serves, and reports the rest in its status.
 //!
 //! Always holds: no store serves a bucket that lacks its declared encryption, lock or policy. A start never prunes.
+//! With `enforce`, none serves after it has failed to replace a secret or to change a policy.
 
 use super::declaration::Declaration;
-use super::declared_keys;
+use super::last_declared;
 use super::plan::{Occasion, Plan};
 use super::step::Step;
 use crate::cli::Failure;
@@ -61,7 +62,7 @@ async fn apply(data: &Path, declaration: &Declaration, own_key: &str, is_new: bo
         return Ok(Vec::new());
     }
     let protects = declaration.bucket.iter().any(|bucket| bucket.may_lack_protection(None) || bucket.may_stay_too_public(None));
-    let unplanned = |why: Failure| match is_new || protects {
+    let unplanned = |why: Failure| match is_new || protects || declaration.enforce {
         true => Err(why),
         false => Ok(vec![why.to_string()]),
     };
@@ -98,6 +99,9 @@ async fn carry_out_leniently(mut plan: Plan<'_>, operator: &Operator, declaratio
             let failure = format!("cannot {line}: {why}");
             match step {
                 Step::PutSetting { protects: true, .. } | Step::RemoveSetting { .. } => return Err(failure.into()),
+                // A secret or right that the file has ended would stay valid.
+                Step::ReplaceSecret(_) | Step::Detach(..) => return Err(failure.into()),
+                Step::PutPolicy(_) | Step::Attach(..) if declaration.enforce => return Err(failure.into()),
                 // That policy may be the one that confines a user.
                 Step::PutPolicy(_) | Step::Attach(..) => may_grant = false,
                 _ => {}
@@ -105,7 +109,7 @@ async fn carry_out_leniently(mut plan: Plan<'_>, operator: &Operator, declaratio
             undone.push(failure);
         }
     }
-    undone.extend(declared_keys::note(operator.control(), &declaration.key).await.err());
+    undone.extend(last_declared::note(operator, declaration).await.err());
     Ok(undone)
 }
 
@@ -146,7 +150,7 @@ impl Differences {
             let failure = self.lines.iter().find(|line| line.starts_with(&format!("cannot {step}: ")));
             lines.push(failure.cloned().unwrap_or_else(|| format!("{step}: run `keepstone apply`, or restart")));
         }
-        lines.extend(declared_keys::note(operator.control(), &self.declaration.key).await.err());
+        lines.extend(last_declared::note(&operator, &self.declaration).await.err());
         Ok(lines)
     }
 

@@ -21,6 +21,7 @@ pub(super) enum Step<'a> {
     Detach(&'a DeclaredUser, String),
     CreateKey(&'a DeclaredKey),
     DescribeKey(&'a DeclaredKey, &'a str),
+    ReplaceSecret(&'a DeclaredKey),
     RemoveKey(&'a DeclaredKey),
     DisableKey(String),
     PutWebhook(&'a DeclaredWebhook),
@@ -100,6 +101,7 @@ impl Step<'_> {
                     |_: &Directory, _: &mut Edit| Ok::<_, String>(((), Some(KeyChange::Remove { access_key: key.access_key.clone() })));
                 operator.control().edit_account(id(key.account.as_deref()).await?, now() + ANSWER_WAIT, remove).await??;
             }
+            Step::ReplaceSecret(key) => _ = operator.replace_secret(&key.access_key, &key.secret_key, now() + ANSWER_WAIT).await?,
             Step::DescribeKey(key, text) => operator.describe_identity(&key.access_key, text, now() + ANSWER_WAIT).await?,
             Step::DisableKey(access_key) => _ = operator.set_identity_enabled(access_key, false, now() + ANSWER_WAIT).await?,
             Step::PutWebhook(declared) => {

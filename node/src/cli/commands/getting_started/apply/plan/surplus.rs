@@ -79,7 +79,8 @@ impl<'a> Plan<'a> {
 
     fn add_surplus_policies(&mut self, declared: &'a DeclaredUser, user: &Entity, held: &[String]) {
         let subject = declared.subject();
-        for name in held.iter().filter(|name| !declared.policies.contains(name)) {
+        let withdrawn = self.withdrawn_policies(declared, user.account, held);
+        for name in held.iter().filter(|name| !declared.policies.contains(name) && !withdrawn.contains(name)) {
             let advice = match self.attached_text(user, name).and_then(|text| Policy::parse_with_iam(&text).ok()) {
                 Some(policy) if policy.has_denial() => "it has a Deny, so only `keepstone policy detach` removes it",
                 Some(_) if self.prunes() => {
@@ -96,10 +97,7 @@ impl<'a> Plan<'a> {
     /// The document that an attachment has once the plan is carried out. A group has none.
     fn attached_text(&self, user: &Entity, entry: &str) -> Option<String> {
         match Attachment::parse(entry) {
-            Attachment::Operator(name) => match self.declaration.policy.iter().find(|policy| policy.name == name) {
-                Some(declared) => Some(declared.document.clone()),
-                None => self.directory.policy_text(name),
-            },
+            Attachment::Operator(name) => self.planned_policy_text(name),
             Attachment::Account(name) => {
                 self.directory.get::<AccountPolicy>(&Entity::new(user.account, EntityKind::Policy, name).row())?.text().map(str::to_owned)
             }
