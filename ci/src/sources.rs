@@ -83,7 +83,7 @@ const ALLOWED: &[Excuse] = &[
     ("crates/erasure/src/checksum.rs", "unsafe", "calls code for a processor feature that it has just detected"),
     ("crates/erasure/src/checksum/folding.rs", "unsafe", "takes bytes as vector registers of the same size"),
     ("crates/erasure/src/md5/lanes.rs", "unsafe", "calls code for a detected processor feature, and takes bytes as vector registers"),
-    ("crates/minio-volume/src/folder/real.rs", "files", "it only reads another program's drives, behind the trait `DriveFolder`"),
+    ("crates/minio-volume/src/folder/real.rs", "files", "it reads and frees another program's drives, behind the trait `DriveFolder`"),
     ("jepsen-like/src/scenario/folder.rs", "files", "scenarios are found before a run, not in it"),
     ("jepsen-like/src/plan/mod.rs", "files", "plans are saved and loaded around a run, not in it"),
     ("sim/src/driver/", "processes", "a process for each seed"),

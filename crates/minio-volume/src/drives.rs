@@ -9,12 +9,15 @@ use crate::folder::DriveFolder;
 use crate::message_pack::Unpacker;
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 pub(crate) const SYSTEM_BUCKET: &str = ".minio.sys";
-const FORMAT_PATH: &str = ".minio.sys/format.json";
-const HEALING_PATH: &str = ".minio.sys/buckets/.healing.bin";
-const FILE_BYTES_MAX: usize = 4 << 20;
+pub(crate) const FORMAT_PATH: &str = ".minio.sys/format.json";
+pub(crate) const HEALING_PATH: &str = ".minio.sys/buckets/.healing.bin";
+pub(crate) const FILE_BYTES_MAX: usize = 4 << 20;
+/// The `format` of a drive that MinIO may no longer use.
+pub(crate) const MOVED_FORMAT: &str = "moved-to-keepstone";
 
 /// All folders of a volume.
 pub(crate) struct Drives {
@@ -35,6 +38,8 @@ pub(crate) struct Drive {
     pub folder: Arc<dyn DriveFolder>,
     /// In its set, from 0. An unused drive has 0.
     pub position: usize,
+    /// The faults that were errors of the file system, and may pass.
+    pub read_error_count: AtomicU64,
     report: Mutex<DriveReport>,
 }
 
@@ -78,17 +83,20 @@ struct FormatFile {
 #[derive(Deserialize)]
 struct Membership {
     this: String,
+    /// Only on a moved drive: what `this` was before.
+    #[serde(rename = "formerThis")]
+    former_this: Option<String>,
     sets: Vec<Vec<String>>,
 }
 
 impl Drives {
-    pub(crate) fn open(folders: Vec<Arc<dyn DriveFolder>>) -> Result<Drives, Finding> {
+    pub(crate) fn open(folders: Vec<Arc<dyn DriveFolder>>, takes_moved: bool) -> Result<Drives, Finding> {
         let mut all = Vec::new();
         let mut first: Option<(String, String)> = None;
         let mut pools: BTreeMap<Vec<Vec<String>>, BTreeMap<String, Arc<Drive>>> = BTreeMap::new();
         for folder in folders {
             let name = folder.name();
-            let (deployment, membership) = match read_format(&*folder) {
+            let (deployment, membership) = match read_format(&*folder, takes_moved) {
                 Ok(format) => format,
                 Err(error @ (Error::FsFormat | Error::Moved | Error::UnknownFormat(_))) => return Err(error.at(name)),
                 Err(error) => {
@@ -146,7 +154,7 @@ impl ErasureSet {
 impl Drive {
     fn new(folder: Arc<dyn DriveFolder>, position: usize, state: DriveState) -> Arc<Drive> {
         let report = DriveReport { name: folder.name(), state, fault_count: 0, first_fault: None };
-        Arc::new(Drive { folder, position, report: Mutex::new(report) })
+        Arc::new(Drive { folder, position, read_error_count: AtomicU64::new(0), report: Mutex::new(report) })
     }
 
     pub(crate) fn is_healing(&self) -> bool {
@@ -154,6 +162,7 @@ impl Drive {
     }
 
     pub(crate) fn note_fault(&self, path: &str, error: &Error) {
+        self.read_error_count.fetch_add(u64::from(matches!(error, Error::Io(_))), Ordering::Relaxed);
         let mut report = self.report();
         report.fault_count += 1;
         report.first_fault.get_or_insert_with(|| error.clone().at(path));
@@ -170,15 +179,24 @@ impl Membership {
     }
 }
 
+/// Whether the `format.json` of `folder` can be read, and says that its objects have moved.
+pub(crate) fn has_moved_format(folder: &dyn DriveFolder) -> bool {
+    matches!(read_format(folder, false), Err(Error::Moved))
+}
+
 /// Returns the id of the deployment, and the drive's place in it.
-fn read_format(folder: &dyn DriveFolder) -> Result<(String, Membership), Error> {
+fn read_format(folder: &dyn DriveFolder, takes_moved: bool) -> Result<(String, Membership), Error> {
     const MALFORMED: Error = Error::Damaged("format.json is malformed");
     let text = folder.open(FORMAT_PATH)?.read_whole(FILE_BYTES_MAX)?;
-    let file: FormatFile = serde_json::from_slice(&text).map_err(|_| MALFORMED)?;
+    let mut file: FormatFile = serde_json::from_slice(&text).map_err(|_| MALFORMED)?;
     match file.format.as_str() {
         "xl" | "xl-single" => {}
         "fs" => return Err(Error::FsFormat),
-        "moved-to-keepstone" => return Err(Error::Moved),
+        MOVED_FORMAT if takes_moved => {
+            let xl = file.xl.as_mut().ok_or(MALFORMED)?;
+            xl.this = xl.former_this.take().ok_or(MALFORMED)?;
+        }
+        MOVED_FORMAT => return Err(Error::Moved),
         other => return Err(Error::unknown_format(other)),
     }
     let is_whole = |xl: &Membership| xl.sets.iter().all(|set| !set.is_empty()) && xl.position().is_some();

@@ -5,6 +5,8 @@
 pub enum Error {
     #[error("it cannot be read: {0}")]
     Io(String),
+    #[error("it cannot be changed: {0}")]
+    Unwritable(String),
     #[error("it does not exist")]
     Missing,
     #[error("it is damaged: {0}")]
@@ -71,6 +73,11 @@ pub struct Finding {
 impl Error {
     pub(crate) fn at(self, place: impl Into<String>) -> Finding {
         Finding { place: place.into(), error: self }
+    }
+
+    /// For a write or a removal that has failed.
+    pub fn unwritable(error: std::io::Error) -> Error {
+        Error::Unwritable(error.to_string())
     }
 
     /// Keeps only the start of `name`, which a drive has supplied.

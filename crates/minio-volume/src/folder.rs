@@ -1,4 +1,4 @@
-//! [`DriveFolder`] is all that the reader asks of a drive. It has no method that writes.
+//! [`DriveFolder`] is all that the reader asks of a drive. It has no method that writes: those are in [`WritableFolder`].
 
 mod real;
 
@@ -19,6 +19,23 @@ pub trait DriveFolder: Send + Sync {
 
     /// Opens a plain file. Fails with [`io::ErrorKind::IsADirectory`] for a folder.
     fn open(&self, path: &str) -> io::Result<Box<dyn DriveFile>>;
+}
+
+/// What it takes to free a drive. No method removes more than one name, or follows a link on the way to it.
+///
+/// A power cut may undo each change until the folder that holds the name is [synced](Self::sync).
+pub trait WritableFolder: DriveFolder {
+    /// Creates or replaces a file. After a power cut it has all former bytes, or all new ones.
+    fn replace(&self, path: &str, bytes: &[u8]) -> io::Result<()>;
+
+    /// Fails for anything but a plain file.
+    fn remove_file(&self, path: &str) -> io::Result<()>;
+
+    /// Fails with [`io::ErrorKind::DirectoryNotEmpty`] if it has entries.
+    fn remove_empty_folder(&self, path: &str) -> io::Result<()>;
+
+    /// Makes the names in the folder `path` durable.
+    fn sync(&self, path: &str) -> io::Result<()>;
 }
 
 /// An open plain file.
@@ -52,7 +69,7 @@ impl dyn DriveFile {
     }
 
     /// Fails if the file has more than `limit` bytes.
-    pub(crate) fn read_whole(&self, limit: usize) -> Result<Vec<u8>, Error> {
+    pub fn read_whole(&self, limit: usize) -> Result<Vec<u8>, Error> {
         let bytes = usize::try_from(self.bytes()).ok().filter(|bytes| *bytes <= limit);
         self.read(0, bytes.ok_or(Error::TooLarge { what: "the length of the file", limit })?)
     }

@@ -10,6 +10,7 @@ use crate::object::ObjectName;
 use crate::settings::{self, BucketSettings, IAM_PREFIX, IamFile};
 use crate::walk::{KeyWalk, PAGE_BYTES_MAX};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use zeroize::Zeroizing;
 
 /// MinIO allows 20 KiB for a policy, and 1,000 rules of a lifecycle.
@@ -20,7 +21,7 @@ const EXPECTED_FOLDERS: [&str; 3] = [SYSTEM_BUCKET, ".keepstone", "lost+found"];
 /// Cheap to clone. All calls block, and any number may run at once.
 #[derive(Clone)]
 pub struct Volume {
-    drives: Arc<Drives>,
+    pub(crate) drives: Arc<Drives>,
     master_key: Option<MasterKey>,
 }
 
@@ -28,7 +29,16 @@ impl Volume {
     /// `folders` are the drives of all pools, in any order. Those without a readable `format.json` count as missing: see [`Self::drives`].
     /// Without `master_key`, only what is encrypted fails.
     pub fn open(folders: Vec<Arc<dyn DriveFolder>>, master_key: Option<MasterKey>) -> Result<Volume, Finding> {
-        let volume = Volume { drives: Arc::new(Drives::open(folders)?), master_key };
+        Volume::on(Drives::open(folders, false)?, master_key)
+    }
+
+    /// As [`Self::open`], but it also takes drives that are [marked as moved](crate::mark_moved). They may lack any key, or half of one.
+    pub fn open_moved(folders: Vec<Arc<dyn DriveFolder>>, master_key: Option<MasterKey>) -> Result<Volume, Finding> {
+        Volume::on(Drives::open(folders, true)?, master_key)
+    }
+
+    fn on(drives: Drives, master_key: Option<MasterKey>) -> Result<Volume, Finding> {
+        let volume = Volume { drives: Arc::new(drives), master_key };
         // No `format.json` names another pool. Without this check, the objects of a forgotten pool would be missing in silence.
         let found = volume.drives.pool_count;
         volume.read_system_file("pool.bin", |bytes| match settings::decode_pool_count(&bytes)? {
@@ -41,6 +51,11 @@ impl Volume {
     /// All folders in the caller's order, with the damage that reads have met so far.
     pub fn drives(&self) -> Vec<DriveReport> {
         self.drives.all.iter().map(|drive| drive.report().clone()).collect()
+    }
+
+    /// How often the file system has failed a read so far. What looked unreadable while this grew may be readable later.
+    pub fn read_error_count(&self) -> u64 {
+        self.drives.all.iter().map(|drive| drive.read_error_count.load(Ordering::Relaxed)).sum()
     }
 
     /// The erasure sets of all pools.

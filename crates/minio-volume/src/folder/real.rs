@@ -1,13 +1,13 @@
 //! [`RealFolder`]: a drive in the file system.
 //!
-//! Always holds: everything is opened read-only, and no path leads outside the folder. Paths are resolved one name at a time from its
-//! descriptor, and no link is followed. The folder itself may be a link, because the operator has named it.
+//! Always holds: no existing file is opened for writing, and no path leads outside the folder. Paths are resolved one name at a time from
+//! its descriptor, and no link is followed. The folder itself may be a link, because the operator has named it.
 
-use super::{DriveFile, DriveFolder, EntryKind};
-use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
+use super::{DriveFile, DriveFolder, EntryKind, WritableFolder};
+use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fstat, fsync, openat, renameat, statat, syncfs, unlinkat};
 use rustix::io::Errno;
 use std::fs::File;
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -46,6 +46,36 @@ impl RealFolder {
             reached = Some(openat(reached.as_ref().unwrap_or(root), name, flags | more, Mode::empty())?);
         }
         Ok(reached.expect("a split has a piece"))
+    }
+
+    /// The open folder that holds `path`, and its name there.
+    fn resolve_parent<'a>(&self, path: &'a str) -> Result<(OwnedFd, &'a str), Errno> {
+        let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
+        if matches!(name, "" | "." | "..") {
+            return Err(Errno::INVAL);
+        }
+        Ok((self.resolve(parent, OFlags::DIRECTORY)?, name))
+    }
+
+    pub(crate) fn belongs_to_root(&self, path: &str) -> bool {
+        self.resolve(path, OFlags::PATH).and_then(fstat).is_ok_and(|found| found.st_uid == 0)
+    }
+
+    /// Gives a folder or a plain file of root to `user`. A file with a second name stays as it is, because that name may lie anywhere.
+    pub(crate) fn give(&self, path: &str, user: u32, group: u32) -> io::Result<()> {
+        // It is judged and changed through one descriptor, so a rename in between cannot lead root to another file.
+        let entry = self.resolve(path, OFlags::PATH)?;
+        let found = fstat(&entry)?;
+        let kind = FileType::from_raw_mode(found.st_mode);
+        if found.st_uid == 0 && (kind == FileType::Directory || (kind == FileType::RegularFile && found.st_nlink == 1)) {
+            let group = (found.st_gid == 0).then(|| Gid::from_raw(group));
+            chownat(&entry, "", Some(Uid::from_raw(user)), group, AtFlags::EMPTY_PATH)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn sync_file_system(&self) -> io::Result<()> {
+        Ok(syncfs(self.resolve("", OFlags::DIRECTORY)?)?)
     }
 }
 
@@ -92,6 +122,44 @@ impl DriveFolder for RealFolder {
             return Err(io::Error::other("it is no plain file"));
         }
         Ok(Box::new(RealFile { file, bytes: found.len() }))
+    }
+}
+
+impl WritableFolder for RealFolder {
+    fn replace(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
+        let (parent, name) = self.resolve_parent(path)?;
+        let draft = format!("{name}.keepstone-draft");
+        // A draft that a crash has left is not opened again: it may have become a link, or have a second name.
+        match unlinkat(&parent, draft.as_str(), AtFlags::empty()) {
+            Ok(()) | Err(Errno::NOENT) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let mut file = File::from(openat(&parent, draft.as_str(), flags, Mode::from_raw_mode(0o644))?);
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        Ok(renameat(&parent, draft.as_str(), &parent, name)?)
+    }
+
+    fn remove_file(&self, path: &str) -> io::Result<()> {
+        let (parent, name) = self.resolve_parent(path)?;
+        if FileType::from_raw_mode(statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode) != FileType::RegularFile {
+            return Err(io::Error::other("it is no plain file"));
+        }
+        Ok(unlinkat(&parent, name, AtFlags::empty())?)
+    }
+
+    fn remove_empty_folder(&self, path: &str) -> io::Result<()> {
+        let (parent, name) = self.resolve_parent(path)?;
+        match unlinkat(&parent, name, AtFlags::REMOVEDIR) {
+            // POSIX allows the first for a folder with entries. The second is a mount point, which must stay as well.
+            Err(Errno::EXIST | Errno::BUSY) => Err(io::ErrorKind::DirectoryNotEmpty.into()),
+            outcome => Ok(outcome?),
+        }
+    }
+
+    fn sync(&self, path: &str) -> io::Result<()> {
+        Ok(fsync(self.resolve(path, OFlags::DIRECTORY)?)?)
     }
 }
 
