@@ -21,31 +21,12 @@ from typing import Any
 # This folder has a file that is named like the package boto3: it is searched last.
 sys.path.append(sys.path.pop(0))
 
-from permission_probes import Keys, Prober, send
+from drawn_policies import RESOURCES, draw_statement
+from permission_probes import PLAIN, Keys, Prober, send
 from stores import ACCESS_KEY, SECRET_KEY, Keepstone, Minio, until
 
 ADMIN, SECRET = "minio/admin/v3", "a-drawn-secret"
 BUCKETS = ["pay", "pay-log"]
-ACTIONS = """* * * * Get* Put* List* Delete* *Object *Version* *Bucket* GetObject GetObject PutObject DeleteObject ListBucket ListBucket
-    GetObjectVersion DeleteObjectVersion ListBucketVersions GetObjectTagging GetObjectVersionTagging PutObjectVersionTagging
-    GetObjectVersionAttributes GetBucketPolicy PutBucketPolicy GetBucketLocation ListAllMyBuckets ListBucketMultipartUploads""".split()
-RESOURCES = """* * */* pay pay/ pay/* pay/* pay* pay? p?y *-log *-log/* pay*/* p*g/* pay/a/* pay/a* */a/* pay/a/k *k pay-log pay-log/*
-    pay/${aws:username}/* pay/${aws:userid}* pay/${jwt:sub}/*""".split()
-CONDITIONS = [
-    *((operator, "s3:prefix", value) for operator in ("StringLike", "StringNotLike") for value in ("a/*", "*", "${aws:username}/*")),
-    *((operator, "aws:SourceIp", value) for operator in ("IpAddress", "NotIpAddress") for value in ("127.0.0.0/8", "10.0.0.0/8")),
-    *((operator, "aws:Referer", value) for operator in ("StringLike", "StringNotLike") for value in ("http://site.test/*", "*")),
-    *((operator, key, "user1*") for operator in ("StringLike", "StringNotLike") for key in ("aws:username", "aws:userid")),
-    *(("Null", key, "true") for key in ("s3:prefix", "aws:Referer", "s3:versionid", "s3:x-amz-server-side-encryption")),
-    ("StringEquals", "s3:prefix", ""),
-    ("ForAllValues:StringNotEquals", "s3:prefix", "a/"),
-    ("NumericNotEquals", "s3:max-keys", "5"),
-    ("StringEquals", "aws:groups", "group0"),
-    ("StringEquals", "s3:ExistingObjectTag/a", "b"),
-    ("Bool", "aws:SecureTransport", "false"),
-    ("DateGreaterThan", "aws:CurrentTime", "2020-01-01T00:00:00Z"),
-]
-PLAIN = re.compile(r"(GET|PUT|DELETE)( +of a version)? +[\w-]+/.*|GET [\w-]+(\?list-type.*)?")
 LIFECYCLE = """<LifecycleConfiguration><Rule><ID>few</ID><Status>Enabled</Status><Filter/><NoncurrentVersionExpiration>
     <NewerNoncurrentVersions>3</NewerNoncurrentVersions></NoncurrentVersionExpiration></Rule><Rule><ID>all</ID><Status>Enabled</Status>
     <Filter><And><Tag><Key>a</Key><Value>b</Value></Tag><ObjectSizeLessThan>9</ObjectSizeLessThan></And></Filter>
@@ -61,24 +42,13 @@ class Move:
         self.faults: list[str] = []
         self.counts = {"allowed by both": 0, "denied by both": 0, "allowed only by MinIO": 0}
 
-    def draw_statement(self, effect: str, resources: list[str]) -> dict[str, Any]:
-        """Never with NotAction, which MinIO 2025-01 takes but cannot export."""
-        draw = self.random
-        actions = ["*"] if effect == "Deny" and draw.random() < 0.03 else [f"s3:{name}" for name in draw.sample(ACTIONS, draw.randint(1, 3))]
-        arns = sorted({f"arn:aws:s3:::{pattern}" for pattern in draw.sample(resources, draw.randint(1, 2))})
-        statement = {"Effect": effect, "Action": sorted(set(actions)), "NotResource" if draw.random() < 0.1 else "Resource": arns}
-        if draw.random() < 0.4:
-            operator, key, value = draw.choice(CONDITIONS)
-            statement["Condition"] = {operator: {key: [value]}}
-        return statement
-
     def put_policy(self, name: str, is_of_bucket: bool = False) -> None:
         """Draws policies until MinIO takes one."""
         target = f"{name}?policy" if is_of_bucket else f"{ADMIN}/add-canned-policy?name={name}"
         resources = [pattern.replace("pay", name) for pattern in RESOURCES] if is_of_bucket else RESOURCES
         effects = self.random.choice(["Allow", "Allow Allow", "Allow Deny", "Allow Allow Deny", "Deny"]).split()
         for _ in range(2000):
-            statements = [self.draw_statement(effect, resources) for effect in effects]
+            statements = [draw_statement(self.random, effect, resources) for effect in effects]
             if effects == ["Deny"]:
                 statements.append({"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]})
             if is_of_bucket:

@@ -84,6 +84,7 @@ class Store:
     address: str
     folder: Path
     client: Minio
+    pid: int
 
     def seed(self, bucket: str) -> None:
         """Makes a bucket with three objects. If its name begins with `locked`, it has Object Lock, and two versions of `kept.csv`."""
@@ -98,13 +99,13 @@ class Store:
         self.client.put_object(bucket, "kept.csv", io.BytesIO(PEOPLE), len(PEOPLE), "text/csv", headers, tags=tags(keep="yes"))
 
     def old_version(self, bucket: str) -> str:
-        return list(self.client.list_objects(bucket, "kept.csv", include_version=True))[-1].version_id
+        return str(list(self.client.list_objects(bucket, "kept.csv", include_version=True))[-1].version_id)
 
     def contents(self, bucket: str) -> Answer:
         """Every version with its bytes, headers and tags. Two stores may say the same, and do different things."""
         if not self.client.bucket_exists(bucket):
             return Answer(True, None)
-        found = []
+        found: list[tuple[Any, ...]] = []
         for entry in self.client.list_objects(bucket, recursive=True, include_version=True):
             found.append((entry.object_name, entry.is_latest, entry.is_delete_marker))
             if not entry.is_delete_marker:
@@ -125,10 +126,11 @@ class Webhook(BaseHTTPRequestHandler):
 
 @contextmanager
 def serving(program: str, folder: Path, is_minio: bool) -> Iterator[Store]:
-    folder.mkdir()
+    """Ends with a kill. A second call with the same folder is a restart."""
+    folder.mkdir(exist_ok=True)
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
-    variables = {"PATH": os.environ["PATH"], "HOME": str(folder), "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+    variables = {"PATH": os.environ["PATH"], "HOME": str(folder), "MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_CALLHOME_ENABLE": "off"}
     variables |= {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY}
     webhook = ThreadingHTTPServer(("127.0.0.1", 0), Webhook)
     threading.Thread(target=webhook.serve_forever, daemon=True).start()
@@ -143,7 +145,7 @@ def serving(program: str, folder: Path, is_minio: bool) -> Iterator[Store]:
             if process.poll() is not None or time.monotonic() > deadline:
                 raise RuntimeError(f"{program} does not start: {(folder / 'log').read_text()}")
             time.sleep(0.2)
-        yield Store(address, folder, Minio(address, access_key=ACCESS_KEY, secret_key=SECRET_KEY, secure=False, http_client=HTTP))
+        yield Store(address, folder, Minio(address, access_key=ACCESS_KEY, secret_key=SECRET_KEY, secure=False, http_client=HTTP), process.pid)
     finally:
         process.kill()
         process.wait()
@@ -152,5 +154,5 @@ def serving(program: str, folder: Path, is_minio: bool) -> Iterator[Store]:
 
 def is_healthy(address: str) -> bool:
     with suppress(urllib3.exceptions.HTTPError):
-        return HTTP.request("GET", f"http://{address}/minio/health/cluster").status == 200
+        return bool(HTTP.request("GET", f"http://{address}/minio/health/cluster").status == 200)
     return False

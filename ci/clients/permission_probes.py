@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from urllib.parse import quote
 
 Keys = tuple[str, str] | None
+# The plain reads, writes, deletions and listings, among the requests as `Prober` names them.
+PLAIN = re.compile(r"(GET|PUT|DELETE)( +of a version)? +[\w-]+/.*|GET [\w-]+(\?list-type.*)?")
 TAGS = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
 VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 LIFECYCLE = "<LifecycleConfiguration><Rule><ID>a</ID><Status>Enabled</Status><Filter><Prefix>old/</Prefix></Filter>"
@@ -18,7 +20,7 @@ SETTINGS = "location versions uploads policy policyStatus acl cors versioning ta
 SETTINGS += " replication website logging requestPayment accelerate"
 
 
-def send(address: str, keys: Keys, method: str, target: str, body: str | bytes = b"", **more: str) -> tuple[int, bytes, str]:
+def send(address: str, keys: Keys, method: str, target: str, body: str | bytes = b"", region: str = "us-east-1", **more: str) -> tuple[int, bytes, str]:
     """The status, body and version id of the answer. `target` is not encoded, and `more` has headers with `_` for `-`."""
     body = body.encode() if isinstance(body, str) else body
     path, _, query = target.partition("?")
@@ -30,7 +32,7 @@ def send(address: str, keys: Keys, method: str, target: str, body: str | bytes =
     if keys:
         stamp, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
         headers = dict(sorted((headers | {"x-amz-date": stamp, "x-amz-content-sha256": digest}).items()))
-        scope, names = f"{stamp[:8]}/us-east-1/s3/aws4_request", ";".join(headers)
+        scope, names = f"{stamp[:8]}/{region}/s3/aws4_request", ";".join(headers)
         request = "\n".join([method, f"/{path}", query, *(f"{name}:{value}" for name, value in headers.items()), "", names, digest])
         signature = f"AWS4{keys[1]}".encode()
         for part in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{stamp}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"]:
@@ -83,7 +85,7 @@ class Prober:
             self.uploads[path] = re.findall("<UploadId>(.*?)<", self.must("POST", f"{path}?uploads")[0].decode())[0]
         bucket, key = spare.split("/", 1)
         named = f"versionId={self.versions[path]}"
-        requests = {}
+        requests: dict[str, tuple[str, str, str, dict[str, str]]] = {}
         for label, version in (("", ""), (" of a version", named)):
             requests |= {f"GET {name}{label}": ("GET", f"{path}?{name}&{version}", "", {}) for name in ("", "tagging", "acl", "retention", "legal-hold")}
             requests[f"GET attributes{label}"] = ("GET", f"{path}?attributes&{version}", "", {"x_amz_object_attributes": "ETag"})

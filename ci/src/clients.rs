@@ -15,7 +15,7 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it. Each core beyond six adds 32 MiB for bodies.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
-pub const CLIENTS: [&str; 32] = [
+pub const CLIENTS: [&str; 34] = [
     "snippets",
     "awscli",
     "awscli-iam",
@@ -39,6 +39,8 @@ pub const CLIENTS: [&str; 32] = [
     "minio-server",
     "minio-judge",
     "minio-move",
+    "minio-admin",
+    "minio-volume",
     "copies",
     "vault",
     "s3fs-fuse",
@@ -95,7 +97,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
         let venv = install(client, &folder)?;
         let schemes = match client {
             // These start servers of their own.
-            "copies" | "helm" | "minio-judge" | "minio-move" | "vault" => &["http"][..],
+            "copies" | "helm" | "minio-admin" | "minio-judge" | "minio-move" | "minio-volume" | "vault" => &["http"][..],
             // Its uploads trust only the system's certificates, which a test must not change.
             "samtools" => &["http"],
             _ => options.schemes,
@@ -212,7 +214,12 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
             return python_environment(folder.join("venv-obstore"), &["obstore"]);
         }
         "minio-server" | "minio-move" => conda_environment(&conda_folder(folder, client), &["minio-server"])?,
-        "minio-judge" => conda_environment(&conda_folder(folder, client), &["minio-server", "minio-client"])?,
+        "minio-admin" | "minio-judge" => conda_environment(&conda_folder(folder, client), &["minio-server", "minio-client"])?,
+        "minio-volume" => {
+            conda_environment(&conda_folder(folder, client), &["minio-server", "minio-client"])?;
+            conda_environment(&conda_folder(folder, "minio-volume-2023"), &["minio-server=2023.08"])?;
+            return python_environment(folder.join("venv-volume"), &["boto3", "msgpack", "xxhash"]);
+        }
         "vault" => conda_environment(&conda_folder(folder, client), &["vault"])?,
         "copies" => {
             ["radosgw", "ceph-mon", "ceph-osd", "faketime"].into_iter().try_for_each(|program| debian(program).map(drop))?;

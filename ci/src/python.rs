@@ -8,7 +8,15 @@ use crate::workspace::{self, Flavour};
 /// From `ci/`.
 const FOLDERS: [&str; 5] = ["book", "hardware", "platforms", "../node/tests/released/make", "../crates/minio-volume/tests/volumes"];
 /// The files of `ci/clients` that have types. They are checked apart, or mypy would take the driver `boto3.py` beside them for the library.
-const CLIENT_FILES: [&str; 3] = ["clients/late-failure.py", "clients/report.py", "clients/samtools.py"];
+const CLIENT_FILES: [&str; 7] = [
+    "clients/admin_calls.py",
+    "clients/drawn_policies.py",
+    "clients/minio-admin.py",
+    "clients/minio-volume.py",
+    "clients/late-failure.py",
+    "clients/report.py",
+    "clients/samtools.py",
+];
 const LINTERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.9"];
 /// boto3 and PyYAML come without types.
 const LINTS: [&str; 3] =

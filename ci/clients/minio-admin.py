@@ -1,0 +1,287 @@
+"""Sends drawn histories of admin calls to the real MinIO and to `keepstone server`, and compares the answers and each key's rights.
+
+Keepstone may never allow more, except that a key lists its own uploads. It may refuse more only where the manual says so.
+Any Python with minio-py can run this file.
+"""
+
+import argparse
+import json
+import os
+import random
+import re
+import signal
+import sys
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+
+from admin_calls import ACCOUNTS, SECRETS, STRICTER, USERS, Call, Json, ask, draw_history
+from drawn_policies import RESOURCES, draw_statement
+from minio.crypto import encrypt
+from minio_pair import ACCESS_KEY, MANUAL, SECRET_KEY, Answer, Store, serving
+from permission_probes import PLAIN, Prober, send
+
+ROOT = (ACCESS_KEY, SECRET_KEY)
+ADMIN = "minio/admin/v3"
+BUCKETS = ["pay", "pay-log"]
+QUICK_PROBES = [("GET", "pay/a/k"), ("GET", "pay-log/a/k"), ("PUT", "pay/user1/new"), ("DELETE", "pay/a/gone"), ("GET", "pay?list-type=2")]
+# Clients branch on these codes.
+CODES = re.compile("XMinioAdmin(NoSuch.*|PolicyChangeAlreadyApplied)|XMinioIAMPolicyInUse|XMinioInvalidIAMCredentials")
+# The manual's words for the requests beyond `PLAIN` that a translated policy may refuse.
+OTHER_REQUESTS = "narrow"
+# And for the policy that an update of a service account leaves alone.
+KEPT_POLICY = "keeps"
+# A gateway may learn of a change a moment after it was acknowledged.
+SETTLING_SECONDS = 5
+RESIDENT_MIB_MAX = 256
+
+
+class Difference(Exception):
+    pass
+
+
+class Pair:
+    """Both servers, and what the judge must remember of their common state."""
+
+    def __init__(self, options: argparse.Namespace, stack: ExitStack, counts: Counter[str]) -> None:
+        self.options = options
+        self.counts = counts
+        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        self.servers = stack.enter_context(ExitStack())
+        self.secrets = {ACCESS_KEY: SECRET_KEY}
+        self.account_policies: dict[str, Json | None] = {}
+        self.start()
+        for prober in self.probers:
+            for bucket in BUCKETS:
+                prober.must("PUT", bucket, x_amz_bucket_object_lock_enabled="true")
+                prober.must("PUT", f"{bucket}/a/k", "1", x_amz_tagging="a=b")
+
+    def start(self) -> None:
+        self.servers.close()
+        self.theirs = self.servers.enter_context(serving(self.options.minio, self.folder / "minio", True))
+        self.ours = self.servers.enter_context(serving(self.options.keepstone, self.folder / "keepstone", False))
+        self.probers = [Prober(store.address, ROOT) for store in (self.theirs, self.ours)]
+
+    def ask(self, store: Store, call: Call) -> Answer:
+        return ask(self.options.mc, store, call, self.secrets.get(call.caller, SECRETS[0]))
+
+    def apply(self, call: Call) -> bool:
+        """Makes the call on both servers. Returns whether rights may have changed."""
+        if call.verb == "restart":
+            self.start()
+            return True
+        if call.verb == "bucket":
+            # MinIO reserves this name. Here the bucket must not catch the later calls.
+            send(self.ours.address, ROOT, "PUT", call.name)
+            return False
+        ours = self.ask(self.ours, call)
+        if not ours.is_success and (case := next((name for name, case in STRICTER.items() if case.covers(call, ours)), None)):
+            # MinIO does not get the call, so that both keep the same state.
+            self.counts[f"refused because {case}"] += 1
+            return not call.is_read
+        theirs = self.ask(self.theirs, call)
+        is_value_compared = theirs.is_success or call.caller == ACCESS_KEY and CODES.fullmatch(theirs.value or "")
+        if theirs.is_success != ours.is_success or is_value_compared and theirs.value != ours.value:
+            raise Difference(f"MinIO: {theirs}; Keepstone: {ours}")
+        self.counts["calls served" if ours.is_success else "calls refused"] += 1
+        if ours.is_success:
+            self.remember(call)
+        # A refused call must change nothing, so it is followed by probes too.
+        return not call.is_read
+
+    def remember(self, call: Call) -> None:
+        if "secret" in call.more:
+            self.secrets[call.name] = call.more["secret"]
+        if call.verb == "account add" or call.verb == "account edit" and "policy" in call.more:
+            self.account_policies[call.name] = call.more.get("policy")
+        elif call.verb in ("account edit", "account enable", "account disable") and (policy := self.account_policies.get(call.name)):
+            # MinIO drops the policy in an update that does not repeat it, and Keepstone must keep it.
+            restored = self.ask(self.theirs, Call("account edit", call.name, {"policy": policy}))
+            assert restored.is_success, restored
+
+    def compare_rights(self, is_thorough: bool) -> None:
+        theirs = rights(self.probers[0], is_thorough)
+        deadline = time.monotonic() + SETTLING_SECONDS
+        while True:
+            ours = rights(self.probers[1], is_thorough)
+            only_ours = [probe for probe in ours if ours[probe] and not theirs.get(probe) and "?uploads" not in probe[2]]
+            only_theirs = [probe for probe in theirs if theirs[probe] and not ours.get(probe) and PLAIN.fullmatch(probe[2])]
+            if not only_ours and not only_theirs:
+                break
+            if time.monotonic() > deadline:
+                raise Difference(f"only Keepstone allows {only_ours[:5]}; only MinIO allows {only_theirs[:5]}")
+            time.sleep(0.5)
+        for probe, is_allowed in theirs.items():
+            is_same = is_allowed == ours.get(probe, False)
+            self.counts[("requests allowed" if is_allowed else "requests denied") if is_same else "other requests that differ"] += 1
+            self.counts["requests allowed to service accounts"] += is_same and is_allowed and probe[0] in ACCOUNTS
+
+
+def rights(prober: Prober, is_thorough: bool) -> dict[tuple[str, str, str], bool]:
+    """By key, secret and request. Every key tries both secrets, because a replaced one must end."""
+    found: dict[tuple[str, str, str], bool] = {}
+    for keys in [(key, secret) for key in USERS + ACCOUNTS for secret in SECRETS]:
+        if re.search(b"InvalidAccessKeyId|SignatureDoesNotMatch", send(prober.address, keys, "GET", "pay/a/k")[1]):
+            continue
+        answers = [(f"{method} {target}", prober.allows(keys, method, target)) for method, target in QUICK_PROBES]
+        if is_thorough:
+            answers += [*prober.of_object(keys, "pay/a/k"), *prober.of_bucket(keys, "pay", ["a/", "user1/"])]
+        found |= {(*keys, request): is_allowed for request, is_allowed in answers}
+    return found
+
+
+def draw_policies(draw: random.Random, minio: Store) -> list[Json]:
+    """Policies that MinIO takes. Half of them have only plain statements, so that enough of them translate without a loss."""
+
+    def plain(effect: str) -> Json:
+        actions = draw.sample(["s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:ListBucket"], draw.randint(1, 3))
+        resources = draw.choice([["*"], ["pay", "pay/*"], ["pay", "pay/a/*"], ["pay", "pay/${aws:username}/*"], ["pay-log", "pay-log/*"]])
+        return {"Effect": effect, "Action": actions, "Resource": [f"arn:aws:s3:::{resource}" for resource in resources]}
+
+    policies: list[Json] = []
+    for _ in range(5000):
+        effects = draw.choice(["Allow", "Allow", "Allow Allow", "Allow Allow Deny", "Deny"]).split()
+        statements = [plain(effect) if len(policies) % 2 else draw_statement(draw, effect, RESOURCES) for effect in effects]
+        if len(policies) == 5:
+            statements.append({"Effect": "Deny", "Action": ["admin:CreateServiceAccount"]})
+        policy = {"Version": "2012-10-17", "Statement": statements}
+        if send(minio.address, ROOT, "PUT", f"{ADMIN}/add-canned-policy?name=trial", json.dumps(policy))[0] == 200:
+            policies.append(policy)
+        if len(policies) == 12:
+            return policies
+    raise RuntimeError("MinIO takes too few policies")
+
+
+def replay(options: argparse.Namespace, history: list[Call]) -> str | None:
+    """The difference at the end of a history, on new servers."""
+    with ExitStack() as stack:
+        pair = Pair(options, stack, Counter())
+        try:
+            for call in history[:-1]:
+                pair.apply(call)
+        except Difference:
+            return None
+        try:
+            pair.apply(history[-1])
+            pair.compare_rights(is_thorough=True)
+        except Difference as difference:
+            return str(difference)
+    return None
+
+
+def shorten(options: argparse.Namespace, history: list[Call], difference: str) -> tuple[list[Call], str]:
+    """Leaves out ever smaller runs of calls while the servers still differ, and the replays last."""
+    replays = options.replays
+    size = len(history) // 2
+    while size and replays:
+        end = len(history) - 1
+        while end > 0 and replays:
+            start = max(end - size, 0)
+            shorter = history[:start] + history[end:]
+            replays -= 1
+            if found := replay(options, shorter):
+                history, difference = shorter, found
+            end = start
+        size //= 2
+    return history, difference
+
+
+def judge_history(options: argparse.Namespace, seed: int, counts: Counter[str]) -> None:
+    draw = random.Random(seed)
+    done: list[Call] = []
+    try:
+        with ExitStack() as stack:
+            pair = Pair(options, stack, counts)
+            for call in draw_history(draw, options.calls, draw_policies(draw, pair.theirs)):
+                done.append(call)
+                if pair.apply(call):
+                    pair.compare_rights(is_thorough=len(done) % 25 == 0)
+            pair.compare_rights(is_thorough=True)
+    except Difference as error:
+        history, difference = shorten(options, done, str(error))
+        print(f"The history of seed {seed}, in {len(history)} of {len(done)} calls:", *history, difference, sep="\n  ", file=sys.stderr)
+        raise Difference(f"after `{history[-1]}`: {difference}") from None
+
+
+def judge_counts(options: argparse.Namespace, counts: Counter[str]) -> str:
+    """Two servers that refuse everything would agree too."""
+    calls = options.calls * options.seeds
+    floors = {"calls served": calls // 3, "calls refused": calls // 10, "requests allowed": calls, "requests denied": calls}
+    floors["requests allowed to service accounts"] = calls // 4
+    assert all(counts[name] >= floor for name, floor in floors.items()), f"{dict(counts)}, but at least {floors} are needed"
+    return ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
+
+
+def judge_manual() -> None:
+    text = " ".join(MANUAL.read_text().split())
+    missing = [words for words in [OTHER_REQUESTS, KEPT_POLICY, *(case.words for case in STRICTER.values())] if words not in text]
+    assert not missing, f"{MANUAL.name} no longer says {missing}"
+
+
+def judge_bucket_named_minio(options: argparse.Namespace) -> None:
+    with tempfile.TemporaryDirectory() as folder, serving(options.keepstone, Path(folder), False) as store:
+        root = Prober(store.address, ROOT)
+        root.must("PUT", "minio")
+        policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::*"]}]}
+        for client in ("mc", "minio-py"):
+            for call in (Call("policy add", client, {"policy": policy}, client=client), Call("policy info", client, client=client)):
+                answer = ask(options.mc, store, call, SECRET_KEY)
+                assert answer.is_success, f"{call}: {answer}"
+        assert b"<Key>" not in root.must("GET", "minio")[0], "an admin call has stored an object"
+        root.must("PUT", f"{ADMIN}/info", "an object")
+        assert root.must("GET", f"{ADMIN}/info")[0] == b"an object", "an S3 request was taken for an admin call"
+
+
+def judge_memory(options: argparse.Namespace) -> str:
+    """Each encrypted body needs 64 MiB for its key, so four at once would pass the limit."""
+    body = encrypt(json.dumps({"status": "enabled", "secretKey": SECRETS[0]}).encode(), SECRET_KEY)
+    calls = [call for number in range(16) for call in [("PUT", f"add-user?accessKey=user{number}", body), ("GET", "list-users", b"")]]
+    with tempfile.TemporaryDirectory() as folder, serving(options.keepstone, Path(folder), False) as store:
+        with ThreadPoolExecutor(len(calls)) as pool:
+            answers = list(pool.map(lambda call: send(store.address, ROOT, call[0], f"{ADMIN}/{call[1]}", call[2], region=""), calls))
+        peak_mib = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{store.pid}/status").read_text())[0]) >> 10
+    failed = [answer for answer in answers if answer[0] != 200]
+    assert not failed, f"{len(failed)} calls failed: {failed[0]}"
+    assert peak_mib < RESIDENT_MIB_MAX, f"{peak_mib} MiB were resident"
+    return f"{len(calls)} calls at once, {peak_mib} MiB resident"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    conda = os.environ.get("KEEPSTONE_CONDA")
+    programs = {"keepstone": os.environ.get("KEEPSTONE_BINARY"), "minio": conda and f"{conda}/bin/minio", "mc": conda and f"{conda}/bin/mc"}
+    for name, default in programs.items():
+        parser.add_argument(f"--{name}", type=os.path.abspath, default=default, required=not default, metavar="PATH")
+    parser.add_argument("--seed", type=int, default=1, help="the first seed")
+    parser.add_argument("--seeds", type=int, default=3, help="how many histories")
+    parser.add_argument("--calls", type=int, default=80, help="drawn calls in each history")
+    parser.add_argument("--replays", type=int, default=40, help="the most runs that may be spent on shortening a history")
+    parser.add_argument("files", nargs="*", help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
+    counts: Counter[str] = Counter()
+    seeds = range(options.seed, options.seed + options.seeds)
+    checks: dict[str, Callable[[], str | None]] = {
+        f"history of seed {seed}": partial(judge_history, options, seed, counts) for seed in seeds
+    }
+    checks["coverage"] = partial(judge_counts, options, counts)
+    checks["manual"] = judge_manual
+    checks["bucket named minio"] = partial(judge_bucket_named_minio, options)
+    checks["encryption within 256 MiB"] = partial(judge_memory, options)
+    has_failed = False
+    for name, check in checks.items():
+        try:
+            print(name, "ok", check() or "", sep="\t", flush=True)
+        except Exception as error:  # noqa: BLE001, since any way of failing is a finding
+            print(name, "FAIL", " ".join(f"{type(error).__name__}: {error}".split())[:900], sep="\t", flush=True)
+            has_failed = True
+    return int(has_failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
