@@ -22,3 +22,6 @@ pub const REPLACED_SECRETS: u32 = LEVEL_11;
 
 /// The rows `audit-target` of the directory. An older node would post none of its audit records to them.
 pub const AUDIT_WEBHOOKS: u32 = LEVEL_11;
+
+/// A copy of an object onto itself keeps its blobs.
+pub const SELF_COPIES: u32 = LEVEL_11;

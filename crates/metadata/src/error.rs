@@ -55,7 +55,7 @@ pub enum Error {
     Unknown(String),
     #[error("busy")]
     Busy,
-    /// The version is not as the command's [`crate::Guard`] or [`crate::Rebind`] says: read it and decide again.
+    /// The version is not as the command's [`crate::Guard`], [`crate::Rebind`] or [`crate::SelfCopy`] says: read it and decide again.
     #[error("the version changed after the permission was decided")]
     Changed,
     /// A retention or a legal hold forbids this.

@@ -12,7 +12,7 @@ pub use client::partitions::{Cover, Partitions, Visit, VisitOutcome};
 pub use client::walks::Walks;
 pub use client::{Client, Wait};
 pub use error::{Error, Reason};
-pub use format::commands::Rebind;
+pub use format::commands::{Rebind, SelfCopy};
 pub use format::completion::CompletedUpload;
 pub use format::extra::{Extra, Guard, Initiator, RankFacts, Replica, Terms, VersionSource};
 pub use format::partition_messages::{PartitionCommand, PartitionQuery, PartitionReply};

@@ -41,6 +41,7 @@ pub(crate) mod recovery_mark;
 pub(crate) mod replica;
 pub mod replication;
 pub(crate) mod rewrap;
+pub(crate) mod self_copy;
 pub mod short;
 pub(crate) mod split;
 pub mod staging;

@@ -188,6 +188,14 @@ impl Client {
         self.call_whole(&Request::object("DELETE", bucket, key)).await.map(|_| ())
     }
 
+    /// CopyObject onto the same key, with the user metadata `copied` in place of all other.
+    pub async fn copy_onto_itself(&self, bucket: &str, key: &str, copied: &str) -> Result<(), Error> {
+        let request = Request::object("PUT", bucket, key);
+        let source = request.path.clone();
+        let request = request.header("x-amz-copy-source", source).header("x-amz-metadata-directive", "REPLACE");
+        self.call_whole(&request.header("x-amz-meta-copied", copied)).await.map(|_| ())
+    }
+
     /// DeleteObjects; returns the keys that failed, with their codes.
     pub async fn delete_objects(&self, bucket: &str, keys: &[String]) -> Result<Vec<(String, String)>, Error> {
         let body = xml::delete_objects(keys, true);

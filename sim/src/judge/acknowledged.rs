@@ -94,7 +94,8 @@ pub(super) fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: 
         let what = format!("{who}, but {held} of {voters} synced logs of group {group} hold its command ({})", written.index);
         found.push(MissingItem::of_the_record(what));
     }
-    if let Some(version) = &written.version {
+    // A copy that kept its body promises no shard anew: faults may have taken some since they were written.
+    if let Some(version) = written.version.as_ref().filter(|_| !written.has_kept_body) {
         // A late answer, such as that to a repeated Complete, may be for a version that was replaced and collected since.
         let is_living = || logs.living().any(|(_, _, living, _)| living.group == group && living.revision == written.revision);
         let (mut version, removed) = (version.clone(), super::removals::removed(logs.root().rows()));

@@ -56,6 +56,12 @@ impl Expiry {
                     self.add(*bucket, key, revision, version, Some(Object::of(record)), known_ms);
                 }
             }
+            Command::CopyOntoItself { bucket, key, copy } if let Some(applied) = accepted::<AppliedWrite>(reply) => {
+                let mut versions = self.versions.get(&(*bucket, key.clone())).into_iter().flatten();
+                let source = versions.find(|one| one.revision == copy.source).and_then(|one| one.object.as_ref());
+                let object = source.map(|source| Object { bytes: source.bytes, tags: copy.tags.clone() });
+                self.add(*bucket, key, applied.revision, applied.version, object, known_ms);
+            }
             Command::SetTags { bucket, key, version, tags } if let Some(tagged) = accepted::<TaggedVersion>(reply) => {
                 let id = canonical(*bucket, version.or(tagged.version));
                 let versions = self.versions.get_mut(&(*bucket, key.clone())).into_iter().flatten();

@@ -188,6 +188,10 @@ impl Rules {
                 self.write(*bucket, key, &mut fence).made(key, applied.revision, applied.version, author, &mut fence);
                 self.name(*bucket, key, &record.body, &mut found);
             }
+            Command::CopyOntoItself { bucket, key, .. } if let Some(applied) = accepted::<AppliedWrite>(reply) => {
+                self.revision = self.revision.max(Some(applied.revision));
+                self.write(*bucket, key, &mut fence).made(key, applied.revision, applied.version, author, &mut fence);
+            }
             Command::Delete { bucket, key, version, .. } if let Some(applied) = accepted::<AppliedWrite>(reply) => {
                 self.revision = self.revision.max(Some(applied.revision));
                 let standing = self.write(*bucket, key, &mut fence);

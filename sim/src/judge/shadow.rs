@@ -49,6 +49,8 @@ pub(super) struct ShadowWrite {
     pub row: Vec<u8>,
     /// At which version of commands the group applied it.
     pub applied_at: u32,
+    /// It took over the blobs of the version that it replaced, and wrote none.
+    pub has_kept_body: bool,
     /// `None`: a delete, of the key or of one version of it.
     pub version: Option<Version>,
 }
@@ -452,7 +454,13 @@ impl ShadowReplica {
             broken.text += &format!(" (group {}, entry {index})", self.group);
             broken
         }));
+        let has_kept_body = matches!(command, Command::CopyOntoItself { .. });
         let (bucket, key, revision, version) = match command {
+            Command::CopyOntoItself { bucket, key, copy } => {
+                let Some(AppliedWrite { revision, .. }) = accepted(reply) else { return };
+                let version = self.kept_version(bucket, &key, copy.source, revision);
+                (bucket, key, revision, version)
+            }
             Command::Put { bucket, key, record, .. } => {
                 let Some(AppliedWrite { revision, .. }) = accepted(reply) else { return };
                 (bucket, key, revision, Some(self.version(&record)))
@@ -479,7 +487,20 @@ impl ShadowReplica {
         // A replica that was deleted and sent again has its former row key. A delete without effect only repeats the last revision.
         let is_replaced = |former: &ShadowWrite| former.row == row && (version.is_some() || former.revision != revision);
         writes.iter_mut().filter(|former| is_replaced(former)).for_each(|former| former.row.clear());
-        writes.push(ShadowWrite { bucket, group: self.group, index, term, revision, row, applied_at, version });
+        writes.push(ShadowWrite { bucket, group: self.group, index, term, revision, row, applied_at, has_kept_body, version });
+    }
+
+    /// The version that a copy onto itself has made at `revision`. It must have the body that `source` had after its last Rebind.
+    fn kept_version(&mut self, bucket: BucketId, key: &str, source: Revision, revision: Revision) -> Option<Version> {
+        let record = made_by(&self.rows, bucket, key, revision).and_then(|(_, version)| version.record());
+        let stored = record.map(|record| self.version(&record));
+        let mut of_source = self.written(key).iter().rev().filter(|one| one.bucket == bucket && one.revision == source);
+        let before = of_source.find_map(|one| one.version.clone());
+        if stored.as_ref().is_none_or(|stored| before.as_ref().is_some_and(|was| was.etag != stored.etag || was.blobs != stored.blobs)) {
+            let text = format!("I1: after a copy onto itself, {key} is {stored:?}, and was {before:?}");
+            self.broken.push(Violation::new("rebind-keeps-the-version", text));
+        }
+        stored
     }
 
     /// Make the swaps in the version that was recorded, and compare it with its rows. An upload is recorded when it completes.

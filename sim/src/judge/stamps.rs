@@ -18,6 +18,9 @@ pub(super) fn judge(command: &Command, reply: &[u8], rows: &MemoryRows) -> Vec<V
         Command::Put { bucket, key, record, .. } => {
             made().filter_map(|write| wrong(rows, *bucket, key, write.revision, record.modified_ms)).collect()
         }
+        Command::CopyOntoItself { bucket, key, copy } => {
+            made().filter_map(|write| wrong(rows, *bucket, key, write.revision, copy.modified_ms)).collect()
+        }
         Command::Delete { bucket, key, version: None, modified_ms, .. } => {
             made().filter(|write| write.marker).filter_map(|write| wrong(rows, *bucket, key, write.revision, *modified_ms)).collect()
         }

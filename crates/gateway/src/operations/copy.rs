@@ -1,16 +1,18 @@
 //! CopyObject and UploadPartCopy. A copy writes new blobs. Each blob has one home, so a copy that shared blobs would lose its data when the
-//! source is deleted.
+//! source is deleted. Only a copy onto itself can keep them: see `self_copy.rs`.
 //!
-//! So a copy can outlast its client's timeout. If its status and headers are known beforehand, it offers an [`EarlyAnswer`]. A CopyObject
-//! can also be continued by its retry: see `copy_jobs.rs`.
+//! Any other copy can outlast its client's timeout. If its status and headers are known beforehand, it offers an [`EarlyAnswer`].
+//! A CopyObject can also be continued by its retry: see `copy_jobs.rs`.
 
+use super::body_origin::BodyOrigin;
 use super::copy_jobs::{CopiedBody, CopyWork};
 use super::multipart::{check_part_number, upload_id};
 use super::object::{CreatedVersion, WriteTerms};
 use super::quota::Growth;
 use super::retries::Call;
 use super::{
-    Operations, REPLY_TIMEOUT, ResolvedVersion, check_key, content_headers, etag, not_implemented, reference, set_checksums, timestamp,
+    Operations, REPLY_TIMEOUT, ResolvedVersion, check_key, content_headers, etag, not_implemented, partition_deadline, parts_of, reference,
+    set_checksums, timestamp,
 };
 use crate::blobs::errors;
 use crate::blobs::orphans::Commit;
@@ -70,8 +72,8 @@ impl Operations {
             Some(other) => return Err(invalid_argument("x-amz-tagging-directive", other, "Unknown tagging directive.")),
         };
         let conditions = conditions::of_write(&headers)?;
-        let (source, ResolvedVersion { record, extra, version: copied, .. }) =
-            self.copy_source(source_bucket, source_key, source_version, new_tags.is_none(), &headers).await?;
+        let (source, resolved) = self.copy_source(source_bucket, source_key, source_version, new_tags.is_none(), &headers).await?;
+        let ResolvedVersion { record, extra, .. } = &resolved;
         if record.bytes > PUT_BYTES_MAX {
             return Err(s3_error!(
                 InvalidRequest,
@@ -108,15 +110,23 @@ impl Operations {
         }
         let content = if replace { content_headers!(input, &headers).into_record()? } else { record.headers.clone() };
         let content = super::website::with_redirect(content, input.website_redirect_location.take())?;
-        let kind = match &input.checksum_algorithm {
-            Some(algorithm) => digest::kind(algorithm)?,
-            None => record.checksum.as_ref().map_or(digest::DEFAULT, |checksum| checksum.kind),
-        };
+        let asked_kind = input.checksum_algorithm.as_ref().map(digest::kind).transpose()?;
+        let kind = asked_kind.or(record.checksum.as_ref().map(|checksum| checksum.kind)).unwrap_or(digest::DEFAULT);
         let bucket = self.bucket(&input.bucket, now() + REPLY_TIMEOUT).await?;
         let bucket = reference(&bucket);
         let home = Home::of(bucket.id, &input.key);
         let weight = metadata::usage::weight::of(&input.key, &content, &tags, &terms.extra);
         self.check_quotas(&input.bucket, &input.key, Growth::Object { bytes: record.bytes, weight }).await?;
+        let copied = told(resolved.version.clone());
+        if source_key == input.key.as_str() && self.may_keep_body(&resolved, bucket.id, &terms.extra, asked_kind) {
+            let kept = Record { headers: content.clone(), tags: tags.clone(), modified_ms: runtime::time::wall_ms(), ..record.clone() };
+            let request = WriteTerms { conditions: conditions.clone(), headers: &headers, terms: terms.clone() };
+            let origin = BodyOrigin::Kept { source: record.revision, deadline: partition_deadline() };
+            if let Some(made) = Box::pin(self.commit_version(&input.bucket, &bucket, &input.key, &kept, request, &origin)).await? {
+                return Ok(self.copy_response(&input, &kept, made, copied, encryption.response_headers).await);
+            }
+            runtime::probe!("copy-onto-itself-fell-back-to-new-blobs");
+        }
         let source_etags = source.object_key.as_ref().map(|key| key.etags.clone()).unwrap_or_default();
         // A copy of one blob is bounded like a PUT, and is not worth a task.
         let call = if record.bytes > self.write.blob_bytes() as u64 {
@@ -141,7 +151,6 @@ impl Operations {
         if let Some(call) = call {
             work = self.copy_jobs.join(call, work);
         }
-        let copied = told(copied);
         // SDKs take any error in the body of a 200 for a 500, so a 412 needs its status.
         if conditions == Preconditions::default() {
             let head = early_headers(&encryption.response_headers, copied.as_deref());
@@ -175,23 +184,34 @@ impl Operations {
         let made = self
             .put(&input.bucket, &bucket, &input.key, &copy, WriteTerms { conditions, headers: &headers, terms }, &stored.commit)
             .await?;
+        Ok(self.copy_response(&input, &copy, made, copied, encryption.response_headers).await)
+    }
+
+    /// The answer to a CopyObject that has `made` a version of `copy`, from the version `copied`.
+    async fn copy_response(
+        &self,
+        input: &CopyObjectInput,
+        copy: &Record,
+        made: CreatedVersion,
+        copied: Option<String>,
+        mut response_headers: HeaderMap,
+    ) -> S3Response<CopyObjectOutput> {
         let mut result = CopyObjectResult {
             e_tag: Some(etag(&copy.etag)),
             last_modified: Some(timestamp(self.time_of(&input.bucket, &input.key, &made).await.unwrap_or(copy.modified_ms))),
             ..CopyObjectResult::default()
         };
-        result.checksum_type = set_checksums!(result, digest::show(copy.checksum.as_ref(), 1));
+        result.checksum_type = set_checksums!(result, digest::show(copy.checksum.as_ref(), parts_of(copy)));
         let output = CopyObjectOutput {
             copy_object_result: Some(result),
-            expiration: self.expiration(&input.bucket, &input.key, &copy).await,
+            expiration: self.expiration(&input.bucket, &input.key, copy).await,
             copy_source_version_id: copied,
             version_id: made.version.or(made.is_null.then(|| "null".to_owned())),
             ..CopyObjectOutput::default()
         };
-        let mut response_headers = encryption.response_headers;
         response_headers.extend(revision::headers(made.revision));
         response_headers.extend(self.status_of_new(&input.bucket, &input.key, &copy.tags));
-        Ok(S3Response::with_headers(output, response_headers))
+        S3Response::with_headers(output, response_headers)
     }
 
     pub(super) async fn upload_part_copy(&self, req: S3Request<UploadPartCopyInput>) -> S3Result<S3Response<UploadPartCopyOutput>> {

@@ -2,6 +2,7 @@
 
 mod acl;
 mod attributes;
+mod body_origin;
 mod bucket;
 mod bucket_encryption;
 mod bucket_tagging;
@@ -27,6 +28,7 @@ mod replica;
 mod replication;
 pub(crate) mod retries;
 mod select;
+mod self_copy;
 mod tagging;
 mod terms;
 mod unset;

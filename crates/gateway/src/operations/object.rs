@@ -13,6 +13,7 @@
 //! - The partition decides a write's preconditions and versioning. The gateway's cached bucket does not.
 //! - The headers and bytes of one response belong to one version.
 
+use super::body_origin::BodyOrigin;
 use super::multipart::no_part_number;
 use super::quota::{Growth, MarkerRoom};
 use super::replication::status_header;
@@ -42,7 +43,7 @@ use crate::values::version::{self, RequestedVersion};
 use crate::website::object_redirect::{self, user_metadata};
 use crate::{error, operations};
 use access::Action;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use keys::object_keys::ObjectName;
 use metadata::usage::weight;
@@ -187,13 +188,28 @@ impl Operations {
         request: WriteTerms<'_>,
         commit: &Commit,
     ) -> S3Result<CreatedVersion> {
+        let created = self.commit_version(name, bucket, key, record, request, &BodyOrigin::Written(commit.clone())).await?;
+        Ok(created.expect("only a kept body is declined"))
+    }
+
+    /// [`Self::put`] for a body of either origin. `None` if the partition has declined to keep a body, and so has changed nothing.
+    pub(super) async fn commit_version(
+        &self,
+        name: &str,
+        bucket: &BucketRef,
+        key: &str,
+        record: &Record,
+        request: WriteTerms<'_>,
+        origin: &BodyOrigin,
+    ) -> S3Result<Option<CreatedVersion>> {
+        let deadline = origin.deadline();
         // A replicated bucket orders versions by time. One from a clock that runs far ahead would hide later writes.
         self.check_own_time(name, record.modified_ms).await?;
-        let mut request = WriteTerms { terms: self.with_time_for_default(name, request.terms, commit.deadline).await?, ..request };
+        let mut request = WriteTerms { terms: self.with_time_for_default(name, request.terms, deadline).await?, ..request };
         self.follow_key_ring(ObjectName { bucket: name, key }, &mut request.terms.extra).await?;
         let weight = weight::of(key, &record.headers, &record.tags, &request.terms.extra);
         // Held until the commit returns, so that this gateway's concurrent writes cannot all claim the same remaining quota.
-        let _reserved = self.reserve_quotas(name, key, Growth::Object { bytes: record.bytes, weight }, commit.deadline).await?;
+        let _reserved = self.reserve_quotas(name, key, Growth::Object { bytes: record.bytes, weight }, deadline).await?;
         let observed = &ObservedRevision::default();
         let request = &request;
         // This may run several times: `send_with` repeats it if the partition needs the time or the event's origin, and `Self::commit` if
@@ -202,31 +218,30 @@ impl Operations {
             let record = record.clone();
             let conditions = request.conditions.clone();
             if conditions == Preconditions::default() {
-                let put = metadata.put(&bucket, key, record, conditions, commit.deadline);
-                // `written.send` keeps the blobs from being deleted as orphans, unless the partition definitely refuses the command.
-                return observed.of(commit.written.send(put, |outcome| outcome.result.as_ref().err()).await);
+                return observed.of(origin.send(&metadata, &bucket, key, record, conditions, deadline.into()).await);
             }
             // If the reply to a conditional write is lost, the SDK's retry would fail on the object that its first try created. So the
             // write runs in a task that outlives this request, and a retry at this gateway gets that task's outcome.
             let call = Call::of_request(request.headers, self.permit.requester(), bucket.id, key, &record.etag);
             let key = key.to_string();
-            let deadline = commit.deadline;
-            let commit = commit.clone();
+            let origin = origin.clone();
             // The task sends its command again long after the deadline. Until it ends, the Transit key must not be given up.
             let master = request.terms.extra.encryption.as_ref().and_then(|envelope| envelope.form.master());
             let under_way = master.and_then(|master| self.cluster.secret_keys.transit_keys().begin_commit(master));
             let write = async move {
                 let _under_way = under_way;
-                let put = metadata.put(&bucket, &key, record, conditions, retries::wait(commit.deadline));
-                commit.written.send(put, |outcome| outcome.result.as_ref().err()).await
+                origin.send(&metadata, &bucket, &key, record, conditions, retries::wait(deadline)).await
             };
             observed.of(self.repeats.once(call, deadline, write).await)
         };
-        let put = |bucket: BucketRef| self.send_with(&request.terms, commit.deadline, move |metadata| send(metadata, bucket.clone()));
-        let (bucket, applied) =
-            self.commit(name, bucket, &record.body, commit.deadline, put).await.map_err(|error| observed.tell(error))?;
+        let put = |bucket: BucketRef| {
+            let sent = self.send_with(&request.terms, deadline, move |metadata| send(metadata, bucket.clone()));
+            sent.map(move |result| origin.unless_declined(result))
+        };
+        let (bucket, applied) = self.commit(name, bucket, &record.body, deadline, put).await.map_err(|error| observed.tell(error))?;
+        let Some(applied) = applied else { return Ok(None) };
         let is_null = applied.version == Some(protocol::VersionId::Null);
-        Ok(CreatedVersion { is_null, revision: applied.revision, version: version::made(bucket.id, applied.version) })
+        Ok(Some(CreatedVersion { is_null, revision: applied.revision, version: version::made(bucket.id, applied.version) }))
     }
 
     pub(super) async fn get_object(&self, req: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {

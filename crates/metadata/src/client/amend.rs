@@ -1,17 +1,27 @@
-//! The client's methods that change a version without making a new one.
+//! The client's methods that change a version without giving it a new body.
 //!
-//! Each acts on the current version, or on the one that is named. It fails with [`crate::Error::NoSuchKey`],
+//! Each but the copy acts on the current version, or on the one that is named. It fails with [`crate::Error::NoSuchKey`],
 //! [`crate::Error::NoSuchVersion`] or [`crate::Error::Marked`] if that is no object.
 
 use protocol::VersionId;
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 
-use super::{Client, CommandOutcome, owner_of};
+use super::{Client, CommandOutcome, Wait, owner_of};
 use crate::format::commands::Command;
-use crate::{BucketRef, LockChange, TaggedVersion};
+use crate::{AppliedWrite, BucketRef, LockChange, SelfCopy, TaggedVersion};
 
 impl Client {
+    /// Replace the key's null version by one that takes over its body. Needs level 11. It fails as [`Client::put`] does. After
+    /// [`crate::Error::Changed`] nothing was applied, and the caller must copy the bytes instead.
+    #[runtime::boxed]
+    pub async fn copy_onto_itself(&self, bucket: &BucketRef, key: &str, copy: SelfCopy, wait: Wait) -> CommandOutcome<AppliedWrite> {
+        match owner_of(bucket, key) {
+            Ok(owner) => self.command_seen(owner, &Command::CopyOntoItself { bucket: bucket.id, key: key.to_string(), copy }, wait).await,
+            Err(error) => CommandOutcome::without_answer(error),
+        }
+    }
+
     /// Replace the tags of a version.
     #[runtime::boxed]
     pub async fn set_tags(

@@ -15,5 +15,6 @@ pub(crate) const VERSION_6: u32 = 6;
 pub(crate) const VERSION_7: u32 = 7;
 /// The commands and rows of level 10.
 pub(crate) const VERSION_8: u32 = 8;
-/// From this version on, `EndOverdue` looks at the parts of an upload, and a replication task records its causes. It needs level 11.
+/// From this version on, `EndOverdue` looks at the parts of an upload, and a replication task records its causes. It adds the commands
+/// after `Split`, and needs level 11.
 pub(crate) const VERSION_9: u32 = 9;

@@ -7,7 +7,7 @@ use protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::format::command_versions::{VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6};
+use crate::format::command_versions::{VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_9};
 use crate::format::envelope::{self, RequestHead};
 use crate::format::extra::{EncodedTerms, Naming};
 use crate::format::prefixed;
@@ -20,7 +20,8 @@ use crate::{
 
 /// A change to a partition. The comments name the reply.
 ///
-/// Raft logs store its encoding, so it is closed. Add commands to [`PartitionCommand`](crate::PartitionCommand).
+/// Raft logs store its encoding, so variants are only appended. Add one here only if it is about a key or a bucket. Other commands go to
+/// [`PartitionCommand`](crate::PartitionCommand).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// Open a bucket's incarnation for the keys of `share`. `()`
@@ -115,6 +116,19 @@ pub enum Command {
     Retier { found: Vec<Vec<u8>>, rules: TierRules },
     /// Take a step of a split, or set the range.
     Split(crate::machine::split::SplitCommand),
+    /// Replace the null version by one with other headers, tags and extra facts, which takes over its body. [`crate::AppliedWrite`]
+    CopyOntoItself { bucket: BucketId, key: String, copy: SelfCopy },
+}
+
+/// What a copy of an object onto itself changes. Its length, ETag, checksum and body stay.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SelfCopy {
+    /// The revision of the version that the gateway read.
+    pub source: Revision,
+    pub headers: Headers,
+    pub tags: Vec<(String, String)>,
+    pub conditions: Preconditions,
+    pub modified_ms: u64,
 }
 
 /// Replaces blobs of one version or part, all or none. Refused with [`Error::Changed`] if the row is gone, has another class, or lacks
@@ -132,11 +146,11 @@ impl Command {
     /// The first command version that knows it in the form `encoded`.
     pub(crate) fn version(&self, encoded: &[u8]) -> u32 {
         let prefix = prefixed::split::<EncodedTerms>(encoded).map(|(prefix, _)| prefix).unwrap_or_default();
-        if prefix.has_naming() {
-            return VERSION_6;
-        }
+        let has_naming = prefix.has_naming();
         let terms = Terms::from(prefix);
         match self {
+            Command::CopyOntoItself { .. } => VERSION_9,
+            _ if has_naming => VERSION_6,
             Command::SeedWeights { .. } | Command::Split(_) => VERSION_6,
             Command::NoteReads { .. } | Command::Retier { .. } => VERSION_6,
             _ if terms.replica.is_some() || terms.extra.has_rank() => VERSION_5,
@@ -177,6 +191,7 @@ pub fn encode(terms: &Terms, command: &Command) -> Vec<u8> {
 pub(crate) fn encode_named(terms: &Terms, naming: &Naming, command: &Command) -> Vec<u8> {
     match command {
         Command::Put { .. }
+        | Command::CopyOntoItself { .. }
         | Command::CompleteUpload { .. }
         | Command::Delete { version: None, .. }
         | Command::Expire { .. }

@@ -192,7 +192,7 @@ pub struct Initiator {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "EncodedTerms", into = "EncodedTerms")]
 pub struct Terms {
-    /// Of the row that `Put`, `CreateUpload` or `PutPart` makes. Other commands refuse any but the default.
+    /// Of the row that `Put`, `CopyOntoItself`, `CreateUpload` or `PutPart` makes. Other commands refuse any but the default.
     pub extra: Extra,
     /// For commands that make, change or delete a version. Others refuse it.
     pub guard: Option<Guard>,

@@ -114,6 +114,7 @@ fn scope_of_command(command: &Command) -> Scope<'_> {
     use ReplicationCommand::*;
     match command {
         Put { bucket, key, .. }
+        | CopyOntoItself { bucket, key, .. }
         | Delete { bucket, key, .. }
         | CreateUpload { bucket, key, .. }
         | PutPart { bucket, key, .. }

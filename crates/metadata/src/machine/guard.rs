@@ -12,7 +12,8 @@ use crate::{Error, Extra, Guard, Preconditions, Terms};
 
 /// Fails unless the terms fit the command, and its guard holds.
 pub(crate) fn check(rows: &impl Read, terms: &Terms, command: &Command) -> Result<(), Error> {
-    let makes_a_row = matches!(command, Command::Put { .. } | Command::CreateUpload { .. } | Command::PutPart { .. });
+    let makes_a_row =
+        matches!(command, Command::Put { .. } | Command::CopyOntoItself { .. } | Command::CreateUpload { .. } | Command::PutPart { .. });
     if !makes_a_row && terms.extra != Extra::default() {
         return Err(malformed("this command takes no extra facts"));
     }
@@ -27,7 +28,9 @@ pub(crate) fn check(rows: &impl Read, terms: &Terms, command: &Command) -> Resul
     }
     let Some(guard) = &terms.guard else { return Ok(()) };
     let (bucket, key, version) = match command {
-        Command::Put { bucket, key, .. } | Command::CompleteUpload { bucket, key, .. } => (*bucket, key, None),
+        Command::Put { bucket, key, .. } | Command::CopyOntoItself { bucket, key, .. } | Command::CompleteUpload { bucket, key, .. } => {
+            (*bucket, key, None)
+        }
         Command::Delete { bucket, key, version, .. }
         | Command::SetTags { bucket, key, version, .. }
         | Command::Restore { bucket, key, version, .. }

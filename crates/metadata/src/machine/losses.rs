@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 use crate::error::malformed;
-use crate::format::command_versions::VERSION_8;
+use crate::format::command_versions::{VERSION_8, VERSION_9};
 use crate::format::keys;
 use crate::format::rows::{Read, decode, unreadable, write};
 use crate::machine::loss_row::{self, LossRow, SearchRow};
@@ -166,7 +166,9 @@ fn is_at_rest(rows: &impl Read, search: &SearchRow) -> bool {
 }
 
 fn record(rows: &mut RowsMut<'_>, at: &StoredPosition, blob: BlobRef, drives: BTreeSet<DriveId>, rows_max: u64) -> Result<bool, Error> {
-    let (owned, key) = (OwnedRows::of(rows)?, loss_row::key(&at.row));
+    let owned = OwnedRows::of(rows)?;
+    let at = &if rows.version() >= VERSION_9 { stored::followed(&owned, at)? } else { at.clone() };
+    let key = loss_row::key(&at.row);
     if !stored::list(&owned, at, 1)?.entries.first().is_some_and(|entry| entry.at == *at && entry.blobs.contains(&blob)) {
         return Ok(false);
     }

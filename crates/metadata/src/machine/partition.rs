@@ -39,7 +39,7 @@ use crate::machine::usage::UsageRow;
 use crate::machine::usage::weight::WeightRow;
 use crate::machine::{
     ages, amend, archive_restores, blob, bucket, garbage, guard, jumps, lifecycle, listing, naming, object, overdue, partition_requests,
-    protection, ranks, rebind, recovery_mark, rewrap, stored, tags, tiers, upload, usage, versions,
+    protection, ranks, rebind, recovery_mark, rewrap, self_copy, stored, tags, tiers, upload, usage, versions,
 };
 use crate::{Completion, Deletion, Error, Part, Replica, Terms, Upload, VersionSource};
 
@@ -177,6 +177,11 @@ impl Partition {
                 let put = |rows: &mut RowsMut<'_>| object::put(rows, bucket, &key, record, &conditions, terms, is_keyed);
                 // The notification is queued by the same command, so a crash cannot keep the object and lose its event.
                 let result = events::noting(rows, (bucket, &key, origin.as_deref()), put, |_| (EventKind::Put, None));
+                applied(rows, result)
+            }
+            Command::CopyOntoItself { bucket, key, copy } => {
+                let copy = |rows: &mut RowsMut<'_>| self_copy::apply(rows, (bucket, &key), copy, terms.extra, is_keyed);
+                let result = events::noting(rows, (bucket, &key, origin.as_deref()), copy, |_| (EventKind::Copied, None));
                 applied(rows, result)
             }
             Command::Delete { bucket, key, version, conditions, modified_ms } => {

@@ -10,6 +10,7 @@ use protocol::{BlobId, ClassName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+use crate::format::command_versions::VERSION_9;
 use crate::format::keys;
 use crate::format::rows::{Read, decode, unreadable, write};
 use crate::machine::loss_row::{self, SearchRow};
@@ -45,9 +46,10 @@ pub struct ShortPage {
 pub(crate) fn apply(rows: &mut RowsMut<'_>, command: ShortCommand, rows_max: u64) -> Result<(), Error> {
     let (ShortCommand::Record { at, blobs } | ShortCommand::Clear { at, blobs }) = &command;
     let owned = OwnedRows::of(rows)?;
+    let is_record = matches!(command, ShortCommand::Record { .. });
+    let at = &if is_record && rows.version() >= VERSION_9 { stored::followed(&owned, at)? } else { at.clone() };
     let key = key(at);
     let known: BTreeSet<BlobId> = owned.row(&key)?.unwrap_or_default();
-    let is_record = matches!(command, ShortCommand::Record { .. });
     let short = if is_record { &known | blobs } else { &known - blobs };
     let kept = referenced(&owned, at, &short)?;
     let is_full = kept.is_some() && known.is_empty() && losses::count(&owned, keys::SHORT) >= rows_max;
@@ -88,6 +90,12 @@ fn referenced(rows: &impl Read, at: &StoredPosition, blobs: &BTreeSet<BlobId>) -
     let Some((mut entry, class)) = stored::list_classed(rows, at, 1)?.entries.into_iter().next() else { return Ok(None) };
     entry.blobs.retain(|named| blobs.contains(&named.blob));
     Ok((entry.at == *at && !entry.blobs.is_empty()).then_some((entry, class)))
+}
+
+/// Whether any part of the version in `row` has a short row.
+pub(crate) fn has_row(rows: &impl Read, row: &[u8]) -> bool {
+    let [first, last] = [0, u16::MAX].map(|part| key(&StoredPosition { row: row.to_vec(), part }));
+    rows.first_in(&first, &keys::next(&last)).is_some()
 }
 
 fn key(at: &StoredPosition) -> Vec<u8> {

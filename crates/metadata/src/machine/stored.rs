@@ -1,16 +1,20 @@
 //! Lists a partition's objects and parts with their blobs, for the mover and for the walk that checks that all are readable.
 //!
-//! Always holds: it lists exactly the blobs that records and active uploads reference.
+//! Always holds:
+//! - It lists exactly the blobs that records and active uploads reference.
+//! - **A copy onto itself hides no blob from a walk.** That copy moves blobs to a row that sorts earlier. So a page ends at a row that
+//!   exists, and if that row is gone by the next page, the walk visits its key from the start. It may then list an entry twice.
 //!
 //! The blob index would not do. It includes uncollected garbage, and has neither the volume of a blob nor the key under which to report a
 //! loss.
 
-use protocol::{BlobRef, Body, ClassName, UploadId, Version};
+use protocol::{BlobRef, Body, BucketId, ClassName, UploadId, Version, VersionId};
+use runtime::probe;
 
 use crate::format::keys;
 use crate::format::rows::{PartRow, Read, UploadRow, decode, extra_of, unreadable};
 use crate::machine::listing::WORK_BYTES;
-use crate::machine::tiers;
+use crate::machine::{tiers, versions};
 use crate::{ClassedPage, Error, StoredEntry, StoredPage, StoredPosition, blobs_of};
 
 /// A page ends with the entry that reaches this many blobs.
@@ -55,15 +59,15 @@ fn walk(rows: &impl Read, families: &[u8], from: &StoredPosition, blobs_max: u32
     let mut room = blobs_max.clamp(1, BLOBS_MAX) as usize;
     for &family in families {
         let all = keys::family(family);
-        let mut at = if from.row < all.start { StoredPosition { row: all.start, part: 0 } } else { from.clone() };
+        let mut at = if from.row < all.start { StoredPosition { row: all.start, part: 0 } } else { resumed(rows, from) };
         while at.row < all.end
             && let Some((row, value)) = rows.first_in(&at.row, &all.end)
         {
-            if room == 0 || work >= WORK_BYTES {
-                return Ok(ClassedPage { entries, next: Some(at) });
-            }
             if *row != *at.row {
                 at = StoredPosition { row: row.to_vec(), part: 0 };
+            }
+            if room == 0 || work >= WORK_BYTES {
+                return Ok(ClassedPage { entries, next: Some(at) });
             }
             work += ROW_BYTES + row.len() + value.len();
             let named = keys::bucket_in(&row).zip(keys::split(&row));
@@ -89,6 +93,25 @@ fn walk(rows: &impl Read, families: &[u8], from: &StoredPosition, blobs_max: u32
         }
     }
     Ok(ClassedPage { entries, next: None })
+}
+
+/// Where a walk that paused at `from` goes on.
+fn resumed(rows: &impl Read, from: &StoredPosition) -> StoredPosition {
+    let Some((bucket, key)) = key_of_missing_version(rows, from) else { return from.clone() };
+    probe!("walk-resumed-at-the-first-row-of-a-key");
+    StoredPosition { row: keys::versions(bucket, &key).start, part: 0 }
+}
+
+/// `at`, or if its version is gone, the same part of the key's null version. A copy onto itself may have moved the blobs there.
+pub(crate) fn followed(rows: &impl Read, at: &StoredPosition) -> Result<StoredPosition, Error> {
+    let Some((bucket, key)) = key_of_missing_version(rows, at) else { return Ok(at.clone()) };
+    let Some((extra, version)) = versions::chosen(rows, bucket, &key, Some(VersionId::Null))? else { return Ok(at.clone()) };
+    Ok(StoredPosition { row: keys::version(bucket, &key, extra.ranked_id(bucket, version.revision())), part: at.part })
+}
+
+fn key_of_missing_version(rows: &impl Read, at: &StoredPosition) -> Option<(BucketId, String)> {
+    let named = keys::bucket_in(&at.row).zip(keys::split(&at.row).map(|(key, _)| key));
+    named.filter(|_| at.row.first() == Some(&keys::OBJECTS) && rows.bytes(&at.row).is_none())
 }
 
 fn held(family: u8, row: &[u8], value: &[u8]) -> Result<BlobLocation, Error> {

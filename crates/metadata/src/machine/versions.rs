@@ -11,7 +11,7 @@
 //! Versions are read as their rows hold them: an inline body lacks its [`pieces`].
 
 use consensus::RowsMut;
-use protocol::{Body, BucketId, ClassName, RankedId, Revision, Version, VersionId, Versioning};
+use protocol::{Body, BucketId, ClassName, RankedId, Record, Revision, Version, VersionId, Versioning};
 use runtime::probe;
 
 use crate::error::malformed;
@@ -171,9 +171,31 @@ pub(crate) fn remove(
     bucket: BucketId,
     key: &str,
     row: &mut BucketRow,
-    (extra, version): (Extra, Version),
+    old: (Extra, Version),
     revision: Revision,
 ) -> Result<(), Error> {
+    let Some(record) = unlink(rows, bucket, key, row, old)? else { return Ok(()) };
+    let condemned = match record.body {
+        Body::Inline(_) => return Ok(()),
+        Body::Blobs(blobs) if blobs.is_empty() => return Ok(()),
+        Body::Blobs(blobs) => GarbageContent::Blobs(blobs),
+        Body::Parts { upload, .. } => {
+            crate::machine::hold::count(rows, record.bytes);
+            GarbageContent::Upload(upload)
+        }
+    };
+    garbage::queue(rows, revision, garbage::REPLACED, (bucket, key), condemned);
+    Ok(())
+}
+
+/// Remove exactly this version, and return its record. The caller must queue its blobs and parts, or give them to another version.
+pub(crate) fn unlink(
+    rows: &mut RowsMut<'_>,
+    bucket: BucketId,
+    key: &str,
+    row: &mut BucketRow,
+    (extra, version): (Extra, Version),
+) -> Result<Option<Record>, Error> {
     let id = extra.ranked_id(bucket, version.revision());
     let own = keys::version(bucket, key, id);
     rows.remove(&own);
@@ -193,7 +215,7 @@ pub(crate) fn remove(
     if row.versioning != Versioning::Unversioned && version.is_null() {
         rows.remove(&keys::null(bucket, key));
     }
-    let Version::Object(record) = version else { return Ok(()) };
+    let Version::Object(record) = version else { return Ok(None) };
     tiers::forget(rows, &own, extra.class, record.bytes)?;
     let restore = keys::in_family(keys::RESTORES, &own);
     if rows.get(&restore).is_some() {
@@ -201,17 +223,7 @@ pub(crate) fn remove(
     }
     row.objects = row.objects.saturating_sub(1);
     row.bytes = row.bytes.saturating_sub(record.bytes);
-    let condemned = match record.body {
-        Body::Inline(_) => return Ok(()),
-        Body::Blobs(blobs) if blobs.is_empty() => return Ok(()),
-        Body::Blobs(blobs) => GarbageContent::Blobs(blobs),
-        Body::Parts { upload, .. } => {
-            crate::machine::hold::count(rows, record.bytes);
-            GarbageContent::Upload(upload)
-        }
-    };
-    garbage::queue(rows, revision, garbage::REPLACED, (bucket, key), condemned);
-    Ok(())
+    Ok(Some(record))
 }
 
 /// Give the version `id`, which exists, another class. Its blobs stay where they are until the mover comes.

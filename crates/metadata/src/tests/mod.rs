@@ -18,6 +18,7 @@ mod rebind;
 mod replicas;
 mod replication;
 mod second;
+mod self_copy;
 mod split;
 mod tiers;
 mod transcripts;

@@ -178,6 +178,11 @@ impl Guarded {
         if may_stay && write.place.bucket == source.place.bucket && self.draws.once_in(2) {
             write.place = source.place.clone();
         }
+        // Whether such an object keeps its parts depends on its size and the store's level, which this model does not follow.
+        let is_onto_itself = write.place.bucket == source.place.bucket && write.place.key == source.place.key;
+        if is_onto_itself && !may_stay && !source.object.parts.is_empty() {
+            return;
+        }
         let mut request = self.copying(self.request("PUT", &write.place), &source);
         if !may_stay {
             request = request.header("x-amz-metadata-directive", "REPLACE");

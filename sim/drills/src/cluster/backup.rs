@@ -86,6 +86,10 @@ impl BackupTrial {
         let folder = node_backup::Store::folder(medium.mount());
         same("the backups that are kept", done("listing", folder.backups().await)?.len(), 1)?;
         let backup = done("opening", Backup::open(&folder, None, &Site::Drill.secrets().store.0).await)?;
+        // The blobs of the backup now belong to rows that it lacks, and must be held all the same when those are replaced.
+        for key in self.latest.keys() {
+            served("a copy onto itself", || client.copy_onto_itself(BUCKET, key, "after the backup")).await?;
+        }
         for (round, lost) in losses.into_iter().enumerate() {
             self.write_all(false).await?;
             sleep(UPKEEP).await;

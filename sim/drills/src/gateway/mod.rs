@@ -8,7 +8,7 @@
 //! - A short range asks one slot, and an open one is fetched in steps. Neither passes rot on.
 //! - A retry gets the outcome of its first try, and no other request does. A read of a version that is replaced never reports the key as
 //!   absent.
-//! - A long copy is answered early or joined by its retry, and commits only while a client waits.
+//! - A long copy is answered early or joined by its retry, and commits only while a client waits. A change of metadata moves no bytes.
 //! - A crowd of anonymous callers has only a few look-ups under way. Bucket changes, remembered retries and the spool are bounded too.
 //! - Encrypted objects and session tokens are decoded by their documented formats alone.
 //! - Bucket changes that were left at any stage are untouched for 30 s, and then finished or taken back.
@@ -31,6 +31,7 @@ mod repeats;
 mod seats;
 mod server;
 mod settings;
+mod shortcuts;
 mod slots;
 mod strangers;
 mod wire;
@@ -184,7 +185,10 @@ async fn go_through(store: &mut Store, together: Vec<(Trial, ChaCha12Rng)>, alon
             FailuresAreLogged => figures::failures(bench).await,
             WritesAreHedged => hedges::writes_leave_laggards(bench, store).await,
             SlotsAreBlamed => hedges::slots_are_blamed(bench, store).await,
-            CopiesTakeLong => copies::outlast_timeouts(bench).await,
+            CopiesTakeLong => match shortcuts::spare_the_drives(&bench).await {
+                Ok(()) => copies::outlast_timeouts(bench).await,
+                failed => failed,
+            },
             SlotsRefuse => slots::refusals(bench, store).await,
             RangesAreRead => ranges::read_little(bench, store).await,
             _ => slots::rot(bench, store).await,

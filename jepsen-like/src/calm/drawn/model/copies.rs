@@ -50,6 +50,10 @@ impl Bucket {
             Ok(_) => return Some(ExpectedReply { ends, ..ExpectedReply::default() }),
             Err(refused) => return Some(ExpectedReply { ends: [refused.ends, ends].concat(), ..ExpectedReply::default() }),
         };
+        // Whether an object keeps its parts depends on its encryption, its class and the store's level, which this model does not know.
+        if onto_itself && source.object.etag.contains('-') && self.versioning != Versioning::Enabled {
+            return None;
+        }
         let (of_source, of_request) = (&source.object.dress, &copy.dress);
         let dress = ObjectHeaders {
             headers: if copy.metadata == Some(true) { of_request.headers.clone() } else { of_source.headers.clone() },

@@ -10,6 +10,8 @@ use metadata::Error;
 use protocol::{Body, GroupId, WriterId};
 
 const STEPS: usize = 600;
+/// In so many further steps, objects are also copied onto themselves.
+const COPYING_STEPS: usize = 200;
 /// Plain bytes of a body that is never inline.
 const BYTES: u64 = 20_000;
 /// Only its blobs are settled, so that no floor hides why another blob is refused.
@@ -17,7 +19,7 @@ const SETTLED_WRITER: WriterId = WriterId(2);
 
 impl Model {
     pub(super) async fn make_garbage(&mut self) -> Verdict {
-        for number in 0..STEPS {
+        for number in 0..STEPS + COPYING_STEPS {
             let (key, group) = (self.draw.key(), self.draw.one(self.bucket.at.partitions.without_children()));
             match self.draw.below(24) {
                 0..4 => self.put(&key).await?,
@@ -29,6 +31,9 @@ impl Model {
                 14..16 => self.end_upload().await?,
                 16 => self.rebind(group).await?,
                 _ => self.put_part().await?,
+            }
+            if number >= STEPS {
+                self.copy_onto_itself(&key).await?;
             }
             for &group in self.bucket.at.partitions.clone().without_children() {
                 let (blobs, revision) = (self.referenced(group), self.host.revision(group));

@@ -21,6 +21,7 @@ mod host;
 mod listings;
 mod model;
 mod objects;
+mod self_copies;
 mod settings;
 mod unreadable;
 mod uploads;
@@ -54,6 +55,9 @@ pub(crate) async fn run(focus: Focus, mut random: ChaCha12Rng) -> Verdict {
             unreadable::run(&mut draw())?;
             bounds::run(&mut draw())?;
             calls::run(&mut draw()).await?;
+        }
+        if matches!(focus, Focus::Garbage) {
+            self_copies::beside_a_walk()?;
         }
         let mut model = Model::open(draw()).await?;
         match focus {

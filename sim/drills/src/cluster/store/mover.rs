@@ -30,6 +30,8 @@ impl Store {
         let (mut reply, mut verifier) = (served("a read", || patient.get_stream(BUCKET, KEY)).await?, Verifier::new(content));
         let request = ClassRequest { scheme: Some(Scheme::ReedSolomon { k: 3, m: 3 }), ..ClassRequest::default() };
         operator.set_class(&request, false, now() + PATIENCE).await.map_err(|error| format!("class set fails: {error}"))?;
+        // This gives the parts to another row while the mover is at work on them.
+        served("a copy onto itself", || client.copy_onto_itself(BUCKET, KEY, "beside the mover")).await?;
         let (mut taken, mut rounds_after) = (0, 0);
         while let Some(piece) = reply.next().await.map_err(|error| format!("a read that began before a move fails: {error}"))? {
             verifier.feed(&piece).map_err(|wrong| format!("a read beside a move: {wrong:?}"))?;
