@@ -20,6 +20,9 @@ pub const SERVICE_ACCOUNTS: u32 = LEVEL_11;
 /// The command `ReplaceSecret`.
 pub const REPLACED_SECRETS: u32 = LEVEL_11;
 
+/// The row of a part keeps the checksum that its client sent.
+pub const SENT_CHECKSUMS: u32 = LEVEL_11;
+
 /// The rows `audit-target` of the directory. An older node would post none of its audit records to them.
 pub const AUDIT_WEBHOOKS: u32 = LEVEL_11;
 

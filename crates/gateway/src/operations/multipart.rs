@@ -151,6 +151,9 @@ impl Operations {
         let mut incoming =
             IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, source).encrypted(encryption.encryptor);
         let stored = self.write.store_part(home, upload.extra.class, &mut incoming, Memory::PerBlob).await.map_err(errors::of_write)?;
+        // Complete may name the checksum that came with the part. Without this one it would have to read the part again.
+        let keeps_sent = stored.digested.beside.is_some() && self.cluster.control.level() >= control::feature::SENT_CHECKSUMS;
+        let extra = metadata::Extra { sent_checksum: stored.digested.checksum.clone().filter(|_| keeps_sent).map(Box::new), ..extra };
         let part = metadata::Part {
             number,
             bytes: stored.bytes,
@@ -202,10 +205,10 @@ impl Operations {
                 let checksum = object_checksum(upload.checksum, &parts, &uploaded, stated.as_ref())?;
                 // Send the part checksums too, so that the partition compares them, and notices a part that is replaced meanwhile.
                 for part in &mut parts {
-                    let Some(stored) = uploaded.get(&part.number).and_then(|row| row.checksum.as_ref()) else { continue };
+                    let Some(UploadedPart { checksum: Some(stored), sent, .. }) = uploaded.get(&part.number) else { continue };
                     if part.checksum.as_ref().is_some_and(|named| named.kind != stored.kind) {
                         let name = ObjectName { bucket: &input.bucket, key: &input.key };
-                        Box::pin(self.verify_part(name, &headers, &upload, part, stored)).await?;
+                        Box::pin(self.verify_part(name, &headers, &upload, part, stored, sent.as_deref())).await?;
                         (part.checksum, deadline) = (None, partition_deadline());
                     }
                     part.checksum.get_or_insert_with(|| stored.clone());
@@ -282,7 +285,11 @@ impl Operations {
             let (_, page) = self.in_bucket(bucket, deadline, list).await?;
             let Some((upload, parts, more)) = page else { return Ok(None) };
             let last = parts.last().map(|part| part.number);
-            found.extend(parts.into_iter().map(|part| (part.number, UploadedPart { bytes: part.bytes, checksum: part.checksum })));
+            found.extend(
+                parts
+                    .into_iter()
+                    .map(|part| (part.number, UploadedPart { bytes: part.bytes, checksum: part.checksum, sent: part.extra.sent_checksum })),
+            );
             match last {
                 Some(last) if more => after = last,
                 _ => return Ok(Some((upload, found))),

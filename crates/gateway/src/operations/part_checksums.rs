@@ -19,10 +19,13 @@ use std::collections::BTreeMap;
 pub struct UploadedPart {
     pub bytes: u64,
     pub checksum: Option<Checksum>,
+    /// See [`metadata::Extra::sent_checksum`].
+    pub sent: Option<Box<Checksum>>,
 }
 
 impl Operations {
-    /// Read a part to compare it with the checksum that Complete names. An upload that chose no algorithm has `stored` only the default.
+    /// Compare a part with the checksum that Complete names. An upload that chose no algorithm has `stored` the default, and perhaps the
+    /// one that was `sent` with the part. For any other kind, this reads the part.
     pub(super) async fn verify_part(
         &self,
         name: ObjectName<'_>,
@@ -30,9 +33,14 @@ impl Operations {
         upload: &Upload,
         named: &NamedPart,
         stored: &Checksum,
+        sent: Option<&Checksum>,
     ) -> S3Result<()> {
         let differs = || details::with(error::of_metadata(metadata::Error::InvalidPart { number: named.number }), &[("ETag", &named.etag)]);
         let Some(claimed) = &named.checksum else { return Ok(()) };
+        if let Some(sent) = sent.filter(|sent| sent.kind == claimed.kind) {
+            runtime::probe!("complete-compared-a-sent-checksum");
+            return if sent.value == claimed.value { Ok(()) } else { Err(differs()) };
+        }
         let reading = Some(self.reads().begin());
         let (metadata, deadline) = (&self.cluster.metadata, partition_deadline());
         let list =
@@ -175,7 +183,7 @@ mod tests {
             digests.update(body);
             digests.finish(None).unwrap().checksum.unwrap()
         };
-        let row = |body: &[u8]| UploadedPart { bytes: body.len() as u64, checksum: Some(sum(body)) };
+        let row = |body: &[u8]| UploadedPart { bytes: body.len() as u64, checksum: Some(sum(body)), sent: None };
         let uploaded = BTreeMap::from([(1, row(b"hello ")), (2, row(b"world"))]);
         let parts = named(&[1, 2]);
         let whole = sum(b"hello world");
@@ -206,7 +214,7 @@ mod tests {
             digests.update(body);
             digests.finish(None).unwrap().beside.unwrap()
         };
-        let row = |body: &[u8]| UploadedPart { bytes: body.len() as u64, checksum: Some(sum(body)) };
+        let row = |body: &[u8]| UploadedPart { bytes: body.len() as u64, checksum: Some(sum(body)), sent: None };
         let uploaded = BTreeMap::from([(1, row(b"hello ")), (2, row(b"world"))]);
         let parts = named(&[1, 2]);
         let whole = sum(b"hello world");

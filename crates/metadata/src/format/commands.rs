@@ -150,6 +150,7 @@ impl Command {
         let terms = Terms::from(prefix);
         match self {
             Command::CopyOntoItself { .. } => VERSION_9,
+            _ if terms.extra.sent_checksum.is_some() => VERSION_9,
             _ if has_naming => VERSION_6,
             Command::SeedWeights { .. } | Command::Split(_) => VERSION_6,
             Command::NoteReads { .. } | Command::Retier { .. } => VERSION_6,

@@ -4,7 +4,7 @@
 
 use access::{AccountId, Acl};
 use protocol::encryption::{Envelope, Salt};
-use protocol::{BucketId, ClassName, RankedId, Record, Revision, Version, VersionId};
+use protocol::{BucketId, Checksum, ClassName, RankedId, Record, Revision, Version, VersionId};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::machine::events::Origin;
@@ -35,6 +35,8 @@ pub struct Extra {
     pub ranked: Option<Box<RankFacts>>,
     /// Only in the answer to a read of one version; never stored.
     pub replication_status: Option<ReplicationStatus>,
+    /// Only of a part, from level 11 on: the verified checksum that came with it, if the part's own checksum is of another kind.
+    pub sent_checksum: Option<Box<Checksum>>,
 }
 
 /// The id of a version, and what a ranked bucket knows of it.
@@ -77,16 +79,19 @@ enum ExtraTail {
     Salt(Salt),
     WithClass(Option<Salt>, ClassName, Option<u64>),
     WithRank(Option<Salt>, ClassName, Option<u64>, Option<RankFacts>, Option<ReplicationStatus>),
+    /// Of a part, which has no class and no rank.
+    WithChecksum(Option<Salt>, Box<Checksum>),
 }
 
 impl Serialize for Extra {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Extra { acl, encryption, lock, initiator, salt, class, restored_until_ms, ranked, replication_status } = self;
+        let Extra { acl, encryption, lock, initiator, salt, class, restored_until_ms, ranked, replication_status, sent_checksum } = self;
         let tail = match *salt {
             salt if self.has_rank() => {
                 ExtraTail::WithRank(salt, *class, *restored_until_ms, ranked.as_deref().copied(), *replication_status)
             }
             salt if self.has_class() => ExtraTail::WithClass(salt, *class, *restored_until_ms),
+            salt if let Some(checksum) = sent_checksum => ExtraTail::WithChecksum(salt, checksum.clone()),
             Some(salt) => ExtraTail::Salt(salt),
             None => ExtraTail::Empty,
         };
@@ -100,6 +105,7 @@ impl From<StoredExtra> for Extra {
         match tail {
             ExtraTail::Empty => extra,
             ExtraTail::Salt(salt) => Extra { salt: Some(salt), ..extra },
+            ExtraTail::WithChecksum(salt, checksum) => Extra { salt, sent_checksum: Some(checksum), ..extra },
             ExtraTail::WithClass(salt, class, restored_until_ms) => Extra { salt, class, restored_until_ms, ..extra },
             ExtraTail::WithRank(salt, class, restored_until_ms, ranked, replication_status) => {
                 Extra { salt, class, restored_until_ms, ranked: ranked.map(Box::new), replication_status, ..extra }

@@ -20,6 +20,9 @@ pub(crate) fn check(rows: &impl Read, terms: &Terms, command: &Command) -> Resul
     if terms.extra.restored_until_ms.is_some() {
         return Err(malformed("a new row is not restored"));
     }
+    if terms.extra.sent_checksum.is_some() && (terms.extra.has_class() || !matches!(command, Command::PutPart { .. })) {
+        return Err(malformed("only a part keeps the checksum that came with it"));
+    }
     if terms.extra.has_rank() {
         return Err(malformed("only the partition ranks a version"));
     }

@@ -123,6 +123,22 @@ fn upload_and_part_rows() {
 }
 
 #[test]
+fn the_sent_checksum_of_a_part_needs_version_9() {
+    let extra = crate::Extra { sent_checksum: Some(Box::new(checksum())), ..crate::Extra::default() };
+    let (plain, encoded) = (wire::encode(&crate::Extra::default()), wire::encode(&extra));
+    assert_eq!(hex(&encoded), format!("{}04000104 01020304 01", hex(&plain[..plain.len() - 1])).replace(' ', ""));
+    let terms = crate::Terms { extra: extra.clone(), ..crate::Terms::default() };
+    let put = Command::PutPart { bucket: BUCKET, key: "k".into(), upload: UploadId(1), part: part(1, 1, &[blob(5, 300)]) };
+    for (version, expected) in [(8, None), (9, Some(extra))] {
+        let mut machine = Machine::open_at(version);
+        machine.create_upload("k", 1).unwrap();
+        assert_eq!(machine.apply_with::<()>(&terms, &put).is_ok(), expected.is_some());
+        let stored = crate::machine::contents::part(&machine.rows.rows(), UploadId(1), 1).unwrap();
+        assert_eq!(stored.map(|part| part.extra), expected);
+    }
+}
+
+#[test]
 fn lifecycle_and_age_rows() {
     let rule = Rule { id: "r".into(), enabled: true, expiration: Some(Expiration::Days(300)), ..Rule::default() };
     let lifecycle = Lifecycle { day_ms: 300, rules: vec![rule] };

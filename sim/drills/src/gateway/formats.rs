@@ -85,7 +85,8 @@ fn former_parts() -> Verdict {
         (None, sum(b"abcd", false), "InvalidRequest"),
         (None, None, ""),
     ] {
-        let parts = [(1, sum(b"ab", false)), (2, second)].map(|(number, checksum)| (number, UploadedPart { bytes: 2, checksum }));
+        let parts =
+            [(1, sum(b"ab", false)), (2, second)].map(|(number, checksum)| (number, UploadedPart { bytes: 2, checksum, sent: None }));
         let kept = object_checksum(None, &named, &parts.into(), stated.as_ref()).map_err(|error| error.code().as_str().to_owned());
         same("the checksum of former parts", kept, if refusal.is_empty() { Ok(stated) } else { Err(refusal.to_owned()) })?;
     }

@@ -4,7 +4,7 @@ use super::bench::{Bench, content, text};
 use super::copies::BLOB_BYTES;
 use crate::cluster::until;
 use crate::{Verdict, demand, same};
-use jepsen_like::s3::Request;
+use jepsen_like::s3::{Checksum, Payload, Request};
 use std::sync::atomic::Ordering;
 use storage::messages::READ;
 
@@ -13,7 +13,22 @@ const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
 pub(super) async fn spare_the_drives(bench: &Bench) -> Verdict {
     until(|| Ok((bench.clients.control.level() < control::level::LEVEL).then(|| "the gateway knows an older level".to_owned()))).await?;
+    completion_compares_sent_checksums(bench).await?;
     copies_keep_their_bodies(bench).await
+}
+
+/// The upload names no algorithm, and its part comes with a CRC32.
+async fn completion_compares_sent_checksums(bench: &Bench) -> Verdict {
+    let upload = bench.client().create_upload(&bench.bucket, "summed").await.map_err(text)?;
+    let of_upload = |method| bench.object(method, "summed").query("uploadId", &upload);
+    let payload = Payload::UnsignedTrailer { chunk_bytes: 8 << 10, checksum: Checksum::Crc32 };
+    let part = bench.expect(of_upload("PUT").query("partNumber", "1").source(content(BYTES)).payload(payload), "200").await?;
+    for (sum, outcome) in [("AAAAAA==", "400 InvalidPart"), (part.header("x-amz-checksum-crc32"), "200")] {
+        let named = format!("<PartNumber>1</PartNumber><ETag>{}</ETag><ChecksumCRC32>{sum}</ChecksumCRC32>", part.header("etag"));
+        let document = format!("<CompleteMultipartUpload><Part>{named}</Part></CompleteMultipartUpload>");
+        without_reads(bench, of_upload("POST").source(document), outcome).await?;
+    }
+    bench.holds("summed", BYTES).await
 }
 
 async fn copies_keep_their_bodies(bench: &Bench) -> Verdict {
