@@ -29,6 +29,7 @@ mod replication;
 pub(crate) mod retries;
 mod select;
 mod self_copy;
+mod source_header;
 mod tagging;
 mod terms;
 mod unset;
