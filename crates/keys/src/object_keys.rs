@@ -220,6 +220,11 @@ impl StoreKey {
 pub struct EtagKey(Option<Key>);
 
 impl EtagKey {
+    /// Whether an ETag is the MD5 itself.
+    pub fn shows_md5(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// The ETag of a body or part with this MD5, both as 32 hex digits.
     pub fn etag(&self, md5: String) -> String {
         match &self.0 {

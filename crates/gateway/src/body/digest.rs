@@ -143,6 +143,8 @@ pub struct ExpectedDigests {
     trailer: bool,
     /// Besides, compute [`DEFAULT`]: of a part, for the checksum of the object.
     beside: bool,
+    /// The MD5 is not computed, but taken to be this.
+    known_md5: Option<[u8; 16]>,
 }
 
 impl ExpectedDigests {
@@ -201,6 +203,11 @@ impl ExpectedDigests {
         ExpectedDigests { kind: Some(kind), ..ExpectedDigests::default() }
     }
 
+    /// With a `known_md5`, none is computed. The caller must prove by a checksum that the body is the one that has this MD5.
+    pub(crate) fn with_md5(self, known_md5: Option<[u8; 16]>) -> ExpectedDigests {
+        ExpectedDigests { known_md5, ..self }
+    }
+
     /// Where nothing is asked for, [`DEFAULT`] is computed.
     pub fn or_default(self) -> ExpectedDigests {
         ExpectedDigests { kind: self.kind.or(Some(DEFAULT)), ..self }
@@ -249,8 +256,14 @@ impl Digests {
 
     /// The next bytes of the body.
     pub(crate) fn update(&mut self, bytes: &[u8]) {
-        self.md5.update(bytes);
+        if self.needs_md5() {
+            self.md5.update(bytes);
+        }
         self.update_checksums(bytes);
+    }
+
+    pub(super) fn needs_md5(&self) -> bool {
+        self.expected.known_md5.is_none()
     }
 
     /// Take the MD5 of the whole body from elsewhere.
@@ -267,7 +280,8 @@ impl Digests {
 
     /// The body has ended, `trailers` came after it: compare.
     pub(crate) fn finish(self, trailers: Option<&HeaderMap>) -> S3Result<VerifiedDigests> {
-        let md5 = self.md5.finish();
+        let computed_md5 = self.md5.finish();
+        let md5 = self.expected.known_md5.unwrap_or(computed_md5);
         if let Some(expected) = self.expected.content_md5.filter(|expected| *expected != md5) {
             return Err(bad_md5(&expected, &md5));
         }

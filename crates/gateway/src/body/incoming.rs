@@ -119,7 +119,9 @@ impl IncomingBody {
     /// Compute the MD5 on other threads, if the body is long. Panics if bytes were taken already.
     pub fn offload_hashing(&mut self, threads: &Arc<HashingThreads>) {
         assert_eq!(self.taken, 0, "one MD5 covers all bytes");
-        self.md5 = threads.begin(self.remaining());
+        if self.digests.as_ref().is_some_and(|digests| digests.needs_md5()) {
+            self.md5 = threads.begin(self.remaining());
+        }
     }
 
     /// Whether [`verify`](Self::verify) may have to wait for another thread.

@@ -138,14 +138,9 @@ impl Operations {
         } else {
             None
         };
-        let (storing, copied_bytes) = self.copy_bytes(
-            (home, terms.extra.class),
-            source,
-            0..record.bytes,
-            ExpectedDigests::compute(kind),
-            encryption.encryptor,
-            false,
-        );
+        let known = self.known_md5(&source, (record, extra), &(0..record.bytes), kind).await;
+        let (storing, copied_bytes) =
+            self.copy_bytes((home, terms.extra.class), source, 0..record.bytes, known.digests(kind), encryption.encryptor, false);
         let envelope = terms.extra.encryption.clone();
         let etags = encryption.etags;
         let mut work = CopyWork { body: storing.map_ok(move |stored| CopiedBody { stored, envelope, etags }).boxed(), copied_bytes };
@@ -160,6 +155,7 @@ impl Operations {
         let CopiedBody { stored, envelope, etags } = work.body.await?;
         // Each try draws its own key, and only that of the try which began the job decrypts the blobs.
         terms.extra.encryption = envelope;
+        known.prove(stored.digested.checksum.as_ref())?;
         // An ETag without a dash follows from the MD5 of the bytes: what was read must be what was once written.
         // So must a checksum of the whole object be the same, if it is of the same kind.
         let (was, is) = (record.checksum.as_ref().filter(|checksum| !checksum.composite), stored.digested.checksum.as_ref());
@@ -223,7 +219,7 @@ impl Operations {
         let (source_bucket, source_key, source_version) = named_source(&headers, &input.copy_source)?;
         let _arriving = self.cluster.control.note_arriving_part(id);
         let (bucket, upload) = self.upload(&input.bucket, &input.key, id).await?;
-        let (source, ResolvedVersion { record, version: copied, .. }) =
+        let (source, ResolvedVersion { record, extra: source_extra, version: copied, .. }) =
             self.copy_source(&source_bucket, &source_key, source_version, false, &headers).await?;
         let range = match &input.copy_source_range {
             Some(text) => range::of_copy_source(text, record.bytes)?,
@@ -240,12 +236,14 @@ impl Operations {
             self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number).await?;
         self.check_quotas(&input.bucket, &input.key, Growth::Part { upload: id, number, bytes: range.end - range.start }).await?;
         let kind = upload.checksum.map_or(digest::DEFAULT, |(kind, _)| kind);
+        let known = self.known_md5(&source, (&record, &source_extra), &range, kind).await;
         let (storing, copied_bytes) =
-            self.copy_bytes((home, upload.extra.class), source, range, ExpectedDigests::compute(kind), encryption.encryptor, true);
+            self.copy_bytes((home, upload.extra.class), source, range, known.digests(kind), encryption.encryptor, true);
         let copied = told(copied);
         let head = early_headers(&encryption.response_headers, copied.as_deref());
         self.offer_early_answer(&extensions, PART_ANSWER_AFTER, ready(true).boxed(), head, copied_bytes);
         let stored = storing.await?;
+        known.prove(stored.digested.checksum.as_ref())?;
         let VerifiedDigests { etag: tag, checksum, .. } = stored.digested;
         let part = Part {
             number,

@@ -12,6 +12,7 @@ mod copy_jobs;
 mod cors;
 mod encryption;
 mod expiration;
+mod known_md5;
 mod lifecycle;
 mod list;
 mod listed_metadata;
