@@ -13,6 +13,8 @@ pub const LEVEL_11: u32 = 11;
 
 /// A replication task records whether a change of tags or a resync has asked for it.
 pub const TASK_CAUSES: u32 = LEVEL_11;
+/// A partition gets the name of a new bucket with the command that opens it.
+pub const NAMED_OPENING: u32 = LEVEL_11;
 /// The row `settings` of the directory, which all nodes obey.
 pub const CLUSTER_SETTINGS: u32 = LEVEL_11;
 /// The rows `key-terms` of the directory. An older node would give such a key all the rights of its parent.

@@ -166,6 +166,20 @@ impl Client {
         Ok(())
     }
 
+    /// [`Client::open_bucket`] that also stores the bucket's name. Needs level 11.
+    #[runtime::boxed]
+    pub async fn open_named_bucket(
+        &self,
+        bucket: &BucketRef,
+        attempt: u64,
+        name: &crate::BucketName,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let open = |share| Command::OpenNamedBucket { bucket: bucket.id, attempt, share, name: name.clone() };
+        let _: Vec<()> = self.everywhere(bucket, deadline, open).await?;
+        Ok(())
+    }
+
     /// Close the bucket everywhere under `attempt`, so that writers get [`Error::Closed`]. Returns whether every partition has no key and
     /// no upload. One non-empty partition gives false, even if others were not reached: none has removed the bucket then, and none may
     /// under this attempt.

@@ -159,7 +159,9 @@ impl Rules {
         let mut fence = |text: String| found.push(Violation::new("bucket-fence", format!("I11: {text}")));
         self.buckets.values_mut().for_each(|standing| standing.is_keyed = self.command_version >= KEYED_FROM);
         match command {
-            Command::OpenBucket { bucket, attempt, share } if accepted::<()>(reply).is_some() => {
+            Command::OpenBucket { bucket, attempt, share } | Command::OpenNamedBucket { bucket, attempt, share, .. }
+                if accepted::<()>(reply).is_some() =>
+            {
                 self.obey(*bucket, *attempt, *share, State::Open, &mut fence);
             }
             // One that is removed stays so, and says that it is empty.

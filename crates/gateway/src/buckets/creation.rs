@@ -46,12 +46,11 @@ impl Steps {
                 break bucket;
             }
         };
-        let opened = self.metadata.open_bucket(&reference(&bucket), bucket.attempt, deadline).await;
+        let opened = self.open_and_name(&bucket, deadline).await;
         if let Err(metadata::Error::StaleAttempt) = opened {
             self.clear(&bucket, deadline).await.map_err(|error| half_done(error, WHAT))?;
         }
         opened.map_err(|error| half_done(error::of_metadata(error), WHAT))?;
-        self.send_name(&bucket, deadline).await;
         if settings.lock.is_some() {
             self.send_access(&bucket, settings, deadline).await.map_err(|error| half_done(error, WHAT))?;
         }

@@ -41,8 +41,22 @@ pub fn restoring_commands(view: &BucketView, lifecycle: &BucketLifecycle, partit
 }
 
 impl Steps {
-    /// Tell the partitions of a new bucket its name and owner. If one misses that, its leader makes up for it.
-    pub(super) async fn send_name(&self, bucket: &Bucket, deadline: Instant) {
+    /// Open a new bucket in its partitions, and tell them its name and owner. From level 11 on, that takes one round.
+    pub(super) async fn open_and_name(&self, bucket: &Bucket, deadline: Instant) -> Result<(), metadata::Error> {
+        if self.control.level() >= control::feature::NAMED_OPENING {
+            match self.metadata.open_named_bucket(&reference(bucket), bucket.attempt, &name_of(bucket), deadline).await {
+                // A group that has just been founded or restored may not have raised its command version yet.
+                Err(metadata::Error::OlderRelease) => {}
+                opened => return opened,
+            }
+        }
+        self.metadata.open_bucket(&reference(bucket), bucket.attempt, deadline).await?;
+        self.send_name(bucket, deadline).await;
+        Ok(())
+    }
+
+    /// If a partition misses the name, its leader makes up for it.
+    async fn send_name(&self, bucket: &Bucket, deadline: Instant) {
         let (walks, deadline) = (self.metadata.walks(), deadline.min(now() + NAMING_WAIT));
         let send = |visit: Visit| async move { visit.walks.name_bucket(visit.partition, bucket.id, name_of(bucket), deadline).await };
         Partitions::of_bucket(&walks, &reference(bucket)).cover(send).await;

@@ -118,6 +118,8 @@ pub enum Command {
     Split(crate::machine::split::SplitCommand),
     /// Replace the null version by one with other headers, tags and extra facts, which takes over its body. [`crate::AppliedWrite`]
     CopyOntoItself { bucket: BucketId, key: String, copy: SelfCopy },
+    /// [`Command::OpenBucket`] and [`Command::NameBucket`] in one. `()`
+    OpenNamedBucket { bucket: BucketId, attempt: u64, share: Share, name: crate::format::rows::BucketName },
 }
 
 /// What a copy of an object onto itself changes. Its length, ETag, checksum and body stay.
@@ -152,6 +154,7 @@ impl Command {
             Command::CopyOntoItself { .. } => VERSION_9,
             _ if terms.extra.sent_checksum.is_some() => VERSION_9,
             _ if has_naming => VERSION_6,
+            Command::OpenNamedBucket { .. } => VERSION_9,
             Command::SeedWeights { .. } | Command::Split(_) => VERSION_6,
             Command::NoteReads { .. } | Command::Retier { .. } => VERSION_6,
             _ if terms.replica.is_some() || terms.extra.has_rank() => VERSION_5,

@@ -126,6 +126,7 @@ fn scope_of_command(command: &Command) -> Scope<'_> {
         | Restore { bucket, key, .. }
         | MergeReplica { bucket, key, .. } => Scope::Key(*bucket, key),
         OpenBucket { bucket, .. }
+        | OpenNamedBucket { bucket, .. }
         | CloseBucket { bucket, .. }
         | RemoveBucket { bucket, .. }
         | SetVersioning { bucket, .. }

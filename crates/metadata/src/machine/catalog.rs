@@ -39,10 +39,15 @@ impl CatalogEntry {
     }
 }
 
-pub(crate) fn set_name(rows: &mut RowsMut<'_>, bucket: BucketId, name: &BucketName) -> Result<(), Error> {
+pub(crate) fn check_name(name: &BucketName) -> Result<(), Error> {
     if name.name.is_empty() || name.name.len().max(name.owner.len()) > TEXT_BYTES_MAX {
         return Err(malformed("a bucket's name has 1 to 255 bytes, and its owner at most 255"));
     }
+    Ok(())
+}
+
+pub(crate) fn set_name(rows: &mut RowsMut<'_>, bucket: BucketId, name: &BucketName) -> Result<(), Error> {
+    check_name(name)?;
     bucket::readable(rows, bucket)?;
     write(rows, &keys::name(bucket), name);
     Ok(())

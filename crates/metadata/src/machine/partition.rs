@@ -27,7 +27,7 @@ use crate::format::commands::{self, Command, Query, Reply};
 use crate::format::envelope::{self, RequestHead};
 use crate::format::extra::Naming;
 use crate::format::partition_messages::{self, PartitionCommand};
-use crate::format::rows::{Read, skip_revisions};
+use crate::format::rows::{Read, Share, skip_revisions};
 use crate::machine::admission::{self, Admission};
 use crate::machine::events::{self, EventKind};
 use crate::machine::owned::OwnedRows;
@@ -145,11 +145,13 @@ impl Partition {
         let is_keyed = naming.is_keyed;
         match command {
             Command::OpenBucket { bucket, attempt, share } => {
-                let is_new = rows.get(&crate::format::keys::bucket(bucket)).is_none();
-                let result = bucket::open(rows, bucket, attempt, share);
-                if is_new && result.is_ok() {
-                    usage::begin(rows, bucket);
-                }
+                let result = open_bucket(rows, bucket, attempt, share);
+                applied(rows, result)
+            }
+            Command::OpenNamedBucket { bucket, attempt, share, name } => {
+                // The name is checked first, because a refusal must change nothing.
+                let opened = crate::machine::catalog::check_name(&name).and_then(|()| open_bucket(rows, bucket, attempt, share));
+                let result = opened.and_then(|()| crate::machine::catalog::set_name(rows, bucket, &name));
                 applied(rows, result)
             }
             Command::CloseBucket { bucket, attempt, share } => {
@@ -399,6 +401,15 @@ impl Partition {
             Query::Events { target } => answered(rows, events::queue::page(rows, &target)),
         }
     }
+}
+
+fn open_bucket(rows: &mut RowsMut<'_>, bucket: protocol::BucketId, attempt: u64, share: Share) -> Result<(), Error> {
+    let is_new = rows.get(&crate::format::keys::bucket(bucket)).is_none();
+    bucket::open(rows, bucket, attempt, share)?;
+    if is_new {
+        usage::begin(rows, bucket);
+    }
+    Ok(())
 }
 
 /// The refusal, or what `serve` replies.

@@ -49,6 +49,23 @@ fn bucket_counters_and_floor_rows() {
 }
 
 #[test]
+fn from_version_9_on_one_command_opens_and_names_a_bucket() {
+    let name = |name: &str| crate::BucketName { name: name.into(), owner: "o".into(), created_ms: 5 };
+    let open = |name| Command::OpenNamedBucket { bucket: BucketId(8), attempt: 2, share: WHOLE, name };
+    assert_eq!(hex(&wire::encode(&open(name("n")))), "012708020001016e016f05");
+    assert!(Machine::open_at(8).apply::<()>(&open(name("n"))).is_err());
+    let (mut at_once, mut in_turn) = (Machine::open_at(9), Machine::open_at(9));
+    assert!(at_once.apply::<()>(&open(name(""))).is_err());
+    at_once.apply::<()>(&open(name("n"))).unwrap();
+    in_turn.apply::<()>(&Command::OpenBucket { bucket: BucketId(8), attempt: 2, share: WHOLE }).unwrap();
+    in_turn.apply::<()>(&Command::NameBucket { bucket: BucketId(8), name: name("n") }).unwrap();
+    for family in 0..u8::MAX {
+        assert_eq!(at_once.family(family), in_turn.family(family));
+    }
+    assert_eq!(at_once.rows.rows().get(&keys::name(BucketId(8))), Some(wire::encode(&name("n")).into()));
+}
+
+#[test]
 fn record_rows() {
     let record = Record {
         revision: Revision(9),
