@@ -117,6 +117,8 @@ pub struct Store {
     lifecycles: LifecycleCache,
     /// A permit for each of [`listed_metadata::LISTED_READS_MAX`].
     listed_reads: Semaphore,
+    /// A permit for each of [`object::WIDE_DELETIONS_MAX`].
+    wide_deletions: Semaphore,
     repeats: Repeats,
     copy_jobs: copy_jobs::CopyJobs,
     read_notes: ReadNotes,
@@ -153,6 +155,7 @@ impl Operations {
             clock: MajorityClock::default(),
             lifecycles: LifecycleCache::default(),
             listed_reads: Semaphore::new(listed_metadata::LISTED_READS_MAX),
+            wide_deletions: Semaphore::new(object::WIDE_DELETIONS_MAX),
             repeats: Repeats::default(),
             copy_jobs: copy_jobs::CopyJobs::default(),
             queries: select::Queries::new(settings.bytes_max),

@@ -55,8 +55,13 @@ use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
-/// Deletions of one DeleteObjects under way at a time.
-const CONCURRENT_DELETES_MAX: usize = 16;
+/// Deletions of one DeleteObjects under way at a time. Those that reach a partition together share its syncs.
+const CONCURRENT_DELETES_MAX: usize = 128;
+/// So many requests of a gateway get that many. A gateway may have only 1000 commands under way in a partition, and a few more such
+/// requests would leave no room for its other writes.
+pub(super) const WIDE_DELETIONS_MAX: usize = 2;
+/// What further and smaller requests get.
+const CONCURRENT_DELETES_MIN: usize = 16;
 
 /// Set the fields that GetObject and HeadObject share, and return the content headers that must travel beside them. It is a macro because
 /// s3s gives their inputs and outputs no common type.
@@ -478,6 +483,8 @@ impl Operations {
         if let Some(facts) = self.permit.facts() {
             facts.notes.batch.get_or_init(|| notes.clone());
         }
+        let wide = (objects.len() > CONCURRENT_DELETES_MIN).then(|| self.wide_deletions.try_acquire().ok()).flatten();
+        let width = if wide.is_some() { CONCURRENT_DELETES_MAX } else { CONCURRENT_DELETES_MIN };
         let results = futures::stream::iter(objects.into_iter().enumerate().map(|(index, object)| async move {
             let operations = self.under(self.permit.for_deletion(&object.key, object.version_id.as_deref()));
             let result = operations.delete_one(bucket, &object, headers).await;
@@ -485,7 +492,7 @@ impl Operations {
             (object, result)
         }));
         // `buffered` keeps the results in the order of the request.
-        let results: Vec<_> = results.buffered(CONCURRENT_DELETES_MAX).collect().await;
+        let results: Vec<_> = results.buffered(width).collect().await;
         // The bucket above may have come from a stale cache. If every deletion finds it missing, the request fails as a whole.
         let is_bucket_missing =
             |(_, result): &(_, S3Result<DeletionOutcome>)| result.as_ref().is_err_and(|error| error.code() == &S3ErrorCode::NoSuchBucket);
