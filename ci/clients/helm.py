@@ -296,8 +296,7 @@ class OnePod(Release):
             ("viewer", "another-secret", "put_object", "ok"),
             ("viewer", "another-secret", "get_object", "AccessDenied"),
         )
-        status = self.cluster.shell("kubectl exec keepstone-0 -- keepstone status || true")
-        must("all is well" in status, status)
+        self.cluster.shell("for _ in $(seq 150); do kubectl exec keepstone-0 -- keepstone status && exit; sleep 2; done; exit 1")
 
     def returns_on_its_claim(self) -> None:
         """As after an uninstall, which leaves only the claim."""

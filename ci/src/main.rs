@@ -79,7 +79,7 @@ Commands:
   package   the Debian package, a tarball and their SHA-256 sums, in target/package
               --binary FILE    another keepstone than this checkout in the profile dist
   platforms the images, Compose files, Debian package, chart and alerts on their platforms, and btrfs and ZFS; needs root
-              --only PLATFORM  just this one (may be repeated)
+              --only PLATFORM  just this one (may be repeated); `compiled`, the image's own build, runs only so
               --binary FILE    another keepstone than this checkout in the profile dist
               --released FILE  where upgrades begin, instead of a build of the last release
   fuzz --minutes N [PART...]
