@@ -121,7 +121,7 @@ with step("as in a pod with fsGroup, server starts twice, with a TLS key that on
         podman("stop", "--time=60", NAME)
         must(data.stat().st_gid == 2000, "the volume has lost its group")
 
-with step("on MinIO's data, server stops and changes nothing"):
+with step("on a drive of MinIO that cannot be read, server stops and changes nothing"):
     data = folder("of-minio")
     (folder("of-minio/.minio.sys") / "format.json").write_text("{}")
     listing = "find", data, "-printf", "%p %U %G %m %C@\n"

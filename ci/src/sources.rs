@@ -73,6 +73,11 @@ const ALLOWED: &[Excuse] = &[
     ("node/src/cli/allocator/thread_cache.rs", "unsafe", "an allocator is unsafe by its trait"),
     ("node/src/cli/files.rs", "files", "configuration, credentials and the status file of the composition root"),
     ("node/src/cli/commands/getting_started/mc.rs", "processes", "the process becomes a shell before any node runs"),
+    (
+        "node/src/cli/commands/getting_started/server/minio/process.rs",
+        "processes",
+        "a conversion ends at a signal, or starts the process anew",
+    ),
     ("node/src/cli/startup/node_folders.rs", "files", "commands read the state folder while a running node has it locked"),
     ("node/local/src/store_folders/", "files", "the files of `up` and `server` lie beside the drives, and no simulation has them"),
     ("node/src/cli/waiting.rs", "files", "commands read a note in the state folder while a running node has it locked"),

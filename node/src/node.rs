@@ -31,6 +31,11 @@ impl Node {
         self.0.ready.borrow().iter().flatten().for_each(|served| served.health.open());
     }
 
+    /// As [`open`](Self::open), but only for an operator's commands.
+    pub fn open_privately(&self) {
+        self.0.ready.borrow().iter().flatten().for_each(|served| served.health.open_privately());
+    }
+
     /// Waits until S3 is served, and returns its address. The metrics address is known by then too.
     pub async fn ready(&self) -> Result<SocketAddr, Error> {
         self.0.ready().await
@@ -75,6 +80,11 @@ impl Node {
     /// A function that sets what the node reports as declared but not applied. While there is a line, the store is not well.
     pub fn unapplied_setter(&self) -> Box<dyn Fn(Vec<String>) + Send + Sync> {
         self.0.unapplied_setter()
+    }
+
+    /// A function that sets what the node reports about the MinIO whose folders it uses.
+    pub fn minio_setter(&self) -> Box<dyn Fn(node_local::facts::MinioReport) + Send + Sync> {
+        self.0.minio_setter()
     }
 
     /// The node's current report.

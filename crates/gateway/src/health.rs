@@ -18,6 +18,7 @@ use runtime::task::spawn;
 use runtime::time::{Instant, now, since};
 use s3s::{Body, HttpResponse};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::gate::target::Hosts;
@@ -50,6 +51,7 @@ pub struct Health {
     latest_of_writes: CachedAnswer,
     pub(crate) stop: OrderlyStop,
     pub(crate) is_closed: watch::Sender<bool>,
+    is_private: AtomicBool,
 }
 
 /// One answer for all checks that arrive at about the same time.
@@ -107,6 +109,7 @@ impl Health {
             latest_of_writes: CachedAnswer::default(),
             stop: OrderlyStop::default(),
             is_closed: Default::default(),
+            is_private: AtomicBool::new(false),
         }
     }
 
@@ -122,6 +125,16 @@ impl Health {
     /// Lets clients in, if the gateway [started closed](crate::Settings::starts_closed).
     pub fn open(&self) {
         self.is_closed.send_replace(false);
+    }
+
+    /// Lets in only an operator's commands, such as an import, for as long as the gateway runs. All other requests get 503.
+    pub fn open_privately(&self) {
+        self.is_private.store(true, Ordering::SeqCst);
+        self.open();
+    }
+
+    pub(crate) fn is_private(&self) -> bool {
+        self.is_private.load(Ordering::SeqCst)
     }
 
     /// Waits until clients are let in.

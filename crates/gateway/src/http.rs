@@ -31,6 +31,7 @@ mod document;
 mod finishing;
 mod long_copy;
 mod minio;
+mod private;
 pub(crate) mod reply;
 mod rules;
 mod spelling;
@@ -425,6 +426,9 @@ impl Edge {
     ) -> (HttpResponse, bool, Option<LoggedRequest>) {
         let begun = time::now();
         let (mut head, incoming) = request.into_parts();
+        if self.health.as_ref().is_some_and(|health| health.is_private()) && !Box::pin(private::admits(&self.gate, &head.headers)).await {
+            return (health::response(StatusCode::SERVICE_UNAVAILABLE), incoming.is_end_stream(), None);
+        }
         // Health checks bypass the gate, and appear in neither request metrics nor access logs.
         if let Some(health) = &self.health
             && let Some(question) = Question::of(&head, &rules.gate.hosts)

@@ -28,6 +28,11 @@ impl Owner {
         (user != 0 && user != u32::MAX && group != u32::MAX).then_some(Owner { user, group })
     }
 
+    /// The numbers of the user and the group.
+    pub fn ids(self) -> (u32, u32) {
+        (self.user, self.group)
+    }
+
     /// Makes all threads of the process this user for good. Fails unless the process is root.
     /// The supplementary groups stay, except root's: Kubernetes grants access to volumes and secrets through them.
     pub fn assume(self) -> io::Result<()> {

@@ -52,6 +52,16 @@ pub struct FileCopies {
     pub folders: usize,
 }
 
+/// What `keepstone server` reports about the MinIO whose folders it uses. Empty for any other node.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MinioReport {
+    /// Why the store may lack some of MinIO's data, and what to do.
+    pub gap: Option<String>,
+    /// How much space MinIO's files hold, and how to free it or how far that has come.
+    pub files: Option<String>,
+}
+
 /// What a node reports about its state folder.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -72,6 +82,8 @@ pub struct NodeFacts {
     pub missing_secret_copies: Option<BTreeMap<u64, Option<String>>>,
     /// What its start was to apply and could not, one line for each.
     pub unapplied: Option<Vec<String>>,
+    /// The state of the switch from MinIO.
+    pub minio: Option<MinioReport>,
     /// How many folders have the store's files.
     pub file_copies: Option<FileCopies>,
     /// Whether it has a state folder, and whether that takes writes.

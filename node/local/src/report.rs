@@ -237,6 +237,7 @@ pub struct Reporter {
     /// The settings in force, and the lines of the node's own configuration.
     statement: OnceLock<(LiveSettings, BTreeMap<SettingKey, SettingValue>)>,
     unapplied: Mutex<Vec<String>>,
+    minio: Mutex<crate::facts::MinioReport>,
     /// `None` until the secret was compared.
     store_secret: Mutex<Option<Result<(), String>>>,
     writer: OnceLock<WriterId>,
@@ -275,6 +276,7 @@ impl Reporter {
             refused_credentials: Mutex::default(),
             statement: OnceLock::new(),
             unapplied: Mutex::default(),
+            minio: Mutex::default(),
             store_secret: Mutex::default(),
             writer: OnceLock::new(),
             state_folder: OnceLock::new(),
@@ -414,6 +416,7 @@ impl Reporter {
             settings_revision: Some(self.statement.get().map_or(0, |(live, _)| live.confirmed())),
             plain_refusal: Some(self.statement.get().and_then(|(live, _)| live.in_force().plain_refusal.clone())),
             unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
+            minio: Some(self.minio.lock().expect("nothing panics under this lock").clone()),
             hidden_limits: Some(limits.map(|(drive, cause)| (drive, cause == LimitCause::Inodes)).collect()),
             least_sync_us: Some(least_syncs.collect()),
             read_wait_percents: Some(self.host.upgrade().iter().flat_map(|host| host.read_wait_percents()).collect()),
@@ -437,6 +440,11 @@ impl Reporter {
             health.map_or(0, |health| protocol::limits::room_for_rewriting(health.free_bytes, health.total_bytes))
         };
         self.repairer.upgrade().map(|repairer| repairer.waste(room_bytes)).unwrap_or_default()
+    }
+
+    /// Sets [`NodeFacts::minio`].
+    pub fn note_minio(&self, report: crate::facts::MinioReport) {
+        *self.minio.lock().expect("nothing panics under this lock") = report;
     }
 
     /// Sets [`NodeFacts::unapplied`].

@@ -343,6 +343,16 @@ impl Roles {
         })
     }
 
+    /// A function that sets what the node reports about the MinIO whose folders it uses.
+    pub fn minio_setter(&self) -> Box<dyn Fn(node_local::facts::MinioReport) + Send + Sync> {
+        let reporter = Arc::downgrade(&self.reporter);
+        Box::new(move |report| {
+            if let Some(reporter) = reporter.upgrade() {
+                reporter.note_minio(report);
+            }
+        })
+    }
+
     /// The node's current report.
     pub fn report(&self) -> node_local::report::NodeReport {
         self.reporter.report()

@@ -310,6 +310,11 @@ pub(super) fn owner(path: &Path) -> Option<u32> {
     Some(fs::metadata(path).ok()?.uid())
 }
 
+/// When `path` was last modified, in nanoseconds since 1970.
+pub(super) fn modified_ns(path: &Path) -> std::io::Result<i64> {
+    fs::metadata(path).map(|found| found.mtime().saturating_mul(1_000_000_000).saturating_add(found.mtime_nsec()))
+}
+
 /// Renames a file within its folder, durably.
 pub(super) fn rename(from: &Path, to: &Path) -> Result<(), Error> {
     fs::rename(from, to).and_then(|()| sync_name(to)).map_err(|error| Error::Write { path: to.to_path_buf(), reason: error.to_string() })

@@ -159,12 +159,12 @@ fn it_starts_as_minios_image_and_unit_do_and_never_leaves_its_store() {
 }
 
 #[test]
-fn minios_data_and_a_wish_for_protection_stop_it_before_it_writes() {
+fn unusable_data_of_minio_and_a_wish_for_protection_stop_it_before_it_writes() {
     let folder = tempfile::tempdir().unwrap();
     let old = folder.path().join("old");
     fs::create_dir_all(old.join(".minio.sys")).unwrap();
     for (line, variable, words) in [
-        ("new old", ("KEEPSTONE_RUN_AS", "10001:10001"), "keepstone import"),
+        ("new old", ("KEEPSTONE_RUN_AS", "10001:10001"), "cannot be converted"),
         (".", ("MINIO_UPDATE", "off"), "keepstone import"),
         ("new", ("MINIO_KMS_SECRET_KEY", "name:hidden"), "MINIO_KMS_SECRET_KEY asks for encryption"),
         ("new", ("MINIO_API_ROOT_ACCESS", "disabled"), "disables the root"),

@@ -41,6 +41,7 @@ mod locked_losses;
 mod losses;
 mod machines;
 mod minio_console;
+mod minio_drives;
 mod minio_health;
 mod minio_init_job;
 mod mirror;

@@ -62,6 +62,15 @@ pub fn forbid_core_dumps() -> std::io::Result<()> {
 
 /// Tells systemd that the process serves, if `NOTIFY_SOCKET` asks for that: see sd_notify(3). Fails if the socket takes no message.
 pub fn notify_ready() -> std::io::Result<()> {
+    notify("READY=1")
+}
+
+/// Asks systemd to wait at least this long, from now, for [`notify_ready`].
+pub fn extend_start(wait: std::time::Duration) -> std::io::Result<()> {
+    notify(&format!("EXTEND_TIMEOUT_USEC={}", wait.as_micros()))
+}
+
+fn notify(message: &str) -> std::io::Result<()> {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return Ok(()) };
     let address = match name.as_encoded_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name)?,
@@ -69,7 +78,7 @@ pub fn notify_ready() -> std::io::Result<()> {
     };
     let socket = UnixDatagram::unbound()?;
     socket.set_write_timeout(Some(std::time::Duration::from_secs(5)))?;
-    socket.send_to_addr(b"READY=1", &address).map(drop)
+    socket.send_to_addr(message.as_bytes(), &address).map(drop)
 }
 
 /// Wait for SIGINT or SIGTERM.

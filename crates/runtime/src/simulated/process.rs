@@ -47,6 +47,11 @@ pub fn notify_ready() -> std::io::Result<()> {
     Ok(())
 }
 
+/// Does nothing in a simulation.
+pub fn extend_start(_wait: std::time::Duration) -> std::io::Result<()> {
+    Ok(())
+}
+
 /// Never, in a simulation: nodes are stopped by killing them.
 pub async fn stop_requested() -> std::io::Result<()> {
     std::future::pending().await

@@ -56,6 +56,7 @@ const EFFECTS: &[(Codes, &str)] = &[
     (&["nodes-connected", "drive-writes", "slots-opened", "clock-near-median"], "some requests may fail"),
     (&["replication-current", "replication-complete", "replication-verified"], "the remote may lack versions"),
     (&["declaration-applied"], "a declared bucket, key or right may be missing"),
+    (&["minio-converted"], "some of MinIO's objects may be missing"),
 ];
 
 /// One cause. All but `checks` is text for people.

@@ -16,6 +16,14 @@ impl Overview {
         lines.map(|(node, line)| Finding::failed(node, format!("declared, but not applied: {line}"))).collect()
     }
 
+    pub(super) fn minio_gaps(&self) -> Vec<Finding> {
+        self.facts().filter_map(|(node, facts)| Some(Finding::failed(*node, facts.minio.as_ref()?.gap.clone()?))).collect()
+    }
+
+    pub(super) fn minio_files(&self) -> Vec<Finding> {
+        self.facts().filter_map(|(node, facts)| Some(Finding::failed(*node, facts.minio.as_ref()?.files.clone()?))).collect()
+    }
+
     /// Whether the node has answered at all, even if only that it is starting.
     pub fn has_answered(&self, node: NodeId) -> bool {
         self.unreported.contains_key(&node) || !matches!(self.nodes.get(&node), Some(ReportAnswer::Silent(_)) | None)

@@ -18,6 +18,8 @@ pub const IDENTITY_COPY: &str = "cluster-copy.toml";
 pub const LIST: &str = "drives.toml";
 /// The state folder within a folder.
 pub const STATE: &str = "state";
+/// In a drive of MinIO, the folder that holds the store's part. MinIO takes no name with a leading dot for a bucket.
+pub const BESIDE_MINIO: &str = ".keepstone";
 const FOLDERS: u16 = 6;
 /// Most drives of a new store.
 pub const FOLDERS_MAX: u16 = 64;

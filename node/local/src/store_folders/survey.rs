@@ -79,7 +79,8 @@ pub(super) fn of_all(folders: &[PathBuf], read: Option<ReadIdentity>) -> Vec<Fol
     let answers = begin_each(folders.to_vec(), move |folder| FolderSurvey::of(&folder, read));
     wait_for(&answers);
     // A folder that is silent may be the only one with the store.
-    while !answers.iter().filter_map(|answer| answer.get()).any(|survey| survey.identity_file.is_some()) {
+    while !answers.iter().filter_map(|answer| answer.get()).any(|survey| survey.identity_file.is_some() || survey.has(layout::BESIDE_MINIO))
+    {
         let Some(silent) = answers.iter().position(|answer| answer.get().is_none()) else { break };
         tracing::warn!("waiting for {}, which does not answer. Check its disk", folders[silent].display());
         answers[silent].wait();

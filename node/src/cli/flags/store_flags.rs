@@ -96,7 +96,7 @@ impl StoreFlags {
             return Ok(Some(served.setting.node_key.clone()));
         }
         let Some(config) = &self.config else {
-            let file = self.data.join("credentials.toml");
+            let file = data_folder::find(&self.data).join("credentials.toml");
             let own: Option<Credentials> = files::exists(&file).then(|| files::read_secret_toml(&file)).transpose()?;
             return Ok(own.map(|own| own.access_key));
         };

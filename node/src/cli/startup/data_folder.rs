@@ -1,8 +1,11 @@
 //! The data folder of `up` and `server`: the store's identity, and how commands reach the process that runs on it.
 
 use crate::cli::files;
-use crate::cli::startup::default_scheme;
+use crate::cli::startup::minio_variables::{self, MASTER_KEY};
 use crate::cli::startup::node_folders::NodeFolders;
+use crate::cli::startup::{default_scheme, minio_drives};
+use keys::object_keys::StoreKey;
+use keys::secret_keys::SecretKeys;
 use node_local::discovery::{AddressBook, Contacts};
 use node_local::secrets::Secrets;
 use node_local::settings;
@@ -18,6 +21,8 @@ use std::sync::Arc;
 /// The data folder, unless another one is named.
 pub(crate) const DATA: &str = "./keepstone-data";
 const PARTITIONS: u64 = 4;
+const CLUSTER_SECRET_LABEL: &[u8] = b"keepstone cluster secret 1";
+const SEAL_LABEL: &[u8] = b"store secret";
 /// The id of the node.
 pub(crate) const THIS: NodeId = NodeId(1);
 
@@ -32,6 +37,10 @@ pub(crate) enum Error {
     Folders(#[from] store_folders::Error),
     #[error("{0}")]
     Credentials(String),
+    #[error("the store's secret is sealed under MinIO's master key. Put {MASTER_KEY} back, with the value that MinIO had")]
+    Sealed,
+    #[error("{MASTER_KEY} does not open the store's secret. Give it the value that MinIO had. If it has that, this file is damaged")]
+    WrongMasterKey,
     #[error(
         "no `keepstone up` runs on {data}: {why}. Use --data for another folder, such as any other one of `keepstone server`, or --config for a cluster"
     )]
@@ -39,30 +48,78 @@ pub(crate) enum Error {
 }
 
 /// The identity of a one-machine cluster, kept in `DIR/cluster.toml` with mode 0600.
+///
+/// MinIO's master key lies outside its drives, so stolen drives give no encrypted object away. A store that is converted with that key
+/// keeps this protection: its store secret is *sealed* under the key, and `secret` is then only the cluster secret.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Identity {
     id: String,
     secret: String,
     pub region: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sealed_store_secret: Option<String>,
 }
 
 impl Identity {
-    /// Writes the file at `path`, durably. `region` must have been checked.
-    pub(crate) fn write(path: &Path, id: &str, secret: &[u8], region: &str) -> Result<(), files::Error> {
-        let identity = Identity { id: id.to_owned(), secret: hex::encode(secret), region: region.to_owned() };
-        files::write_secret(path, &identity.text())
+    /// For a store with these `drives` and this store secret. `region` must have been checked.
+    pub(crate) fn new(drives: &[PathBuf], id: &str, secret: &[u8], region: &str) -> Result<Identity, Error> {
+        // Any one of MinIO's drives may have been emptied.
+        let is_converted = drives.iter().filter_map(|drive| drive.parent()).any(minio_drives::is_store_folder);
+        let master = if is_converted { minio_variables::master_secret().map_err(Error::Credentials)? } else { None };
+        Identity::under(master.as_ref(), id, secret, region)
+    }
+
+    /// Equal arguments give equal files, so a copy that `node adopt` writes agrees with the others.
+    fn under(master: Option<&Secret>, id: &str, secret: &[u8], region: &str) -> Result<Identity, Error> {
+        let plain = Identity { id: id.to_owned(), secret: hex::encode(secret), region: region.to_owned(), sealed_store_secret: None };
+        let Some(master) = master else { return Ok(plain) };
+        let cluster = settings::cluster_id(id)?;
+        let cluster_secret = SecretKeys::new(&Secret(Arc::from(secret)), cluster).derive(CLUSTER_SECRET_LABEL);
+        let sealed = StoreKey::new(&SecretKeys::new(master, cluster)).seal(&[SEAL_LABEL], secret.to_vec());
+        Ok(Identity { secret: hex::encode(cluster_secret), sealed_store_secret: Some(hex::encode(sealed)), ..plain })
+    }
+
+    /// Writes the file at `path`, durably.
+    pub(crate) fn write(&self, path: &Path) -> Result<(), files::Error> {
+        files::write_secret(path, &self.text())
     }
 
     pub(crate) fn text(&self) -> String {
-        toml::to_string(self).expect("three strings")
+        toml::to_string(self).expect("it has only strings")
     }
 
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.sealed_store_secret.is_some()
+    }
+
+    /// The id and the secrets. Without the master key, the cluster secret stands in for a sealed store secret. That is enough to reach
+    /// the store, and a command that derives keys compares the fingerprint first.
     pub(crate) fn proved(&self) -> Result<(ClusterId, Secrets), Error> {
+        let master = if self.is_sealed() { minio_variables::master_secret().map_err(Error::Credentials)? } else { None };
+        self.open(master.as_ref())
+    }
+
+    /// As [`Self::proved`], but it fails rather than return a stand-in.
+    pub(crate) fn unsealed(&self) -> Result<(ClusterId, Secrets), Error> {
+        if self.is_sealed() && minio_variables::master_secret().map_err(Error::Credentials)?.is_none() {
+            return Err(Error::Sealed);
+        }
+        self.proved()
+    }
+
+    fn open(&self, master: Option<&Secret>) -> Result<(ClusterId, Secrets), Error> {
         let mut secret = [0; 32];
         hex::decode_to_slice(self.secret.trim_matches(runtime::text::is_blank), &mut secret)
             .map_err(|_| Error::Credentials("the store's secret must be 64 hex digits".to_string()))?;
-        Ok((settings::cluster_id(&self.id)?, Secrets::undivided(Secret(Arc::from(&secret[..])))))
+        let cluster = settings::cluster_id(&self.id)?;
+        let mut secrets = Secrets::undivided(Secret(Arc::from(&secret[..])));
+        if let Some((sealed, master)) = self.sealed_store_secret.as_ref().zip(master) {
+            let key = StoreKey::new(&SecretKeys::new(master, cluster));
+            let opened = hex::decode(sealed).ok().and_then(|sealed| key.unseal(&[SEAL_LABEL], &sealed).ok());
+            secrets.store = Secret(opened.ok_or(Error::WrongMasterKey)?.into());
+        }
+        Ok((cluster, secrets))
     }
 }
 
@@ -79,17 +136,23 @@ pub(crate) fn identity_of(folder: &Path) -> Result<Option<Identity>, files::Erro
 
 /// The folder that commands use when they are given `data`: see [`address::entrance`].
 pub(crate) fn find(data: &Path) -> PathBuf {
-    address::entrance(data, read_identity)
+    address::entrance(&minio_drives::store_folder(data), read_identity)
 }
 
 /// The address and secret needed to reach the `keepstone up` that runs on `data`.
-pub(crate) fn running_on(data: &Path) -> Result<(control::Bootstrap, Secrets), Error> {
+fn running_on(data: &Path) -> Result<(control::Bootstrap, Secrets), Error> {
     let not_running = |why| Error::NotRunning { data: data.to_path_buf(), why };
     let folder = find(data);
     let identity = identity_of(&folder)?.ok_or(not_running("the folder has no cluster.toml"))?;
     let (cluster, secrets) = identity.proved()?;
     let address = address::read(&folder).map_err(not_running)?;
     Ok((bootstrap(cluster, address, &layout::read(&folder)?, &identity.region), secrets))
+}
+
+/// The store secret of the store in `data`.
+pub(crate) fn store_secret(data: &Path) -> Result<Secret, Error> {
+    let identity = identity_of(&find(data))?.ok_or_else(|| Error::Credentials("the store's files are gone".to_owned()))?;
+    Ok(identity.unsealed()?.1.store)
 }
 
 /// As [`running_on`], with the nodes that have joined.
@@ -144,4 +207,22 @@ fn map(cluster: ClusterId, address: SocketAddr, paths: &[PathBuf]) -> ClusterMap
 
 fn label(path: &Path) -> String {
     path.file_name().map_or_else(|| path.display().to_string(), |name| name.to_string_lossy().into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sealed_store_secret_is_not_in_the_file_and_opens_only_under_its_key() {
+        let key = |text: &str| Secret(text.as_bytes().into());
+        let secret = [7; 32];
+        let text = Identity::under(Some(&key("right")), &"ab".repeat(16), &secret, "us-east-1").unwrap().text();
+        assert!(!text.contains(&hex::encode(secret)), "{text}");
+        let read: Identity = toml::from_str(&text).unwrap();
+        let opened = read.open(Some(&key("right"))).unwrap().1;
+        assert_eq!(*opened.store.0, secret);
+        assert_eq!(read.open(None).unwrap().1, Secrets::undivided(opened.cluster));
+        assert!(matches!(read.open(Some(&key("wrong"))), Err(Error::WrongMasterKey)));
+    }
 }

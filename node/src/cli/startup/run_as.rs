@@ -12,7 +12,14 @@ const VARIABLE: &str = "KEEPSTONE_RUN_AS";
 /// If the process is root and [`VARIABLE`] is set, becomes the first owner of `folders` that is not root, or else the variable's user.
 /// That user first gets root's part of the folders, and of the entries whose name `is_of_store`. Missing folders are created.
 /// Under a rootless engine, root keeps its folders, and the process stays root.
-pub(crate) fn leave_root(folders: &[PathBuf], is_of_store: impl Fn(&OsStr) -> bool) -> Result<(), Failure> {
+///
+/// The owners of the `enclosing` folders count after those of `folders`, and keep them. `last_as_root` runs just before the change.
+pub(crate) fn leave_root(
+    folders: &[PathBuf],
+    enclosing: &[PathBuf],
+    is_of_store: impl Fn(&OsStr) -> bool,
+    last_as_root: impl FnOnce(Owner),
+) -> Result<(), Failure> {
     let Some(text) = std::env::var_os(VARIABLE).filter(|text| !text.is_empty() && owner::is_root()) else { return Ok(()) };
     let named =
         parse(&text).ok_or_else(|| format!("{VARIABLE} must be USER:GROUP in numbers, such as 10001:10001, or empty to stay root"))?;
@@ -34,7 +41,8 @@ pub(crate) fn leave_root(folders: &[PathBuf], is_of_store: impl Fn(&OsStr) -> bo
             Err(error) => failed(path, error)?,
         }
     }
-    let owner = match opened.iter().find_map(|(_, owner, _)| *owner) {
+    let of_enclosing = || enclosing.iter().find_map(|path| Folder::create(path).ok()?.owner().ok()?);
+    let owner = match opened.iter().find_map(|(_, owner, _)| *owner).or_else(of_enclosing) {
         Some(owner) => owner,
         // Root is the engine's ordinary user, who could neither read nor remove the files of another.
         None if owner::is_rootless() => return Ok(()),
@@ -49,6 +57,7 @@ pub(crate) fn leave_root(folders: &[PathBuf], is_of_store: impl Fn(&OsStr) -> bo
             Err(error) => failed(path, error)?,
         }
     }
+    last_as_root(owner);
     owner.assume().map_err(|error| format!("cannot become user {owner}: {error}. {advice}"))?;
     // Many such mounts let every user write, and a store works there.
     for path in still_of_root {

@@ -115,6 +115,7 @@ struct AdoptAnswer {
 /// `folders`, with each that is no drive replaced by the drives in it, if it has any.
 pub(crate) fn drives_in(folders: &[PathBuf]) -> Vec<PathBuf> {
     let expand = |folder: &PathBuf| {
+        let folder = &crate::cli::startup::minio_drives::store_folder(folder);
         let inner = Vec::from_iter(files::subfolders(folder).into_iter().filter(|inner| drive::has_superblock(inner)));
         if inner.is_empty() || drive::has_superblock(folder) { vec![folder.clone()] } else { inner }
     };

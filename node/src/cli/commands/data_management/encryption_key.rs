@@ -119,16 +119,16 @@ async fn list(flags: &ListFlags) -> Result<(), Failure> {
 
 /// A backup of the wrong secret would be worse than none, so the store is asked first.
 async fn export(store: &StoreFlags) -> Result<(), Failure> {
+    let secret = match &store.config {
+        Some(config) => files::read_node_config(config)?.secrets.store,
+        None => data_folder::store_secret(&store.data)?,
+    };
     let operator = store.connect()?;
     operator.check_store_secret(now() + ANSWER_WAIT).await?;
     if operator.key_ring(now() + ANSWER_WAIT).await?.fingerprint.is_none() {
         errln!("The store has recorded no fingerprint yet, so this secret is unchecked. Export it again once a key exists");
     }
-    let secrets = match &store.config {
-        Some(config) => files::read_node_config(config)?.secrets,
-        None => data_folder::running_on(&store.data)?.1,
-    };
-    outln!("{}", hex::encode(&secrets.store.0));
+    outln!("{}", hex::encode(&secret.0));
     errln!("This is the store secret of the cluster with the id {}. Keep both on another machine", operator.founded().map.cluster);
     Ok(())
 }

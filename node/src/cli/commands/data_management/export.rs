@@ -5,6 +5,7 @@ mod tree;
 use crate::cli::commands::data_management::transit::ExportEngineFlags;
 use crate::cli::commands::recovery::backup::SourceFlags;
 use crate::cli::startup::data_folder::{self, Identity};
+use crate::cli::startup::minio_drives;
 use crate::cli::startup::node_folders::{NodeFolders, resolved};
 use crate::cli::{Failure, files, output};
 use node_local::plural::count;
@@ -113,6 +114,7 @@ fn drives_in(folders: &[PathBuf]) -> Result<BTreeSet<PathBuf>, String> {
     let is_drive = |folder: &PathBuf| ["superblock-a", "superblock-b", "slots"].iter().any(|name| files::exists(&folder.join(name)));
     let mut drives = BTreeSet::new();
     for folder in folders {
+        let folder = &minio_drives::store_folder(folder);
         if matches!(folder.try_exists(), Ok(false)) {
             return Err(format!("{}: there is no such folder", folder.display()));
         }
@@ -157,7 +159,8 @@ pub(crate) fn find_store_secret(file: Option<&Path>, drives: &BTreeSet<PathBuf>)
 /// The secret in a data folder that holds one of the drives.
 fn secret_beside(drives: &BTreeSet<PathBuf>) -> Option<Secret> {
     let named = drives.iter().flat_map(|drive| [layout::IDENTITY, layout::IDENTITY_COPY].map(|name| drive.with_file_name(name)));
-    named.filter_map(|file| files::read_secret_toml::<Identity>(&file).ok()?.proved().ok()).map(|(_, secrets)| secrets.store).next()
+    let mut identities = named.filter_map(|file| files::read_secret_toml::<Identity>(&file).ok());
+    identities.find_map(|identity| identity.unsealed().inspect_err(|why| errln!("note: {why}")).ok()).map(|(_, secrets)| secrets.store)
 }
 
 /// The data folder that holds one of the drives.

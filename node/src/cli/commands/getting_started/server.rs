@@ -1,9 +1,10 @@
 //! `keepstone server`: `up` in the words of MinIO's command line and variables.
 //!
-//! Always holds: MinIO's data, and a variable that asks for protection, stop it before it has written anything.
+//! Always holds: data that it would not show, and a variable that asks for protection, stop it before it has written anything.
 
 mod environment;
 mod folders;
+mod minio;
 mod parity;
 mod volumes;
 mod webhooks;
@@ -13,6 +14,7 @@ use crate::cli::flags::variables;
 use crate::cli::startup::{data_folder, run_as};
 use crate::cli::{Failure, files};
 use environment::Environment;
+use minio::{EarlyStop, MinioFlags, MinioFolders, Probes};
 use node_local::config::{self, AdminSection, MetricsAddress};
 use node_local::store_folders::layout::{Layout, has_identity};
 use std::io::IsTerminal;
@@ -26,7 +28,8 @@ const WELL_KNOWN_KEY: &str = "minioadmin";
 /// Run a store in place of `minio server`, with its command line and variables
 ///
 /// It is `keepstone up` with one drive in each folder. It accepts signatures for any region unless one is set, and buckets without CORS
-/// rules allow any origin. The keys are MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. It cannot read MinIO's files: see `keepstone import`
+/// rules allow any origin. The keys are MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. The first start on MinIO's own
+/// drives converts them into DIR/.keepstone, which takes as much space again, and serves once all is compared. MinIO's files stay as they are
 #[derive(clap::Args)]
 pub(crate) struct Server {
     /// The folders, such as /data or /mnt/disk{1...4}. Other commands take any of them as --data. $MINIO_VOLUMES wins, unless these hold
@@ -59,6 +62,8 @@ pub(crate) struct Server {
     #[arg(long)]
     quiet: bool,
     #[command(flatten)]
+    minio: MinioFlags,
+    #[command(flatten)]
     flags: ServeFlags,
 }
 
@@ -68,9 +73,18 @@ pub(crate) async fn run(mut server: Server) -> Result<(), Failure> {
     let named = volumes::choose(&server.folders, &mut environment)?;
     // All of them, if the store is new.
     let folders = node_local::store_folders::answering(&named);
-    folders.iter().try_for_each(|folder| folders::check(folder))?;
+    let minio = MinioFolders::find(&folders, named.len(), server.minio.clone())?;
+    let early_stop = minio.is_some().then(EarlyStop::begin);
+    let (named, folders) = if minio.is_some() { (minio::homes(&named), minio::homes(&folders)) } else { (named, folders) };
+    let is_new = !folders.iter().any(|folder| has_identity(folder));
+    let is_sealed = |folder: &PathBuf| matches!(data_folder::identity_of(folder), Ok(Some(identity)) if identity.is_sealed());
     folders.iter().for_each(|folder| folders::protect_secrets(folder));
     let data = node_local::store_folders::first_member(&folders, data_folder::read_identity).unwrap_or_else(|| folders[0].clone());
+    // Any other store would not be protected by the key, so there the variable stops the start.
+    if (minio.is_some() && is_new) || folders.iter().any(is_sealed) {
+        environment.take_master_key()?;
+    }
+    server.flags.leniency.drop_leading_slash |= minio.is_some();
     server.adopt(&mut environment)?;
     server.find_certificate();
     let asked_parity = environment.take(&[parity::VARIABLE], parity::parse)?;
@@ -83,18 +97,16 @@ pub(crate) async fn run(mut server: Server) -> Result<(), Failure> {
     server.settle_region(&data);
     let (admin, admin_notice_ip) = server.admin_port();
     let mut declaration = server.flags.declaration()?;
-    let (is_new, empty_folders) = (!folders.iter().any(|folder| has_identity(folder)), folders::find_empty(&folders));
+    let empty_folders = folders::find_empty(&folders);
     let scheme = asked_parity.map(|asked| parity::scheme(asked, named.len()));
     // A store with an identity may still be founded now, if its first start was cut short.
     let scheme = if is_new { scheme.transpose()? } else { scheme.and_then(Result::ok) };
     // Often only root may read the key.
     let certificate = server.flags.tls.open_mounted()?;
 
-    run_as::leave_root(&folders, folders::is_of_store)?;
     declaration.add_webhooks(webhooks);
-    declaration.add_buckets(folders::first_buckets(&data, is_new.then_some(&empty_folders[..]))?);
     let (listen, layout) = (server.listen.unwrap_or((runtime::net::all_interfaces(), PORT).into()), Layout::Spread(named[1..].to_vec()));
-    let store = Store {
+    let mut store = Store {
         data: named[0].clone(),
         layout,
         listen,
@@ -107,6 +119,20 @@ pub(crate) async fn run(mut server: Server) -> Result<(), Failure> {
         certificate,
         flags: server.flags,
     };
+    let converted = match minio {
+        Some(minio) => {
+            let probes = Probes::open(&store).await?;
+            let Some(mark) = minio.find_mark(&store)? else { return minio.convert(store, asked_parity).await };
+            let converted = minio.prepare_start(mark, &store).await?;
+            probes.close().await;
+            Some(converted)
+        }
+        None => {
+            run_as::leave_root(&folders, &[], folders::is_of_store, |_| ())?;
+            None
+        }
+    };
+    store.declaration.add_buckets(folders::first_buckets(&data, is_new.then_some(&empty_folders[..]))?);
     let mut running = store.start().await?;
     // Clients are not let in yet.
     webhooks::store_audit(&data, running.node.control(), &audit_webhooks).await?;
@@ -128,9 +154,17 @@ pub(crate) async fn run(mut server: Server) -> Result<(), Failure> {
         running.banner = format!("Keepstone serves S3 at  {url}\n{}", up::warnings(&running.banner));
     }
     running.banner += "An ACL on an upload or a new bucket is accepted and not stored, as at MinIO, unless the bucket has ACLs enabled.\n";
-    // Polled second, when clients are let in.
+    if let Some(line) = converted.as_ref().and_then(|converted| converted.describe_files()) {
+        running.banner += &format!("{line}.\n");
+    }
+    let report_minio = running.node.minio_setter();
+    // Polled second, when clients are let in and signals are listened for.
     let announced = async {
+        drop(early_stop);
         announce(&url);
+        if let Some(converted) = converted {
+            return Box::pin(converted.watch(&data, report_minio)).await;
+        }
         if is_new {
             folders::create_late_buckets(&data, empty_folders).await;
         }

@@ -124,7 +124,7 @@ pub(crate) struct ServeFlags {
     connections_max: usize,
     /// Address for Prometheus metrics, or `off`. Default: 127.0.0.1:9180, if it is free
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = node_local::config::metrics_at)]
-    metrics: Option<MetricsAddress>,
+    pub metrics: Option<MetricsAddress>,
     /// Export metrics for this many of the largest buckets, and one sum for the others. The metrics port then shows their names
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     metrics_buckets: u16,
@@ -172,6 +172,8 @@ pub(crate) struct Store {
 pub(crate) enum Error {
     #[error(transparent)]
     Files(#[from] files::Error),
+    #[error(transparent)]
+    Identity(#[from] crate::cli::startup::data_folder::Error),
     /// A port cannot be opened. The text is the flag that sets its address.
     #[error("{0}; {1} takes another address")]
     Address(node_server::start::Error, &'static str),
@@ -237,6 +239,10 @@ impl FolderWatch {
 
 /// Serves until a signal asks the process to stop.
 pub(crate) async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), Failure> {
+    // Only `server` knows whether the conversion has finished, and whether MinIO has written since.
+    if let Some(drive) = minio_drives::converted_drive(&data) {
+        return Err(format!("this store is converted from MinIO's drives. Start it with `keepstone server {}`", drive.display()).into());
+    }
     if let Some(drive) = minio_drives::find(&data) {
         tracing::warn!("this store does not show MinIO's buckets. {}", minio_drives::advice(&drive));
     }
@@ -298,6 +304,17 @@ impl ServeFlags {
 }
 
 impl Store {
+    /// The same store for a run without clients: S3 on some loopback port, no other port but that of commands, no declaration, and no
+    /// lifecycle rules.
+    pub(crate) fn without_clients(mut self) -> Store {
+        self.flags.tls = TlsFlags::default();
+        self.flags.websites = WebsiteFlags::default();
+        self.flags.metrics = Some(MetricsAddress::Nowhere);
+        self.flags.lifecycle_every = Duration::from_hours(365 * 24);
+        let admin = AdminSection { listen: MetricsAddress::Nowhere, ..AdminSection::default() };
+        Store { listen: ANY_PORT, admin, admin_notice_ip: None, declaration: Declaration::default(), certificate: None, ..self }
+    }
+
     /// Starts everything, and applies the declaration. Clients wait until [`serve`].
     pub(crate) async fn start(mut self) -> Result<RunningCluster, Failure> {
         let hold_level = crate::cli::startup::level_hold::read()?;
@@ -313,7 +330,7 @@ impl Store {
         // Read once: the file may be a pipe.
         self.flags.keys.known = self.flags.keys.given()?;
         let own_file = self.flags.keys.known.is_none().then(|| keys_folder.join(CREDENTIALS));
-        let (cluster, secrets) = identity.proved()?;
+        let (cluster, secrets) = identity.unsealed()?;
         let (credentials, placeholder) = self.credentials(&found, keys_folder, cluster)?;
         let has_generated_root_key = own_file.as_deref().map_or(Ok(false), |file| key_flags::is_generated(file, cluster, &credentials))?;
         let credentials_file = own_file.or_else(|| self.flags.keys.credentials_file.clone());
@@ -540,7 +557,7 @@ impl Store {
             if !layout::read(&found.home).is_ok_and(|listed| listed == found.drives) {
                 write_list(&found.home, IDENTITY, &found.drives)?;
             }
-            Identity::write(&path, &hex::encode(id), &secret, &region)?;
+            Identity::new(&found.drives, &hex::encode(id), &secret, &region)?.write(&path)?;
         }
         let identity: Identity = files::read_secret_toml(&path)?;
         match &self.flags.region {

@@ -62,7 +62,7 @@ pub(crate) struct Flags {
 impl Flags {
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         // Any folder of `server` has the store's files, so the loss of one calls for no adoption.
-        if self.store.config.is_none() && !layout::has_identity(&self.store.data) {
+        if self.store.config.is_none() && !layout::has_identity(&crate::cli::startup::minio_drives::store_folder(&self.store.data)) {
             let mut named = self.drives.iter().flat_map(|drive| drive.ancestors().take(2));
             let folder = named.find(|folder| matches!(data_folder::identity_of(folder), Ok(Some(_))));
             self.store.data = folder.unwrap_or(&self.store.data).to_owned();
@@ -156,8 +156,7 @@ impl Flags {
         if self.store.config.is_some() {
             return Ok(self.store.contacts_to_watch()?.1.secrets.store);
         }
-        let identity = data_folder::identity_of(&data_folder::find(&self.store.data))?.ok_or("the store's files are gone")?;
-        Ok(identity.proved()?.1.store)
+        Ok(data_folder::store_secret(&self.store.data)?)
     }
 
     /// The node's folders, also if its store secret is missing.

@@ -8,7 +8,6 @@ use crate::cli::{Failure, files};
 use node_local::config::AdminSection;
 use node_local::discovery::AddressBook;
 use node_local::notes::settings_note::NEW_FILES;
-use node_local::secrets::Secrets;
 use node_local::store_folders::layout::{self, IDENTITY, IDENTITY_COPY};
 use runtime::disk::Disk;
 use runtime::rpc::Secret;
@@ -35,8 +34,9 @@ impl AdoptionRun<'_> {
         let source = match self.check_invitation(&data.join(node_local::store_folders::layout::STATE)).await? {
             Some((token, _)) => SecretSource::Invitation(token),
             None => {
-                let secret = self.store_secret(self.copied_secret())?;
-                self.ask_peers(&Secrets::undivided(secret.clone()), AddressBook::default()).await?;
+                let secret = self.store_secret(self.copied_secret()?)?;
+                let (_, secrets) = self.identity(&secret)?.proved()?;
+                self.ask_peers(&secrets, AddressBook::default()).await?;
                 SecretSource::Files(secret)
             }
         };
@@ -50,8 +50,7 @@ impl AdoptionRun<'_> {
             SecretSource::Files(secret) => secret,
             SecretSource::Invitation(token) => self.found.fetch_welcome(&token, &state, now() + INVITED_WAIT).await?.secrets().store,
         };
-        let founding = &self.found.note.founding;
-        Identity::write(&data.join(self.identity_name(&data)), &founding.map.cluster.to_string(), &secret.0, &founding.region)?;
+        self.identity(&secret)?.write(&data.join(self.identity_name(&data)))?;
         if !files::exists(&data.join(CREDENTIALS)) && !self.drives.iter().any(|drive| files::exists(&drive.with_file_name(CREDENTIALS))) {
             self.notes.push(
                 "from level 11 on, the store keeps its root key. If you have lost the secret, run `keepstone access-key rotate`".into(),
@@ -59,6 +58,11 @@ impl AdoptionRun<'_> {
         }
         self.notes.push(format!("start the store as before, or with: keepstone up --data {}", data.display()));
         Ok(true)
+    }
+
+    fn identity(&self, secret: &Secret) -> Result<Identity, data_folder::Error> {
+        let founding = &self.found.note.founding;
+        Identity::new(&self.drives, &founding.map.cluster.to_string(), &secret.0, &founding.region)
     }
 
     fn refuse_node_flags(&self) -> Result<(), String> {
@@ -100,18 +104,29 @@ impl AdoptionRun<'_> {
     fn data_folder(&self) -> Result<PathBuf, String> {
         let data = self.flags.data.as_deref().or_else(|| self.founding_folders().next());
         let data = data.ok_or("these drives were added to a store of `up` or `server`: name its data folder with --data")?;
-        let data: PathBuf = std::path::absolute(data).map_err(|error| error.to_string())?.components().collect();
+        let data: PathBuf = std::path::absolute(crate::cli::startup::minio_drives::store_folder(data))
+            .map_err(|error| error.to_string())?
+            .components()
+            .collect();
         // The secret must not land in a drive.
         name_apart(&data.join(IDENTITY), &self.drives, &[]).map(|_| data)
     }
 
     /// `server` keeps the secret beside each drive.
-    fn copied_secret(&self) -> Option<Secret> {
+    fn copied_secret(&self) -> Result<Option<Secret>, data_folder::Error> {
         let copies = self.drives.iter().flat_map(|drive| [IDENTITY, IDENTITY_COPY].map(|name| drive.with_file_name(name)));
-        let own = copies
-            .filter_map(|copy| data_folder::read_identity(&copy).ok())
-            .find(|(cluster, _)| *cluster == self.found.note.map.head.cluster);
-        own.map(|(_, secrets)| secrets.store)
+        let mut fault = None;
+        for identity in copies.filter_map(|copy| files::read_secret_toml::<Identity>(&copy).ok()) {
+            match identity.unsealed() {
+                Ok((cluster, secrets)) if cluster == self.found.note.map.head.cluster => return Ok(Some(secrets.store)),
+                // Such a secret is not lost, so the operator must not be told to give it up.
+                Err(error) if identity.is_sealed() && self.flags.store_secret_file.is_none() && !self.flags.secret_lost => {
+                    fault = Some(error)
+                }
+                _ => {}
+            }
+        }
+        fault.map_or(Ok(None), Err)
     }
 
     /// Lists the founding folders in their order, and all others as added ones. Missing drives keep their former folders. Returns

@@ -6,12 +6,12 @@ use crate::cli::commands::getting_started::apply::{DeclaredBucket, PublicRight};
 use crate::cli::commands::getting_started::up::HiddenSecret;
 use crate::cli::files;
 use crate::cli::flags::variables;
+use crate::cli::startup::minio_variables::{self, MASTER_KEY, MASTER_KEY_FILE, find_file};
 use node_local::config::Credentials;
 use runtime::text::is_blank;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-const FILE: &str = "MINIO_CONFIG_ENV_FILE";
 /// The names of access key and secret key. The first pair that is set counts.
 const KEYS: [[&str; 2]; 2] = [["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"], ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"]];
 /// The mounted secrets from which MinIO's image takes the keys without being told.
@@ -37,14 +37,13 @@ pub(super) struct Environment(BTreeMap<String, String>);
 impl Environment {
     /// As at MinIO, the file wins over the process. Fails if it cannot be read.
     pub(super) fn of_process() -> Result<Environment, String> {
-        let mut environment = Environment(variables::with_prefix("MINIO_"));
-        if let Some(text) = environment.take_file(FILE)? {
-            environment.0.extend(parse_file(&text).map_err(|why| format!("{FILE}: {why}"))?);
-            // A file that systemd loads too may name itself.
-            environment.0.remove(FILE);
-        }
-        environment.0.retain(|_, value| !value.is_empty());
-        Ok(environment)
+        Ok(Environment(minio_variables::all()?.clone()))
+    }
+
+    /// Counts MinIO's master key as used. Fails if it is invalid.
+    pub(super) fn take_master_key(&mut self) -> Result<(), String> {
+        self.0.retain(|name, _| name != MASTER_KEY && name != MASTER_KEY_FILE);
+        minio_variables::master_key().map(drop)
     }
 
     /// The names that begin with `prefix`.
@@ -104,15 +103,10 @@ impl Environment {
     }
 
     fn take_key(&mut self, name: &str) -> Result<Option<String>, String> {
-        let in_file = self.take_file(&format!("{name}_FILE"))?;
-        Ok(in_file.map(|text| text.trim_matches(is_blank).to_owned()).or_else(|| self.0.remove(name)))
-    }
-
-    /// The text of the file that a variable names. Its mode is not checked: engines mount secrets for all users of the container.
-    fn take_file(&mut self, name: &str) -> Result<Option<String>, String> {
-        let Some(path) = self.0.get(name).and_then(|file| find_file(file)) else { return Ok(None) };
-        let content = self.take(&[name], |_| files::read_bytes(&path).map_err(|error| error.to_string()))?;
-        Ok(content.map(|content| runtime::text::decode(&content).text))
+        let file = format!("{name}_FILE");
+        let Some(text) = minio_variables::read_named_file(&self.0, &file)? else { return Ok(self.0.remove(name)) };
+        self.0.remove(&file);
+        Ok(Some(text.trim_matches(is_blank).to_owned()))
     }
 
     /// The list of Bitnami's image: `NAME[:POLICY]`, with the policies of `mc anonymous`.
@@ -156,36 +150,10 @@ fn unmet(name: &str, value: &str, has_tls: bool) -> Option<&'static str> {
     }
 }
 
-/// Where the file of a `_FILE` variable lies. `None` for a bare name without a file: MinIO's image sets such names, in case that secrets
-/// are mounted. A path was written on purpose, so its file must not be missed in silence.
-fn find_file(name: &str) -> Option<PathBuf> {
-    let places = [PathBuf::from(name), Path::new(files::MOUNTED_SECRETS).join(name)];
-    places.into_iter().find(|path| files::exists(path)).or_else(|| name.contains('/').then(|| PathBuf::from(name)))
-}
-
-/// Lines of `[export] NAME=VALUE`. As at MinIO, one pair of quotes is removed, and nothing is expanded.
-fn parse_file(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let mut found = BTreeMap::new();
-    for (index, line) in text.lines().map(|line| line.trim_matches(is_blank)).enumerate() {
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let assignment = line.trim_prefix("export").split_once('=');
-        let (name, value) = assignment.ok_or_else(|| format!("line {} must have the form NAME=VALUE", index + 1))?;
-        let name = name.trim();
-        let value = value.trim();
-        let value = ['"', '\''].into_iter().find_map(|quote| value.strip_circumfix(quote, quote)).unwrap_or(value);
-        // Keepstone's own variables count only in the process. Those that it lacks are kept, to be named as ignored.
-        if name.starts_with("MINIO_") || name.starts_with("KEEPSTONE_") && variables::get(name).is_none() {
-            found.insert(name.to_owned(), value.trim().to_owned());
-        }
-    }
-    Ok(found)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::startup::minio_variables::parse_file;
 
     #[test]
     fn the_secret_key_is_said_to_be_where_it_was_read() {

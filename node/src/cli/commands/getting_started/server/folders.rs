@@ -15,8 +15,8 @@ use std::time::Duration;
 /// A file in the data folder with the buckets that the first start has yet to create. So a start that is cut short loses none.
 const FIRST_BUCKETS: &str = "first-buckets.txt";
 /// What a store keeps in its folders, besides drives and drafts.
-const OWN: &str = "cluster.toml cluster-copy.toml credentials.toml drives.toml first-buckets.txt first-login.toml rpc-address \
-    self-signed.crt self-signed.key state";
+const OWN: &str = "cluster.toml cluster-copy.toml credentials.toml drives.toml first-buckets.txt first-login.toml minio.toml \
+    rpc-address self-signed.crt self-signed.key state";
 const SECRETS: [&str; 5] = [IDENTITY, layout::IDENTITY_COPY, "credentials.toml", "first-login.toml", "self-signed.key"];
 /// How long a first start waits for more folders, and how often it looks.
 const LATE_WAIT: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ fn expand_first(pattern: &str) -> Option<Vec<String>> {
     (!texts.is_empty()).then_some(texts)
 }
 
-/// Fails if `folder` holds data that a store on it would not show.
+/// Fails if `folder` holds data that a store directly in it would not show.
 pub(super) fn check(folder: &Path) -> Result<(), String> {
     if let Some(drive) = minio_drives::find(folder) {
         return Err(minio_drives::advice(&drive));

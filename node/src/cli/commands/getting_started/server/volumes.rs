@@ -50,7 +50,8 @@ pub(super) fn choose(arguments: &[String], environment: &mut Environment) -> Res
     let wanted = wanted?;
     if folders::expand(&given).is_ok_and(|given| given != wanted) {
         // For an import, a new store starts beside MinIO, and often with its variables.
-        if given != [IMAGE_DATA] && minio_drives::find(&wanted[0]).is_some() {
+        let is_converted = node_local::store_folders::answering(&wanted).iter().any(|folder| has_inner_store(folder));
+        if given != [IMAGE_DATA] && !is_converted && minio_drives::find(&wanted[0]).is_some() {
             tracing::warn!("ignoring {source}, which names MinIO's own data");
             return folders::expand(&given);
         }
@@ -71,8 +72,15 @@ fn has_bitnami_mount() -> bool {
     ["/bitnami/minio", "/bitnami/lost+found"].iter().any(|path| files::exists(Path::new(path))) || files::is_empty(Path::new("/bitnami"))
 }
 
-/// What the start will refuse counts too, such as MinIO's files: an empty store elsewhere would hide them.
+fn has_inner_store(folder: &Path) -> bool {
+    layout::has_identity(&folder.join(layout::BESIDE_MINIO))
+}
+
+/// MinIO's files count too, and what the start will refuse: an empty store elsewhere would hide them.
 fn holds_data(folder: &Path) -> bool {
     let is_drive = |inner: &PathBuf| inner.file_name().is_some_and(|name| layout::is_drive(&name.to_string_lossy()));
-    layout::has_identity(folder) || files::subfolders(folder).iter().any(is_drive) || folders::check(folder).is_err()
+    layout::has_identity(folder)
+        || has_inner_store(folder)
+        || files::subfolders(folder).iter().any(is_drive)
+        || folders::check(folder).is_err()
 }

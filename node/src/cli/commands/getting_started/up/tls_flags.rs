@@ -17,7 +17,7 @@ pub(super) const SELF_SIGNED_KEY: &str = "self-signed.key";
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 // No doc comment: clap would show it as the description of `up`.
-#[derive(Args, Debug, Clone)]
+#[derive(Args, Debug, Clone, Default)]
 pub(crate) struct TlsFlags {
     /// Serve HTTPS. Without --tls-certificate, a self-signed certificate is made at the first start and kept in DIR/self-signed.crt
     #[arg(long)]

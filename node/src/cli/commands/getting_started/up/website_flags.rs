@@ -5,7 +5,7 @@ use node_local::config::{self, Website};
 use std::net::SocketAddr;
 
 // No doc comment: clap would show it as the description of `up`.
-#[derive(Args, Debug, Clone)]
+#[derive(Args, Debug, Clone, Default)]
 pub(super) struct WebsiteFlags {
     /// Also serve buckets as static websites at this address, under BUCKET.localhost or the bucket's own name
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = config::listen_address)]
