@@ -249,6 +249,7 @@ const TABLE: [(&str, &[&str]); 34] = [
             "node-replication",
             "node-local",
             "jepsen-like",
+            "minio-volume",
             "access",
             "runtime",
             "protocol",

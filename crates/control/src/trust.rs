@@ -35,6 +35,8 @@ pub enum Purpose {
     StateFiles(DriveId),
     /// Delete a version of a bucket with Object Lock, in the lineage of this founding partition.
     LockedVersion(GroupId),
+    /// Delete MinIO's files of versions that the store has just served. After a loss they may be the only copy of others.
+    MinioFiles,
 }
 
 /// What only the job's own client knows of the answers on which it has decided. Take it after those answers.
@@ -103,7 +105,7 @@ impl Purpose {
     /// Whether it waits for a [deferral](crate::Client::defer_deletions) or a pause. That can take minutes after a restart, so backups,
     /// replication and clients wait only for [the notes](crate::Client::set_uncompared_groups).
     pub(crate) fn is_deferrable(self) -> bool {
-        matches!(self, Purpose::Garbage(_) | Purpose::Expiry(_) | Purpose::Unreferenced | Purpose::SpareSlot)
+        matches!(self, Purpose::Garbage(_) | Purpose::Expiry(_) | Purpose::Unreferenced | Purpose::SpareSlot | Purpose::MinioFiles)
     }
 
     /// The one partition that it relies on. `None` if it relies on all.
@@ -148,7 +150,7 @@ pub(crate) fn judge(purpose: Purpose, basis: &Basis, directory: &Directory, rela
             StateFiles(drive) => row.place.drive == drive,
             // A replica may differ by damage alone, which must refuse no client.
             LockedVersion(_) => false,
-            Expiry(_) | Unreferenced | SpareSlot | References | Reencoding | Backups => true,
+            Expiry(_) | Unreferenced | SpareSlot | References | Reencoding | Backups | MinioFiles => true,
         };
         if applies {
             // The row names no writer. The doubt that its node has raised about the same group does.
@@ -237,6 +239,7 @@ mod tests {
             (missed(true), ""),
         ] {
             assert_eq!(stopped(&Basis::default(), &directory), expected);
+            assert_eq!(judge(MinioFiles, &Basis::default(), &directory, &[]).is_ok(), expected.is_empty());
         }
         for (directory, may_go) in [(raised(Doubt::missing_shards(OWN)), true), (went_back(OWN), false)] {
             assert_eq!(judge(SpareSlot, &Basis::default(), &directory, &[]).is_ok(), may_go);

@@ -5,6 +5,7 @@ pub mod answers;
 pub mod audit_search;
 pub mod auto_failover;
 pub mod bucket_restore;
+pub mod freeing;
 pub mod import;
 pub mod operator;
 pub mod recovery;

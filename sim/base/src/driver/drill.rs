@@ -118,6 +118,8 @@ pub enum Drill {
     Audit,
     /// The settings and the root key of a cluster, through commands, edits, joins, restores and an upgrade
     Settings,
+    /// A real volume of MinIO is converted and freed, through power cuts, read errors and a restore
+    MinioFiles,
 }
 
 impl Drill {
@@ -125,7 +127,7 @@ impl Drill {
     pub fn weight(self) -> u32 {
         use Drill::*;
         match self {
-            S3 | Rights | SlotAges | GarbageHolds | NewerCopy | FullDisk | Pinned => 1,
+            S3 | Rights | SlotAges | GarbageHolds | NewerCopy | FullDisk | Pinned | MinioFiles => 1,
             Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit | Unwritable | HiddenQuota | NoSpace | BadBlock
             | Rise | Audit | Settings => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
