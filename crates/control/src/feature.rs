@@ -15,6 +15,8 @@ pub const LEVEL_11: u32 = 11;
 pub const TASK_CAUSES: u32 = LEVEL_11;
 /// A partition gets the name of a new bucket with the command that opens it.
 pub const NAMED_OPENING: u32 = LEVEL_11;
+/// The row `minio-conversion` of the directory. An older node would serve a store whose conversion is not finished.
+pub const MINIO_CONVERSION: u32 = LEVEL_11;
 /// The row `settings` of the directory, which all nodes obey.
 pub const CLUSTER_SETTINGS: u32 = LEVEL_11;
 /// The rows `key-terms` of the directory. An older node would give such a key all the rights of its parent.

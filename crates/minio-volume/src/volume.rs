@@ -58,6 +58,11 @@ impl Volume {
         self.drives.all.iter().map(|drive| drive.read_error_count.load(Ordering::Relaxed)).sum()
     }
 
+    /// The name by which clients ask for the master key with SSE-KMS.
+    pub fn master_key_name(&self) -> Option<&str> {
+        self.master_key.as_ref().map(MasterKey::name)
+    }
+
     /// The erasure sets of all pools.
     pub fn sets(&self) -> Vec<SetReport> {
         self.drives.sets.iter().map(ErasureSet::report).collect()

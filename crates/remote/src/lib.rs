@@ -28,5 +28,5 @@ pub use error::{Error, Fault};
 pub use listing::{Entry, Listing};
 pub use request::{Body, Request};
 pub use response::Response;
-pub use text::{encode, format_time, parse_time};
+pub use text::{decode_key, encode, format_time, parse_time};
 pub use xml::{Element, escape};

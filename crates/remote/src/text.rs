@@ -20,7 +20,7 @@ pub(crate) fn encode_path(text: &str) -> String {
 }
 
 /// Undoes `encoding-type=url`, in which a plus is a space. `None` unless the result is UTF-8.
-pub(crate) fn decode_key(text: &str) -> Option<String> {
+pub fn decode_key(text: &str) -> Option<String> {
     percent_decode_str(&text.replace('+', " ")).decode_utf8().ok().map(String::from)
 }
 

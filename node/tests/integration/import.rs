@@ -1,5 +1,6 @@
 //! `keepstone import` from another Keepstone, and `keepstone access-key import`. `ci/clients/minio-server.py` imports from MinIO.
 
+mod drives;
 mod exports;
 mod quirks;
 mod rate_limit;

@@ -21,9 +21,9 @@ use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 
-const MASTER_KEY: (&str, &str) = ("MINIO_KMS_SECRET_KEY", "site-key:MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=");
+pub(crate) const MASTER_KEY: (&str, &str) = ("MINIO_KMS_SECRET_KEY", "site-key:MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=");
 
-fn unpack_into(name: &str, folder: &Path) {
+pub(crate) fn unpack_into(name: &str, folder: &Path) {
     let archive = format!("{}/../crates/minio-volume/tests/volumes/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     assert!(Command::new("tar").args(["-xzf", &archive, "-C"]).arg(folder).status().unwrap().success());
 }

@@ -9,7 +9,7 @@ use protocol::limits::USER_METADATA_BYTES_MAX;
 use remote::Element;
 
 pub(super) const ENCRYPTION: &str = "x-amz-server-side-encryption";
-const KMS_KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+pub(super) const KMS_KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const CONTENT: [&str; 7] = [
     "cache-control",
     "content-disposition",

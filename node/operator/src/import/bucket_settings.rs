@@ -23,6 +23,7 @@ use protocol::Versioning;
 use protocol::limits::XML_BYTES_MAX;
 use remote::{Body, Element, escape};
 use runtime::time::now;
+use std::collections::BTreeMap;
 
 const BLOCK: &str = "publicAccessBlock";
 const BLOCK_FLAGS: &[&str] = &["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"];
@@ -79,7 +80,12 @@ pub(super) async fn protect<S>(pass: &BucketPass<S>, view: &BucketView, versioni
 /// Sets versioning, object lock and default encryption. `view` is the bucket here.
 pub(super) async fn prepare(pass: &BucketPass, view: &BucketView) -> Attempt<()> {
     protect(pass, view, pass.source.versioning.as_deref(), pass.source.has_lock).await?;
-    if let Some(bytes) = pass.source.subresource("encryption", None).await?.filter(|_| view.access.encryption.is_none())
+    encrypt(pass, view, pass.source.subresource("encryption", None).await?).await
+}
+
+/// Sets the source's default encryption, unless `view`, the bucket here, has one.
+pub(super) async fn encrypt<S>(pass: &BucketPass<S>, view: &BucketView, setting: Option<Bytes>) -> Attempt<()> {
+    if let Some(bytes) = setting.filter(|_| view.access.encryption.is_none())
         && is_set("encryption", &["Rule"], &bytes)
     {
         let (mut text, document) = (String::from_utf8_lossy(&bytes).into_owned(), Element::parse(&bytes).map_err(ImportObstacle::Source)?);
@@ -92,6 +98,12 @@ pub(super) async fn prepare(pass: &BucketPass, view: &BucketView) -> Attempt<()>
 }
 
 impl LateSettings {
+    /// From documents that this store takes as they are, by subresource.
+    pub(super) fn translated(documents: &BTreeMap<&'static str, Bytes>, quota_bytes: Option<u64>) -> LateSettings {
+        let found = LATE.into_iter().filter_map(|(name, marks)| Some((name, marks, documents.get(name)?.clone())));
+        LateSettings { documents: found.filter(|(name, marks, bytes)| is_set(name, marks, bytes)).collect(), quota_bytes }
+    }
+
     /// Reads them, and reports the settings that are known to be left out. `owner` has the bucket here.
     #[runtime::boxed]
     pub(super) async fn fetch(pass: &BucketPass, owner: AccountId) -> Attempt<LateSettings> {
@@ -184,7 +196,7 @@ impl LateSettings {
     }
 
     /// Sets them, and reports those that this store refuses.
-    pub(super) async fn apply(self, pass: &BucketPass, operator: &Operator) -> Attempt<()> {
+    pub(super) async fn apply<S>(self, pass: &BucketPass<S>, operator: &Operator) -> Attempt<()> {
         // Not before the last copy: MinIO lets a bucket exceed its quota.
         if self.quota_bytes.is_some() {
             let target = QuotaTarget::Bucket(pass.destination.name().to_owned());
@@ -262,7 +274,7 @@ fn names_first_account(policy: &[u8]) -> bool {
     unescaped.is_none_or(|text| text.contains(&AccountId::FIRST.to_string()))
 }
 
-fn leave_out(pass: &BucketPass, name: &str, why: &str) {
+fn leave_out<S>(pass: &BucketPass<S>, name: &str, why: &str) {
     let reason = format!("its `{name}` setting: {why}");
     // Only a comparison takes --accept.
     if pass.compares {
@@ -286,7 +298,7 @@ fn remark(pass: &BucketPass, text: &str) {
 }
 
 /// The setting of the bucket here, if it has one.
-async fn fetch_here(pass: &BucketPass, name: &str, marks: &[&str]) -> Attempt<Option<Bytes>> {
+async fn fetch_here<S>(pass: &BucketPass<S>, name: &str, marks: &[&str]) -> Attempt<Option<Bytes>> {
     match send(pass, Method::GET, name, Bytes::new()).await {
         Err(Here(error)) if error.is_not_found() => Ok(None),
         answer => Ok(Some(answer?).filter(|present| is_set(name, marks, present))),

@@ -37,7 +37,7 @@ pub(super) async fn compare_from<S>(
         if let Some(name) = attributes::first_difference(&source, &copy) {
             return Err(ImportObstacle::Failed(format!("its {name} differs: {REMEDY}")));
         }
-        if matches!(reader, VersionReader::Export(_)) && source.contains_key(ENCRYPTION) && !copy.contains_key(ENCRYPTION) {
+        if !matches!(reader, VersionReader::Store(_)) && source.contains_key(ENCRYPTION) && !copy.contains_key(ENCRYPTION) {
             return Err(ImportObstacle::Failed(format!("it was encrypted, but is not here: {REMEDY}")));
         }
         update(pass, reader, entry, held, &source, &copy).await?;
@@ -86,8 +86,8 @@ async fn update<S>(
     if !takes_tags && lock_in_force(source, now_ms) == lock_in_force(copy, now_ms) {
         return Ok(());
     }
-    // What this store has may be later than an export.
-    if pass.options.dry_run || matches!(reader, VersionReader::Export(_)) {
+    // What this store has may be later than an export, or than the drives of a stopped MinIO.
+    if pass.options.dry_run || !matches!(reader, VersionReader::Store(_)) {
         return Err(ImportObstacle::failed("its tags or its lock differ from the source's"));
     }
     let header = ReplicaHeader { tags_rank: if takes_tags { held.facts.tags_rank + 1 } else { 0 }, ..held.header() };

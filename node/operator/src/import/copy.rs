@@ -193,6 +193,10 @@ impl<S> VersionCopy<'_, S> {
             // Its checksum is then one of the whole file, which holds for any borders.
             VersionReader::Export(file) if file.parts.is_empty() => return Ok(Some(even_borders(self.entry.size))),
             VersionReader::Export(file) => return Ok(Some(file.parts.clone())),
+            VersionReader::Volume(file) => {
+                let sizes = Vec::from_iter(file.part_bytes().into_iter().map(Some));
+                return Ok(sizes.split_last().and_then(|(_, sizes)| borders(sizes, self.entry.size)));
+            }
         };
         let Some(count) = self.part_count() else { return Ok(None) };
         let asking = stream::iter(1..count).map(|number| async move {
@@ -204,17 +208,23 @@ impl<S> VersionCopy<'_, S> {
     }
 
     fn part_count(&self) -> Option<usize> {
-        if let VersionReader::Export(file) = self.source {
-            return Some(file.parts.len()).filter(|count| *count > 0);
-        }
-        self.entry.etag.split_once('-')?.1.parse().ok().filter(|count| (1..=usize::from(PART_NUMBER_MAX)).contains(count))
+        let count = match self.source {
+            VersionReader::Store(_) => {
+                self.entry.etag.split_once('-')?.1.parse().ok().filter(|count| *count <= usize::from(PART_NUMBER_MAX))?
+            }
+            VersionReader::Export(file) => file.parts.len(),
+            VersionReader::Volume(file) => file.part_bytes().len(),
+        };
+        (count > 0).then_some(count)
     }
 
     fn headers(&self, answer: &HeaderMap, tags: &[(String, String)]) -> HeaderMap {
         self.report_omissions(answer, tags);
         let mut headers = attributes::of_copy(answer, tags);
-        if let VersionReader::Export(file) = self.source {
-            headers.extend(file.own_headers());
+        match self.source {
+            VersionReader::Store(_) => {}
+            VersionReader::Export(file) => headers.extend(file.own_headers()),
+            VersionReader::Volume(file) => headers.extend(file.own_headers()),
         }
         headers.extend(self.terms.clone());
         headers
@@ -229,9 +239,13 @@ impl<S> VersionCopy<'_, S> {
 
     /// Of encrypted objects, only those under SSE-S3 have such ETags. At MinIO, not even those if they have parts.
     fn etag_is_md5(&self, answer: &HeaderMap) -> bool {
-        // An export has a checksum of each file, and may have ETags from any store.
-        let VersionReader::Store(bucket) = self.source else { return false };
-        let keeps_md5 = |form: &http::HeaderValue| form == "AES256" && !(bucket.is_minio && self.part_count().is_some());
+        let is_minio = match self.source {
+            VersionReader::Store(bucket) => bucket.is_minio,
+            // An export has a checksum of each file, and may have ETags from any store.
+            VersionReader::Export(_) => return false,
+            VersionReader::Volume(_) => true,
+        };
+        let keeps_md5 = |form: &http::HeaderValue| form == "AES256" && !(is_minio && self.part_count().is_some());
         !self.pass.options.ignore_etags && answer.get(ENCRYPTION).is_none_or(keeps_md5)
     }
 }

@@ -25,7 +25,9 @@ pub(super) struct LocalListing {
     /// `None` after the last page, or if the bucket does not exist here.
     bucket: Option<BucketRef>,
     page: VecDeque<(String, DestinationVersion)>,
-    after: Option<(String, VersionId)>,
+    prefix: String,
+    /// Without a version: after all versions of the key.
+    after: Option<(String, Option<VersionId>)>,
 }
 
 impl MergedListing {
@@ -54,7 +56,22 @@ impl MergedListing {
 
 impl LocalListing {
     pub(super) fn new(metadata: metadata::Client, bucket: Option<BucketRef>) -> LocalListing {
-        LocalListing { metadata, bucket, page: VecDeque::new(), after: None }
+        LocalListing { metadata, bucket, page: VecDeque::new(), prefix: String::new(), after: None }
+    }
+
+    /// Lists only the keys that begin with `prefix`, and sort after `after`.
+    pub(super) fn within(self, prefix: &str, after: Option<String>) -> LocalListing {
+        LocalListing { prefix: prefix.to_owned(), after: after.map(|key| (key, None)), ..self }
+    }
+
+    /// Whether it has a version that no import wrote.
+    pub(super) async fn has_own_versions(mut self) -> Attempt<bool> {
+        while self.peek().await?.is_some() {
+            if self.page.drain(..).any(|(_, version)| !version.is_imported()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Skips the keys before `key`, and returns its versions.
@@ -72,14 +89,14 @@ impl LocalListing {
     async fn peek(&mut self) -> Attempt<Option<&String>> {
         if let Some(bucket) = self.bucket.clone().filter(|_| self.page.is_empty()) {
             let (after_key, after) = self.after.take().unzip();
-            let query = VersionQuery { after_key, max: u32::MAX, ..VersionQuery::default() };
+            let query = VersionQuery { prefix: self.prefix.clone(), after_key, max: u32::MAX, ..VersionQuery::default() };
             let page = retry(|| async {
-                let page = self.metadata.list_versions_after(&bucket, query.clone(), after, now() + PAGE_WAIT).await;
+                let page = self.metadata.list_versions_after(&bucket, query.clone(), after.flatten(), now() + PAGE_WAIT).await;
                 page.map_err(|error| ImportObstacle::Here(remote::Error::Unreachable(format!("the listing failed: {error}"))))
             })
             .await?;
             self.page = page.entries.iter().filter_map(|entry| local_version(entry, &bucket)).collect();
-            self.after = self.page.back().map(|(key, last)| (key.clone(), VersionId::Ranked(last.facts.id)));
+            self.after = self.page.back().map(|(key, last)| (key.clone(), Some(VersionId::Ranked(last.facts.id))));
             self.bucket = page.truncated.then_some(bucket);
         }
         Ok(self.page.front().map(|(key, _)| key))

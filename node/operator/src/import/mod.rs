@@ -29,6 +29,8 @@ mod second_listing;
 mod source;
 mod source_count;
 mod version_reader;
+pub mod volume;
+mod volume_file;
 mod walk;
 
 pub use folder::FolderImport;

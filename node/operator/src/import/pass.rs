@@ -64,6 +64,11 @@ impl PassLog {
         PassLog { observer, began: now(), state: Mutex::new(State { report, ..State::default() }) }
     }
 
+    /// One that only counts.
+    pub(super) fn silent(bucket: &str) -> PassLog {
+        PassLog::new(bucket, Arc::new(|_: ImportEvent<'_>| {}))
+    }
+
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
     }

@@ -1,8 +1,9 @@
-//! [`VersionReader`] gives a copy or a comparison the headers, tags and bytes of one version, from a store or from an export.
+//! [`VersionReader`] gives a copy or a comparison the headers, tags and bytes of one version, from a store, an export or MinIO's drives.
 
 use super::export_file::ExportFile;
 use super::obstacle::{Attempt, ImportObstacle};
 use super::source::SourceBucket;
+use super::volume_file::VolumeFile;
 use bytes::Bytes;
 use futures::stream::{BoxStream, Fuse, StreamExt, TryStreamExt};
 use http::HeaderMap;
@@ -14,6 +15,7 @@ use std::ops::Range;
 pub(super) enum VersionReader<'a> {
     Store(&'a SourceBucket),
     Export(&'a ExportFile),
+    Volume(&'a VolumeFile),
 }
 
 pub(super) struct OpenVersion {
@@ -26,7 +28,7 @@ impl VersionReader<'_> {
     pub(super) async fn head(self, entry: &Entry) -> Attempt<HeaderMap> {
         match self {
             VersionReader::Store(bucket) => Ok(bucket.head(entry).await?.headers),
-            VersionReader::Export(file) => Ok(file.headers.clone()),
+            VersionReader::Export(ExportFile { headers, .. }) | VersionReader::Volume(VolumeFile { headers, .. }) => Ok(headers.clone()),
         }
     }
 
@@ -34,7 +36,7 @@ impl VersionReader<'_> {
     pub(super) async fn tags(self, entry: &Entry) -> Attempt<Vec<(String, String)>> {
         match self {
             VersionReader::Store(bucket) => bucket.tags(entry).await,
-            VersionReader::Export(file) => Ok(file.tags.clone()),
+            VersionReader::Export(ExportFile { tags, .. }) | VersionReader::Volume(VolumeFile { tags, .. }) => Ok(tags.clone()),
         }
     }
 
@@ -50,6 +52,10 @@ impl VersionReader<'_> {
                 let chunks = file.chunks(range.unwrap_or(0..entry.size)).fuse();
                 Ok(OpenVersion { headers: file.headers.clone(), has_tags: !file.tags.is_empty(), chunks })
             }
+            VersionReader::Volume(file) => {
+                let chunks = file.chunks(range.unwrap_or(0..entry.size))?.fuse();
+                Ok(OpenVersion { headers: file.headers.clone(), has_tags: !file.tags.is_empty(), chunks })
+            }
         }
     }
 
@@ -58,6 +64,7 @@ impl VersionReader<'_> {
         version.chunks.try_next().await.map_err(|error| match self {
             VersionReader::Store(_) => ImportObstacle::Source(remote::Error::Unreachable(format!("the answer broke off: {error}"))),
             VersionReader::Export(_) => ImportObstacle::Failed(format!("its file cannot be read: {error}")),
+            VersionReader::Volume(_) => ImportObstacle::failed(error),
         })
     }
 }

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The tables that are taken over, and those that mean something only in their own cluster, as do all that begin with `link-`.
 const KNOWN_TABLES: &str = "account admin-token backup import-source imported-secret incarnation key-mark key-owner lost-secret \
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
-    trust-binding upload-expiry user account-policy group key-description key-expiry key-terms profile \
+    trust-binding upload-expiry user account-policy group key-description key-expiry key-terms profile minio-conversion \
     counted-orphans declared-key diverged-replica doubt first-login metadata-copy moving-key operator session-names sign-on sign-out \
     acknowledged-loss clock-readings declared-policies declared-secret key-obstacle quota-baseline settings stated";
 

@@ -50,7 +50,7 @@ pub(super) struct ServiceAccount {
 }
 
 /// By the name of the holder.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub(super) struct PolicyMappings(BTreeMap<String, PolicyMapping>);
 
 #[derive(Deserialize)]
@@ -119,6 +119,12 @@ impl ServiceAccount {
 }
 
 impl PolicyMappings {
+    /// `None` if `mapping` has an unknown form.
+    pub(super) fn add(&mut self, holder: String, mapping: Value) -> Option<()> {
+        self.0.insert(holder, PolicyMapping::deserialize(mapping).ok()?);
+        Some(())
+    }
+
     pub(super) fn of<'a>(&'a self, holder: &str) -> Vec<&'a str> {
         self.0.get(holder).map(|mapping| mapping.policy.split(',').map(str::trim).collect()).unwrap_or_default()
     }

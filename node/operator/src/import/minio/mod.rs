@@ -6,6 +6,7 @@ mod actions;
 mod conditions;
 mod glob;
 mod iam_export;
+mod iam_files;
 mod iam_import;
 mod key_policy;
 pub(super) mod lifecycle;

@@ -1,4 +1,4 @@
-//! The quota of a bucket, which only MinIO's admin API tells.
+//! The quota of a bucket, which MinIO's admin API and its drives tell, but not S3.
 
 use crate::import::obstacle::{Attempt, ImportObstacle, retry};
 use http::Method;
@@ -21,9 +21,14 @@ pub(in crate::import) async fn fetch(source: &Client, bucket: &str) -> Attempt<O
         let request = Request::new(Method::GET, "minio", "admin/v3/get-bucket-quota").query("bucket", bucket);
         source.send(request).await.map_err(ImportObstacle::Source)?.bytes(ANSWER_BYTES_MAX).await.map_err(ImportObstacle::Source)
     });
-    let MinioQuota { size, quota } = match answer.await {
-        Err(ImportObstacle::Source(error)) if error.status() == Some(404) => return Ok(None),
-        bytes => serde_json::from_slice(&bytes?).map_err(|_| ImportObstacle::failed("the answer has an unknown form"))?,
-    };
+    match answer.await {
+        Err(ImportObstacle::Source(error)) if error.status() == Some(404) => Ok(None),
+        bytes => decode(&bytes?).map_err(|_| ImportObstacle::failed("the answer has an unknown form")),
+    }
+}
+
+/// The same from MinIO's document.
+pub(in crate::import) fn decode(json: &[u8]) -> serde_json::Result<Option<u64>> {
+    let MinioQuota { size, quota } = serde_json::from_slice(json)?;
     Ok([size, quota].into_iter().find(|bytes| *bytes > 0))
 }

@@ -1,24 +1,33 @@
-//! `keepstone import`: one pass of an import from another S3 store, or from an export.
+//! `keepstone import`: one pass of an import from another S3 store, from an export, or from the drives of a stopped MinIO.
 
 use crate::cli::flags::remote_flags::RemoteFlags;
 use crate::cli::flags::store_flags::StoreFlags;
+use crate::cli::startup::minio_variables;
 use crate::cli::{Failure, output};
+use minio_volume::{DriveFolder, RealFolder, Volume};
 use node_local::plural::count;
 use node_local::units::size;
+use node_operator::import::volume::{VolumeImport, VolumeSource};
 use node_operator::import::{AcceptedGaps, BucketReport, FolderImport, Import, ImportEvent, ImportGap, ImportOptions, Observer};
 use remote::Location;
 use runtime::private_folder::FolderReader;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-/// Copy buckets from MinIO, another S3 store or an export. It keeps their versions, times, ETags, tags and locks, and a store's settings
+/// Copy buckets from MinIO, its drives, another S3 store or an export. It keeps their versions, times, ETags, tags and locks, and a store's settings
 ///
 /// It only reads the source, and copies what is missing here, so it can be interrupted and repeated. Run it, stop the source's writers,
 /// and run it with --finish. It lists all that it leaves out, and exits with 0 only if that is nothing. An export needs no --finish
 #[derive(clap::Args)]
 pub(crate) struct Flags {
-    /// The S3 address of the source, such as https://minio.example:9000. It may end with one bucket. Or the folder that `keepstone export` wrote
+    /// The S3 address of the source, such as https://minio.example:9000. It may end with one bucket. Or the folder that `keepstone export` wrote,
+    /// or a drive of a stopped MinIO
     #[allow(rustdoc::bare_urls, reason = "this is the text of --help")]
     url: String,
+    /// The further drives of that MinIO, of all its pools. Set MINIO_KMS_SECRET_KEY if MinIO had it
+    #[arg(value_name = "FOLDER")]
+    drives: Vec<PathBuf>,
     #[command(flatten)]
     source: RemoteFlags,
     /// Import only this bucket. May be repeated
@@ -38,6 +47,12 @@ pub(crate) struct Flags {
     /// With an export: permanently overwrite each object without a version id of which the export has a later write
     #[arg(long)]
     replace_older: bool,
+    /// With MinIO's drives: also create its users, groups, policies and service accounts. Their rights apply to all buckets of the account
+    #[arg(long)]
+    users: bool,
+    /// The name of MinIO's root user, whose service accounts are otherwise left out
+    #[arg(long, value_name = "NAME", requires = "users")]
+    minio_root: Option<String>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -49,20 +64,80 @@ pub(crate) struct Flags {
 struct ImportPrinter {
     json: bool,
     dry_run: bool,
-    has_findings: bool,
+    findings: u64,
     /// The last progress that was printed, without its time.
     progress: BucketReport,
     reports: Vec<BucketReport>,
 }
 
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
-    if !flags.url.contains("://") && flags.source.credentials_file.is_none() {
+    let is_folder = !flags.url.contains("://") && flags.source.credentials_file.is_none();
+    if is_folder && (!flags.drives.is_empty() || is_minio_drive(flags.url.as_ref())) {
+        return import_drives(flags).await;
+    }
+    if flags.users || !flags.drives.is_empty() {
+        return Err("--users and further folders are only for the drives of a stopped MinIO".into());
+    }
+    if is_folder {
         return import_export(flags).await;
     }
     if flags.replace_older {
         return Err("--replace-older is only for the folder of an export".into());
     }
     import_store(flags).await
+}
+
+fn is_minio_drive(folder: &Path) -> bool {
+    RealFolder::new(folder).open(".minio.sys").is_err_and(|error| error.kind() == ErrorKind::IsADirectory)
+}
+
+async fn import_drives(flags: Flags) -> Result<(), Failure> {
+    let options = flags.options;
+    if options.delete || flags.count_later || flags.replace_older || !flags.accept.is_empty() {
+        return Err("--delete, --count-later, --replace-older and --accept are not for MinIO's drives: leave them out".into());
+    }
+    let paths = [PathBuf::from(&flags.url)].into_iter().chain(flags.drives);
+    let folders = Vec::from_iter(paths.map(|path| Arc::new(RealFolder::new(&path)) as Arc<dyn DriveFolder>));
+    let master_key = minio_variables::master_key()?;
+    let opened = runtime::task::compute(move || Volume::open(folders, master_key)).await;
+    let volume = opened.map_err(|finding| format!("cannot import {finding}"))?;
+    // Before the survey, which may take long.
+    let store = if VolumeImport::needs_store(options) {
+        let operator = flags.store.connect()?;
+        let root_key = if flags.users { flags.store.root_key(&operator).await? } else { None };
+        Some((operator, flags.store.folders()?.node, root_key))
+    } else {
+        None
+    };
+    let (printer, observer) = ImportPrinter::begin(flags.json, options.dry_run);
+    let import = VolumeImport {
+        source: VolumeSource { volume, root_user: flags.minio_root },
+        buckets: flags.bucket.into_iter().collect(),
+        account: flags.account,
+        with_users: flags.users,
+        options,
+        observer,
+        remarks: AcceptedGaps::new(Vec::new(), |remark| errln!("{remark}")),
+    };
+    let outcome = match (import.survey().await, &store) {
+        (Ok(survey), Some((operator, node, root_key))) => {
+            import.run(operator, *node, root_key.as_deref(), &survey, async { _ = runtime::process::stop_requested().await }).await
+        }
+        (surveyed, _) => surveyed.map(drop),
+    };
+    let mut printer = printer.lock().expect("printing does not panic");
+    let reports = printer.end(outcome)?;
+    if !options.dry_run && !options.finish && reports.iter().any(|report| !report.finished) {
+        errln!("Run this command with --finish before clients use the buckets. That sets their remaining settings, such as policies.");
+    }
+    if !import.with_users {
+        errln!("This covers only buckets. For MinIO's users and their policies, add --users.");
+    }
+    // Some findings concern no bucket, so the reports lack them.
+    match printer.findings {
+        0 => Ok(()),
+        findings => Err(format!("{} left out or failed: the output lists each", count(findings, "item")).into()),
+    }
 }
 
 async fn import_export(flags: Flags) -> Result<(), Failure> {
@@ -130,13 +205,8 @@ impl ImportPrinter {
         if json {
             out!("{{\"dry_run\":{dry_run},\"findings\":[");
         }
-        let printer = Arc::new(Mutex::new(ImportPrinter {
-            json,
-            dry_run,
-            has_findings: false,
-            progress: BucketReport::default(),
-            reports: Vec::new(),
-        }));
+        let printer =
+            Arc::new(Mutex::new(ImportPrinter { json, dry_run, findings: 0, progress: BucketReport::default(), reports: Vec::new() }));
         let printing = printer.clone();
         (printer, Arc::new(move |event: ImportEvent<'_>| printing.lock().expect("printing does not panic").print(event)))
     }
@@ -151,10 +221,9 @@ impl ImportPrinter {
     }
 
     fn print(&mut self, event: ImportEvent<'_>) {
+        self.findings += u64::from(matches!(event, ImportEvent::Finding(_)));
         match event {
-            ImportEvent::Finding(finding) if self.json => {
-                out!("{}\n{}", if std::mem::replace(&mut self.has_findings, true) { "," } else { "" }, output::json(&finding));
-            }
+            ImportEvent::Finding(finding) if self.json => out!("{}\n{}", if self.findings > 1 { "," } else { "" }, output::json(&finding)),
             ImportEvent::Finding(finding) => outln!("{finding}"),
             ImportEvent::Progress(report) => {
                 let counts = BucketReport { elapsed_ms: 0, ..report.clone() };

@@ -4,19 +4,19 @@
 
 use super::mark::ConversionMark;
 use super::{MinioFolders, homes, process, source, space};
+use crate::cli::Failure;
 use crate::cli::commands::getting_started::server::parity;
 use crate::cli::commands::getting_started::up::Store;
 use crate::cli::startup::data_folder::{self, THIS};
-use crate::cli::startup::{default_scheme, minio_variables};
-use crate::cli::{ANSWER_WAIT, Failure};
+use crate::cli::startup::default_scheme;
 use minio_volume::{DriveState, Volume};
 use node_local::facts::MinioReport;
 use node_local::plural::count;
 use node_local::store_folders::layout::has_identity;
 use node_local::units::size;
-use node_operator::import::volume::{Conversion, VolumeEvent, VolumeObserver, VolumeSurvey};
+use node_operator::import::volume::{Conversion, VolumeEvent, VolumeObserver};
 use node_operator::operator::Operator;
-use runtime::time::{now, timeout};
+use runtime::time::timeout;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl MinioFolders {
         };
         let operator = Operator::at(data_folder::contacts(&data)?);
         let digest = runtime::select! {
-            digest = Box::pin(run(&conversion, &operator, &survey)) => digest?,
+            state = conversion.run(&operator, &survey) => state?.digest.to_string(),
             why = node.jobs().fatal_panic() => return Err(why.into()),
         };
 
@@ -121,17 +121,6 @@ impl MinioFolders {
         }
         Ok(volume)
     }
-}
-
-/// Returns the digest of what was converted.
-async fn run(conversion: &Conversion, operator: &Operator, survey: &VolumeSurvey) -> Result<String, Failure> {
-    // Clients go on asking for SSE-KMS under this name, even if no object has it yet.
-    if let Some(key) = minio_variables::master_key()?
-        && let Err(error) = operator.create_key(key.name(), now() + ANSWER_WAIT).await
-    {
-        tracing::warn!("cannot create the encryption key {:?}: {error}", key.name());
-    }
-    Ok(conversion.run(operator, survey).await?.digest.to_string())
 }
 
 fn print(event: VolumeEvent<'_>) {
