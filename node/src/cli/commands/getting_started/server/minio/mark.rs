@@ -24,7 +24,7 @@ pub(crate) struct ConversionMark {
     pub minio_times: Vec<i64>,
     /// About what MinIO's files held then.
     pub minio_bytes: u64,
-    /// The freeing has ended, and has kept no key.
+    /// The freeing has ended, and has left nothing in the buckets.
     pub is_freed: bool,
 }
 

@@ -105,7 +105,8 @@ impl ConvertedFolders {
         };
         let ended = Box::pin(freeing.run(&Operator::at(data_folder::contacts(data)?))).await;
         errln!("keepstone: {ended}");
-        let is_freed = ended.is_finished && ended.kept_keys == 0;
+        // What was left for a read error or a lack of rights may go at the next start, and `status` must not hide it.
+        let is_freed = ended.is_finished && ended.kept_keys == 0 && ended.untouched == 0;
         files.send_replace((!is_freed).then(|| ended.to_string()));
         if is_freed && let Err(why) = (ConversionMark { is_freed, ..self.mark.clone() }).write(&self.minio.folders, true) {
             tracing::warn!("{why}");
