@@ -122,7 +122,8 @@ impl Freeing {
         let digest = VolumeSource { volume: remover.volume().clone(), root_user: None }.survey(&silent).await.digest;
         let mut change = LossList::default();
         if digest != state.digest {
-            change.add(&format!("MinIO's files have changed to {digest}"));
+            // A start names the same line, so one accepted digest serves both.
+            change.add(&digest.to_string());
         }
         if change.is_accepted(&self.accepted) {
             return Ok(());

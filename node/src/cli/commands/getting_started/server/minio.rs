@@ -163,7 +163,12 @@ impl MinioFolders {
                 mark.digest = survey.digest.to_string();
                 mark.minio_bytes = survey.minio_bytes;
                 losses.add(&mark.digest);
-                "MinIO has taken writes since the conversion, and this store lacks them".to_owned()
+                match survey.stops {
+                    0 => "MinIO has taken writes since the conversion, and this store lacks them".to_owned(),
+                    _ => "MinIO may have taken writes since the conversion, but a part of its drives cannot be read. `keepstone import \
+                          FOLDER... --dry-run` names that part"
+                        .to_owned(),
+                }
             }
             Err(finding) => {
                 losses.add(&finding.to_string());

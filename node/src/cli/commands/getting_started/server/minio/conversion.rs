@@ -9,7 +9,7 @@ use crate::cli::commands::getting_started::server::parity;
 use crate::cli::commands::getting_started::up::Store;
 use crate::cli::startup::data_folder::{self, THIS};
 use crate::cli::startup::default_scheme;
-use minio_volume::{DriveState, Volume};
+use minio_volume::Volume;
 use node_local::facts::MinioReport;
 use node_local::plural::count;
 use node_local::store_folders::layout::has_identity;
@@ -113,11 +113,6 @@ impl MinioFolders {
         if drives != self.named_count {
             let (had, named) = (count(drives as u64, "drive"), self.named_count);
             return Err(refuse(format!("MinIO had {had}, and the command names {named}. Name exactly MinIO's folders, empty ones too")));
-        }
-        for drive in volume.drives() {
-            if let DriveState::Unused(why) = drive.state {
-                tracing::warn!("reading without {}, whose format.json is unusable: {why}. The store will use that folder too", drive.name);
-            }
         }
         Ok(volume)
     }
