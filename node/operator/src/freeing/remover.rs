@@ -68,7 +68,9 @@ impl Remover {
         let mut begun = BegunKeys::new();
         for position in &drives {
             for (bucket, keys) in read_note(&*readable[*position])? {
-                begun.entry(bucket).or_default().extend(keys);
+                for (key, digests) in keys {
+                    add_begun(&mut begun, &bucket, &key, digests);
+                }
             }
         }
         let was_closed = drives.iter().all(|position| is_moved(std::slice::from_ref(&readable[*position])));
@@ -105,7 +107,7 @@ impl Remover {
     pub fn remove(&self, batch: &[KeyFiles], _token: DeletionToken) -> Result<Vec<bool>, Finding> {
         let was_begun = Vec::from_iter(batch.iter().map(|files| self.is_begun(files)));
         for files in batch {
-            self.begun().entry(files.bucket.clone()).or_default().insert(files.key.clone(), digests(files));
+            add_begun(&mut self.begun(), &files.bucket, &files.key, digests(files));
         }
         self.write_note()?;
 
@@ -137,7 +139,7 @@ impl Remover {
         Ok(goes)
     }
 
-    /// Removes the folder of a bucket that has nothing left to report. A bucket that fewer than half of the drives have is not found again.
+    /// Removes the bucket's folder where it is empty. Call it only if nothing stays: no walk finds a bucket that most drives lack.
     pub fn remove_empty_bucket(&self, bucket: &str, _token: DeletionToken) -> Result<(), Finding> {
         for drive in &self.drives {
             self.remove_if_empty(*drive, bucket)?;
@@ -235,6 +237,11 @@ impl Remover {
     fn begun(&self) -> MutexGuard<'_, BegunKeys> {
         self.begun.lock().expect("nothing panics under this lock")
     }
+}
+
+/// Earlier digests of the key stay. A killed process may have removed a copy of `xl.meta` that a later power cut brings back.
+fn add_begun(begun: &mut BegunKeys, bucket: &str, key: &str, digests: BTreeSet<String>) {
+    begun.entry(bucket.to_owned()).or_default().entry(key.to_owned()).or_default().extend(digests);
 }
 
 fn digests(files: &KeyFiles) -> BTreeSet<String> {

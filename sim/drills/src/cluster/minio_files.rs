@@ -141,9 +141,9 @@ impl MinioTrial {
             let limit = if is_cut { FREEING_TIME_MAX } else { Duration::from_millis(1 << self.store.random.random_range(7..15_u32)) };
             let outcome = timeout(limit, Box::pin(self.convert_once(accepted.clone()))).await;
             let outcome = outcome.unwrap_or_else(|_| Err("it does not end".to_owned()));
-            let digest = outcome.as_ref().err().and_then(|text| text.split_once("--minio-accept ")?.1.get(..16));
-            if let Some(digest) = digest {
-                accepted.push(digest.to_owned());
+            let digests = outcome.as_ref().err().and_then(|text| text.split_once("--minio-accept ")?.1.split_whitespace().next());
+            if let Some(digests) = digests {
+                accepted = digests.split(',').map(str::to_owned).collect();
             } else if !is_cut {
                 is_cut = true;
                 self.cut_power_of_nodes().await;
