@@ -12,6 +12,7 @@ from typing import Any
 from minio_pair import ACCESS_KEY, PEOPLE, SECRET_KEY, Answer, BothFail, Differs, Refused, Store
 
 ADMIN = Refused("MinIO's admin API")
+NO_KEY = Refused("service account is not found")
 ZIP = Refused("x-minio-extract")
 WATCH = Refused("Watch")
 KMS = Refused("encryption-key create")
@@ -38,7 +39,7 @@ VOLATILE = {
     "signature",
 }
 VOLATILE |= {"versionId", "versionID", "totalCount", "totalSize", "transferred", "servers", "serverMap", "writeQuorum", "Sid"}
-# MinIO counts it at a time of its own. *What differs* says that Keepstone does not report it.
+# MinIO counts it at a time of its own.
 VOLATILE |= {"Usage"}
 FILES = {
     "packed.csv": gzip.compress(PEOPLE),
@@ -73,10 +74,12 @@ STORIES = {
         *[(f"batch {verb} s absent", ADMIN) for verb in ("status", "describe", "cancel")],
         *[(f"idp {kind} {verb} s enable=off", ADMIN) for kind in ("openid", "ldap") for verb in ("add", "update")],
         *[(f"idp {kind} {verb} s", ADMIN) for kind in ("openid", "ldap") for verb in ("list", "info", "enable", "disable", "remove")],
+        *[(f"idp {kind} accesskey list s absent", ADMIN) for kind in ("openid", "ldap")],
+        # These use the calls of `mc admin accesskey`.
         *[
-            (f"idp {kind} accesskey {verb} s absent", ADMIN)
+            (f"idp {kind} accesskey {verb} s absent", NO_KEY)
             for kind in ("openid", "ldap")
-            for verb in ("list", "info", "edit --name a", "enable", "disable", "remove")
+            for verb in ("info", "edit --name a", "enable", "disable", "remove")
         ],
         *[(f"idp ldap accesskey {verb} s absent", ADMIN) for verb in ("create", "sts-revoke --all")],
         ("idp ldap accesskey create-with-login {url} --ldap-username a --ldap-password b", BothFail()),
@@ -86,9 +89,9 @@ STORIES = {
         ("ilm tier update s COLD --access-key a --secret-key b", ADMIN),
         *[(f"ilm tier {verb} s", ADMIN) for verb in ("list", "info")],
         *[(f"ilm tier {verb} s COLD", ADMIN) for verb in ("check", "remove")],
-        ("quota set @ --size 1GiB", ADMIN),
-        ("quota info @", ADMIN),
-        ("quota clear @", ADMIN),
+        "quota set @ --size 1GiB",
+        "quota info @",
+        "quota clear @",
     ],
     "reads": [
         "ls @",

@@ -5,7 +5,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from minio_mc import ADMIN, STORIES, variables
+from minio_mc import ADMIN, NO_KEY, STORIES, variables
 
 # All but `admin` call MinIO's company.
 LEFT_OUT = {"admin", "license", "support", "update"}
@@ -52,7 +52,7 @@ def uncovered(mc: str, home: Path) -> set[str]:
         elif not own:
             yield command
         # The admin API is refused by its path, whatever the flags say.
-        elif command not in WITHOUT_SUBJECT and any(expected != ADMIN for _, expected in own):
+        elif command not in WITHOUT_SUBJECT and any(expected not in (ADMIN, NO_KEY) for _, expected in own):
             given = {word for line, _ in own for word in line.split()}
             yield from (f"{command} {flag}" for flag in flags(text) - given - common - set(LOCAL.get(command, "").split()))
 

@@ -16,6 +16,7 @@ pub mod imported_keys;
 pub(crate) mod key_description;
 pub(crate) mod key_ring;
 pub mod key_terms;
+pub mod minio_policy;
 pub(crate) mod missed_restores;
 pub(crate) mod restriction;
 pub mod roles;

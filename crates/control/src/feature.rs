@@ -23,6 +23,8 @@ pub const CLUSTER_SETTINGS: u32 = LEVEL_11;
 pub const SERVICE_ACCOUNTS: u32 = LEVEL_11;
 /// The command `ReplaceSecret`.
 pub const REPLACED_SECRETS: u32 = LEVEL_11;
+/// MinIO's admin API, and the rows `minio-policy`. An older node would change a policy and leave its original text standing.
+pub const MINIO_ADMIN: u32 = LEVEL_11;
 
 /// The row of a part keeps the checksum that its client sent.
 pub const SENT_CHECKSUMS: u32 = LEVEL_11;

@@ -89,7 +89,7 @@ fn is_unsigned(uri: &Uri, headers: &HeaderMap) -> bool {
     uri.query().is_none() && !headers.contains_key(header::AUTHORIZATION)
 }
 
-fn is_of_bucket(headers: &HeaderMap, hosts: &Hosts) -> bool {
+pub(crate) fn is_of_bucket(headers: &HeaderMap, hosts: &Hosts) -> bool {
     headers.get(header::HOST).and_then(|host| host.to_str().ok()).is_some_and(|host| hosts.bucket(host).is_some())
 }
 

@@ -10,7 +10,8 @@
 //! 2. `call`: the library s3s verifies the signature, parses the input and runs the operation.
 //! 3. `finish_response` adds what responses share: request id, date and S3's error format.
 //!
-//! `respond` leads a request through these steps. It sends health checks, calls of STS and IAM, and CORS preflights their own ways.
+//! `respond` leads a request through these steps. It sends health checks, calls of STS, IAM and MinIO's admin API, and CORS
+//! preflights their own ways.
 //!
 //! Refusing an upload takes care, as its body may be on the way. TCP resets a connection that is closed with unread bytes, and the
 //! client would see that reset instead of the error. So the socket *lingers*: it discards input for a while before it closes.
@@ -31,6 +32,8 @@ mod document;
 mod finishing;
 mod long_copy;
 mod minio;
+mod minio_admin;
+pub(crate) mod minio_call;
 mod private;
 pub(crate) mod reply;
 mod rules;
@@ -70,6 +73,7 @@ use crate::connection::half_close::HalfClose;
 use crate::connection::handshake;
 use crate::connection::socket::Socket;
 use crate::connection::table::{ConnectionHandle, ConnectionTable, Eviction};
+use crate::connection::verbatim::{Verbatim, VerbatimAnswer};
 use crate::cors::CrossOrigin;
 use crate::form::{Form, Success};
 use crate::gate::canonical::SignedHead;
@@ -157,6 +161,8 @@ pub struct Edge {
     dispatch: Dispatch,
     sts: Sts,
     iam: Iam,
+    /// Set once the node has registered it.
+    minio_admin: OnceLock<minio_call::MinioResponder>,
     budgets: RequestBudgets,
     limits: Limits,
     reports: Reports,
@@ -186,6 +192,7 @@ impl Edge {
         Edge {
             sts: Sts::new(gate.identities.clone()),
             iam: Iam::new(gate.identities.clone(), gate.region.clone()),
+            minio_admin: OnceLock::new(),
             live: None,
             latest_rules: Mutex::new(RequestRules::new(Arc::default(), gate.clone(), &dispatch)),
             gate,
@@ -338,12 +345,15 @@ impl Edge {
         let socket = Socket::new(stream, is_clean.clone(), limits.write_idle, limits.linger, handle.clone(), self.figures.clone());
         let Some((stream, tls_version)) = self.open(socket, peer, &handle).await else { return };
         // A client may close its sending side and still wait for the response. hyper would take that EOF for the end of the connection.
-        let connection = Io::new(HalfClose::new(stream, handle.clone(), limits.closed_wait));
+        let stream = HalfClose::new(stream, handle.clone(), limits.closed_wait);
+        let verbatim = Arc::<OnceLock<VerbatimAnswer>>::default();
+        let connection = Io::new(Verbatim::new(stream, verbatim.clone()));
         let own_handle = handle.clone();
         let stop = self.stop.clone();
         let service = service_fn(move |request| {
             let edge = self.clone();
             let is_clean = is_clean.clone();
+            let verbatim = verbatim.clone();
             let handle = handle.clone();
             let body = Arc::<BodyWatch>::default();
             // Outside the future: hyper checks for EOF before it first polls that, and `HalfClose` must know of the request by then.
@@ -361,6 +371,9 @@ impl Edge {
                 // A load balancer routes only new connections elsewhere, so a gateway that stops makes its clients reconnect.
                 if stop.has_reached(StopPhase::Unready) {
                     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                }
+                if let Some(answer) = response.extensions_mut().remove::<VerbatimAnswer>() {
+                    verbatim.get_or_init(|| answer);
                 }
                 spelling::spell_as_s3(&mut response);
                 under_way.answering();
@@ -442,9 +455,6 @@ impl Edge {
         {
             return (Box::pin(question.answer(health)).await, incoming.is_end_stream(), None);
         }
-        if let Some(refusal) = minio::refuse_admin(&head) {
-            return (refusal, incoming.is_end_stream(), None);
-        }
         let original = OriginalRequest::of(&head, peer, begun);
         let request_id = original.request_id.as_str();
 
@@ -452,6 +462,17 @@ impl Edge {
         let source = proxies::source(&rules.behaviour.trusted_proxies, peer.ip(), tls_version.is_some(), &head.headers);
         let mut logged = self.recorder.clone().map(|recorder| LoggedRequest::begin(recorder, &head, source.address, begun));
         let is_empty = incoming.is_end_stream();
+        if minio_admin::is_call(&head, &rules.gate.hosts) {
+            // The length is a placeholder, as for STS.
+            let body = self.guarded_unverified(incoming, &Framing::Plain { length: 0 }, &watch, source);
+            let mut response = Box::pin(self.answer_minio_admin(rules.behaviour.like_minio, &head, body, source.address, &handle)).await;
+            let read_whole = is_empty || watch.is_read_whole();
+            self.finish_response(&mut response, &original, RouteOutcome { operation: None, action: Some("MinioAdmin"), read_whole });
+            if let Some(logged) = &mut logged {
+                logged.answered(&response);
+            }
+            return (response, read_whole, logged);
+        }
         let mut call_notes: Option<Arc<CallNotes>> = None;
         let cross_origin =
             self.control.as_ref().and_then(|control| CrossOrigin::of(&head, &rules.gate.hosts, control, &self.dispatch.screen));

@@ -33,6 +33,9 @@ pub use probe::shrinkable;
 #[cfg(madsim)]
 pub use side::planted;
 
+/// Whether this is the simulator's build. Only for work whose sole purpose is to be expensive, such as a key derivation.
+pub const IS_SIMULATED: bool = cfg!(madsim);
+
 /// `select!` that polls its branches in the order in which they are written: the random start branch of the
 /// plain macro is drawn from a process-wide counter and would break replay.
 #[macro_export]

@@ -10,6 +10,7 @@ mod commands;
 mod fault;
 mod iam_calls;
 mod logins;
+mod minio;
 mod notice;
 mod objects;
 mod openapi;
@@ -22,10 +23,11 @@ mod sign_outs;
 mod state;
 
 pub use command_call::{AdmittedCommand, CommandCall, CommandEvent, CommandRequest, CommandSetting};
+pub use minio::sealed as minio_bodies;
 pub use openapi::document as openapi;
 pub use settings::Settings;
 
-use gateway::admin::Responder;
+use gateway::admin::{MinioCall, MinioOutcome, Responder};
 use keys::admin_token::AdminScope;
 use keys::secret_keys::SecretKeys;
 use node_operator::admin_rpc::{AdminQuestion, S3Port, SERVICE};
@@ -47,6 +49,13 @@ impl AdminPort {
     /// A link that logs `author` in for an hour.
     pub fn link(&self, scope: AdminScope, author: &str) -> Option<String> {
         session::link(&*self.0.upgrade()?, scope, author)
+    }
+
+    /// Answers a call of MinIO's admin API as if the gateway had verified it. This works also while the port is off.
+    #[runtime::boxed]
+    pub async fn answer_minio(&self, call: MinioCall) -> Option<MinioOutcome> {
+        let state = self.0.upgrade()?;
+        Some(minio::answer(&state, call).await)
     }
 }
 
@@ -82,7 +91,7 @@ pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, E
     let serving: Vec<_> = listeners.into_iter().flatten().map(serve_on).collect();
     let task = rpc.jobs().job("serve-admin").spawn_vital(async move {
         let _serving = serving;
-        futures::join!(state.create_first_login(), state.record_traffic());
+        futures::join!(state.create_first_login(), state.record_traffic(), minio::register(&state));
     });
     roles.adopt(task);
     Ok(port)

@@ -45,6 +45,8 @@ pub(crate) struct State {
     pub view_commands: Arc<Semaphore>,
     pub admin_commands: Arc<Semaphore>,
     pub recovery_plans: Semaphore,
+    /// Held while a key for MinIO's encrypted bodies is derived, which takes 64 MiB.
+    pub deriving: Arc<runtime::sync::Mutex<()>>,
     /// Until it is known to be stored.
     first_login: runtime::sync::Mutex<Option<(String, String)>>,
     ready: Readiness,
@@ -79,6 +81,7 @@ impl State {
             view_commands,
             admin_commands,
             recovery_plans: Semaphore::new(1),
+            deriving: Arc::default(),
             first_login,
             ready,
             traffic,
@@ -112,6 +115,13 @@ impl State {
     /// `None` until S3 is served.
     pub(crate) fn endpoint(&self) -> Option<S3Endpoint> {
         self.ready.borrow().iter().flatten().next().cloned()
+    }
+
+    /// Waits until S3 is served, or cannot be.
+    pub(crate) async fn until_started(&self) {
+        let mut ready = self.ready.clone();
+        // An error means that the node has stopped.
+        _ = ready.wait_for(Option::is_some).await;
     }
 
     /// The gateway, or 503.

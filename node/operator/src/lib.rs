@@ -7,6 +7,7 @@ pub mod auto_failover;
 pub mod bucket_restore;
 pub mod freeing;
 pub mod import;
+pub mod minio_admin;
 pub mod operator;
 pub mod recovery;
 mod retry_budget;

@@ -83,10 +83,8 @@ fn a_set_up_for_minio_gets_its_keys_buckets_regions_and_health_checks() {
         [200; 4]
     );
     assert_eq!(ask(&up, "US", Request::object("PUT", "plain", "key").header("x-amz-acl", "public-read")).0, 200);
-    let (status, text) = ask(&up, "", Request::new("PUT", "/minio/admin/v3/add-user").header("user-agent", "MinIO madmin-go/3.0.70"));
-    assert!(status == 501 && text.contains("access-key import"), "{text}");
-    let (_, text) = ask(&up, "", Request::new("PUT", "/minio/admin/v3/set-user-status").header("user-agent", "MinIO madmin-go/3.0.70"));
-    assert!(text.contains("keepstone access-key disable KEY"), "{text}");
+    let (status, text) = ask(&up, "", Request::new("PUT", "/minio/admin/v3/set-config-kv"));
+    assert!(status == 501 && text.contains("keepstone settings"), "{text}");
 
     assert_eq!(ask(&up, "auto", Request::bucket("DELETE", "logs")).0, 204);
     up.kill();

@@ -40,6 +40,7 @@ mod kill;
 mod locked_losses;
 mod losses;
 mod machines;
+mod minio_admin;
 mod minio_console;
 mod minio_drives;
 mod minio_health;

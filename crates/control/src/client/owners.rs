@@ -266,6 +266,7 @@ impl Client {
             }
             let text = policy.text_to_store(&Kind::Identity.stored_form(text));
             edit.put(name, &StoredPolicy { text });
+            edit.forget_minio_original(directory, name);
             Ok(())
         })
         .await
@@ -296,6 +297,7 @@ impl Client {
                 return refuse(format!("the {} {row} has this policy: {advice}", holder.kind.name()));
             }
             edit.remove::<StoredPolicy>(name);
+            edit.forget_minio_original(directory, name);
             Ok(())
         })
         .await

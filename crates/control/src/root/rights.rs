@@ -11,7 +11,7 @@ use protocol::wire;
 
 const ROW: &[u8] = b"rights";
 /// The tables of the directory that decide who may do what.
-const TABLES: [&str; 16] = [
+const TABLES: [&str; 17] = [
     "account",
     "account-policy",
     "admin-token",
@@ -20,6 +20,7 @@ const TABLES: [&str; 16] = [
     "key-expiry",
     "key-owner",
     "key-terms",
+    "minio-policy",
     "oidc",
     "oidc-token",
     "operator",

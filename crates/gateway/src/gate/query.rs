@@ -22,13 +22,18 @@ pub struct Query(Vec<(String, String)>);
 impl Query {
     /// Decode; refuses repeated names, but for the client's own.
     pub fn parse(query: Option<&str>) -> Result<Query, Refusal> {
+        Query::parse_repeating(query, parameter::is_own)
+    }
+
+    /// The same for an API that has other lists of values than S3.
+    pub(crate) fn parse_repeating(query: Option<&str>, may_repeat: fn(&str) -> bool) -> Result<Query, Refusal> {
         let mut parameters: Vec<(String, String)> = Vec::new();
         for segment in segments(query.unwrap_or_default()) {
             let (name, value) = decode_segment(segment);
             if parameters.len() == PARAMETERS_MAX {
                 return Err(Refusal::new(S3ErrorCode::InvalidArgument, "The request has too many query parameters."));
             }
-            if parameters.iter().any(|(other, _)| *other == name) && !parameter::is_own(&name) {
+            if parameters.iter().any(|(other, _)| *other == name) && !may_repeat(&name) {
                 return Err(Refusal::new(S3ErrorCode::InvalidArgument, format!("The query parameter {name} occurs more than once."))
                     .detail("ArgumentName", name));
             }

@@ -15,7 +15,7 @@ const MESSAGE_BYTES_MAX: usize = 1 << 10;
 pub(crate) struct Fault {
     pub status: StatusCode,
     pub code: &'static str,
-    message: String,
+    pub message: String,
 }
 
 impl Fault {

@@ -36,6 +36,7 @@ mod walk;
 pub use folder::FolderImport;
 pub use gap::{AcceptedGaps, ImportGap};
 pub use minio::{IamExport, IamOutcome, translate_key_policy};
+pub(crate) use minio::{StorablePolicy, denies_administration};
 pub use report::{BucketReport, FindingKind, ImportEvent, ImportFinding, Observer};
 
 use crate::operator::{Error, Operator};

@@ -6,6 +6,7 @@ use control::directory::accounts::{KeyOwner, StoredPolicy, User};
 use control::directory::iam::EntityKind;
 use control::directory::imported_keys::{GENERATION, ImportedKey, ImportedSecret, KeyDetails};
 use control::directory::key_terms::KeyTerms;
+use control::directory::minio_policy::MinioPolicy;
 use control::directory::roles::{Role, SessionMark};
 use control::directory::tenants::{Quota, RateLimit};
 use control::settings::SettingsRow;
@@ -21,7 +22,7 @@ const KNOWN_TABLES: &str = "account admin-token backup import-source imported-se
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
     trust-binding upload-expiry user account-policy group key-description key-expiry key-terms profile minio-conversion \
     counted-orphans declared-key diverged-replica doubt first-login metadata-copy moving-key operator session-names sign-on sign-out \
-    acknowledged-loss clock-readings declared-policies declared-secret key-obstacle quota-baseline settings stated";
+    acknowledged-loss clock-readings declared-policies declared-secret key-obstacle minio-policy quota-baseline settings stated";
 
 impl Planner<'_> {
     /// Decides which account here each of the backup's becomes. Fails if a name in `same_accounts` is not in both clusters.
@@ -98,6 +99,14 @@ impl Planner<'_> {
             let row = StoredPolicy { text: self.translation.policy(&policy.text) };
             let is_same = self.here.directory.get::<StoredPolicy>(&name).is_some_and(|present| self.is_same_json(&present.text, &row.text));
             self.offer_row(format!("policy {name}"), (&name, name.clone()), row, |_, _| is_same);
+        }
+        // An original text goes along only if its translation does. Beside the same translation, this cluster's text is as good.
+        for (name, original) in self.saved.directory.all::<MinioPolicy>() {
+            let parts = self.saved.directory.minio_parts(&name);
+            let has_further_parts = self.here.directory.minio_parts(&name).iter().any(|part| !parts.contains(part));
+            if !has_further_parts && !parts.iter().any(|part| self.is_left_out::<StoredPolicy>(part)) {
+                self.offer_row(format!("MinIO's text of policy {name}"), (&name, name.clone()), MinioPolicy::clone(&original), |_, _| true);
+            }
         }
         self.plan_policies_and_groups();
         self.plan_users();

@@ -27,6 +27,7 @@ pub struct Behaviour {
     pub website_domains: Vec<String>,
     /// Follow MinIO where S3 refuses. Where ACLs are off, an upload or CreateBucket may state any ACL, which is not stored, and
     /// PutBucketAcl accepts `private`. A caller without `s3:ListAllMyBuckets` gets the buckets that it may list.
+    /// The S3 port also serves MinIO's admin API.
     pub like_minio: bool,
     /// The schemes that may stand in for the class during an outage.
     pub stand_ins: StandIns,

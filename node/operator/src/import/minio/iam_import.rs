@@ -8,13 +8,15 @@ use super::iam_export::{IamExport, MinioUser, ServiceAccount, is_enabled};
 use super::key_policy;
 use super::policy::TranslatedPolicy;
 use super::rule::{AccessRule, allow_nothing, allow_nothing_together, identity_policies};
+use super::stored_policy::denies_administration;
 use crate::import::destination::REPLY_TIMEOUT;
 use crate::operator::{Error, ExistingKeys, NewServiceAccount, Operator, RequestedOwner};
 use access::AccountId;
 use control::directory::accounts::KeyOwner;
 use control::directory::iam::{Attachment, Entity, EntityKind, KeyExpiry};
 use control::directory::key_terms::{self, KeyTerms};
-use control::{Directory, Edit, KeyDescription};
+use control::directory::minio_policy::MinioPolicy;
+use control::{Directory, Edit, KeyDescription, feature};
 use runtime::time::now;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,14 +134,27 @@ impl IamImport<'_> {
         // The prefix keeps it apart from ready-made policies, and from a copy that was put without translation.
         let parts = identity_policies(&format!("minio-{name}"), &policy.rules);
         let directory = self.operator.control().directory_now(now() + REPLY_TIMEOUT).await?;
-        for (part, text) in &parts {
-            match directory.policy_text(part) {
-                None => self.operator.put_policy(part, text, now() + REPLY_TIMEOUT).await?,
-                Some(present) if access::is_same_document(&present, text) => {}
-                Some(_) => return Err(invalid(format!("{part} exists here with other statements, and stays. MinIO's now means {text}"))),
+        // The original decides whether a user may make its own service accounts, so a Deny outside S3 must be kept even if it stands alone.
+        let original = document.to_string();
+        let keeps_original = directory.level() >= feature::MINIO_ADMIN && (!parts.is_empty() || denies_administration(&original));
+        let is_absent = directory.minio_parts(name).is_empty();
+        let has_original = directory.get::<MinioPolicy>(name).is_some_and(|present| present.text == original);
+        let names = if keeps_original && (is_absent || has_original) {
+            self.operator.put_minio_policy(name, &original, &policy, now() + REPLY_TIMEOUT).await?
+        } else if keeps_original && parts.is_empty() {
+            return Err(invalid(format!("minio-{name} exists here with other statements, and stays")));
+        } else {
+            for (part, text) in &parts {
+                match directory.policy_text(part) {
+                    None => self.operator.put_policy(part, text, now() + REPLY_TIMEOUT).await?,
+                    Some(present) if access::is_same_document(&present, text) => {}
+                    Some(_) => {
+                        return Err(invalid(format!("{part} exists here with other statements, and stays. MinIO's now means {text}")));
+                    }
+                }
             }
-        }
-        let names = Vec::from_iter(parts.into_keys());
+            Vec::from_iter(parts.into_keys())
+        };
         let remark = match (names.is_empty(), policy.administers) {
             (true, _) => " as no policy, because it gives no right in S3".to_owned(),
             (false, true) => format!(" as {}, without its rights to administer MinIO", names.join(" and ")),

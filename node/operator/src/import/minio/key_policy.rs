@@ -5,6 +5,7 @@
 use super::iam_export::is_empty_policy;
 use super::policy::TranslatedPolicy;
 use super::rule::identity_policies;
+use super::stored_policy::check_statements;
 use crate::operator::Error;
 use control::directory::key_terms::OwnPolicy;
 use serde_json::Value;
@@ -19,10 +20,7 @@ pub fn translate_key_policy(text: &str) -> Result<Option<OwnPolicy>, Error> {
     if is_empty_policy(&document) {
         return Ok(None);
     }
-    let mut statements = document["Statement"].as_array().into_iter().flatten();
-    if !statements.all(|statement| matches!(statement["Effect"].as_str(), Some("Allow" | "Deny"))) {
-        return Err(Error::Invalid("the Effect of each statement must be Allow or Deny".to_owned()));
-    }
+    check_statements(&document).map_err(|why| Error::Invalid(format!("the policy is refused: {why}")))?;
     let (policy, translated) = translate(&document).map_err(|why| Error::Invalid(format!("the policy is refused: {why}")))?;
     if !translated.losses.is_empty() {
         return Err(Error::Invalid(format!("the policy is refused: {}", Vec::from_iter(translated.losses).join("; "))));

@@ -13,11 +13,13 @@ pub(super) mod lifecycle;
 pub(super) mod policy;
 pub(super) mod quota;
 mod rule;
+mod stored_policy;
 mod zip;
 
 pub use iam_export::IamExport;
 pub use iam_import::IamOutcome;
 pub use key_policy::translate_key_policy;
+pub(crate) use stored_policy::{StorablePolicy, denies_administration};
 
 /// Said once in each import. No listing shows whether an application relies on this.
 pub(super) const LEADING_SLASH_REMARK: &str = "MinIO serves the key /a as a, and this store by default does not. If an application may \

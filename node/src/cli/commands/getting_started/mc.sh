@@ -155,11 +155,14 @@ for word; do
     *) set -- "$@" "$word" ;;
     esac
 done
-# The store refuses these to MinIO's own client too, so the usual advice would lead nowhere.
 case ${1:-} in
-admin | batch | idp | quota)
-    fail "'mc $1' needs MinIO's admin API, which Keepstone lacks. Declare users, keys, policies and buckets in a file, and start the" \
-        "server with --apply FILE. For other tasks, see 'keepstone --help'"
+admin | quota)
+    fail "'mc $1' needs MinIO's own client: run that in another container, with the root key. Or declare users, keys, policies and" \
+        "buckets in a file, and start the server with --apply FILE"
+    ;;
+# The store refuses these to MinIO's own client too, so the usual advice would lead nowhere.
+batch | idp)
+    fail "'mc $1' needs a part of MinIO's admin API that Keepstone lacks. See 'keepstone --help'"
     ;;
 esac
 # Here a word that begins with a hyphen may be the secret itself, so it is not quoted.
