@@ -124,6 +124,8 @@ pub(crate) enum AccessKeyCommand {
         access_key: String,
     },
     /// Remove an access key permanently. Its requests and sessions are refused within 30 seconds. A named user stays: see `user remove`
+    ///
+    /// If its user is named after it, the service accounts of that user are removed too
     Remove {
         #[command(flatten)]
         store: StoreFlags,
