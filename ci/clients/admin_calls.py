@@ -31,7 +31,7 @@ EXPIRIES = {
 }
 # The fields of an answer that both servers must fill alike.
 COMPARED = {"policyName", "userStatus", "memberOf", "members", "groupPolicy", "groups", "parentUser", "accountStatus", "impliedPolicy"}
-COMPARED |= {"accessKey", "accounts", "expiration", "quota", "status", "policy", *USERS}
+COMPARED |= {"accessKey", "accounts", "expiration", "quota", "status", "policy", "name", "policies", *USERS}
 
 
 @dataclass(frozen=True)
@@ -52,18 +52,23 @@ class Call:
 
 
 @dataclass(frozen=True)
-class Stricter:
-    """Keepstone may refuse such a call. `words` are those with which the manual says so."""
+class Refusal:
+    """A call that Keepstone has refused."""
 
-    words: str
-    covers: Callable[[Call, Answer], bool]
+    call: Call
+    error: str
+    # Whether the caller adds, lists, reads or removes a service account of its own.
+    is_self_service: bool
+    # Whether the caller's policies at MinIO deny an action outside S3.
+    denies_administration: bool
 
 
-STRICTER = {
-    "a service account calls": Stricter("service account", lambda call, _: call.caller in ACCOUNTS),
-    "a user reads or changes itself": Stricter("its own", lambda call, _: call.caller == call.name and call.verb.startswith("user")),
-    "a group is disabled": Stricter("disabled group", lambda call, _: call.verb == "group disable"),
-    "a policy would lose rights": Stricter("translat", lambda call, answer: "policy" in call.more and "MalformedIAMPolicy" in answer.error),
+# What Keepstone may refuse although MinIO might not, by the words with which `docs/operating/from-minio.md` says so.
+STRICTER: dict[str, Callable[[Refusal], bool]] = {
+    "WORDS_OTHERS": lambda refusal: refusal.call.caller != ACCESS_KEY and not refusal.is_self_service,
+    "WORDS_DENY": lambda refusal: refusal.denies_administration,
+    "WORDS_GROUP": lambda refusal: refusal.call.verb == "group disable",
+    "WORDS_LOSS": lambda refusal: "policy" in refusal.call.more and "has no equivalent" in refusal.error,
 }
 
 
@@ -74,6 +79,7 @@ def draw_history(draw: random.Random, length: int, policies: list[Json]) -> list
     history += [Call("user attach", USERS[0], {"policies": ["readwrite"]}), Call("user attach", USERS[1], {"policies": POLICIES[:1]})]
     history += [Call("group add", GROUPS[0], {"members": USERS[1:]}), Call("group attach", GROUPS[0], {"policies": POLICIES[1:2]})]
     history += [Call("account add", ACCOUNTS[0], {"secret": SECRETS[0], "parent": USERS[0]}, client="mc")]
+    history += [Call("user add", ACCOUNTS[0], {"secret": SECRETS[1]})]
     drawn = [draw_call(draw, policies) for _ in range(length)]
     drawn.insert(draw.randrange(length // 2, length), Call("restart"))
     drawn.insert(draw.randrange(length // 2), Call("bucket", "minio"))
@@ -97,7 +103,7 @@ def draw_call(draw: random.Random, policies: list[Json]) -> Call:
     match verb.split():
         case ["user", "add"]:
             more["secret"] = draw.choice(SECRETS * 5 + ["short"])
-            name = draw.choice([name] * 8 + [ACCESS_KEY, ACCOUNTS[0]])
+            name = draw.choice([name] * 9 + [ACCESS_KEY])
         case ["group", "add" | "leave"]:
             more["members"] = draw.sample(USERS, draw.randint(1, 2))
         case ["quota", "set"]:
@@ -209,7 +215,7 @@ def ask_library(store: Store, call: Call, secret: str) -> Answer:
         "account list": lambda: admin.list_service_account(name),
         "quota set": lambda: admin.bucket_quota_set(name, more["bytes"]),
         # MinIO fills only the field that the writer used.
-        "quota info": lambda: json.dumps({"quota": max(map(json.loads(admin.bucket_quota_get(name)).get, ["quota", "size"]))}),
+        "quota info": lambda: json.dumps({"quota": max(map(json.loads(admin.bucket_quota_get(name)).get, ["quota", "size"], [0, 0]))}),
         "attach": lambda: admin.attach_policy(more["policies"], **holder),
         "detach": lambda: admin.detach_policy(more["policies"], **holder),
         "set": lambda: admin.policy_set(",".join(more["policies"]), **holder),

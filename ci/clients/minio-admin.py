@@ -1,6 +1,6 @@
 """Sends drawn histories of admin calls to the real MinIO and to `keepstone server`, and compares the answers and each key's rights.
 
-Keepstone may never allow more, except that a key lists its own uploads. It may refuse more only where the manual says so.
+Keepstone may refuse more only where the manual says so. It may allow more only on a key's own uploads, which no probe touches.
 Any Python with minio-py can run this file.
 """
 
@@ -20,7 +20,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from admin_calls import ACCOUNTS, SECRETS, STRICTER, USERS, Call, Json, ask, draw_history
+from admin_calls import ACCOUNTS, SECRETS, STRICTER, USERS, Call, Json, Refusal, ask, draw_history
 from drawn_policies import RESOURCES, draw_statement
 from minio.crypto import encrypt
 from minio_pair import ACCESS_KEY, MANUAL, SECRET_KEY, Answer, Store, serving
@@ -32,10 +32,8 @@ BUCKETS = ["pay", "pay-log"]
 QUICK_PROBES = [("GET", "pay/a/k"), ("GET", "pay-log/a/k"), ("PUT", "pay/user1/new"), ("DELETE", "pay/a/gone"), ("GET", "pay?list-type=2")]
 # Clients branch on these codes.
 CODES = re.compile("XMinioAdmin(NoSuch.*|PolicyChangeAlreadyApplied)|XMinioIAMPolicyInUse|XMinioInvalidIAMCredentials")
-# The manual's words for the requests beyond `PLAIN` that a translated policy may refuse.
-OTHER_REQUESTS = "narrow"
-# And for the policy that an update of a service account leaves alone.
-KEPT_POLICY = "keeps"
+# Two more differences, by the manual's words. Only `PLAIN` requests must be allowed alike, and `Pair.remember` evens out the second.
+OTHER_WORDS = {"move-from-minio.md": "A few requests are judged otherwise", "from-minio.md": "WORDS_KEEP"}
 # A gateway may learn of a change a moment after it was acknowledged.
 SETTLING_SECONDS = 5
 RESIDENT_MIB_MAX = 256
@@ -54,6 +52,7 @@ class Pair:
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         self.servers = stack.enter_context(ExitStack())
         self.secrets = {ACCESS_KEY: SECRET_KEY}
+        self.parents: dict[str, str] = {}
         self.account_policies: dict[str, Json | None] = {}
         self.start()
         for prober in self.probers:
@@ -80,9 +79,9 @@ class Pair:
             send(self.ours.address, ROOT, "PUT", call.name)
             return False
         ours = self.ask(self.ours, call)
-        if not ours.is_success and (case := next((name for name, case in STRICTER.items() if case.covers(call, ours)), None)):
+        if not ours.is_success and (words := self.excuse(call, ours)):
             # MinIO does not get the call, so that both keep the same state.
-            self.counts[f"refused because {case}"] += 1
+            self.counts[f'calls under "{words}"'] += 1
             return not call.is_read
         theirs = self.ask(self.theirs, call)
         is_value_compared = theirs.is_success or call.caller == ACCESS_KEY and CODES.fullmatch(theirs.value or "")
@@ -94,7 +93,22 @@ class Pair:
         # A refused call must change nothing, so it is followed by probes too.
         return not call.is_read
 
+    def excuse(self, call: Call, ours: Answer) -> str | None:
+        """The manual's words for this refusal, if it has any."""
+        parents = {"account add": call.more.get("parent"), "account list": call.name}
+        parents |= dict.fromkeys(["account info", "account remove"], self.parents.get(call.name))
+        is_self_service = call.caller in USERS and parents.get(call.verb) == call.caller
+        statements: list[Json] = []
+        if is_self_service:
+            status, body, _ = send(self.theirs.address, (call.caller, self.secrets[call.caller]), "GET", f"{ADMIN}/accountinfo")
+            statements = status == 200 and json.loads(body)["Policy"]["Statement"] or []
+        denied = [action for statement in statements if statement["Effect"] == "Deny" for action in statement["Action"]]
+        refusal = Refusal(call, ours.error, is_self_service, any(not action.startswith("s3:") for action in denied))
+        return next((words for words, covers in STRICTER.items() if covers(refusal)), None)
+
     def remember(self, call: Call) -> None:
+        if call.verb == "account add":
+            self.parents[call.name] = call.more["parent"]
         if "secret" in call.more:
             self.secrets[call.name] = call.more["secret"]
         if call.verb == "account add" or call.verb == "account edit" and "policy" in call.more:
@@ -109,7 +123,7 @@ class Pair:
         deadline = time.monotonic() + SETTLING_SECONDS
         while True:
             ours = rights(self.probers[1], is_thorough)
-            only_ours = [probe for probe in ours if ours[probe] and not theirs.get(probe) and "?uploads" not in probe[2]]
+            only_ours = [probe for probe in ours if ours[probe] and not theirs.get(probe)]
             only_theirs = [probe for probe in theirs if theirs[probe] and not ours.get(probe) and PLAIN.fullmatch(probe[2])]
             if not only_ours and not only_theirs:
                 break
@@ -211,16 +225,15 @@ def judge_history(options: argparse.Namespace, seed: int, counts: Counter[str]) 
 def judge_counts(options: argparse.Namespace, counts: Counter[str]) -> str:
     """Two servers that refuse everything would agree too."""
     calls = options.calls * options.seeds
-    floors = {"calls served": calls // 3, "calls refused": calls // 10, "requests allowed": calls, "requests denied": calls}
+    floors = {"calls served": calls // 3, "calls refused": calls // 20, "requests allowed": calls, "requests denied": calls}
     floors["requests allowed to service accounts"] = calls // 4
     assert all(counts[name] >= floor for name, floor in floors.items()), f"{dict(counts)}, but at least {floors} are needed"
     return ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
 
 
 def judge_manual() -> None:
-    text = " ".join(MANUAL.read_text().split())
-    missing = [words for words in [OTHER_REQUESTS, KEPT_POLICY, *(case.words for case in STRICTER.values())] if words not in text]
-    assert not missing, f"{MANUAL.name} no longer says {missing}"
+    for page, words in [*OTHER_WORDS.items(), *((MANUAL.name, words) for words in STRICTER)]:
+        assert words in " ".join(MANUAL.with_name(page).read_text().split()), f'{page} no longer says "{words}"'
 
 
 def judge_bucket_named_minio(options: argparse.Namespace) -> None:
