@@ -63,12 +63,12 @@ class Refusal:
     denies_administration: bool
 
 
-# What Keepstone may refuse although MinIO might not, by the words with which `docs/operating/from-minio.md` says so.
+# What Keepstone may refuse although MinIO might not, by the words with which `docs/operating/mc-admin.md` says so.
 STRICTER: dict[str, Callable[[Refusal], bool]] = {
-    "WORDS_OTHERS": lambda refusal: refusal.call.caller != ACCESS_KEY and not refusal.is_self_service,
-    "WORDS_DENY": lambda refusal: refusal.denies_administration,
-    "WORDS_GROUP": lambda refusal: refusal.call.verb == "group disable",
-    "WORDS_LOSS": lambda refusal: "policy" in refusal.call.more and "has no equivalent" in refusal.error,
+    "actions give no right here": lambda refusal: refusal.call.caller != ACCESS_KEY and not refusal.is_self_service,
+    "denies any action outside S3": lambda refusal: refusal.denies_administration,
+    "`mc admin group disable` | is refused": lambda refusal: refusal.call.verb == "group disable",
+    "lose some of its meaning is refused": lambda refusal: "policy" in refusal.call.more and "has no equivalent" in refusal.error,
 }
 
 

@@ -33,7 +33,7 @@ QUICK_PROBES = [("GET", "pay/a/k"), ("GET", "pay-log/a/k"), ("PUT", "pay/user1/n
 # Clients branch on these codes.
 CODES = re.compile("XMinioAdmin(NoSuch.*|PolicyChangeAlreadyApplied)|XMinioIAMPolicyInUse|XMinioInvalidIAMCredentials")
 # Two more differences, by the manual's words. Only `PLAIN` requests must be allowed alike, and `Pair.remember` evens out the second.
-OTHER_WORDS = {"move-from-minio.md": "A few requests are judged otherwise", "from-minio.md": "WORDS_KEEP"}
+OTHER_WORDS = {"move-from-minio.md": "A few requests are judged otherwise", "mc-admin.md": "An edit without a policy keeps the policy"}
 # A gateway may learn of a change a moment after it was acknowledged.
 SETTLING_SECONDS = 5
 RESIDENT_MIB_MAX = 256
@@ -232,7 +232,7 @@ def judge_counts(options: argparse.Namespace, counts: Counter[str]) -> str:
 
 
 def judge_manual() -> None:
-    for page, words in [*OTHER_WORDS.items(), *((MANUAL.name, words) for words in STRICTER)]:
+    for page, words in [*OTHER_WORDS.items(), *(("mc-admin.md", words) for words in STRICTER)]:
         assert words in " ".join(MANUAL.with_name(page).read_text().split()), f'{page} no longer says "{words}"'
 
 
