@@ -678,6 +678,7 @@ fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> gateway::Setting
     let (access_key, secret_key) = site.keys();
     gateway::Settings {
         bytes_max: knobs.gateway_bytes_max,
+        cache_bytes: knobs.blob_cache_bytes.unwrap_or(0),
         connections_max: knobs.connections_max,
         inline_bytes_max: knobs.inline_bytes_max,
         // Small, so that small objects have several blobs.

@@ -134,7 +134,7 @@ impl ShapedObjects {
 
     /// Sends `shape`, and checks every answer.
     pub async fn ask(self, client: &Client, bucket: &str, shape: RequestShape) -> Result<(), RequestFailure> {
-        let get = |object: usize| Request::object("GET", bucket, KEYS[object]);
+        let get = |object: usize| Request::object("GET", bucket, KEYS[object]).uncached();
         let (request, expected) = match shape {
             RequestShape::Whole(object) => (get(object), self.content(object)),
             RequestShape::Range { object, from, length } => {

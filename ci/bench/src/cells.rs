@@ -288,7 +288,9 @@ async fn download(client: &Client, request: Request, size: u64) -> Result<(), St
 /// Outside the measured time: what is fast and wrong does not count.
 async fn verify_some(server: &Server, prefix: &str, size: u64, keys: u64) -> Result<(), String> {
     for index in [0, keys / 2, keys - 1] {
-        let reply = server.client.get_stream(BUCKET, &key(prefix, index)).await.map_err(|error| format!("GET: {error}"))?;
+        // As an application asks, so that repeated reads may come from a cache.
+        let reply =
+            server.client.call(&Request::object("GET", BUCKET, &key(prefix, index))).await.map_err(|error| format!("GET: {error}"))?;
         reply.verify(content(prefix, index, size)).await.map_err(|error| format!("GET {}: {error}", key(prefix, index)))?;
     }
     Ok(())

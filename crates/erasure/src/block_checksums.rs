@@ -7,6 +7,7 @@ use crate::checksum::{checksum, extend_checksum};
 use crate::stripe::BLOCK_BYTES;
 use crate::{Code, Polynomial};
 use bytes::Bytes;
+use std::ops::Range;
 
 const BLOCK_SHIFT: u64 = Polynomial::CRC64_NVME.power_of_x(8 * BLOCK_BYTES as u64);
 
@@ -39,6 +40,12 @@ impl BlockChecksums {
     /// The [`checksum`] of the blob.
     pub fn blob(&self) -> u64 {
         Polynomial::CRC64_NVME.join(join(self.blocks.iter().copied(), &[]), self.rest, self.rest_bytes as u64)
+    }
+
+    /// Whether the blocks of `blob` that `range` touches are still those from which these checksums were made.
+    pub fn matches(&self, blob: &[u8], range: Range<usize>) -> bool {
+        let mut blocks = blob.chunks(BLOCK_BYTES).enumerate().take(range.end.div_ceil(BLOCK_BYTES)).skip(range.start / BLOCK_BYTES);
+        blocks.all(|(index, block)| checksum(block) == self.blocks.get(index).copied().unwrap_or(self.rest))
     }
 
     /// The [`checksum`] of each of `shards`, which must be what [`encode`](crate::encode) made of this blob under `code`.

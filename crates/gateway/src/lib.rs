@@ -76,6 +76,8 @@ pub struct Settings {
     pub secret_key: runtime::rpc::Secret,
     /// Most bytes of object bodies held at once.
     pub bytes_max: usize,
+    /// Memory for blobs that are read repeatedly, beside `bytes_max`. 0 turns that cache off.
+    pub cache_bytes: usize,
     /// Most connections of clients at once; less if the process may not open as many files.
     pub connections_max: usize,
     /// Objects up to this size are stored inline in their record.
@@ -107,6 +109,7 @@ impl Settings {
             access_key: access_key.to_owned(),
             secret_key: runtime::rpc::Secret(Arc::from(secret_key.as_bytes())),
             bytes_max: protocol::limits::GATEWAY_BYTES_MAX,
+            cache_bytes: 0,
             connections_max: http::CONNECTIONS_MAX,
             inline_bytes_max: protocol::limits::INLINE_BYTES_MAX,
             blob_bytes: protocol::limits::BLOB_BYTES,
@@ -187,7 +190,7 @@ impl Gateway {
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
         let buckets = Arc::new(BucketFigures::new(settings.live.clone()));
-        let figures = edge.figures().with_buckets(buckets.clone());
+        let figures = edge.figures().with_buckets(buckets.clone()).with_cache(log_writer.cache_figures());
         let slash_rule = Arc::new(SlashRule::new(settings.live.clone()));
         let own_scan = control.job("scan-leading-slashes").spawn_vital(leading_slash::scan::for_node(cluster.clone(), slash_rule.clone()));
         let edge =

@@ -45,6 +45,16 @@ pub struct Figures {
     pub(crate) events: EventFigures,
     pub(crate) logs: LogFigures,
     pub(crate) accounts: AccountFigures,
+    cache: CacheFigures,
+}
+
+/// Of the cache of blobs. [`Figures::register`] describes each.
+#[derive(Clone, Default)]
+pub(crate) struct CacheFigures {
+    pub hits: Counter,
+    pub served_bytes: Counter,
+    pub mismatches: Counter,
+    pub held_bytes: Gauge,
 }
 
 /// Of event notifications. [`Figures::register`] describes each.
@@ -126,6 +136,7 @@ impl Default for Figures {
             events: EventFigures::default(),
             logs: LogFigures::default(),
             accounts: AccountFigures::default(),
+            cache: CacheFigures::default(),
         }
     }
 }
@@ -134,6 +145,11 @@ impl Figures {
     /// The same figures, with counts by bucket.
     pub(crate) fn with_buckets(&self, buckets: Arc<BucketFigures>) -> Figures {
         Figures { buckets: Some(buckets), ..self.clone() }
+    }
+
+    /// The same figures, with those of the gateway's cache.
+    pub(crate) fn with_cache(self, cache: CacheFigures) -> Figures {
+        Figures { cache, ..self }
     }
 
     /// A request is answered `took` after its head came.
@@ -207,6 +223,14 @@ impl Figures {
         registry.register("s3_received_bytes", "From clients, with heads", self.received_bytes.clone());
         registry.register("s3_sent_bytes", "To clients, with heads", self.sent_bytes.clone());
         registry.register("s3_connections", "Connections of clients", self.connections.clone());
+        registry.register("s3_cache_hits", "Blobs, or ranges of one, that were served from the cache", self.cache.hits.clone());
+        registry.register("s3_cache_served_bytes", "Bytes that were served from the cache", self.cache.served_bytes.clone());
+        registry.register("s3_cache_mismatches", "Checks that found a cached blob changed in memory", self.cache.mismatches.clone());
+        registry.register(
+            "s3_cache_bytes",
+            "Memory of cached blobs, with those that connections still have",
+            self.cache.held_bytes.clone(),
+        );
         registry.register("account_requests", "Requests, by account", self.accounts.requests.clone());
         registry.register("account_read_bytes", "Of objects that were read, by account", self.accounts.read_bytes.clone());
         registry.register(

@@ -106,8 +106,9 @@ impl Bucket {
         if written.etag.is_some() { Ok(written) } else { Err(no_etag()) }
     }
 
-    /// GetObject.
-    pub async fn get_object(&self, key: &str, version: Option<&str>, headers: HeaderMap) -> Result<Response, Error> {
+    /// GetObject. Callers read to prove that the store holds the bytes, so no cache may answer.
+    pub async fn get_object(&self, key: &str, version: Option<&str>, mut headers: HeaderMap) -> Result<Response, Error> {
+        headers.insert(http::header::CACHE_CONTROL, http::HeaderValue::from_static("no-cache"));
         self.client.send(self.request(Method::GET, key).version(version).headers(headers)).await
     }
 

@@ -122,7 +122,7 @@ impl TieredVersion {
         }
         let is_cold = self.places(trial).iter().any(|class| *class != Standard);
         if self.habit == Habit::Busy || (self.habit == Habit::Waking && is_cold && random.random_bool(0.3)) {
-            let (headers, body) = client.call_whole(&self.request("GET")).await?;
+            let (headers, body) = client.call_whole(&self.request("GET").uncached()).await?;
             self.judge(trial, &headers, Some(&body));
             trial.count(if is_cold { "reads of cold versions" } else { "reads of warm versions" });
             self.read_ms = now_ms;
@@ -177,7 +177,7 @@ impl TieredVersion {
     }
 
     async fn read(&self, trial: &Trial, key: &str) -> Result<(), Error> {
-        let (headers, body) = trial.insist(&Request::object("GET", BUCKET, key)).await?;
+        let (headers, body) = trial.insist(&Request::object("GET", BUCKET, key).uncached()).await?;
         self.judge(trial, &headers, Some(&body));
         Ok(())
     }

@@ -133,6 +133,11 @@ impl Request {
         self
     }
 
+    /// For a GET that is to prove what the drives hold: no cache may answer it.
+    pub fn uncached(self) -> Request {
+        self.header("cache-control", "no-cache")
+    }
+
     pub fn source(mut self, source: impl Into<Source>) -> Request {
         self.source = source.into();
         self

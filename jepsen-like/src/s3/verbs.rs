@@ -162,20 +162,21 @@ impl Client {
         Ok(WriteReply { etag: text(&headers, "etag"), version_id: optional(&headers, "x-amz-version-id") })
     }
 
-    /// GET into memory (at most [`super::client::REPLY_BYTES_MAX`]).
+    /// GET into memory (at most [`super::client::REPLY_BYTES_MAX`]). Like the next two it is [uncached](Request::uncached), as
+    /// tests prove with it that data has survived.
     pub async fn get(&self, bucket: &str, key: &str) -> Result<(Head, Bytes), Error> {
-        let (headers, bytes) = self.call_whole(&Request::object("GET", bucket, key)).await?;
+        let (headers, bytes) = self.call_whole(&Request::object("GET", bucket, key).uncached()).await?;
         Ok((head_of(&headers), bytes))
     }
 
     /// GET as a stream.
     pub async fn get_stream(&self, bucket: &str, key: &str) -> Result<Reply, Error> {
-        self.call(&Request::object("GET", bucket, key)).await
+        self.call(&Request::object("GET", bucket, key).uncached()).await
     }
 
     /// GET with a `range` like `bytes=0-9`, `bytes=5-` or `bytes=-5`.
     pub async fn get_range(&self, bucket: &str, key: &str, range: &str) -> Result<(Head, Bytes), Error> {
-        let (headers, bytes) = self.call_whole(&Request::object("GET", bucket, key).header("range", range)).await?;
+        let (headers, bytes) = self.call_whole(&Request::object("GET", bucket, key).uncached().header("range", range)).await?;
         Ok((head_of(&headers), bytes))
     }
 

@@ -76,11 +76,16 @@ impl Work {
         standing
     }
 
+    /// The last reads prove what the drives hold, so no cache may answer them.
+    fn uncached_client(&self, attempt: usize) -> crate::s3::Client {
+        self.client(attempt).with_header("cache-control", "no-cache")
+    }
+
     async fn read_one(&self, bucket: &str, key: &str, first: usize, deadline: Instant) -> FinalRead {
         let mut attempt = first;
         loop {
             let begun = self.recorder.begin(READER, bucket, key, Action::Get);
-            let (reply, _) = reading::get(self.client(attempt), &self.values, bucket, key, &ReadOptions::default()).await;
+            let (reply, _) = reading::get(&self.uncached_client(attempt), &self.values, bucket, key, &ReadOptions::default()).await;
             self.recorder.end(begun, reply.clone());
             match reply.outcome {
                 Outcome::Read(seen) => return Ok(seen),
@@ -109,7 +114,7 @@ impl Work {
             loop {
                 let action = Action::GetVersion(version.id.clone());
                 let begun = self.recorder.begin(READER, bucket, &version.key, action);
-                let reply = versions::get(self.client(attempt), &self.values, bucket, &version.key, Some(&version.id)).await;
+                let reply = versions::get(&self.uncached_client(attempt), &self.values, bucket, &version.key, Some(&version.id)).await;
                 self.recorder.end(begun, reply.clone());
                 match reply.outcome {
                     Outcome::Found { .. } => break,

@@ -219,6 +219,9 @@ pub struct S3 {
     /// Most bytes of object bodies that this gateway holds at once.
     #[serde(default = "default_bytes_max")]
     pub bytes_max: usize,
+    /// Memory for blobs that are read repeatedly. 0 turns that cache off.
+    #[serde(default = "default_cache_bytes")]
+    pub cache_bytes: usize,
     /// Most client connections at once. At the limit, idle ones are closed.
     #[serde(default = "default_connections_max")]
     pub connections_max: usize,
@@ -459,6 +462,10 @@ fn yes() -> bool {
 
 fn default_bytes_max() -> usize {
     DefaultMemory::of_process().body_bytes
+}
+
+fn default_cache_bytes() -> usize {
+    DefaultMemory::of_process().cache_bytes
 }
 
 fn default_connections_max() -> usize {

@@ -12,14 +12,19 @@ const BODY_BYTES_EACH: usize = 32 << 20;
 /// Each budget grows up to the memory divided by this. The page cache needs the rest.
 const BODY_SHARE: usize = 8;
 const METADATA_SHARE: usize = 16;
+const CACHE_SHARE: usize = 16;
+/// With less memory there is no cache of blobs. A machine of 4 GiB reports a little less than that.
+const CACHE_MEMORY_BYTES_MIN: usize = 3584 << 20;
 
-/// The defaults of `[s3] bytes_max` and `[metadata] bytes_max`.
+/// The defaults of `[s3] bytes_max`, `[s3] cache_bytes` and `[metadata] bytes_max`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DefaultMemory {
     /// 192 MiB on a small machine, and down to 24 MiB under a limit.
     pub body_bytes: usize,
     /// 384 MiB on a small machine, and down to 24 MiB under a limit.
     pub metadata_bytes: usize,
+    /// For blobs that are read repeatedly. 0 on a small machine.
+    pub cache_bytes: usize,
 }
 
 impl DefaultMemory {
@@ -45,7 +50,8 @@ impl DefaultMemory {
         let memory_bytes = usize::try_from(memory_bytes).unwrap_or(usize::MAX);
         let body_bytes = BODY_BYTES_EACH.saturating_mul(drives_or_cores).min(memory_bytes / BODY_SHARE);
         let metadata_bytes = memory_bytes / METADATA_SHARE;
-        DefaultMemory { body_bytes: body_bytes.max(self.body_bytes), metadata_bytes: metadata_bytes.max(self.metadata_bytes) }
+        let cache_bytes = if memory_bytes < CACHE_MEMORY_BYTES_MIN { 0 } else { memory_bytes / CACHE_SHARE };
+        DefaultMemory { body_bytes: body_bytes.max(self.body_bytes), metadata_bytes: metadata_bytes.max(self.metadata_bytes), cache_bytes }
     }
 
     /// A third is left for the allocator's slack and the page cache, which count against the limit too.
@@ -53,7 +59,7 @@ impl DefaultMemory {
         let both = (limit_bytes.saturating_sub(RESERVED_BYTES) / 3 * 2).clamp(BUDGETS_BYTES_MIN, BUDGETS_BYTES_USUAL);
         // A smaller cache only slows requests, while too little memory for bodies refuses them.
         let body_bytes = GATEWAY_BYTES_MAX.min(both as usize / 2);
-        DefaultMemory { body_bytes, metadata_bytes: both as usize - body_bytes }
+        DefaultMemory { body_bytes, metadata_bytes: both as usize - body_bytes, cache_bytes: 0 }
     }
 }
 
@@ -75,5 +81,6 @@ mod tests {
             .map(|(drives, cores, bytes)| DefaultMemory::of_machine(drives, cores, bytes))
             .map(|it| (it.body_bytes >> 20, it.metadata_bytes >> 20));
         assert_eq!(mib, [(128, 128), (192, 384), (512, 384), (1024, 4096), (1920, 4096)]);
+        assert_eq!([3 << 30, 4 << 30, 64 << 30].map(|bytes| DefaultMemory::of_machine(6, 2, bytes).cache_bytes >> 20), [0, 256, 4096]);
     }
 }

@@ -185,7 +185,7 @@ async fn fetch_versions(gateways: &[Client]) -> Result<Vec<ServedVersion>, Strin
         let page = Element::parse(&fetch(gateways, &request).await?)?;
         for row in page.children.iter().filter(|row| matches!(row.name.as_str(), "Version" | "DeleteMarker")) {
             let [key, id] = ["Key", "VersionId"].map(|name| row.text_of(name).to_owned());
-            let get = Request::object("GET", BUCKET, &key).query("versionId", &id);
+            let get = Request::object("GET", BUCKET, &key).uncached().query("versionId", &id);
             let bytes = if row.name == "Version" { Some(fetch(gateways, &get).await?) } else { None };
             versions.push(ServedVersion { key, id, bytes });
         }

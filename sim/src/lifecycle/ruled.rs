@@ -303,7 +303,7 @@ impl RuledBuckets {
         let say = |error: Error| error.to_string();
         let object = key.object(number).ok_or("it was written to another key")?;
         let (_, content) = self.written.values().find(|(other, _)| *other == number).ok_or("nobody wrote it")?;
-        let request = Request::object("GET", bucket, key.name()).query("versionId", id);
+        let request = Request::object("GET", bucket, key.name()).uncached().query("versionId", id);
         client.call(&request).await.map_err(say)?.verify(*content).await.map_err(say)?;
         let root = client.call(&request.query("tagging", "")).await.map_err(say)?.xml().await.map_err(say)?;
         let rows = root.all("TagSet").flat_map(|set| set.all("Tag"));

@@ -59,6 +59,9 @@ pub struct Knobs {
     pub inline_bytes_max: usize,
     /// Bytes of objects that a gateway holds at a time.
     pub gateway_bytes_max: usize,
+    /// Memory of a gateway for blobs that are read repeatedly, if it has any. Drills have none: their reads prove what the drives hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blob_cache_bytes: Option<usize>,
     /// Capacity of a drive.
     pub drive_bytes: u64,
     /// How even drives are, and when their system writes by itself.
@@ -227,6 +230,7 @@ impl Knobs {
             let memory_bytes = *one(&mut machine, &[2 << 30, 16 << 30, 256 << 30]);
             knobs.set_memory(DefaultMemory::of_machine(shape.drives_per_node, cores, memory_bytes));
         }
+        knobs.blob_cache_bytes = *one(&mut stream_for(seed, "plan knob blob cache", 0, 0), &[None, None, Some(1 << 20), Some(16 << 20)]);
         if scenario.chores.scarce {
             knobs.make_scarce(seed);
         }
@@ -385,6 +389,7 @@ impl Knobs {
             blob_bytes: *one(&mut stream("blob"), &[256 << 10, 256 << 10, 64 << 10, 64 << 10, 1 << 20]),
             inline_bytes_max: *one(&mut stream("inline"), &[INLINE_BYTES_MAX, 0, 512]),
             gateway_bytes_max: *one(&mut stream("gateway"), &[GATEWAY_BYTES_MAX, GATEWAY_BYTES_MAX, 4 << 20, 1 << 20]),
+            blob_cache_bytes: None,
             drive_bytes: DRIVE_BYTES,
             drives: Habits {
                 stall_every: *one(&mut stream("stalls"), &[0, 10_000, 1_000]),

@@ -38,12 +38,13 @@ pub(crate) struct Pieces {
 
 impl Pieces {
     /// Stream `range` of the source. Returns once the first piece is fetched. `connection` is the client's.
-    /// `is_open_range`: the client has asked for `bytes=N-`.
+    /// `is_open_range`: the client has asked for `bytes=N-`. Without `uses_cache`, all bytes come from the drives.
     pub(crate) async fn open(
         path: &Arc<ReadPath>,
         source: Source,
         range: Range<u64>,
         is_open_range: bool,
+        uses_cache: bool,
         connection: Option<Arc<ConnectionHandle>>,
         tenant: Option<Arc<Tenant>>,
     ) -> Result<Pieces, Error> {
@@ -51,6 +52,7 @@ impl Pieces {
         let window = Window::open(range.clone(), path.share(remaining), connection.clone());
         let mut cursor = path.cursor(source, range);
         cursor.tenant = tenant;
+        cursor.uses_cache = uses_cache;
         cursor.start_slowly(is_open_range);
         cursor.fill(&window).await?;
         Ok(Pieces {

@@ -15,6 +15,7 @@ mod slow_start;
 
 pub(crate) use cursor::Cursor;
 
+use super::cache::BlobCache;
 use super::reads::{ActiveRead, Reads};
 use super::suspects::Suspects;
 use super::throttle::{Throttle, Ticket};
@@ -50,6 +51,8 @@ pub(crate) struct ReadPath {
     whole_blobs: runtime::sync::Mutex<()>,
     hedges: Budget,
     under_way: Arc<Reads>,
+    /// Only for cursors that ask for it. [`ReadPath::fetch`] always reads shards.
+    pub(crate) cache: BlobCache,
 }
 
 /// Where a version's bytes are.
@@ -102,6 +105,10 @@ pub(crate) enum Error {
 
 impl ReadPath {
     pub(crate) fn new(cluster: Cluster, admission: Arc<Admission>, suspects: Arc<Suspects>) -> Arc<ReadPath> {
+        ReadPath::with_cache(cluster, admission, suspects, BlobCache::new(0))
+    }
+
+    pub(crate) fn with_cache(cluster: Cluster, admission: Arc<Admission>, suspects: Arc<Suspects>, cache: BlobCache) -> Arc<ReadPath> {
         let unverified = cluster.storage.leaving_verification();
         Arc::new(ReadPath {
             cluster,
@@ -115,6 +122,7 @@ impl ReadPath {
             whole_blobs: Default::default(),
             hedges: Budget::default(),
             under_way: Arc::default(),
+            cache,
         })
     }
 

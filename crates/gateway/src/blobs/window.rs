@@ -3,7 +3,9 @@
 //! Always holds: bytes leave in order, each once. Released bytes are fetched again when their turn comes. The connection gets chunks
 //! with buffers of their own, so a client that stalls keeps no shard in memory. The exception is a *loan*: slices of shards, which spare
 //! the copy. Loans are bounded, and their memory stays admitted until the connection has dropped the last slice.
+//! Slices of cached blobs count against the budget of the cache instead.
 
+use super::cache::CachedRange;
 use crate::connection::table::ConnectionHandle;
 use crate::memory::admission::{Admission, AdmittedMemory};
 use crate::memory::share::Share;
@@ -62,6 +64,7 @@ struct State {
 enum Entry {
     Inline(Bytes),
     Fetched(Fetched),
+    Cached(CachedRange, Admission),
 }
 
 /// Bytes of one blob, with the memory that was admitted for them.
@@ -154,7 +157,9 @@ struct ChunkMemory {
 /// A chunk that the connection has, with its memory.
 struct AdmittedChunk {
     bytes: usize,
-    _memory: Arc<ChunkMemory>,
+    /// Those of them that count in [`State::held`]: none of a cached blob.
+    held_bytes: usize,
+    _memory: Option<Arc<ChunkMemory>>,
     window: Arc<Window>,
 }
 
@@ -172,9 +177,12 @@ impl AsRef<[u8]> for ChunkPiece {
 impl Drop for AdmittedChunk {
     fn drop(&mut self) {
         let mut state = self.window.lock();
-        state.pace.progress(self.bytes);
-        state.steady_pace.progress(self.bytes);
-        state.release(self.bytes);
+        // A cached chunk is progress too, or its client would seem to stall on the fetched blob that waits behind it.
+        if state.held > 0 {
+            state.pace.progress(self.bytes);
+            state.steady_pace.progress(self.bytes);
+            state.release(self.held_bytes);
+        }
         if self.bytes > CHUNK_BYTES {
             state.large_since.pop_front();
         }
@@ -191,6 +199,15 @@ impl State {
         self.last = bytes as u64;
         assert!(self.start + self.waiting <= end, "nothing is fetched beyond the range");
         true
+    }
+
+    /// `pieces` for the connection. `chunk` lives until it has dropped the last of them.
+    fn hand_out(&mut self, pieces: Vec<Bytes>, chunk: AdmittedChunk) -> Vec<Bytes> {
+        if chunk.bytes > CHUNK_BYTES {
+            self.large_since.push_back(time::now());
+        }
+        let chunk = Arc::new(chunk);
+        pieces.into_iter().map(|bytes| Bytes::from_owner(ChunkPiece { bytes, _chunk: chunk.clone() })).collect()
     }
 
     fn release(&mut self, bytes: usize) {
@@ -251,6 +268,14 @@ impl Window {
         }
     }
 
+    /// The same for a cached blob.
+    pub(crate) fn push_cached(&self, at: u64, cached: CachedRange, admission: Admission) {
+        let mut state = self.lock();
+        if state.accept(at, cached.bytes(), self.end) {
+            state.entries.push_back(Entry::Cached(cached, admission));
+        }
+    }
+
     /// Add what lies at `at` of a blob. Dropped if something else is next by now.
     pub(crate) fn push(self: &Arc<Self>, at: u64, mut fetched: Fetched) {
         let bytes = fetched.bytes();
@@ -290,17 +315,33 @@ impl Window {
                 (vec![piece], bytes)
             }
             Entry::Fetched(mut fetched) => {
-                let (pieces, _memory) = fetched.take(self.share);
+                let (pieces, memory) = fetched.take(self.share);
                 let bytes = pieces.iter().map(Bytes::len).sum();
-                if bytes > CHUNK_BYTES {
-                    state.large_since.push_back(time::now());
-                }
                 if !fetched.pieces.is_empty() {
                     state.entries.push_front(Entry::Fetched(fetched));
                 }
                 assert!(!pieces.is_empty(), "an entry goes with its last piece");
-                let chunk = Arc::new(AdmittedChunk { bytes, _memory, window: self.clone() });
-                (pieces.into_iter().map(|bytes| Bytes::from_owner(ChunkPiece { bytes, _chunk: chunk.clone() })).collect(), bytes)
+                let chunk = AdmittedChunk { bytes, held_bytes: bytes, _memory: Some(memory), window: self.clone() };
+                (state.hand_out(pieces, chunk), bytes)
+            }
+            Entry::Cached(mut cached, admission) => {
+                // TLS makes a copy of a large chunk, so the bound on loans holds here too.
+                let loan = if cached.bytes() > CHUNK_BYTES { admission.try_lend(LARGE_CHUNK_BYTES) } else { None };
+                // The check comes only now, so that it is the last look at the bytes, and the socket finds them in the processor's cache.
+                let piece = cached.take(if loan.is_some() { LARGE_CHUNK_BYTES } else { CHUNK_BYTES });
+                if cached.bytes() > 0 {
+                    state.entries.push_front(Entry::Cached(cached, admission));
+                }
+                let Some(piece) = piece else {
+                    // The cursor fetches from here again, and now gets the shards.
+                    drop(state);
+                    self.clear(false);
+                    return None;
+                };
+                let bytes = piece.len();
+                let memory = loan.map(|loan| Arc::new(ChunkMemory { _admitted: loan, _loan: None }));
+                let chunk = AdmittedChunk { bytes, held_bytes: 0, _memory: memory, window: self.clone() };
+                (state.hand_out(vec![piece], chunk), bytes)
             }
         };
         state.start += bytes as u64;
@@ -312,7 +353,8 @@ impl Window {
         Some(chunk)
     }
 
-    /// Drop what waits, and return its number of bytes; it is counted as not taken. Unless the response is closed, shards stay of which
+    /// Drop what waits, and return how many of its bytes were admitted; it is counted as not taken.
+    /// Unless the response is closed, shards stay of which
     /// the connection has a slice: dropping them would free nothing.
     pub(crate) fn clear(&self, close: bool) -> usize {
         let mut state = self.lock();
@@ -323,12 +365,14 @@ impl Window {
             }
             _ => 0,
         };
+        let held_before = state.held;
         for entry in state.entries.split_off(usize::from(kept_bytes > 0)) {
             if let Entry::Fetched(fetched) = entry {
                 state.release(fetched.bytes());
             }
         }
-        usize::try_from(std::mem::replace(&mut state.waiting, kept_bytes as u64)).expect("they were in memory") - kept_bytes
+        state.waiting = kept_bytes as u64;
+        held_before - state.held
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -385,85 +429,4 @@ impl Transfer for Window {
 
 #[cfg(test)]
 #[cfg(not(madsim))]
-mod tests {
-    use super::*;
-
-    const BLOB_BYTES: usize = 4 << 20;
-    const BEGINNING_BYTES: usize = 200 << 10;
-
-    /// A window with one blob in odd slices, and the buffer that they share.
-    fn filled(admission: &Admission) -> (Arc<Window>, Bytes) {
-        let shard: Bytes = (0..=250).cycle().take(BLOB_BYTES).collect();
-        let pieces = shard.chunks(50_001).map(|piece| shard.slice_ref(piece)).collect();
-        let admitted = admission.try_read(Share::Reads, 2 * BLOB_BYTES).unwrap();
-        let window = Window::open(0..BLOB_BYTES as u64, Share::Reads, None);
-        window.push(0, Fetched::new(pieces, false, admitted, admission.for_tenant(None)));
-        (window, shard)
-    }
-
-    fn length(chunk: &[Bytes]) -> usize {
-        chunk.iter().map(Bytes::len).sum()
-    }
-
-    #[test]
-    fn lent_shards_stay_admitted_with_their_last_slice_and_take_at_most_a_quarter_of_the_memory_for_reads() {
-        // Reads have 22.5 MiB, and each blob takes 5.
-        let admission = Admission::new(60 << 20, BEGINNING_BYTES);
-        let is_lent = |chunk: &[Bytes], shard: &Bytes| shard.as_ptr_range().contains(&chunk[0].as_ptr());
-        let ((first, lent), (second, copied)) = (filled(&admission), filled(&admission));
-        let (mut stalled, copy) = (first.take().unwrap(), second.take().unwrap());
-        assert!(is_lent(&stalled, &lent) && stalled.concat() == lent[..LARGE_CHUNK_BYTES] && !is_lent(&copy, &copied));
-        stalled.truncate(1);
-        let before = admission.held_bytes();
-        assert_eq!((first.give_back(), first.next()), (0, BLOB_BYTES as u64));
-        first.clear(true);
-        assert_eq!(admission.held_bytes(), before);
-        drop(stalled);
-        assert!(lent.is_unique() && admission.held_bytes() <= before - BLOB_BYTES);
-        let rest: Vec<_> = std::iter::from_fn(|| second.take()).flatten().collect();
-        assert!(is_lent(&rest, &copied) && [copy, rest].concat().concat() == copied);
-    }
-
-    #[test]
-    fn a_stalled_client_keeps_only_its_chunk() {
-        let admission = Admission::new(32 << 20, BEGINNING_BYTES);
-        let (window, shard) = filled(&admission);
-        let chunk = window.take().unwrap();
-        assert!(admission.held_bytes() >= BLOB_BYTES + length(&chunk));
-        assert_eq!(window.give_back(), BLOB_BYTES - length(&chunk));
-        assert!(shard.is_unique());
-        assert_eq!((admission.held_bytes(), window.next()), (length(&chunk), length(&chunk) as u64));
-    }
-
-    #[test]
-    fn large_chunks_take_at_most_a_quarter_of_the_memory_for_reads() {
-        // Reads have 12 MiB.
-        let (window, _) = filled(&Admission::new(32 << 20, BEGINNING_BYTES));
-        let chunks: Vec<_> = std::iter::from_fn(|| window.take()).collect();
-        assert_eq!(chunks.iter().map(|chunk| length(chunk)).collect::<Vec<_>>(), [&[LARGE_CHUNK_BYTES; 6][..], &[CHUNK_BYTES; 8]].concat());
-    }
-
-    #[test]
-    fn a_client_is_not_judged_slow_within_a_large_chunk() {
-        let (window, _) = filled(&Admission::new(32 << 20, BEGINNING_BYTES));
-        let chunk = window.take().unwrap();
-        runtime::process::block_on(async { time::sleep(PERIOD).await });
-        assert_eq!(window.steady_pace(), None);
-        drop(chunk);
-        assert!(window.steady_pace().unwrap() >= PACE_LEAST);
-    }
-
-    #[test]
-    fn a_response_needs_no_free_memory_and_then_releases_each_chunk() {
-        let admission = Admission::new(32 << 20, BEGINNING_BYTES);
-        let (window, shard) = filled(&admission);
-        let mut sent = window.take().unwrap().concat();
-        let others: Vec<_> = std::iter::from_fn(|| admission.try_read(Share::Reads, CHUNK_BYTES)).collect();
-        while let Some(chunk) = window.take() {
-            assert!(shard.is_unique());
-            assert_eq!(admission.held_bytes(), others.len() * CHUNK_BYTES + BLOB_BYTES - sent.len());
-            sent.extend(chunk.concat());
-        }
-        assert!(sent == shard);
-    }
-}
+mod tests;

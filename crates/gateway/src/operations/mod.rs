@@ -43,6 +43,7 @@ pub(crate) use multipart::drop_unreached_parts;
 pub(crate) use versions::{Order, interleave};
 
 use crate::background::read_notes::ReadNotes;
+use crate::blobs::cache::BlobCache;
 use crate::blobs::read::ReadPath;
 use crate::blobs::reads::Reads;
 use crate::blobs::suspects::Suspects;
@@ -137,7 +138,7 @@ impl Operations {
         let admission = Arc::new(Admission::new(settings.bytes_max, WritePath::BEGINNING_MEMORY));
         let suspects = Arc::new(Suspects::default());
         let volumes = Volumes::of_each_class(&cluster, &suspects);
-        let read = ReadPath::new(cluster.clone(), admission.clone(), suspects.clone());
+        let read = ReadPath::with_cache(cluster.clone(), admission.clone(), suspects.clone(), BlobCache::new(settings.cache_bytes));
         let inline = settings.inline_bytes_max.min(protocol::limits::COMMAND_BYTES_MAX / 2);
         let write = WritePath::new(cluster.clone(), admission.clone(), volumes, suspects, settings.blob_bytes, inline);
         let store_key = StoreKey::new(&cluster.secret_keys);
@@ -216,6 +217,10 @@ impl Operations {
     /// The bound of the bytes of bodies.
     pub(crate) fn admission(&self) -> &Arc<Admission> {
         &self.admission
+    }
+
+    pub(crate) fn cache_figures(&self) -> crate::metrics::CacheFigures {
+        self.read.cache.figures().clone()
     }
 
     pub(crate) fn outcomes(&self) -> &Arc<RequestOutcomes> {

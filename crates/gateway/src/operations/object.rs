@@ -105,6 +105,12 @@ fn ascii_or_beside(name: HeaderName, text: &str, beside: &mut HeaderMap) -> Opti
     None
 }
 
+/// Whether a GET has `Cache-Control: no-cache`, by which a client makes sure that the drives still hold the bytes.
+fn asks_for_shards(headers: &HeaderMap) -> bool {
+    let mut directives = headers.get_all(header::CACHE_CONTROL).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    directives.any(|directive| directive.trim_ascii().eq_ignore_ascii_case(b"no-cache"))
+}
+
 fn date_text(time: &Timestamp) -> Option<String> {
     let mut date = Vec::new();
     time.format(TimestampFormat::HttpDate, &mut date).ok()?;
@@ -258,6 +264,7 @@ impl Operations {
         let S3Request { input, headers, extensions, .. } = req;
         let connection = extensions.get::<RequestFacts>().map(|facts| facts.connection.clone());
         let named = version::named(input.version_id.as_deref())?;
+        let uses_cache = !asks_for_shards(&headers);
         // The revision whose first bytes could not be read, and why. The loop repeats only after such a failure.
         let mut failed: Option<(Revision, read::Error)> = None;
         loop {
@@ -288,7 +295,8 @@ impl Operations {
             let is_open_range = matches!(input.range, Some(Range::Int { last: None, .. }));
             let range = requested.range.clone();
             // `open` fetches the first bytes, while a failure can still get an error status. A later one can only cut the response.
-            let pieces = match Pieces::open(&self.read, source, range, is_open_range, connection.clone(), self.permit.tenant()).await {
+            let opening = Pieces::open(&self.read, source, range, is_open_range, uses_cache, connection.clone(), self.permit.tenant());
+            let pieces = match opening.await {
                 Ok(pieces) => pieces,
                 // Overload or a failed metadata query would hit another version just the same.
                 Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(errors::of_read(error)),

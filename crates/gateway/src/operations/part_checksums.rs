@@ -52,7 +52,7 @@ impl Operations {
             self.upload_key(name, request, &upload.extra).await?.map(|key| key.of_part(row.number, row.extra.salt.unwrap_or_default()));
         let source = Source { bucket, key: name.key.to_owned(), body: row.body, object_key, reading };
         let unread = || s3_error!(ServiceUnavailable, "Part {} cannot be read to verify its checksum. Please try again.", named.number);
-        let mut pieces = Pieces::open(&self.read, source, 0..row.bytes, false, None, None).await.map_err(|_| unread())?;
+        let mut pieces = Pieces::open(&self.read, source, 0..row.bytes, false, false, None, None).await.map_err(|_| unread())?;
         let mut hasher = digest::Hasher::new(claimed.kind);
         while let Some(piece) = pieces.next().await {
             hasher.update(&piece.map_err(|_| unread())?);

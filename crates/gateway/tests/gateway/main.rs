@@ -5,6 +5,7 @@
 mod abandoned;
 mod answers;
 mod attributes;
+mod cache;
 mod classes;
 mod cluster;
 mod copier;

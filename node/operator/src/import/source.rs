@@ -176,6 +176,8 @@ impl SourceBucket {
 
     async fn read(&self, method: Method, entry: &Entry, range: Option<Range<u64>>) -> Attempt<Response> {
         let mut headers = HeaderMap::new();
+        // A comparison is about what the source stores, not about what a cache remembers.
+        headers.insert("cache-control", HeaderValue::from_static("no-cache"));
         // A proxy must not compress the body.
         headers.insert("accept-encoding", HeaderValue::from_static("identity"));
         if foreign_id(entry).is_none() {

@@ -104,7 +104,7 @@ impl Ledger {
                     put = put.payload(Payload::UnsignedTrailer { chunk_bytes: 1 << 16, checksum: Checksum::Crc32 });
                 }
                 let reply = insist("writable", &put.path, async || client.call(&put).await).await?;
-                let read = Request::object("GET", bucket, &key);
+                let read = Request::object("GET", bucket, &key).uncached();
                 let read = if bucket == LOCKED { read.query("versionId", reply.header("x-amz-version-id")) } else { read };
                 self.written.push(WrittenVersion { read, content, headers, acknowledged_ms: wall_ms() });
             }
@@ -114,7 +114,7 @@ impl Ledger {
             let content = Content::new(batch, LARGE_BYTES);
             insist("writable", &key, async || upload(&client, &key, content).await).await?;
             self.written.push(WrittenVersion {
-                read: Request::object("GET", PLAIN, &key),
+                read: Request::object("GET", PLAIN, &key).uncached(),
                 content,
                 headers: &[],
                 acknowledged_ms: wall_ms(),

@@ -2,6 +2,7 @@
 
 use super::slow_start::SlowStart;
 use super::{Error, ReadPath, Source};
+use crate::blobs::cache::{BlobCache, CachedRange};
 use crate::blobs::throttle::Ticket;
 use crate::blobs::window::{Fetched, Window};
 use crate::memory::admission::{Admission, AdmittedMemory};
@@ -47,7 +48,9 @@ pub(crate) struct Cursor {
     is_new: bool,
     /// Whose allowance [`Cursor::fill`] spends.
     pub(crate) tenant: Option<Arc<Tenant>>,
-    /// Up to where that has paid. Bytes that are fetched again are free.
+    /// Whether blobs may come from the cache. A reader that proves or passes on what the drives hold leaves this off.
+    pub(crate) uses_cache: bool,
+    /// Up to where the tenant has paid. Bytes that are fetched again are free.
     paid_to: Option<u64>,
     slow_start: SlowStart,
 }
@@ -112,6 +115,7 @@ impl Cursor {
             is_new: true,
             source,
             tenant: None,
+            uses_cache: false,
             paid_to: None,
             slow_start: SlowStart::default(),
         };
@@ -141,11 +145,7 @@ impl Cursor {
         let pieces = match &segment.stored {
             StoredBytes::Inline(inline) => vec![inline.slice(stored)],
             StoredBytes::Blob(blob) => {
-                let pieces = self.path.fetch(self.home, blob, stored.clone(), launch_by).await.inspect_err(|error| {
-                    if matches!(error, Error::TooFew { lost: true, .. } | Error::Damaged) {
-                        self.path.under_way.note_failed(&self.source.bucket, &self.source.key, *blob);
-                    }
-                })?;
+                let pieces = self.fetch_stored(blob, stored.clone(), launch_by).await?;
                 self.slow_start.verify(blob, stored, &pieces, &self.path.mismatched)?;
                 pieces
             }
@@ -160,6 +160,33 @@ impl Cursor {
         })
     }
 
+    /// `range` of `blob` as it is stored, from the cache or else from its shards.
+    async fn fetch_stored(&self, blob: &BlobRef, range: Range<usize>, launch_by: Instant) -> Result<Vec<Bytes>, Error> {
+        if let Some(bytes) = self.cache().and_then(|cache| cache.get(blob, range.clone())?.take(usize::MAX)) {
+            return Ok(vec![bytes]);
+        }
+        let pieces = self.path.fetch(self.home, blob, range.clone(), launch_by).await.inspect_err(|error| {
+            if matches!(error, Error::TooFew { lost: true, .. } | Error::Damaged) {
+                self.path.cache.forget(blob);
+                self.path.under_way.note_failed(&self.source.bucket, &self.source.key, *blob);
+            }
+        })?;
+        if let Some(cache) = self.cache() {
+            cache.offer(blob, range, &pieces);
+        }
+        Ok(pieces)
+    }
+
+    fn cache(&self) -> Option<&BlobCache> {
+        self.uses_cache.then_some(&self.path.cache)
+    }
+
+    /// `range` of `segment`, if the window can send it straight from the cache.
+    fn cached(&self, segment: &Segment, range: Range<usize>) -> Option<CachedRange> {
+        let StoredBytes::Blob(blob) = &segment.stored else { return None };
+        self.cache().filter(|_| segment.decryptor.is_none() && !self.slow_start.is_checking(blob.blob))?.get(blob, range)
+    }
+
     /// Put what comes next into `window`, as much as it takes at a time: memory is admitted for that.
     pub(crate) async fn fill(&mut self, window: &Arc<Window>) -> Result<(), Error> {
         self.position = window.next();
@@ -168,11 +195,16 @@ impl Cursor {
         let step_bytes = self.tenant.as_ref().map_or(usize::MAX, |tenant| tenant.step_bytes(Direction::Read));
         let Some((place, mut range)) = self.place(window.piece_bytes_max().min(step_bytes)).await? else { return Ok(()) };
         let at = self.position;
-        if self.slow_start.covers(at, range.len()) {
+        let cached = self.cached(&place, range.clone());
+        if cached.is_none() && self.slow_start.covers(at, range.len()) {
             self.shorten_to_step(&place, &mut range).await?;
         }
         self.await_rate_limit(at..at + range.len() as u64).await?;
         let is_new = std::mem::take(&mut self.is_new);
+        if let Some(cached) = cached {
+            window.push_cached(at, cached, self.path.admission.for_tenant(self.tenant.clone()));
+            return Ok(());
+        }
         let deadline = now() + if is_new { ADMISSION_MAX } else { NEXT_ADMISSION_WAIT };
         match place.stored {
             StoredBytes::Inline(_) => window.push_inline(at, self.fetch(&place, range, deadline).await?),
@@ -198,6 +230,10 @@ impl Cursor {
     /// End `range`, which is next in `segment`, with its first step.
     async fn shorten_to_step(&self, segment: &Segment, range: &mut Range<usize>) -> Result<(), Error> {
         let StoredBytes::Blob(blob) = &segment.stored else { return Ok(()) };
+        // Only a blob that is fetched whole can enter the cache.
+        if range.len() as u64 == segment.bytes() && self.cache().is_some_and(|cache| cache.wants(blob)) {
+            return Ok(());
+        }
         // An encrypted chunk fills one block, together with its tag.
         let block_bytes = if segment.decryptor.is_some() { CHUNK_PLAIN_BYTES } else { SHARD_BLOCK_BYTES };
         let Some(end) = self.slow_start.step_end(&self.path, blob, range.start / block_bytes).await? else { return Ok(()) };

@@ -75,6 +75,11 @@ impl SlowStart {
         *lock(&self.running) = Some(RunningChecksum { blob, bytes: 0, checksum: 0 });
     }
 
+    /// Whether steps of `blob` have begun, so that the rest of it must pass [`SlowStart::verify`] too.
+    pub(super) fn is_checking(&self, blob: BlobId) -> bool {
+        lock(&self.running).as_ref().is_some_and(|running| running.blob == blob)
+    }
+
     /// Add the `pieces` in `range` of `blob` to its checksum, if one was begun. [`Error::Damaged`] if they complete a wrong one.
     pub(super) fn verify(&self, blob: &BlobRef, range: Range<usize>, pieces: &[Bytes], mismatched: &MismatchedBlobs) -> Result<(), Error> {
         let mut running = lock(&self.running);

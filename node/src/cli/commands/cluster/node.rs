@@ -124,6 +124,7 @@ fn node_settings(
     let gateway = gateway::Settings {
         tls: certificate.map(CertificateFiles::acceptor),
         bytes_max: s3.bytes_max,
+        cache_bytes: s3.cache_bytes,
         connections_max: s3.connections_max,
         ..gateway::Settings::new(s3.listen, &cluster.region, &config.credentials.access_key, &config.credentials.secret_key)
     };

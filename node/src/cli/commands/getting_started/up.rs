@@ -122,6 +122,9 @@ pub(crate) struct ServeFlags {
     /// Maximum number of client connections. At the limit, idle ones are closed
     #[arg(long, value_name = "NUMBER", default_value_t = gateway::http::CONNECTIONS_MAX)]
     connections_max: usize,
+    /// Bytes of memory for objects that are read repeatedly, or 0 for none. Default: a sixteenth of the memory, on machines with 4 GiB or more
+    #[arg(long, value_name = "BYTES")]
+    cache_bytes: Option<usize>,
     /// Address for Prometheus metrics, or `off`. Default: 127.0.0.1:9180, if it is free
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = node_local::config::metrics_at)]
     pub metrics: Option<MetricsAddress>,
@@ -385,6 +388,7 @@ impl Store {
         let gateway = gateway::Settings {
             tls: certificate.as_ref().map(CertificateFiles::acceptor),
             bytes_max: node_local::memory::DefaultMemory::of_node(slots.len()).body_bytes,
+            cache_bytes: self.flags.cache_bytes.unwrap_or_else(|| node_local::memory::DefaultMemory::of_process().cache_bytes),
             connections_max: self.flags.connections_max,
             day_ms: self.flags.test_day_ms,
             starts_closed: true,
