@@ -149,6 +149,8 @@ def comparable(value: Any, name: str = "") -> Any:
         return sorted((comparable(inner) for inner in value), key=str)
     if name == "expiration" and str(value).startswith(("1970", "0001")) or name == "policy" and str(value).startswith(("{", "null")):
         return None
+    if name == "expiration" and value:
+        return datetime.datetime.fromisoformat(value).timestamp()
     return sorted(filter(None, value.split(","))) if isinstance(value, str) else value
 
 
@@ -211,7 +213,8 @@ def ask_library(store: Store, call: Call, secret: str) -> Answer:
         "account enable": lambda: admin.update_service_account(access_key=name, status="on"),
         "account disable": lambda: admin.update_service_account(access_key=name, status="off"),
         "account remove": lambda: admin.delete_service_account(name),
-        "account info": lambda: admin.get_service_account(name),
+        # Only Keepstone repeats the key.
+        "account info": lambda: json.dumps(json.loads(admin.get_service_account(name)) | {"accessKey": name}),
         "account list": lambda: admin.list_service_account(name),
         "quota set": lambda: admin.bucket_quota_set(name, more["bytes"]),
         # MinIO fills only the field that the writer used.
