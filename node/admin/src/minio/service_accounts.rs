@@ -91,8 +91,8 @@ impl AdmittedCall<'_> {
     }
 
     pub(super) async fn update_service_account(&self) -> Result<Value, MinioFault> {
-        let change = self.json::<AccountRequest>()?.to_change()?;
         let account = self.named_service_account().await?.ok_or_else(no_service_account)?;
+        let change = self.json::<AccountRequest>()?.to_change()?;
         if let Some(secret_key) = &change.secret_key {
             check_keys(&account.access_key, secret_key)?;
         }
@@ -127,6 +127,7 @@ impl AdmittedCall<'_> {
             shown["expiration"] = Value::Null;
         }
         if self.call.route == MinioRoute::GetAccessKey {
+            shown["accessKey"] = account.access_key.as_str().into();
             shown["userType"] = "Service Account".into();
             shown["userProvider"] = "builtin".into();
         }
@@ -194,7 +195,12 @@ impl AdmittedCall<'_> {
     }
 
     fn accounts_json(&self, all: &[ListedServiceAccount], parent: &KeyOwner) -> Vec<Value> {
-        all.iter().filter(|account| account.parent == *parent).map(|account| self.account_json(account)).collect()
+        let listed = |account: &ListedServiceAccount| {
+            let mut shown = self.account_json(account);
+            shown["accessKey"] = account.access_key.as_str().into();
+            shown
+        };
+        all.iter().filter(|account| account.parent == *parent).map(listed).collect()
     }
 
     fn account_json(&self, account: &ListedServiceAccount) -> Value {
@@ -202,7 +208,6 @@ impl AdmittedCall<'_> {
         let parent = account.parent.user.as_ref().unwrap_or(&self.call.access_key);
         let status = if account.enabled { "on" } else { "off" };
         json!({
-            "accessKey": account.access_key,
             "parentUser": parent,
             "accountStatus": status,
             "impliedPolicy": account.policy.is_none(),

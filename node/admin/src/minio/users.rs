@@ -30,8 +30,12 @@ impl AdmittedCall<'_> {
     pub(super) async fn add_user(&self) -> Result<Value, MinioFault> {
         let name = self.parameter("accessKey");
         let user: NewUser = self.json()?;
-        if self.is_root_name(&*self.directory().await?, name) {
+        let directory = self.directory().await?;
+        if self.is_root_name(&directory, name) {
             return Err(named_like_root());
+        }
+        if directory.is_service_account(name) {
+            return Err(MinioFault { message: "A service account has this access key".to_owned(), ..named_like_root() });
         }
         check_keys(name, &user.secret_key)?;
         if !user.policy.is_empty() {

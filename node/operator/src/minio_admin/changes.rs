@@ -118,9 +118,10 @@ impl Operator {
     #[runtime::boxed]
     pub async fn remove_minio_members(&self, group: &str, members: &[String], deadline: Instant) -> Result<(), MinioError> {
         let remove = |view: MinioView<'_>, edit: &mut Edit| -> Result<(), MinioError> {
+            set_members(view, edit, group, members, false)?;
             let entity = view.group(group)?;
             if !members.is_empty() {
-                return set_members(view, edit, group, members, false);
+                return Ok(());
             }
             if !view.members(group).is_empty() {
                 return Err(MinioError::GroupNotEmpty);
@@ -174,6 +175,10 @@ impl Operator {
     ) -> Result<Vec<String>, MinioError> {
         let apply = |view: MinioView<'_>, edit: &mut Edit| -> Result<Vec<String>, MinioError> {
             let holder = if kind == EntityKind::Group { view.group(holder)? } else { view.user(holder)? };
+            // MinIO does not find a disabled user here. The user would otherwise have more rights than there, once it is enabled.
+            if !view.is_enabled(&holder) {
+                return Err(MinioError::NoSuchUser);
+            }
             let before = BTreeSet::from_iter(view.0.attachments(&holder).unwrap_or_default());
             let mut after = before.clone();
             after.retain(|entry| match (change, MinioPolicy::name_of_part(entry)) {
