@@ -188,7 +188,7 @@ impl AdmittedCall<'_> {
     /// The service account of the parameter `accessKey`, if the first account has it.
     async fn named_service_account(&self) -> Result<Option<ListedServiceAccount>, MinioFault> {
         match self.state.operator.service_account(self.parameter("accessKey"), deadline()).await {
-            Ok(account) => Ok(Some(account).filter(|account| account.parent.account == AccountId::FIRST)),
+            Ok(account) => Ok((account.parent.account == AccountId::FIRST).then_some(account)),
             Err(Error::NotFound(_)) => Ok(None),
             Err(error) => Err(of_error(error)),
         }
