@@ -6,7 +6,7 @@
 
 use control::{Directory, Edit, MissedRestoreRow};
 use node_local::map_follower::MapFollower;
-use node_local::notes::fence_note::{self, Fences};
+use node_local::notes::fence_note::Fences;
 use node_local::plural::count;
 use protocol::{NodeId, ROOT};
 use runtime::time::{Instant, now, sleep};
@@ -88,7 +88,7 @@ pub async fn report(follower: &MapFollower) {
         }
         let seen = fences.clone();
         // A restore notes its number on every node that it has leased, before it raises a fence.
-        let last = fence_note::read_last_restore(follower.drive_table.open().into_iter().map(|(_, disk)| disk).collect(), WAIT).await;
+        let last = follower.last_restore.read(follower.drive_table.open().into_iter().map(|(_, disk)| disk).collect(), WAIT).await;
         fences.retain(|_, number| *number > last);
         let missed = MissedRestore { node: follower.rpc.node(), fences };
         if !missed.fences.is_empty()

@@ -7,7 +7,7 @@
 use crate::discovery::{self, AddressBook, Caller, NoteReply};
 use crate::drive_size::is_resized;
 use crate::drives::{DriveTable, REMOVED, times};
-use crate::notes::fence_note::{FENCES, Fences};
+use crate::notes::fence_note::{FENCES, Fences, LastRestore};
 use crate::notes::map_note::MapNote;
 use crate::notes::versioned_writes::VersionedWrites;
 use crate::split_figures::SplitFigures;
@@ -66,6 +66,7 @@ pub struct MapFollower {
     pub written: watch::Sender<u64>,
     /// What each drive has taken since the start.
     pub written_fences: futures::lock::Mutex<BTreeMap<DriveId, Fences>>,
+    pub last_restore: LastRestore,
     pub table_follower: Arc<TableFollower>,
     pub splits: Arc<SplitFigures>,
     /// A failover holds the lock from its first durable step to its last.

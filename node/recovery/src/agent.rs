@@ -367,7 +367,7 @@ impl RestoreAgent {
         let disks = self.table.open_disks();
         for health in self.table.last_health(&Default::default()) {
             let Some(disk) = disks.get(&health.drive).filter(|_| health.closed.is_none()) else { continue };
-            LAST_RESTORE.keep(disk, number).await.map_err(|error| error.to_string())?;
+            self.follower.last_restore.keep(disk, number).await.map_err(|error| error.to_string())?;
             if health.without_replicas {
                 self.host.renew_log_for_restore(health.drive, disk.clone(), intact).await?;
                 self.table.note_new_log(health.drive);

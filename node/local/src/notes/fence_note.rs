@@ -11,6 +11,7 @@ use runtime::disk::{self, Disk};
 use runtime::note::{Note, Reading};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 pub(crate) const FENCES: Note<Fences> = Note::framed("fences", highest);
@@ -72,14 +73,31 @@ pub async fn read_copies(drives: &[MountedDrive]) -> FenceCopies {
     FenceCopies(copies)
 }
 
-/// The highest [`LAST_RESTORE`] on those `disks` that answer within `wait`, or 0. So without an intact copy, the node reports that it has
-/// missed the restore.
-pub async fn read_last_restore(disks: Vec<Arc<dyn Disk>>, wait: Duration) -> u64 {
-    let mut copies = Vec::new();
-    for disk in disks {
-        copies.extend(runtime::time::timeout(wait, LAST_RESTORE.read(&disk)).await.ok());
+/// The last restore that this process knows its node to have taken part in. A drive that closes takes its [`LAST_RESTORE`] along, but the
+/// node has taken part all the same.
+///
+/// Always holds: the number was durable on one of the node's drives. So it hides no restore that the node would report with that drive open.
+#[derive(Default)]
+pub struct LastRestore(AtomicU64);
+
+impl LastRestore {
+    /// The highest number so far, with the notes of those `disks` that answer within `wait`. It is 0 if there never was an intact copy, and
+    /// the node then reports that it has missed the restore.
+    pub async fn read(&self, disks: Vec<Arc<dyn Disk>>, wait: Duration) -> u64 {
+        let mut copies = Vec::new();
+        for disk in disks {
+            copies.extend(runtime::time::timeout(wait, LAST_RESTORE.read(&disk)).await.ok());
+        }
+        let noted = LAST_RESTORE.merge(copies).intact().unwrap_or(0);
+        self.0.fetch_max(noted, Ordering::Relaxed).max(noted)
     }
-    LAST_RESTORE.merge(copies).intact().unwrap_or(0)
+
+    /// Notes on `disk` that the node takes part in the restore with this recovery `number`.
+    pub async fn keep(&self, disk: &Arc<dyn Disk>, number: u64) -> disk::Result<()> {
+        LAST_RESTORE.keep(disk, number).await?;
+        self.0.fetch_max(number, Ordering::Relaxed);
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -94,6 +112,24 @@ mod tests {
         assert_eq!(beside(5, 5).merge(Some(at(7))), Ok(at(7)));
         assert_eq!(beside(7, 5).merge(None), Ok(at(7)), "it was told later");
         assert_eq!(beside(5, 7).merge(None), Ok(at(5)), "that restore ended before its first fence");
+    }
+
+    #[test]
+    #[cfg(not(madsim))]
+    fn a_node_has_taken_part_in_a_restore_even_after_its_only_drive_has_closed() {
+        const WAIT: Duration = Duration::from_secs(600);
+        let folder = tempfile::tempdir().unwrap();
+        let disk = disk::open_folder(folder.path()).unwrap();
+        let [running, restarted, absent] = [(); 3].map(|()| LastRestore::default());
+        runtime::process::block_on(async {
+            running.keep(&disk, 7).await.unwrap();
+            assert_eq!(restarted.read(vec![disk.clone()], WAIT).await, 7);
+            disk.close("it failed");
+            assert_eq!(running.read(Vec::new(), WAIT).await, 7);
+            assert_eq!(restarted.read(Vec::new(), WAIT).await, 7);
+            assert!(absent.keep(&disk, 9).await.is_err());
+            assert_eq!(absent.read(vec![disk.clone()], WAIT).await, 0, "a number that no drive has taken does not count");
+        });
     }
 
     #[test]

@@ -124,6 +124,7 @@ impl<'a> Launch<'a> {
             note: watch::channel(member.note.take().map(Arc::new)).0,
             written: watch::channel(0).0,
             written_fences: Default::default(),
+            last_restore: take(&mut member.last_restore),
             table_follower: table_follower.clone(),
             splits: Arc::default(),
             mirror: mirror.into(),

@@ -7,7 +7,7 @@ use super::recollection::{self, Recollection, introduce, open_rpc, recollect};
 use control::Bootstrap;
 use control::level::{BASE_LEVEL, HOLD_VARIABLE, LevelGate};
 use node_local::drives::{DriveFolder, HANGS, MountedDrive, RefusedDrive};
-use node_local::notes::fence_note::Fences;
+use node_local::notes::fence_note::{Fences, LastRestore};
 use node_local::notes::level_note;
 use node_local::notes::loss_note::LossNotes;
 use node_local::notes::map_note::MapNote;
@@ -15,6 +15,7 @@ use node_local::settings::{ListenPolicy, Settings};
 use node_local::{file_edits, look_alikes};
 use protocol::ClusterMap;
 use runtime::disk::Disk;
+use runtime::disk::timed::HUNG_AFTER;
 use runtime::rpc::Rpc;
 use runtime::task::Task;
 use std::mem::take;
@@ -35,6 +36,7 @@ pub(super) struct Membership {
     pub level: u32,
     has_base_level: bool,
     pub fences: Fences,
+    pub last_restore: LastRestore,
     pub loss_notes: Arc<LossNotes>,
     /// The disk in each configured folder, if that opened.
     pub places: Vec<Option<Weak<dyn Disk>>>,
@@ -74,6 +76,9 @@ impl Membership {
         if mounted.is_empty() && note.is_none() {
             return Err(Error::NoDrives(refused));
         }
+        // Before any replica runs: a drive may close as soon as the node has found former replicas on it.
+        let last_restore = LastRestore::default();
+        last_restore.read(mounted.iter().map(|drive| drive.disk.clone()).collect(), HUNG_AFTER).await;
         let not_in_force = warn_of_ignored(settings, &founded, note.as_ref());
         let map = note.as_ref().map_or_else(|| founded.map.clone(), |note| note.map.in_service());
         if let Some(warning) = look_alikes::warning(&map) {
@@ -93,6 +98,7 @@ impl Membership {
             level,
             has_base_level,
             fences,
+            last_restore,
             loss_notes: Arc::new(loss_notes),
             places,
             mounted,
