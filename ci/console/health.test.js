@@ -8,6 +8,19 @@ import { folder, keepstone, up } from "./store.js";
 
 const { link, s3 } = await up();
 
+task("a folder that is put back, as its dialog says, is used again without a restart", link, async (tab) => {
+  const drive = join(folder, "keepstone-data/drive-2");
+  await tab.follow("Hardware");
+  renameSync(drive, join(folder, "moved"));
+  await tab.page.locator(".drive.bad").click();
+  await tab.see("put it back", tab.dialog);
+  renameSync(join(folder, "moved"), drive);
+  await tab.see(/^OK$/, tab.dialog);
+  await tab.press("Close");
+  await tab.follow("Overview");
+  await tab.see("All is well");
+});
+
 task("a killed drive turns red, and heals", link, async (tab) => {
   const body = "x".repeat(3 << 20);
   await s3("PUT", "kept");

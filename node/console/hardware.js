@@ -103,7 +103,9 @@ const machineOf = (node) => (node?.address && !node.address.endsWith(":0") ? `no
 function replacement({ folder, state }, node) {
   const place = folder ?? "FOLDER";
   const steps = [
-    state === "closed" && "If the disk is only unmounted or its folder was moved, put it back. That needs no rebuild.",
+    state === "closed" &&
+      "If the disk is only unmounted or its folder was moved, put it back. The node checks the drive and uses it again. " +
+        "If it is still offline after a minute, restart the node.",
     ["hung", "failing"].includes(state) && "If it does not recover, stop the node, unless the drive is offline by then.",
     [
       "Unmount the old disk, and mount an empty one at ",

@@ -254,7 +254,8 @@ pub trait Disk: Send + Sync + 'static {
     /// Why the drive is closed, if it is.
     fn closed(&self) -> Option<String>;
     /// Open the folder of this closed drive again, as a new process would, and without a timer or a limit. The caller must recover all of
-    /// it from its files. Fails with [`IN_USE`] until all calls to this one have returned, and if its path shows another folder. Blocks.
+    /// it from its files. Fails with [`IN_USE`] until all calls to this one have returned, and if its path shows another folder. After
+    /// [`FOLDER_IS_GONE`], it also fails unless the [watched](Disk::watch) files are back, and were not changed. Blocks.
     fn reopen(&self) -> Result<Arc<dyn Disk>> {
         Err(Error::Closed { drive: self.label().to_owned(), reason: "it cannot be opened again".to_owned() })
     }
@@ -264,6 +265,9 @@ pub trait Disk: Send + Sync + 'static {
 
 /// Why [`open_folder`] refuses a folder that is a drive of a running process.
 pub const IN_USE: &str = "another process has it open";
+
+/// Why [`Disk::verify`] closes a drive whose path no longer shows it.
+pub const FOLDER_IS_GONE: &str = "its folder was removed, replaced or unmounted";
 
 /// Open the folder at `path` as a drive. Fails if it is missing or another process has it open. Production only.
 pub fn open_folder(path: &std::path::Path) -> Result<Arc<dyn Disk>> {

@@ -7,6 +7,7 @@
 pub mod addition;
 pub mod drive_watch;
 pub mod full_drives;
+mod gone_drives;
 mod intake;
 pub mod lost_logs;
 pub mod old_copies;
@@ -296,6 +297,8 @@ struct State {
     skipped: BTreeMap<usize, Option<DriveId>>,
     /// Those of them that are to be [opened again](DriveTable::take_full).
     full: BTreeMap<usize, Arc<dyn Disk>>,
+    /// The [gone drives](gone_drives) with their closed disks, by their places.
+    gone: BTreeMap<usize, (DriveId, Arc<dyn Disk>)>,
     /// Drives without their replicas.
     logless: BTreeSet<DriveId>,
     /// Free and total bytes of each file system, as they were last found.
@@ -383,6 +386,7 @@ impl DriveTable {
     pub(crate) fn release(&self, drive: DriveId) {
         let released = self.state().disks.remove(&drive);
         self.state().refused.remove(&drive);
+        self.state().gone.retain(|_, (gone, _)| *gone != drive);
         if let Some(disk) = released {
             disk.close(REMOVED);
         }
@@ -399,6 +403,7 @@ impl DriveTable {
         let mut state = self.state();
         state.spaces.insert(drive, space);
         state.refused.remove(&drive);
+        state.gone.remove(&place);
         state.places[place] = Some(Arc::downgrade(&disk));
         state.disks.insert(drive, disk);
         if without_replicas {

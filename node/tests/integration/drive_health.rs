@@ -55,6 +55,21 @@ mod slow {
     use std::time::Duration;
 
     #[test]
+    fn a_folder_that_is_put_back_is_used_again_without_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, away) = (folder.path().join("data"), folder.path().join("away"));
+        let _up = filled(&data);
+        let drives = folders(&data);
+        // The first folder leaves twice.
+        for drive in [&drives[0], &drives[1], &drives[0]] {
+            fs::rename(drive, &away).unwrap();
+            until(|| status_of(&data, &[]), |said| !said.success && said.stdout.contains("removed, replaced or unmounted"));
+            fs::rename(&away, drive).unwrap();
+            until(|| status_of(&data, &[]), |said| said.success);
+        }
+    }
+
+    #[test]
     fn the_advised_command_replaces_a_drive_which_is_never_named_again() {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("data");

@@ -15,6 +15,7 @@ mod direct;
 mod file;
 mod late;
 mod snapshots;
+mod stamp;
 mod threads;
 
 pub(crate) use backing::backing_of;
@@ -22,11 +23,12 @@ pub(crate) use blocked::blocked_during;
 pub(crate) use descriptors::files_left;
 pub(crate) use late::{open_folder_within, unless_blocked};
 
-use crate::disk::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, is_sound_name};
+use crate::disk::{Backing, Disk, DiskFile, Entry, Error, FOLDER_IS_GONE, FileSystem, Lane, Open, Result, Space, is_sound_name};
 use descriptors::{DRIVES, DescriptorTable};
 use file::FolderFile;
 use rustix::fs::{Advice, AtFlags, Dir, FileType, Mode, OFlags};
 use rustix::io::Errno;
+use stamp::FileStamp;
 use std::collections::BTreeMap;
 use std::fs::{File, TryLockError};
 use std::io;
@@ -41,7 +43,6 @@ use threads::Threads;
 
 /// Held exclusively by the process that has the drive open.
 const LOCK: &str = "lock";
-const FOLDER_IS_GONE: &str = "its folder was removed, replaced or unmounted";
 
 static SYNCS: AtomicU64 = AtomicU64::new(0);
 
@@ -96,6 +97,7 @@ impl FolderDisk {
             path: absolute,
             access,
             identity: (metadata.dev(), metadata.ino()),
+            stamps: Mutex::default(),
             file_system,
             closed: AtomicBool::new(false),
             reason: Mutex::new(None),
@@ -137,6 +139,8 @@ struct State {
     access: OFlags,
     /// Device and inode of the folder when it was opened.
     identity: (u64, u64),
+    /// Of the watched files. Unlike their descriptors, these outlast the closing of the drive.
+    stamps: Mutex<BTreeMap<String, FileStamp>>,
     file_system: FileSystem,
     backing: Backing,
     has_user_quotas: bool,
@@ -401,6 +405,7 @@ impl Disk for FolderDisk {
         let file = rustix::fs::openat(&folder, last, flags, Mode::empty()).map_err(|error| self.state.failed(name, 0, error))?;
         let file = File::from(file);
         let metadata = file.metadata().map_err(|error| self.state.failed(name, 0, error))?;
+        lock(&self.state.stamps).insert(name.to_string(), FileStamp::of(&metadata));
         lock(&self.state.root()?.watched).insert(name.to_string(), WatchedFile { identity: (metadata.dev(), metadata.ino()), _file: file });
         Ok(())
     }
@@ -430,7 +435,9 @@ impl Disk for FolderDisk {
     fn reopen(&self) -> Result<Arc<dyn Disk>> {
         let State { label, access, identity, .. } = &*self.state;
         // Before the folder is opened, because that would leave a lock file on a bare mount point.
-        if !std::fs::metadata(&self.state.path).is_ok_and(|found| (found.dev(), found.ino()) == *identity) {
+        let is_same = std::fs::metadata(&self.state.path).is_ok_and(|found| (found.dev(), found.ino()) == *identity);
+        let stamps = lock(&self.state.stamps).clone();
+        if !is_same || (self.closed().as_deref() == Some(FOLDER_IS_GONE) && !stamp::are_unchanged(&self.state.path, &stamps)) {
             return Err(Error::Closed { drive: label.clone(), reason: FOLDER_IS_GONE.to_owned() });
         }
         Ok(Arc::new(FolderDisk::labelled(label.clone(), &self.state.path, *access)?))

@@ -51,13 +51,17 @@ impl DriveTable {
 }
 
 impl State {
-    /// Drops the handles of closed drives, so that their folders can be unmounted and used again.
+    /// Takes closed drives out of use. It keeps the handles only of those that may come back; a closed one holds no descriptor.
     pub(super) fn set_closed_aside(&mut self) {
         for (drive, disk) in Vec::from_iter(self.disks.extract_if(.., |_, disk| disk.closed().is_some())) {
             let reason = disk.closed().unwrap_or_default();
-            match self.find_place(|other| Arc::ptr_eq(other, &disk)).filter(|_| lacks_space(&reason)) {
-                Some((place, _)) => self.wait_for_space(place, Some(drive), disk, &reason),
-                None => _ = self.refused.insert(drive, reason),
+            match self.find_place(|other| Arc::ptr_eq(other, &disk)) {
+                Some((place, _)) if lacks_space(&reason) => self.wait_for_space(place, Some(drive), disk, &reason),
+                Some((place, _)) if reason == disk::FOLDER_IS_GONE => {
+                    self.gone.insert(place, (drive, disk));
+                    self.refused.insert(drive, reason);
+                }
+                _ => _ = self.refused.insert(drive, reason),
             }
         }
     }

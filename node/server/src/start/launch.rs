@@ -288,6 +288,7 @@ impl<'a> Launch<'a> {
             self.follower.drive_table.note_skipped(drive.place);
             self.tasks.push(self.job("start").spawn_vital(rejoiner.clone().run(drive)));
         }
+        self.tasks.push(self.job("start").spawn_vital(rejoiner.clone().reopen_returned_drives()));
         self.tasks.push(self.job("start").spawn_vital(rejoiner.reopen_full_drives()));
     }
 

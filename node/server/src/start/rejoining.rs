@@ -1,4 +1,5 @@
-//! Takes in a drive that the start has skipped, once it answers, and one that [waits for space](full_drives), once it has some.
+//! Takes in a drive that the start has skipped, once it answers, one that [waits for space](full_drives), once it has some, and one whose
+//! folder was moved or unmounted, once it is back.
 //!
 //! Always holds: the drive may be foreign, outdated or the newest of all. So it is checked as at a start, and the node obeys its fences
 //! and its partition table before any of its replicas runs.
@@ -19,10 +20,11 @@ use runtime::sync::watch;
 use runtime::task::Task;
 use runtime::time::{Backoff, Instant, now, since, sleep};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the drives that wait for space are collected.
+/// How often the drives that wait for space are collected, and the folders that are gone are looked for.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Before each attempt to open such a drive. One that gets far reads the whole Raft log.
 const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15));
@@ -41,6 +43,8 @@ struct Attempt {
 enum Absence {
     Skipped,
     Full,
+    /// The folder of this drive was away.
+    Gone(DriveId),
 }
 
 /// The parts of a running node that a skipped drive joins.
@@ -92,6 +96,41 @@ impl Rejoiner {
         }
     }
 
+    /// Takes in each drive whose folder was gone, and is back. Never returns.
+    pub(super) async fn reopen_returned_drives(self) {
+        let table = self.follower.drive_table.clone();
+        // Each path has its own task, because a look at it may hang.
+        let mut looks: BTreeMap<usize, Task<()>> = BTreeMap::new();
+        loop {
+            looks.retain(|_, look| !look.is_finished());
+            for place in table.gone_places() {
+                let Entry::Vacant(free) = looks.entry(place) else { continue };
+                free.insert(self.follower.rpc.jobs().job("start").spawn_vital(self.clone().look_for(place)));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Ends at once unless the folder at `place` is back, and else when its drive is refused, waits for space, is gone again, or is in
+    /// full service.
+    async fn look_for(self, place: usize) {
+        let table = self.follower.drive_table.clone();
+        let Some(closed) = table.gone_disk(place) else { return };
+        let own = closed.clone();
+        let Ok(disk) = disk::run(&closed, move || own.reopen()).await else { return };
+        let Some(drive) = table.take_returned(place, &closed) else { return };
+        // The last steps wait for the groups, which may need this very drive to come back once more.
+        let is_gone_again = async {
+            while table.gone_disk(place).is_none() {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        runtime::select! {
+            () = self.rejoin(place, drives::instrument(disk), Absence::Gone(drive)) => {}
+            () = is_gone_again => {}
+        }
+    }
+
     fn refuse(&self, place: usize, disk: &Arc<dyn Disk>, reason: &str) {
         let reason = drives::without_label(disk.label(), reason);
         if lacks_space(reason) {
@@ -112,6 +151,7 @@ impl Rejoiner {
         table.note_answered(place, disk.label(), None);
         match absence {
             Absence::Skipped => tracing::info!(drive = disk.label(), "the drive answers again"),
+            Absence::Gone(_) => tracing::warn!(drive = disk.label(), "the folder is back, and its drive is in service again"),
             Absence::Full => {
                 runtime::probe!("node: a drive that waited for space is in service");
                 tracing::warn!(drive = disk.label(), "the drive has space, and is in service again");
@@ -155,8 +195,8 @@ impl Rejoiner {
         let node = self.follower.rpc.node();
         let folders = vec![Ok(disk.clone())];
         let found = replacement::formatted(&folders).await;
-        // The log that the host has of a full drive came from this very folder.
-        let has_other_log = |id: DriveId| absence == Absence::Skipped && self.host.has_log(id);
+        // The log that the host has of a full or gone drive came from this very folder.
+        let has_other_log = |id: DriveId| absence != Absence::Full && absence != Absence::Gone(id) && self.host.has_log(id);
         if found.iter().any(|id| has_other_log(*id) || self.follower.drive_table.drives().contains(id)) {
             return Err("another folder holds a drive with the same id: take the copy out of the node's file".to_owned());
         }

@@ -146,7 +146,7 @@ impl Store {
             time::sleep(LOOK).await;
         }
         for machine in &self.cluster.machines {
-            // A node takes a drive back only at its start.
+            // A node takes a drive that has failed back only at its start.
             for drive in machine.drives().iter().filter(|drive| drive.gone().is_some() && !drive.has_failed()) {
                 drive.set_gone(None);
                 machine.restart();

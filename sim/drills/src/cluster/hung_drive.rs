@@ -1,5 +1,5 @@
 //! One drive hangs: under PUTs, at a stop, and at drawn calls of a start. Its node goes on with its other drive, or waits if it has none.
-//! The drive then joins without a restart.
+//! The drive then joins without a restart. So does a drive whose folder was away.
 
 use super::backup::{repeated, soon};
 use super::{BUCKET, Store, until};
@@ -85,7 +85,24 @@ impl Store {
             until(|| Ok(self.lacks_for_full_service(index).map(|what| format!("call {nth} has returned, but {what}")))).await?;
             self.reads_as("before-the-hang", content).await?;
         }
+        for _ in 0..2 {
+            self.move_away_and_back(index, &drive).await?;
+            self.reads_as("before-the-hang", content).await?;
+        }
         if has_others { Ok(()) } else { self.start_on_a_slow_drive(index, &drive).await }
+    }
+
+    /// The drive misses a PUT meanwhile.
+    async fn move_away_and_back(&mut self, index: usize, drive: &SimDrive) -> Verdict {
+        let starts = self.cluster.starts(index);
+        drive.set_gone(Some(runtime::disk::FOLDER_IS_GONE));
+        let is_closed = || self.cluster.node(index).is_some_and(|node| node.report().drives.iter().any(|drive| drive.closed.is_some()));
+        until(|| Ok((!is_closed()).then(|| "a drive without its folder stays open".to_owned()))).await?;
+        let content = self.put("during-the-absence", 40_000).await?;
+        drive.set_gone(None);
+        until(|| Ok(self.lacks_for_full_service(index).map(|what| format!("the folder is back, but {what}")))).await?;
+        demand(self.cluster.starts(index) == starts, || "the node has restarted to take its drive back".to_owned())?;
+        self.reads_as("during-the-absence", content).await
     }
 
     async fn start_on_a_slow_drive(&self, index: usize, drive: &SimDrive) -> Verdict {

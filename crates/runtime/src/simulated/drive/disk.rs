@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::{SimDrive, State};
-use crate::disk::{Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, is_sound_name};
+use crate::disk::{Disk, DiskFile, Entry, Error, FOLDER_IS_GONE, FileSystem, Lane, Open, Result, Space, is_sound_name};
 use crate::side::content::View;
 use crate::side::extents::CopyOnWrite;
 use crate::side::fault::Fault;
@@ -409,6 +409,9 @@ impl Disk for SimDisk {
             // The simulator is about to kill the process.
             if state.was_cut {
                 return self.mount.refuse("power was lost");
+            }
+            if state.gone.as_deref() == Some(FOLDER_IS_GONE) {
+                return self.mount.refuse(FOLDER_IS_GONE);
             }
             if state.live.remove(&number).is_some() {
                 state.platter.close_all(number);

@@ -33,6 +33,27 @@ fn a_closed_drive_opens_again_unless_its_path_shows_another_folder() {
 }
 
 #[test]
+fn a_drive_that_was_gone_opens_again_only_with_its_own_watched_files() {
+    let root = tempfile::tempdir().unwrap();
+    let (path, away) = (root.path().join("drive"), root.path().join("away"));
+    std::fs::create_dir(&path).unwrap();
+    let first = open_folder(&path).unwrap();
+    first.open("superblock", Open::New).unwrap();
+    first.watch("superblock").unwrap();
+    std::fs::rename(&path, &away).unwrap();
+    assert!(first.verify().is_err() && first.reopen().is_err());
+    std::fs::rename(&away, &path).unwrap();
+    // Another thread closes its descriptors.
+    let mut attempts = (0..10_000).inspect(|_| std::thread::sleep(std::time::Duration::from_millis(1)));
+    let second = attempts.find_map(|_| first.reopen().ok()).unwrap();
+    second.watch("superblock").unwrap();
+    std::fs::copy(path.join("superblock"), path.join("copy")).unwrap();
+    std::fs::rename(path.join("copy"), path.join("superblock")).unwrap();
+    assert!(second.verify().is_err());
+    assert!(second.reopen().is_err_and(|error| error.to_string().contains("replaced")));
+}
+
+#[test]
 fn bytes_names_and_lengths_are_those_of_files() {
     let folder = tempfile::tempdir().unwrap();
     let disk = open_folder(folder.path()).unwrap();
