@@ -1,6 +1,7 @@
 // A form takes input as people paste it, and refuses what cannot work, with the reason.
 
 import assert from "node:assert/strict";
+import { test } from "node:test";
 import { task } from "./browser.js";
 import { eventually, up } from "./store.js";
 
@@ -10,6 +11,11 @@ const { link, origin, admin, s3 } = await up();
 const root = await admin("POST", "identities", { root: true });
 const rootToken = (await admin("POST", "session", root)).token;
 await s3("PUT", "photos");
+
+test("a tenant does not learn where the node's files are", async () => {
+  const session = await fetch(`${origin}/admin/v1/session`, { headers: { authorization: `Bearer ${rootToken}` } });
+  assert.equal((await session.json()).store_flag, null);
+});
 
 /** @param {Tab} tab @param {string} verb @param {Record<string, string>} values @param {string} reason */
 async function refused(tab, verb, values, reason) {

@@ -1,7 +1,7 @@
 // Overview and Hardware while a drive fails.
 
 import assert from "node:assert/strict";
-import { mkdirSync, renameSync } from "node:fs";
+import { mkdirSync, realpathSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { task } from "./browser.js";
 import { folder, keepstone, up } from "./store.js";
@@ -49,8 +49,8 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await tab.see("is not being scrubbed", tab.dialog);
   await tab.confirm("Close");
   await tab.page.locator(".drive.bad").click();
-  await tab.see("add the --data or --config", tab.dialog);
   const command = (await tab.field("Command").inputValue()).split(" ").slice(1);
+  assert.deepEqual(command, ["recover", "--data", join(realpathSync(folder), "keepstone-data")]);
   await tab.screenshots("drive");
   await tab.press("Close");
   await tab.follow("Overview");
@@ -59,8 +59,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   const items = tab.page.getByRole("article");
   await items.nth(1).waitFor({ state: "detached" });
   await tab.see("Reads and writes go on", items);
-  await tab.see("keepstone recover", items);
-  await tab.see("add the --data or --config");
+  await tab.see(`keepstone ${command.join(" ")}`, items);
   const printed = await keepstone("status", "--brief").catch((failure) => failure.stdout);
   await tab.see(/^\* (drive .* is offline.*)/m.exec(printed)?.[1] ?? assert.fail(printed), items);
   await tab.screenshots("trouble");

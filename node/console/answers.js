@@ -5,7 +5,7 @@
 
 /**
  * @typedef {{scope: "view" | "admin" | "user", name: string, expires_ms: Maybe<number>, s3_url: Maybe<string>, region: string,
- *   method: string, now_ms: number, role: Maybe<string>, account: Maybe<string>,
+ *   method: string, now_ms: number, node: number, store_flag: Maybe<string[]>, role: Maybe<string>, account: Maybe<string>,
  *   account_name: Maybe<string>, user: Maybe<string>, policies: Maybe<string[]>, keys: Maybe<string[]>}} Session
  *
  * @typedef {{node: number, zone: string, address: Maybe<string>, answers: boolean, version: Maybe<string>, running_s: Maybe<number>,

@@ -2,7 +2,7 @@
 
 /** @import { ClusterNode, Drive, Maybe, Status } from "./answers.js" */
 import { activity } from "./activity.js";
-import { call, get, isAdmin } from "./api.js";
+import { call, get, isAdmin, login } from "./api.js";
 import { ask, copyable, openDialog, toast } from "./dialogs.js";
 import { div, element, literal, paragraph, small } from "./dom.js";
 import { capitalized, count, date, duration, number, size } from "./format.js";
@@ -10,7 +10,7 @@ import { icon } from "./icons.js";
 import { polled } from "./loading.js";
 import { partitions } from "./partitions.js";
 import { redraw } from "./route.js";
-import { storeFlagNote, verdict } from "./verdict.js";
+import { storeFlagNote, verdict, withStoreFlag } from "./verdict.js";
 import { badge, bar, button, card, facts, heading, notice, prose } from "./widgets.js";
 
 export function hardware() {
@@ -120,7 +120,9 @@ function replacement({ folder, state }, node) {
     "tight",
     steps.map((step) => step && element("li", {}, step)),
   );
-  return div("stack", element("h3", {}, "Replace this drive"), list, copyable("Command", "keepstone recover"), storeFlagNote());
+  // Only the paths of the node that serves the console are known.
+  const command = node?.node === login.session?.node ? withStoreFlag("keepstone recover") : "keepstone recover";
+  return div("stack", element("h3", {}, "Replace this drive"), list, copyable("Command", command), storeFlagNote());
 }
 
 /** @param {ClusterNode} node */

@@ -1,9 +1,9 @@
 // The verdict with one item for each cause, and the plan of a recovery. Always holds: the words are those of the command line.
 
 /** @import { Item, Plan, Status } from "./answers.js" */
-import { send } from "./api.js";
+import { login, send } from "./api.js";
 import { openDialog } from "./dialogs.js";
-import { div, element, paragraph, small } from "./dom.js";
+import { div, element, literal, paragraph, small } from "./dom.js";
 import { capitalized } from "./format.js";
 import { loaded } from "./loading.js";
 import { button, facts, notice, prose } from "./widgets.js";
@@ -14,12 +14,24 @@ const PLAN_TIMEOUT_MS = 600_000;
 /** @param {string} text */
 export const sentence = (text) => prose(capitalized(text));
 
-/** Goes with commands to copy. The admin API does not say which files the node was started with. */
+/** The `--data` or `--config` of the node that serves the console, as a shell takes it. */
+function storeFlag() {
+  const quoted = (/** @type {string} */ word) => (/^[\w/.:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+  return login.session?.store_flag?.map(quoted).join(" ");
+}
+
+/** `command` as it finds this store from any folder. `export` reads drives, and takes no such flag. @param {string} command */
+export function withStoreFlag(command) {
+  const flag = storeFlag();
+  return flag && !/^keepstone export | --(data|config) /.test(command) ? `${command} ${flag}` : command;
+}
+
+/** Goes with commands. */
 export function storeFlagNote() {
-  const note =
-    "A command finds the store in `./keepstone-data` or by `/etc/keepstone/node.toml`. For any other, add the `--data` or `--config` " +
-    "that the node was started with. With `keepstone server`, give one of its working folders as `--data`.";
-  return small(prose(note));
+  const flag = storeFlag();
+  if (!flag) return small(prose("Give each command the `--data` or `--config` that the node was started with."));
+  const others = "On another machine, or if that disk is dead, give a `--config` or `--data` that is there.";
+  return small(`On node ${login.session?.node}, commands find this store by `, element("code", {}, literal(flag)), ". ", prose(others));
 }
 
 /** @param {string[]} lines */
@@ -48,7 +60,7 @@ function item({ text, consequences, clients, command, checks }) {
     "card tight",
     element("h3", {}, sentence(text)),
     bullets(consequences),
-    facts({ Clients: capitalized(clients), Run: command && element("code", {}, command) }),
+    facts({ Clients: capitalized(clients), Run: command && element("code", {}, withStoreFlag(command)) }),
     small(`Checks: ${checks.join(", ")}`),
   );
 }
@@ -70,6 +82,6 @@ async function fetchPlan() {
 /** @param {Plan["steps"][number]} planned */
 function step({ text, commands, losses }) {
   const warnings = losses.map((loss) => notice("warn", paragraph(prose(`Loses ${loss}.`))));
-  const lines = commands.map((command) => paragraph(element("code", {}, command)));
+  const lines = commands.map((command) => paragraph(element("code", {}, withStoreFlag(command))));
   return element("li", {}, div("tight", paragraph(prose(text)), warnings, lines));
 }

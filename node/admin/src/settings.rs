@@ -9,6 +9,7 @@ use runtime::sync::Sender;
 use runtime::tls::Acceptor;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 
 /// What a node's admin port needs.
 pub struct Settings {
@@ -26,6 +27,8 @@ pub struct Settings {
     pub(crate) first_login: Option<(String, String)>,
     /// `None`: the port runs no commands.
     pub(crate) commands: Option<Sender<CommandCall>>,
+    /// The flag and the path by which a command on this machine finds the node.
+    pub(crate) store_flag: Option<[String; 2]>,
 }
 
 impl Settings {
@@ -42,6 +45,7 @@ impl Settings {
             node_key: s3.access_key.clone(),
             first_login: None,
             commands: None,
+            store_flag: None,
         })
     }
 
@@ -55,6 +59,14 @@ impl Settings {
     #[must_use]
     pub fn with_commands(self, commands: Sender<CommandCall>) -> Settings {
         Settings { commands: Some(commands), ..self }
+    }
+
+    /// The console adds `flag` and `path` to the commands that it shows, unless the path is no text.
+    #[must_use]
+    pub fn with_store_flag(self, flag: &str, path: &Path) -> Settings {
+        // The operator's shell need not be in the node's working folder.
+        let path = std::path::absolute(path).ok().and_then(|path| path.into_os_string().into_string().ok());
+        Settings { store_flag: path.map(|path| [flag.to_owned(), path]), ..self }
     }
 
     /// For a port on 127.0.0.1: it listens at `notice_ip` too, if it can. There it answers MinIO's health checks, and shows a page that

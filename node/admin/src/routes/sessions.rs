@@ -31,6 +31,7 @@ pub(super) const SESSION: Schema = Object(&[
     ("version", Text),
     ("region", Text),
     ("s3_url?", Text),
+    ("store_flag?", TEXTS),
     ("account?", Text),
     ("account_name?", Text),
     ("user?", Text),
@@ -58,6 +59,8 @@ pub(super) struct SessionAnswer {
     version: &'static str,
     region: String,
     s3_url: Option<String>,
+    /// Such as `--data` and its path. Only operators learn where the node's files are.
+    store_flag: Option<[String; 2]>,
     /// For an operator these keys are absent.
     #[serde(flatten)]
     holder: Option<KeyHolder>,
@@ -135,6 +138,7 @@ pub(super) async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
         version: env!("CARGO_PKG_VERSION"),
         region: call.operator().founded().region.clone(),
         s3_url: objects::s3_url(call),
+        store_flag: call.state.settings.store_flag.clone().filter(|_| !matches!(session.rights, Rights::User(_))),
         holder: None,
     };
     if let Rights::User(caller) = &session.rights {

@@ -49,7 +49,7 @@ pub(crate) async fn run(
     let website = config.file.website.as_ref().map(|website| website.listen);
     let admin = node_admin::Settings::new(&config.file.admin, &settings.gateway, config.file.s3.public_url.clone(), website)
         .ok_or_else(|| format!("{NEEDS_TLS}. Set `tls_certificate` and `tls_key` under `[s3]`, or `plain = true` under `[admin]`"))?;
-    let admin = admin.with_commands(served::calls());
+    let admin = admin.with_commands(served::calls()).with_store_flag("--config", node_file);
     let admin = first_login::add_to(admin, &first_login);
     let slots = startup::open_folders(node, &folders.drives());
     if !config.sets_body_memory {

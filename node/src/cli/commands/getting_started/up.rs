@@ -420,7 +420,7 @@ impl Store {
         };
         let admin = node_admin::Settings::new(&self.admin, &gateway, self.flags.public_url, website.as_ref().map(|one| one.listen));
         let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls()).with_notice_at(self.admin_notice_ip);
-        let admin = first_login::add_to(admin, &self.data.join(first_login::FILE));
+        let admin = first_login::add_to(admin.with_store_flag("--data", &self.data), &self.data.join(first_login::FILE));
         let settings = Settings {
             listens,
             metrics: self.flags.metrics.unwrap_or_default(),
