@@ -92,6 +92,19 @@ task("rights name only a bucket that the user can reach, and no new user is name
   await tab.see("2026", tab.page.getByRole("navigation", { name: "Folders" }));
 });
 
+task("rights may name a bucket that another account shares only by an ACL", link, async (tab) => {
+  await admin("POST", "accounts", { name: "friend" });
+  const { canonical_id } = (await admin("GET", "accounts")).items.find((/** @type {{name: string}} */ one) => one.name === "friend");
+  await s3("PUT", "granted");
+  const ownership = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
+  await s3("PUT", "granted", { ownershipControls: "" }, ownership);
+  await s3("PUT", "granted", { acl: "" }, undefined, { "x-amz-grant-read": `id="${canonical_id}"` });
+  await tab.follow("Access");
+  await tab.press("Create key");
+  await tab.confirm("Create", { Account: "friend", User: "reader", Policies: "bucket:granted:read-only" });
+  assert.deepEqual((await userOf("reader")).policies, ["bucket:granted:read-only"]);
+});
+
 task("the search of keys finds what a row shows, and a user named root does not pass for the root", link, async (tab) => {
   const { account } = await admin("POST", "accounts", { name: "lab" });
   const { access_key } = await admin("POST", "identities", { account, user: "root" });

@@ -32,9 +32,13 @@ export async function requireBucketOf(policy, account) {
   const bucket = await call("GET", path`buckets/${name}`).catch((error) => (error.status === 403 ? {} : tolerate(404)(error)));
   if (!bucket) throw new Error(`There is no bucket “${name}”. Check its name, or create it first.`);
   if (!account || !bucket.account || bucket.account === account || bucket.public) return;
-  const granted = await s3.request("GET", name, { policy: "" }).then((answer) => answer.text(), tolerate(404));
+  const setting = (/** @type {string} */ kind) => s3.request("GET", name, { [kind]: "" }).then((answer) => answer.text(), tolerate(404));
+  const [granted, ownership] = await Promise.all([setting("policy"), setting("ownershipControls")]);
+  // Where ACLs are on, any single object may be shared, so no answer about the bucket rules that out.
+  if (!ownership?.includes("BucketOwnerEnforced")) return;
+  const canonical = (await listAll("accounts")).find((one) => one.account === account)?.canonical_id ?? account;
   const owner = bucket.account_name ?? bucket.account;
-  if (!granted?.includes(account))
+  if (!granted?.includes(account) && !granted?.includes(canonical))
     throw new Error(
       `The bucket “${name}” belongs to the account ${owner}. Choose that account, or name this one in the bucket's policy first.`,
     );
