@@ -160,7 +160,7 @@ fn parse(key: SettingKey, text: &str) -> Result<SettingValue, String> {
         SettingKey::CollectAfter => delay(collect_after(&Repair { reclaim_after_seconds: number(0, u32::MAX)?, ..Repair::default() })),
         SettingKey::MetricsBuckets => number(0, u16::MAX.into()).map(SettingValue::Count),
         SettingKey::Audit => text.parse::<control::settings::AuditMode>().map(|mode| SettingValue::Word(mode.to_string())),
-        SettingKey::AuditDays => gateway::audit::AuditSettings::check_days(number(0, u32::MAX)?).map(SettingValue::Count),
+        SettingKey::AuditDays => number(1, gateway::audit::AuditSettings::DAYS_MAX).map(SettingValue::Count),
     }
 }
 
@@ -222,6 +222,14 @@ mod tests {
         assert_eq!(parse_value(SettingKey::TrustedProxies, "10.0.0.1/32,10.0.0.0/8"), Ok(SettingValue::list(&["10.0.0.0/8", "10.0.0.1"])));
         assert!(parse_value(SettingKey::CollectAfter, "29").is_err() && parse_value(SettingKey::RebuildZoneAfter, "43201").is_err());
         assert!(parse_value(SettingKey::Domains, &"a.test,".repeat(ENTRIES_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn a_wrong_number_of_audit_days_is_refused_with_the_true_range() {
+        for wrong in ["1.5", "0", "3651"] {
+            let error = parse_value(SettingKey::AuditDays, wrong).unwrap_err();
+            assert!(error.ends_with("from 1 to 3650"), "{error}");
+        }
     }
 
     fn repair(text: &str) -> Repair {

@@ -2,7 +2,6 @@
 
 pub use control::settings::AuditMode;
 
-const DAYS_MAX: u32 = 3650;
 const BYTES_MIN: u64 = 1 << 20;
 /// A reader lists all files for each page, and a file has at most 1 MiB.
 const BYTES_MAX: u64 = 16 << 30;
@@ -20,10 +19,13 @@ pub struct AuditSettings {
 impl AuditSettings {
     /// The default of [`AuditSettings::days`].
     pub const DAYS: u32 = 90;
+    /// The most that an operator may set.
+    pub const DAYS_MAX: u32 = 3650;
 
     /// The error says which values an operator may set.
     pub fn check_days(days: u32) -> Result<u32, String> {
-        if (1..=DAYS_MAX).contains(&days) { Ok(days) } else { Err(format!("audit records are kept for 1 to {DAYS_MAX} days, not {days}")) }
+        let most = AuditSettings::DAYS_MAX;
+        if (1..=most).contains(&days) { Ok(days) } else { Err(format!("audit records are kept for 1 to {most} days, not {days}")) }
     }
 
     /// The error says which values an operator may set.
