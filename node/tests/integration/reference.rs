@@ -33,6 +33,13 @@ fn the_page_of_commands_is_what_the_binary_generates() {
 }
 
 #[test]
+fn the_flags_that_server_shares_with_up_are_named_but_not_explained_again() {
+    let page = said(&["manual", "--markdown"]).stdout;
+    let server = page.split("\n### ").find(|section| section.starts_with("server\n")).unwrap();
+    assert!(server.contains("`--audit-days`") && !server.contains("- `--audit-days "), "{server}");
+}
+
+#[test]
 fn the_page_of_health_checks_is_what_the_binary_generates() {
     let is_fresh = said(&["manual", "--checks"]).stdout == read("../docs/reference/checks.md");
     assert!(is_fresh, "the page is stale. Run: cargo run -p keepstone -- manual --checks > docs/reference/checks.md");

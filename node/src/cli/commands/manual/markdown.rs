@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 const SHARED_BY_MIN: usize = 4;
 /// Shared flags that are not even named with each command.
 const IMPLIED: [&str; 2] = ["config", "data"];
+/// The command that has most flags of `up`. They are only named with it.
+const LIKE_UP: &str = "keepstone server";
 
 const INTRODUCTION: &str = "\
 # Commands
@@ -40,6 +42,7 @@ pub(crate) fn run(mut keepstone: Command) -> Result<(), Failure> {
     let shared = shared_flags(tasks.iter().flat_map(|(_, commands)| commands).flat_map(|command| runnable("keepstone", command)));
     let mut page = INTRODUCTION.to_owned();
     page.extend(keepstone.get_arguments().filter(|flag| flag.is_global_set()).map(explain).chain(shared.iter().cloned()));
+    let of_up = Vec::from_iter(keepstone.find_subcommand("up").into_iter().flat_map(arguments).map(explain));
     for (heading, commands) in tasks {
         page += &format!("\n## {heading}\n");
         for command in commands {
@@ -50,8 +53,14 @@ pub(crate) fn run(mut keepstone: Command) -> Result<(), Failure> {
                 let reach = reach.as_deref().unwrap_or("UNDECIDED in node/src/cli/command_table.rs.");
                 page += &format!("\n**`{}`** {reach}", synopsis(&path, one, &explained));
                 page += &if std::ptr::eq(one, command) { "\n".to_owned() } else { format!("  \n{}\n", about(one)) };
-                let lines: Vec<String> = arguments(one).map(explain).filter(|line| !explained.contains(line)).collect();
+                let new = arguments(one).filter(|argument| !explained.contains(&explain(argument)));
+                let (inherited, own): (Vec<&Arg>, Vec<&Arg>) = new.partition(|flag| path == LIKE_UP && of_up.contains(&explain(flag)));
+                let lines = Vec::from_iter(own.into_iter().map(explain));
                 page += &lines.concat();
+                if !inherited.is_empty() {
+                    let names = Vec::from_iter(inherited.into_iter().filter_map(Arg::get_long));
+                    page += &format!("- As for [`up`](#up): `--{}`.\n", names.join("`, `--"));
+                }
                 explained.extend(lines);
             }
         }
