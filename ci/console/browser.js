@@ -19,7 +19,14 @@ after(() => browser.close());
  */
 export function task(claim, link, steps, origins = []) {
   test(claim, async () => {
-    const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, locale: "en-GB", reducedMotion: "reduce" });
+    // A test's proxy has a certificate that it has signed itself.
+    const ignoreHTTPSErrors = link.startsWith("https:");
+    const page = await browser.newPage({
+      viewport: { width: 1280, height: 800 },
+      locale: "en-GB",
+      reducedMotion: "reduce",
+      ignoreHTTPSErrors,
+    });
     page.setDefaultTimeout(WAIT_MS);
     /** @type {string[]} */
     const faults = [];

@@ -1,7 +1,7 @@
 // A cluster that grows to three machines with one drive each, swaps a drive, and loses its quorum.
 
 import assert from "node:assert/strict";
-import { mkdirSync } from "node:fs";
+import { mkdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { task } from "./browser.js";
 import { BINARY, connect, file, folder, freeAddress, keepstone, start } from "./store.js";
@@ -53,6 +53,25 @@ task("Hardware follows re-encoding and a drain", link, async (tab) => {
   await tab.see("Draining", tab.region("Zone c"));
   await tab.see("keepstone drive remove", tab.region("Drain"));
   await tab.screenshots("drain");
+});
+
+task("the screens of three nodes agree, and a command names only the files of its own node", link, async (tab) => {
+  await tab.see("3 of 3", tab.region("Nodes up"));
+  await tab.see("In 3 zones", tab.region("Nodes up"));
+  await tab.follow("Copies");
+  await tab.see(`--config ${join(folder, "a/node.toml")}`);
+  // A change through another node shows here.
+  await keepstone("bucket", "create", "from-b", "--config", "b/node.toml");
+  await tab.follow("Buckets");
+  await tab.row("from-b").waitFor();
+  await tab.follow("Hardware");
+  for (const zone of ["a", "b", "c"]) await tab.see(/^Node \d+$/, tab.region(`Zone ${zone}`));
+  renameSync(join(folder, "b/disk-1"), join(folder, "b/moved"));
+  await tab.region("Zone b").locator(".drive.bad").click();
+  assert.equal(await tab.field("Command").inputValue(), "keepstone recover");
+  await tab.see("On another machine", tab.dialog);
+  renameSync(join(folder, "b/moved"), join(folder, "b/disk-1"));
+  await tab.see(/^OK$/, tab.dialog);
 });
 
 task("Overview works without a quorum, and shows no old verdict without its node", link, async (tab) => {

@@ -1,29 +1,14 @@
-// Signing in, buckets, access, and a proxy in front.
+// Signing in, buckets and access.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { MARKUP, task } from "./browser.js";
-import { eventually, file, findProgram, folder, freeAddress, keepstone, start, up } from "./store.js";
+import { eventually, file, keepstone, up } from "./store.js";
 
 const { link, origin, endpoint, s3 } = await up();
 /** A sign-out ends a link, so each test that signs out has its own. */
 const [firstLink, keyLink] = [await keepstone("console"), await keepstone("console")];
 const viewLink = await keepstone("console", "--scope", "view");
-const proxyLink = await startProxy();
-
-/** Runs nginx with the manual's configuration. */
-async function startProxy() {
-  const nginx = findProgram("nginx");
-  if (!nginx) return void console.error("SKIPPED TEST console behind nginx: nginx is not installed");
-  const manual = readFileSync(new URL("../../docs/operating/console.md", import.meta.url), "utf8");
-  const location = /```nginx\n([^`]*)/.exec(manual)?.[1]?.replace(/http:\/\/[^/]*/, origin);
-  const address = await freeAddress();
-  const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`).join("");
-  const http = `http { access_log off; ${paths} server { listen ${address}; ${location} } }`;
-  start(nginx, "-p", folder, "-e", "stderr", "-c", file("nginx.conf", `daemon off; master_process off; pid nginx.pid; events {} ${http}`));
-  await eventually(() => fetch(`http://${address}/keepstone/`));
-  return link.replace(origin, `http://${address}/keepstone`);
-}
 
 /** Reads the dialog with a new key pair, and closes it. @param {import("./browser.js").Tab} tab */
 async function keyPair(tab) {
@@ -311,15 +296,3 @@ task("a view token is offered no change and no object", viewLink, async (tab) =>
     assert.deepEqual(await tab.page.locator("main button").allTextContents(), []);
   }
 });
-
-if (proxyLink) {
-  task("it works behind nginx under a path", proxyLink, async (tab) => {
-    await tab.see("All is well");
-    await tab.follow("Buckets");
-    await tab.press("Create bucket");
-    await tab.confirm("Create", { Name: "proxied" });
-    const bytes = Buffer.alloc(17 << 20, "proxy");
-    await tab.upload(file("a b+c%.bin", bytes));
-    assert.ok(readFileSync(await (await tab.download("a b+c%.bin")).path()).equals(bytes));
-  });
-}
