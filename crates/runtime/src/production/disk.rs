@@ -437,7 +437,8 @@ impl Disk for FolderDisk {
         // Before the folder is opened, because that would leave a lock file on a bare mount point.
         let is_same = std::fs::metadata(&self.state.path).is_ok_and(|found| (found.dev(), found.ino()) == *identity);
         let stamps = lock(&self.state.stamps).clone();
-        if !is_same || (self.closed().as_deref() == Some(FOLDER_IS_GONE) && !stamp::are_unchanged(&self.state.path, &stamps)) {
+        let was_gone = self.closed().is_some_and(|reason| reason.contains(FOLDER_IS_GONE));
+        if !is_same || (was_gone && !stamp::are_unchanged(&self.state.path, &stamps)) {
             return Err(Error::Closed { drive: label.clone(), reason: FOLDER_IS_GONE.to_owned() });
         }
         Ok(Arc::new(FolderDisk::labelled(label.clone(), &self.state.path, *access)?))

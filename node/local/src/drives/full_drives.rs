@@ -57,7 +57,7 @@ impl State {
             let reason = disk.closed().unwrap_or_default();
             match self.find_place(|other| Arc::ptr_eq(other, &disk)) {
                 Some((place, _)) if lacks_space(&reason) => self.wait_for_space(place, Some(drive), disk, &reason),
-                Some((place, _)) if reason == disk::FOLDER_IS_GONE => {
+                Some((place, _)) if reason.contains(disk::FOLDER_IS_GONE) => {
                     self.gone.insert(place, (drive, disk));
                     self.refused.insert(drive, reason);
                 }
