@@ -48,7 +48,7 @@
  * @typedef {{name: string, account: string, account_name: Maybe<string>, created_ms: number, public: Maybe<boolean>,
  *   public_write: Maybe<boolean>, open_statements: Maybe<number[]>, versioning: Maybe<string>, usage: Maybe<Usage>,
  *   quota: Maybe<Quota>}} Bucket
- * @typedef {{account: string, name: string, keys: number, usage: Maybe<Usage>, quota: Maybe<Quota>}} Account
+ * @typedef {{account: string, canonical_id: string, name: string, keys: number, usage: Maybe<Usage>, quota: Maybe<Quota>}} Account
  * @typedef {{account: string, name: string, policies: string[], keys: string[]}} User
  * @typedef {{access_key: string, name: string, enabled: boolean, account: Maybe<string>, user: Maybe<string>, policies: string[],
  *   expires_ms: Maybe<number>, created_ms: number, description: string, last_used_ms: Maybe<number>, last_use_known: boolean,
