@@ -30,6 +30,8 @@ pub(super) struct Survey {
     gone: BTreeSet<DriveId>,
     /// Drives from which nothing can be read at present.
     away: BTreeSet<DriveId>,
+    /// Drives that can take slots, as of the last pass.
+    takers: BTreeSet<DriveId>,
     /// When the next round begins.
     pub begins: Option<Instant>,
     /// Due volumes, ordered by their number of spare readable slots; and the same by volume.
@@ -62,11 +64,13 @@ fn urgency(scheme: Scheme, state: VolumeState, at_risk: bool, slots: impl Iterat
 }
 
 impl RootLeader {
-    /// Scan the volumes if it is time, or the set of gone drives has changed.
+    /// Scan the volumes if it is time, the set of gone drives has changed, or another drive can take their slots.
     pub(super) async fn survey(&self) -> Result<(), Error> {
         let round = self.with_gone(|state, map, gone| {
             let unusable = state.liveness.unusable(map);
             let is_calm = gone.is_empty() && state.volumes.at_risk == 0;
+            let barred = state.targets(map, gone).barred;
+            let takers = map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id).filter(|drive| !barred.contains(drive));
             let survey = &mut state.healing.survey;
             if survey.gone != *gone {
                 // A drive that is back may have what rebuilds have lacked. One that has gone brings new and urgent work.
@@ -74,6 +78,7 @@ impl RootLeader {
                 *survey = Survey { gone: gone.clone(), ..Survey::default() };
             }
             survey.away = unusable.into_iter().filter(|(_, why)| !matches!(why, Exclusion::Full(_))).map(|(drive, _)| drive).collect();
+            survey.note_takers(takers.collect());
             let is_idle = is_calm || survey.begins.is_some_and(|begins| now() < begins);
             (!is_idle).then(|| Survey { gone: survey.gone.clone(), away: survey.away.clone(), ..Survey::default() })
         })?;
@@ -98,6 +103,15 @@ impl Survey {
         })
         .await;
         table.drives.iter().copied().zip(slots).filter(|(drive, slots)| *slots > 0 && self.gone.contains(drive)).collect()
+    }
+
+    /// A volume that has found no free drive has left the queue. So a drive that becomes free ends the pause: until the next scan, the
+    /// rebuild would wait, and the status would go on saying that no drive is free.
+    fn note_takers(&mut self, takers: BTreeSet<DriveId>) {
+        if !takers.is_subset(&self.takers) && self.left.as_ref().is_some_and(|left| !left.is_empty()) {
+            self.begins = None;
+        }
+        self.takers = takers;
     }
 
     fn end_round(&mut self, found: BTreeSet<(usize, VolumeId)>, left: BTreeMap<DriveId, u64>, volumes_at_risk: u64) {
@@ -245,6 +259,16 @@ mod tests {
         survey.end_round(BTreeSet::new(), BTreeMap::new(), 0);
         survey.take_filled(&sealed_volume(1, [7, 1, 2, 3, 4, 5]));
         assert!(survey.begins.is_some(), "a move needs no scan once the drive is known to be empty");
+    }
+
+    #[test]
+    fn a_new_drive_ends_the_pause_while_slots_wait_for_one() {
+        let mut survey = Survey { gone: [DriveId(0)].into(), takers: [DriveId(1), DriveId(2)].into(), ..Survey::default() };
+        survey.end_round(BTreeSet::new(), [(DriveId(0), 2)].into(), 0);
+        survey.note_takers([DriveId(1)].into());
+        assert!(survey.begins.is_some());
+        survey.note_takers([DriveId(1), DriveId(6)].into());
+        assert!(survey.begins.is_none());
     }
 
     #[test]
