@@ -43,7 +43,7 @@ impl Overview {
             let shown = checks.iter().filter(move |judged| judged.check.severity == severity && judged.check.code != DISKS_KNOWN);
             shown.flat_map(JudgedCheck::lines)
         };
-        let upgrade = root.and_then(Root::level_waits_for).map(|why| format!("the upgrade is not complete: {why}"));
+        let upgrade = root.and_then(Root::level_notice);
         Summary {
             verdict: self.verdict(),
             objects: readability.statement(),

@@ -126,6 +126,15 @@ fn an_upgrade_under_way_is_no_trouble_and_unconfirmed_permissions_are() {
 }
 
 #[test]
+fn a_level_that_only_waits_for_its_groups_is_not_called_an_upgrade() {
+    let mut overview = well(6);
+    for (obstacle, start) in [(Obstacle::Group(protocol::ROOT), "the level is still rising"), (Obstacle::Older(NodeId(3)), "the upgrade")] {
+        root(&mut overview).obstacle = Some(obstacle);
+        assert!(root(&mut overview).level_notice().unwrap().starts_with(start));
+    }
+}
+
+#[test]
 fn a_held_level_is_well_and_the_way_back_is_promised_only_if_it_is_known_and_safe() {
     let mut overview = well(6);
     for (can_go_back, verdict) in [(Some(false), "is no longer possible"), (None, "may not be possible"), (Some(true), "is possible")] {

@@ -1,7 +1,7 @@
 //! What an overview says about the level, and about going back to the earlier release. A store whose level waits is well.
 
 use super::Root;
-use control::level::{HOLD_VARIABLE, LEVEL_9, LEVEL_10, LEVEL_11};
+use control::level::{HOLD_VARIABLE, LEVEL_9, LEVEL_10, LEVEL_11, Obstacle};
 use std::fmt;
 
 /// What guards data only from a level on.
@@ -26,6 +26,14 @@ impl Root {
         (!reasons.is_empty()).then(|| reasons.join("; "))
     }
 
+    /// What waits, and for what. A new cluster rises to its level too, so only a hold, or a node that may be older, shows an upgrade.
+    pub(super) fn level_notice(&self) -> Option<String> {
+        let is_held = self.upgrade.as_ref().is_some_and(|upgrade| !upgrade.holders.is_empty());
+        let is_rising = !is_held && matches!(self.obstacle, Some(Obstacle::Unstated(_) | Obstacle::Group(_)));
+        let what = if is_rising { "the level is still rising" } else { "the upgrade is not complete" };
+        self.level_waits_for().map(|why| format!("{what}: {why}"))
+    }
+
     /// Whether an earlier release of the cluster's level may be started again. `None` if a group does not answer.
     pub(super) fn can_go_back(&self) -> Option<bool> {
         self.upgrade.as_ref().filter(|_| !self.has_copy_row()).map_or(Some(false), |upgrade| upgrade.can_go_back)
@@ -42,7 +50,7 @@ impl Root {
 
     pub(super) fn write_level(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let level = self.standing.level;
-        let waits = self.level_waits_for().map(|why| format!(", so the upgrade is not complete: {why}"));
+        let waits = self.level_notice().map(|notice| format!(", so {notice}"));
         writeln!(f, "level {level}{}", waits.unwrap_or_default())?;
         let Some(upgrade) = &self.upgrade else { return Ok(()) };
         let verdict = match upgrade.can_go_back {
