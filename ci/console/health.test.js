@@ -28,7 +28,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await tab.see("All is well: all objects can be read");
   await tab.see("6 folders share one disk, and the store can lose 2 folders");
   await keepstone("backup", "copy");
-  await tab.see(/Metadata copy: .* old/, tab.region("Copies"));
+  await tab.see(/Metadata copy: .* old.* The next is due (in \d|now)/, tab.region("Copies"));
   await tab.see("3 MiB", tab.region("Stored"));
   await tab.see(/[KM]iB\/s/, tab.region("Traffic"));
   await tab.screenshots("overview");

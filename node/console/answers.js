@@ -28,6 +28,7 @@
  *   objects: Maybe<{count: number, bytes: number, all_counted: boolean}>, drives_closed: {drive: number, reason: string}[],
  *   slots_being_rebuilt: Maybe<number>, slots_to_be_rebuilt: Maybe<number>, rebuilt_in_s: Maybe<number>,
  *   replication: Maybe<Link[]>, backup: Maybe<{age_s: Maybe<number>, held_bytes: Maybe<number>}>,
+ *   metadata_copies: {age_s: number, every_s: number}[],
  *   partitions: Maybe<{count: number, largest: Partition[], splitting: Partition[]}>,
  *   not_whole_elsewhere: Maybe<{drive: number}[]>, reencoding: Maybe<Reencoding>, level: Maybe<number>}} Status
  *

@@ -6,7 +6,7 @@ import { div, literal, paragraph, small } from "./dom.js";
 import { capitalized, count, date, duration, number, size } from "./format.js";
 import { loaded, polled } from "./loading.js";
 import { redraw } from "./route.js";
-/** @import { Backup, Backups, Link } from "./answers.js" */
+/** @import { Backup, Backups, Link, Status } from "./answers.js" */
 import { storeFlagNote } from "./verdict.js";
 import { badge, button, card, facts, figure, heading, notice, prose, table } from "./widgets.js";
 
@@ -29,13 +29,21 @@ export function copies() {
   ];
 }
 
+/** The state of the metadata copy, and when the next is due. @param {Status} status */
+export function copyState({ summary, metadata_copies: [newest] }) {
+  const state = summary.metadata_copy ?? "none known";
+  if (!newest || state.startsWith("turned off")) return `${state}.`;
+  const left = newest.every_s - newest.age_s;
+  return `${state}. The next is due ${left > 0 ? `in ${duration(left)}` : "now"}.`;
+}
+
 async function metadataCopy() {
-  const { summary } = await get("status");
+  const status = await get("status");
   const advice =
     "The store copies its names and settings to its data drives, and `keepstone recover` restores from there. " +
     "It renews the copy after about a minute for each MiB of its size, and usually at least hourly. " +
     "`keepstone backup copy` renews the copy now. Unlike a backup, it is lost with those drives.";
-  return [paragraph(prose(capitalized(summary.metadata_copy ?? "none known"))), small(prose(advice))];
+  return [paragraph(prose(capitalized(copyState(status)))), small(prose(advice))];
 }
 
 /** @param {Backups} list */

@@ -3,7 +3,7 @@
 /** @import { Status, Traffic } from "./answers.js" */
 /** @import { Content } from "./dom.js" */
 import { get } from "./api.js";
-import { LINK_TITLES, linkRow } from "./copies.js";
+import { copyState, LINK_TITLES, linkRow } from "./copies.js";
 import { div, element, paragraph, small } from "./dom.js";
 import { count, duration, number, size } from "./format.js";
 import { polled } from "./loading.js";
@@ -69,14 +69,15 @@ function versions({ nodes, level }) {
 }
 
 /** The metadata copy, the last backup, and the links that are furthest behind. @param {Status} status */
-function copies({ backup, replication, summary: { metadata_copy } }) {
+function copies(status) {
+  const { backup, replication } = status;
   const age = typeof backup?.age_s === "number" ? `${duration(backup.age_s)} old` : "none yet";
   const held = backup?.held_bytes ? `, holding ${size(backup.held_bytes)} of deleted data` : "";
   const links = [...(replication ?? [])].sort((a, b) => b.failed_versions - a.failed_versions || b.lag_s - a.lag_s);
   const summary = links.length ? count(links.length, "link") : "no bucket has a rule";
   return card(
     "Copies",
-    paragraph(prose(`Metadata copy: ${metadata_copy ?? "none known"}.`)),
+    paragraph(prose(`Metadata copy: ${copyState(status)}`)),
     paragraph(`Metadata backup: ${backup ? age + held : "unknown"}. Replication: ${replication ? summary : "unknown"}.`),
     links.length > 0 && table(LINK_TITLES, links.slice(0, LINKS_MAX).map(linkRow)),
     paragraph(element("a", { href: address("copies") }, "All backups and links")),
