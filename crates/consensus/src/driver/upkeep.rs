@@ -280,14 +280,14 @@ impl Driver {
         for replica in self.replicas.values_mut().filter(|replica| replica.leads()) {
             // The next tick may never come.
             replica.flush_fanout();
-            if replica.hand_over() || replica.raw.has_ready() {
+            if replica.hand_over_to_another_node() || replica.raw.has_ready() {
                 self.dirty.insert(replica.key);
             }
         }
     }
 
     pub(super) fn may_close(&self) -> bool {
-        let waits = self.replicas.values().any(|replica| replica.leads() && !replica.votes_alone());
+        let waits = self.replicas.values().any(Replica::may_hand_over_to_another_node);
         let late = self.closing.as_ref().is_none_or(|(deadline, _)| time::now() >= *deadline);
         let busy = self.log.is_none() || self.replicas.values().any(Replica::is_state_busy);
         late || (!waits && !busy)

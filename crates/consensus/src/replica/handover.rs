@@ -3,6 +3,7 @@
 use super::Replica;
 use super::drive_lag::{DriveLag, LogIndexes};
 use super::slow_log::LogCondition;
+use crate::place::ReplicaPlace;
 use protocol::ReplicaId;
 use runtime::time::Instant;
 use std::time::Duration;
@@ -70,8 +71,26 @@ impl Replica {
 
     /// Begin a handover to the best successor, unless one is under way to a voter with as long a log. Returns whether it began one.
     pub(crate) fn hand_over(&mut self) -> bool {
+        self.hand_over_to(self.successor())
+    }
+
+    /// The same for a node that stops. Its other replicas are closing too, so they are no successors.
+    pub(crate) fn hand_over_to_another_node(&mut self) -> bool {
+        self.hand_over_to(self.successor_among(|voter| self.is_on_another_node(voter)))
+    }
+
+    /// Whether it leads, and a stop of its node should wait for a successor.
+    pub(crate) fn may_hand_over_to_another_node(&self) -> bool {
+        self.leads() && self.members.with_vote().any(|voter| self.is_on_another_node(voter))
+    }
+
+    fn is_on_another_node(&self, voter: &ReplicaPlace) -> bool {
+        self.members.place(self.key.replica).is_none_or(|own| own.node != voter.node)
+    }
+
+    fn hand_over_to(&mut self, successor: Option<u64>) -> bool {
         let matched = |id: Option<u64>| Some(self.raw.raft.prs().get(id?)?.matched);
-        let better = self.successor().filter(|id| matched(Some(*id)) > matched(self.raw.raft.lead_transferee));
+        let better = successor.filter(|id| matched(Some(*id)) > matched(self.raw.raft.lead_transferee));
         better.inspect(|id| self.raw.transfer_leader(*id)).is_some()
     }
 
@@ -85,7 +104,11 @@ impl Replica {
 
     /// The best next leader: the active voter with the longest log.
     pub(crate) fn successor(&self) -> Option<u64> {
-        let may = |id: u64| id != self.key.replica.0 && self.members.is_voter(ReplicaId(id));
+        self.successor_among(|_| true)
+    }
+
+    fn successor_among(&self, is_eligible: impl Fn(&ReplicaPlace) -> bool) -> Option<u64> {
+        let may = |id: u64| id != self.key.replica.0 && self.members.voters.iter().any(|voter| voter.replica.0 == id && is_eligible(voter));
         let others = self.raw.raft.prs().iter().filter(|(id, progress)| may(**id) && progress.recent_active);
         others.max_by_key(|(id, progress)| (progress.matched, **id)).map(|(id, _)| *id)
     }

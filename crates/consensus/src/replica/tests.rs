@@ -138,6 +138,19 @@ fn outrun_leader() -> Replica {
 }
 
 #[test]
+fn a_leader_that_stops_hands_over_and_waits_only_for_voters_on_other_nodes() {
+    for (nodes, successor) in [([1, 1, 1], None), ([1, 2, 1], Some(2)), ([1, 1, 2], Some(3))] {
+        let mut replica = outrun_leader();
+        for (voter, node) in replica.members.voters.iter_mut().zip(nodes) {
+            voter.node = NodeId(node);
+        }
+        assert_eq!(replica.may_hand_over_to_another_node(), successor.is_some());
+        replica.hand_over_to_another_node();
+        assert_eq!(replica.raw.raft.lead_transferee, successor);
+    }
+}
+
+#[test]
 fn a_working_drive_is_not_left_in_the_first_period_of_any_term() {
     let mut replica = outrun_leader();
     replica.log_wait.condition = LogCondition::Working;
