@@ -76,7 +76,8 @@ impl Acceptor {
 
     /// The handshake, bounded by the caller's timeout. Returns the stream and its version of TLS: `1.2` or `1.3`.
     ///
-    /// The returned stream holds up to 64 KiB of written bytes until it is flushed. If the client closes without TLS's `close_notify`, a
+    /// The returned stream holds up to 64 KiB of written bytes until it is flushed. A write that was pending must be repeated
+    /// with the same bytes. If the client closes without TLS's `close_notify`, a
     /// read fails with `UnexpectedEof`.
     pub async fn accept(&self, stream: Box<dyn Duplex>) -> io::Result<(Box<dyn Duplex>, &'static str)> {
         self.certificate().0.accept(stream).await

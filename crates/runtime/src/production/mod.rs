@@ -7,6 +7,7 @@ mod disk;
 #[cfg(target_env = "gnu")]
 mod heaps;
 pub(crate) mod hosts;
+mod large_writes;
 mod mounts;
 mod net;
 pub(crate) mod peer_tls;

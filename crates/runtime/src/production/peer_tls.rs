@@ -27,7 +27,7 @@ const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 
 /// The label of the value that identifies one connection (RFC 9266).
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 /// Without a buffer, rustls would make a system call for every 4 KiB.
-const READ_BUFFER_BYTES: usize = 32 << 10;
+pub(super) const READ_BUFFER_BYTES: usize = 32 << 10;
 
 /// The keys of one end, one for each cluster secret.
 pub(crate) struct PeerTls {

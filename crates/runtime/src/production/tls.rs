@@ -13,9 +13,11 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{self, ClientConfig, NamedGroup, ServerConfig};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
+use super::large_writes::LargeWrites;
+use super::peer_tls::READ_BUFFER_BYTES;
 use super::trusted::TrustedCertificates;
 use super::x509;
-use crate::io::Duplex;
+use crate::io::{BufReader, Duplex};
 
 pub(crate) struct Certificate {
     /// One for each group of key exchange. Given several, rustls picks P-384 whichever key the client has sent, and asks for another.
@@ -60,13 +62,14 @@ impl Certificate {
     }
 
     pub(crate) async fn accept(&self, stream: Box<dyn Duplex>) -> io::Result<(Box<dyn Duplex>, &'static str)> {
+        let stream = BufReader::with_capacity(READ_BUFFER_BYTES, stream);
         let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
         // A client sends a key of the group that it prefers.
         let with_group = |group: &NamedGroup| self.configs.iter().find(|(own, _)| own == group);
         let preferred = begun.client_hello().named_groups().unwrap_or_default().iter().find_map(with_group);
         let stream = begun.into_stream(preferred.unwrap_or(&self.configs[0]).1.clone()).await?;
         let version = if stream.get_ref().1.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_3) { "1.3" } else { "1.2" };
-        Ok((Box::new(stream), version))
+        Ok((Box::new(LargeWrites::new(stream)), version))
     }
 }
 
@@ -116,6 +119,24 @@ fn invalid(reason: &str) -> io::Error {
 mod tests {
     use super::*;
     use rustls::HandshakeKind;
+
+    #[test]
+    fn a_large_write_is_taken_whole_and_reported_only_once_the_socket_has_it() {
+        use crate::io::{AsyncReadExt, AsyncWriteExt};
+        let (chain, key) = self_signed(&["s3.test".to_owned()], 0..2 * crate::time::wall_ms(), 1).unwrap();
+        let certificate = Certificate::parse(&chain, &key).unwrap();
+        let sent: Vec<u8> = (0..=250).cycle().take(512 << 10).collect();
+        crate::process::block_on(async {
+            let (near, far) = crate::io::duplex(32 << 10);
+            let connecting = connect(Box::new(near), "s3.test", &chain, false);
+            let (mut client, (mut server, _)) = futures::future::try_join(connecting, certificate.accept(Box::new(far))).await.unwrap();
+            let mut writing = std::pin::pin!(server.write(&sent));
+            assert!(futures::poll!(&mut writing).is_pending());
+            let mut received = vec![0; sent.len()];
+            let counts = futures::future::try_join(writing, client.read_exact(&mut received)).await.unwrap();
+            assert!(counts == (sent.len(), sent.len()) && received == sent);
+        });
+    }
 
     #[test]
     fn a_client_needs_no_second_round_trip_whichever_group_it_prefers() {
