@@ -23,6 +23,19 @@ pub async fn sleep(duration: Duration) {
     crate::side::sleep(duration).await;
 }
 
+/// The pause of a loop that polls for ever. All such loops wake at multiples of their `period` on one clock, so an idle process wakes once
+/// for many of them. A single pause lasts from a quarter to five quarters of `period`: use it for no timeout, and for no election.
+pub async fn poll_pause(period: Duration) {
+    // A wake-up costs a simulation nothing, and loops that keep apart meet in more orders there.
+    sleep(if cfg!(madsim) { period } else { until_multiple(since_boot(), period) }).await;
+}
+
+fn until_multiple(clock: Duration, period: Duration) -> Duration {
+    let left = period - Duration::from_nanos((clock.as_nanos() % period.as_nanos()) as u64);
+    // A round that ended just before a multiple must not be followed by another at once.
+    if left < period / 4 { left + period } else { left }
+}
+
 /// Wait until `deadline`.
 pub async fn sleep_until(deadline: Instant) {
     crate::side::sleep_until(deadline).await;
@@ -133,5 +146,11 @@ mod tests {
     fn no_count_of_failures_overflows_a_pause() {
         assert_eq!([0, 3, 31, 32, u32::MAX].map(|n| BACKOFF.nth_pause(n).as_millis()), [20, 160, 250, 250, 250]);
         assert_eq!(Backoff::new(Duration::MAX, Duration::MAX).nth_pause(1), Duration::MAX);
+    }
+
+    #[test]
+    fn polls_end_at_a_multiple_of_their_period_and_never_follow_closely() {
+        let pause_ms = |clock_ms| until_multiple(Duration::from_millis(clock_ms), Duration::from_millis(200)).as_millis();
+        assert_eq!([1000, 1003, 1150, 1199].map(pause_ms), [200, 197, 50, 201]);
     }
 }

@@ -11,7 +11,7 @@ use crate::scrub_note::{ScrubCause, ScrubNote};
 use drive::{Drive, Refusal, Sweep};
 use protocol::DriveId;
 use protocol::layout::SlotAddress;
-use runtime::time::{sleep, wall_ms};
+use runtime::time::{poll_pause, wall_ms};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -103,7 +103,7 @@ impl FullScrubs {
                 self.read_slots(id, drive, pace, &mut saved).await;
                 self.save(id, drive, from_volume, &mut saved).await;
             }
-            sleep(POLL_INTERVAL).await;
+            poll_pause(POLL_INTERVAL).await;
         }
     }
 

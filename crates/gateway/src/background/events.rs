@@ -52,7 +52,7 @@ impl Delivery {
         let budget = Arc::new(Semaphore::new(EXTRA_CONNECTIONS_MAX));
         let mut looked = time::now();
         loop {
-            time::sleep(CHECK_EVERY).await;
+            time::poll_pause(CHECK_EVERY).await;
             let led_now = led();
             partitions.retain(|partition, task| led_now.contains(partition) && !task.is_finished());
             if !self.has_targets() && time::since(looked) < POLL_UNUSED_EVERY {

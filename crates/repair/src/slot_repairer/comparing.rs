@@ -25,7 +25,7 @@ use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::probe;
 use runtime::task::{Task, spawn};
-use runtime::time::{Backoff, Instant, now, since, sleep, timeout};
+use runtime::time::{Backoff, Instant, now, poll_pause, since, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl SlotRepairer {
                     under_way.insert(id, (known, spawn(self.control.job("compare-slots").keep(start))));
                 }
             }
-            sleep(DRIVES_LOOK).await;
+            poll_pause(DRIVES_LOOK).await;
             drop(at_start.take());
         }
     }

@@ -13,7 +13,7 @@ use super::{Class, Rpc};
 use crate::disk::Disk;
 use crate::ticks::await_stall;
 pub use crate::ticks::{STALL_MAX, STALLED_AFTER, TICK};
-use crate::time::{Instant, now, sleep};
+use crate::time::{Instant, now, poll_pause};
 
 /// The longest that a client's request waits for admission.
 pub const ADMISSION_MAX: Duration = Duration::from_secs(15);
@@ -102,7 +102,7 @@ impl Rpc {
     pub async fn watch_drive(&self, drive: DriveId, disk: Arc<dyn Disk>) {
         let _entry = self.inner.services.drives.enter(drive, disk.clone());
         loop {
-            sleep(TICK).await;
+            poll_pause(TICK).await;
             disk.timer().inspect(|timer| timer.tick_stall());
         }
     }

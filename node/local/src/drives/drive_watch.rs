@@ -14,7 +14,7 @@ use runtime::disk::{self, Disk, Open, Space};
 use runtime::jobs::{Job, JobPace};
 use runtime::rpc::Rpc;
 use runtime::task::Task;
-use runtime::time::sleep;
+use runtime::time::poll_pause;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,7 +111,7 @@ impl DriveWatch {
             } else if std::mem::take(&mut hung_ticks) > 0 {
                 tracing::info!(drive, "the drive answers again");
             }
-            sleep(TICK).await;
+            poll_pause(TICK).await;
         }
     }
 
@@ -138,7 +138,7 @@ impl DriveWatch {
                     self.update_loss_note(&mut has_loss_note).await;
                 }
             }
-            sleep(POLL_INTERVAL).await;
+            poll_pause(POLL_INTERVAL).await;
         }
     }
 
@@ -175,7 +175,7 @@ impl DriveWatch {
             if let Some((limit, drive)) = self.disk.limit().zip(self.drive()) {
                 limit.note_stored(metadata_bytes + drive.allocated_bytes(), drive.usage().unread == 0);
             }
-            sleep(TICK).await;
+            poll_pause(TICK).await;
         }
     }
 

@@ -7,7 +7,7 @@ use crate::drives::{DriveTable, MountedDrive, times};
 use control::level::{BASE_LEVEL, HOLD_VARIABLE, LEVEL, LEVEL_2, LevelGate};
 use runtime::disk::{self, Disk};
 use runtime::note::{Note, Reading};
-use runtime::time::sleep;
+use runtime::time::{poll_pause, sleep};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,7 @@ pub async fn keep(control: control::Client, table: Arc<DriveTable>) {
                 }
             }
         }
-        sleep(POLL_INTERVAL).await;
+        poll_pause(POLL_INTERVAL).await;
     }
 }
 

@@ -17,7 +17,7 @@ use protocol::GroupId;
 use runtime::jobs::RoundFailure;
 use runtime::probe;
 use runtime::probe::waypoint;
-use runtime::time::{Backoff, Instant, now, since, sleep, timeout};
+use runtime::time::{Backoff, Instant, now, poll_pause, since, sleep, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -183,7 +183,7 @@ impl PartitionLeader {
                 return Ok(NextRound::Now);
             }
             self.note(|findings| findings.obstacle = self.starter.obstacle());
-            sleep(POLL_INTERVAL).await;
+            poll_pause(POLL_INTERVAL).await;
         }
     }
 

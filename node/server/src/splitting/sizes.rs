@@ -8,7 +8,7 @@ use consensus::ReplicaStatus;
 use control::partitions::measured_from_bytes;
 use futures::future::join_all;
 use protocol::GroupId;
-use runtime::time::{Instant, now, since, sleep, timeout};
+use runtime::time::{Instant, now, poll_pause, since, sleep, timeout};
 use std::time::Duration;
 
 /// How often the state files are checked, and the longest wait for one.
@@ -32,7 +32,7 @@ async fn look_at_files(host: &consensus::Host, led: &LedPartitions) {
         };
         let looks: Vec<_> = due_files(host, led).into_iter().map(look).collect();
         join_all(looks).await;
-        sleep(POLL_INTERVAL).await;
+        poll_pause(POLL_INTERVAL).await;
     }
 }
 

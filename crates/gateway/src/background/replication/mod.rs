@@ -29,7 +29,7 @@ use metadata::{BucketRef, Partitions, Walks};
 use protocol::{BucketId, GroupId};
 use runtime::sync::watch;
 use runtime::task::Task;
-use runtime::time::{now, since, sleep};
+use runtime::time::{now, poll_pause, since, sleep};
 use sender::REPLY_TIMEOUT;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub(crate) async fn run(resources: Arc<Resources>, led: impl Fn() -> Vec<GroupId
     let (buckets, _) = watch::channel(ReplicatedBuckets::new());
     let (mut partitions, mut changes_seen) = (BTreeMap::<GroupId, Task<()>>::new(), None);
     loop {
-        sleep(TICK).await;
+        poll_pause(TICK).await;
         let served = led();
         partitions.retain(|partition, task| served.contains(partition) && !task.is_finished());
         for partition in served {
