@@ -505,8 +505,12 @@ impl ShadowReplica {
 
     /// Make the swaps in the version that was recorded, and compare it with its rows. An upload is recorded when it completes.
     fn follow(&mut self, rebind: &Rebind) {
-        let row = &rebind.at.row;
-        let Some((_, key)) = owner_of(rebind).filter(|_| row[0] == keys::OBJECTS) else { return };
+        let named = &rebind.at.row;
+        let Some((bucket, key)) = owner_of(rebind).filter(|_| named[0] == keys::OBJECTS) else { return };
+        // If the row that it names is gone, it has followed the body to the latest copy onto itself.
+        let is_gone = self.rows.rows().get(named).is_none();
+        let kept = self.written(&key).iter().rfind(|one| is_gone && one.bucket == bucket && one.has_kept_body);
+        let row = &kept.map_or_else(|| named.clone(), |one| one.row.clone());
         let record = self.rows.rows().get(row).and_then(|value| decode::<protocol::Version>(row, &value).ok()?.record());
         let stored = record.map(|record| self.version(&record));
         let writes = self.written.get_mut(&key).into_iter().flatten();

@@ -133,7 +133,7 @@ pub struct SelfCopy {
     pub modified_ms: u64,
 }
 
-/// Replaces blobs of one version or part, all or none. Refused with [`Error::Changed`] if the row is gone, has another class, or lacks
+/// Replaces blobs of one version or part, all or none. Refused with [`Error::Changed`] if the body is gone, has another class, or lacks
 /// an old blob.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Rebind {
@@ -151,10 +151,9 @@ impl Command {
         let has_naming = prefix.has_naming();
         let terms = Terms::from(prefix);
         match self {
-            Command::CopyOntoItself { .. } => VERSION_9,
+            Command::CopyOntoItself { .. } | Command::OpenNamedBucket { .. } => VERSION_9,
             _ if terms.extra.sent_checksum.is_some() => VERSION_9,
             _ if has_naming => VERSION_6,
-            Command::OpenNamedBucket { .. } => VERSION_9,
             Command::SeedWeights { .. } | Command::Split(_) => VERSION_6,
             Command::NoteReads { .. } | Command::Retier { .. } => VERSION_6,
             _ if terms.replica.is_some() || terms.extra.has_rank() => VERSION_5,

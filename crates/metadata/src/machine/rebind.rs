@@ -2,6 +2,7 @@
 //!
 //! Always holds:
 //! - The command carries no record. It replaces a reference only if the row still holds it, so it undoes no write.
+//! - It follows a body that a copy onto itself has given to a new row. Otherwise frequent copies could keep a drain from ending.
 //! - Nothing else of the row changes: not its revision, lock or envelope, nor the borders of its blobs. There is no event.
 //! - The old blobs enter the garbage queue under a new revision. So they outlast the reads that began before the exchange.
 
@@ -9,9 +10,10 @@ use consensus::RowsMut;
 use protocol::{BlobRef, Body, BucketId, Home, UploadId, Version};
 
 use crate::error::malformed;
+use crate::format::command_versions::VERSION_9;
 use crate::format::keys;
 use crate::format::rows::{GarbageContent, PartRow, Read, UploadRow, decode, extra_of, next_revision, write_with};
-use crate::machine::{blob, bucket, garbage, tiers};
+use crate::machine::{blob, bucket, garbage, stored, tiers};
 use crate::{Error, Rebind};
 
 /// Most swaps of one command.
@@ -30,6 +32,7 @@ pub(crate) fn apply(rows: &mut RowsMut<'_>, rebind: &Rebind) -> Result<(), Error
     };
     bucket::writable(rows, bucket, &key)?;
     let owner = (bucket, key.as_str());
+    let at = if rows.version() >= VERSION_9 { stored::followed(rows, at)? } else { at.clone() };
     let value = rows.get(&at.row).ok_or(Error::Changed)?;
     let extra = extra_of(&at.row, &value)?;
     if extra.class != *class && tiers::cold_class(rows, &at.row)? != Some(*class) {

@@ -3,18 +3,18 @@
 //! Always holds:
 //! - It lists exactly the blobs that records and active uploads reference.
 //! - **A copy onto itself hides no blob from a walk.** That copy moves blobs to a row that sorts earlier. So a page ends at a row that
-//!   exists, and if that row is gone by the next page, the walk visits its key from the start. It may then list an entry twice.
+//!   exists, and if that row is gone by the next page, the walk goes back to the first row of its key. It may then list an entry twice.
 //!
 //! The blob index would not do. It includes uncollected garbage, and has neither the volume of a blob nor the key under which to report a
 //! loss.
 
-use protocol::{BlobRef, Body, BucketId, ClassName, UploadId, Version, VersionId};
+use protocol::{BlobRef, Body, BucketId, ClassName, UploadId, Version, VersionId, Versioning};
 use runtime::probe;
 
 use crate::format::keys;
 use crate::format::rows::{PartRow, Read, UploadRow, decode, extra_of, unreadable};
 use crate::machine::listing::WORK_BYTES;
-use crate::machine::{tiers, versions};
+use crate::machine::{bucket, tiers, versions};
 use crate::{ClassedPage, Error, StoredEntry, StoredPage, StoredPosition, blobs_of};
 
 /// A page ends with the entry that reaches this many blobs.
@@ -99,7 +99,14 @@ fn walk(rows: &impl Read, families: &[u8], from: &StoredPosition, blobs_max: u32
 fn resumed(rows: &impl Read, from: &StoredPosition) -> StoredPosition {
     let Some((bucket, key)) = key_of_missing_version(rows, from) else { return from.clone() };
     probe!("walk-resumed-at-the-first-row-of-a-key");
-    StoredPosition { row: keys::versions(bucket, &key).start, part: 0 }
+    let all = keys::versions(bucket, &key);
+    // Without versioning, the key's one row is a later write, or has the parts among which the walk paused. Going back to its first part
+    // would hold the walk here for as long as a client repeats its copy. With versioning, the parts may be those of an older version.
+    let is_unversioned = matches!(bucket::find(rows, bucket), Ok(Some(row)) if row.versioning == Versioning::Unversioned);
+    match rows.first_in(&all.start, &all.end) {
+        Some((row, _)) if is_unversioned => StoredPosition { row: row.to_vec(), part: from.part },
+        _ => StoredPosition { row: all.start, part: 0 },
+    }
 }
 
 /// `at`, or if its version is gone, the same part of the key's null version. A copy onto itself may have moved the blobs there.

@@ -61,6 +61,38 @@ fn a_rebind_after_the_gateways_read_is_not_undone() {
 }
 
 #[test]
+fn a_rebind_follows_the_body_to_its_new_row_but_not_to_a_later_write() {
+    let mut machine = with_objects(VERSION_9);
+    let (at, moved) = (position(&machine), BlobRef { blob: blob_id(50), ..blob(2, 10) });
+    let rebind = |old, new| Command::Rebind(Rebind { at: at.clone(), class: ClassName::Standard, swaps: vec![(old, new)] });
+    copy(&mut machine).unwrap();
+    machine.apply::<()>(&rebind(blob(2, 10), moved)).unwrap();
+    assert_eq!(machine.get("k").unwrap().body, Body::Blobs(vec![moved]));
+    assert_eq!(machine.garbage().pop().unwrap().blobs, [blob(2, 10)]);
+    machine.put("k", record("n", Body::Blobs(vec![blob(3, 10)]))).unwrap();
+    assert_eq!(machine.apply::<()>(&rebind(moved, BlobRef { blob: blob_id(51), ..moved })), Err(Error::Changed));
+}
+
+#[test]
+fn a_walk_ends_although_a_copy_follows_each_of_its_pages() {
+    let mut machine = with_objects(VERSION_9);
+    machine.create_upload("k", 1).unwrap();
+    for number in 1..=3 {
+        machine.put_part("k", 1, part(number, u64::from(number), &[blob(10 + u64::from(number), 5 << 20)])).unwrap();
+    }
+    machine.complete("k", 1, vec![named(1, 1), named(2, 2), named(3, 3)]).unwrap();
+    let (mut met, mut next) = (Vec::new(), Some(StoredPosition::default()));
+    for _ in 0..9 {
+        let Some(from) = next else { break };
+        let page = page(&machine, from, 1);
+        met.extend(page.entries.iter().map(|entry| entry.at.part));
+        next = page.next;
+        copy(&mut machine).unwrap();
+    }
+    assert_eq!(met, [0, 1, 2, 3]);
+}
+
+#[test]
 fn a_walk_meets_a_null_version_that_becomes_current_and_is_copied() {
     let mut machine = with_objects(VERSION_9);
     let set = |attempt, versioning| Command::SetVersioning { bucket: BUCKET, attempt, versioning };
