@@ -31,7 +31,10 @@ pub fn hand_over(folders: &[PathBuf], user: u32, group: u32) -> Result<(), Findi
         Ok(())
     };
     for bucket in volume.buckets().flatten() {
-        drives.iter().try_for_each(|drive| give(drive, &bucket))?;
+        // Any folder at the top passes for a bucket. One of which MinIO has no settings changes hands only with a key in it.
+        if !matches!(volume.bucket_settings(&bucket), Ok(None)) {
+            drives.iter().try_for_each(|drive| give(drive, &bucket))?;
+        }
         volume.keys(&bucket, None).flatten().try_for_each(|key| give_key(&bucket, &key.name))?;
     }
     // Settings and users are never removed. But the freeing compares them first, and a strict umask hides them from other users.

@@ -7,13 +7,13 @@
 //! is listed.
 
 use crate::container;
-use crate::drives::DriveState;
 use crate::error::{Error, Finding};
 use crate::folder::{DriveFile, DriveFolder};
 use crate::object::ObjectName;
 use crate::volume::Volume;
 use ring::digest::{Context, SHA256};
 use std::io::ErrorKind;
+use std::sync::Arc;
 
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -48,10 +48,9 @@ impl Volume {
         let folder = ObjectName { bucket, key }.folder();
         let mut files = KeyFiles { bucket: bucket.to_owned(), key: key.to_owned(), folder, drives: Vec::new() };
         for (number, drive) in self.drives.all.iter().enumerate() {
-            if matches!(drive.report().state, DriveState::Unused(_)) {
-                continue;
-            }
-            let found = read_drive(&*drive.folder, number, &files).map_err(|error| {
+            // A drive that is not in use belongs to no set.
+            let Some(set) = self.drives.sets.iter().find(|set| set.drives.iter().any(|own| Arc::ptr_eq(own, drive))) else { continue };
+            let found = read_drive(&*drive.folder, number, set.width, &files).map_err(|error| {
                 drive.note_fault(&files.folder, &error);
                 error.at(format!("{}/{}", drive.folder.name(), files.folder))
             })?;
@@ -73,10 +72,14 @@ impl KeyFiles {
     }
 }
 
-fn read_drive(folder: &dyn DriveFolder, drive: usize, key: &KeyFiles) -> Result<Option<DriveFiles>, Error> {
+fn read_drive(folder: &dyn DriveFolder, drive: usize, set_width: usize, key: &KeyFiles) -> Result<Option<DriveFiles>, Error> {
     let Some(file) = open_file(folder, &key.container())? else { return Ok(None) };
     let mut files = DriveFiles { drive, digest: digest_of(&*file)?, parts: Vec::new(), part_folders: Vec::new(), bytes: file.bytes() };
     let mut layouts = Vec::from_iter(container::read(&*file)?.into_iter().filter_map(|entry| entry.record.layout));
+    // Somebody has copied this from another MinIO. On few drives it would pass for stale remains, although it may be a whole object.
+    if layouts.iter().any(|layout| layout.code.total() != set_width) {
+        return Err(Error::Damaged("it was written for another number of drives"));
+    }
     // A copy onto the same key may share the parts of its source.
     layouts.sort_by(|one, other| one.folder.cmp(&other.folder));
     layouts.dedup();

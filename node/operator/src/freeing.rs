@@ -33,8 +33,9 @@ const RETRIES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_sec
 const MINIO_NOTICE: Duration = Duration::from_secs(5);
 /// After so many passes with read errors, the errors count as lasting.
 const FLAKY_PASSES_MAX: u32 = 3;
-/// While one of these fails, MinIO's files may be the only good copy of something.
-const REQUIRED_CHECKS: [&str; 2] = ["objects-readable", "drive-online"];
+/// While one of these fails, MinIO's files may be the only good copy of something, or the only one with parity. A read does not show
+/// that, and `drive-online` passes again once a drive is declared lost.
+const REQUIRED_CHECKS: [&str; 5] = ["objects-readable", "objects-whole", "drive-online", "drive-reported", "drive-rebuilt"];
 
 /// What `--minio-files delete` does.
 pub struct Freeing {
@@ -138,6 +139,9 @@ impl Freeing {
 
 async fn check_store(operator: &Operator) -> Result<(), String> {
     let checks = Box::pin(operator.overview(now() + REPLY_TIMEOUT)).await.checks();
+    if let Some(code) = REQUIRED_CHECKS.iter().find(|code| checks.iter().all(|row| row.code != **code)) {
+        return Err(format!("the check `{code}` has not run"));
+    }
     let open = checks.iter().find(|row| REQUIRED_CHECKS.contains(&row.code) && row.result != CheckResult::Passed);
     open.map_or(Ok(()), |row| Err(format!("the check `{}` does not pass: {}", row.code, row.text)))
 }

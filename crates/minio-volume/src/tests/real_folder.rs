@@ -120,6 +120,16 @@ fn the_files_of_a_key_are_only_those_that_it_names() {
 }
 
 #[test]
+fn the_copy_of_another_minios_object_does_not_pass_for_remains() {
+    let copied = Fixture::load("one-drive").drives["drive"].entries["files/both-x/xl.meta"].clone().unwrap();
+    let mut fixture = Fixture::load("four-drives");
+    fixture.drive("drive1").put("files/copied/xl.meta", copied);
+    let volume = fixture.open();
+    assert!(volume.key("files", "copied").unwrap().unwrap().versions.is_empty());
+    assert!(matches!(volume.key_files("files", "copied").unwrap_err().error, Error::Damaged(_)));
+}
+
+#[test]
 fn a_moved_drive_opens_only_for_the_freeing() {
     let (folder, _) = unpack();
     let drive = Arc::new(RealFolder::new(&folder.path().join("drive")));
@@ -143,6 +153,8 @@ fn only_the_files_of_keys_are_handed_over() {
         return;
     }
     fs::write(at("files/both/notes.txt"), "a stranger's").unwrap();
+    fs::create_dir(at("certs")).unwrap();
+    fs::write(at("certs/private.key"), "a stranger's").unwrap();
     fs::rename(at("vault/held"), at("../outside")).unwrap();
     symlink(at("../outside"), at("vault/held")).unwrap();
     fs::hard_link(at("vault/kept/xl.meta"), at("../second-name")).unwrap();
@@ -152,7 +164,7 @@ fn only_the_files_of_keys_are_handed_over() {
     for path in [".minio.sys", ".minio.sys/format.json", "nothing", "files/size", "files/both/inner/xl.meta", "vault/kept", part.as_str()] {
         assert_eq!(owner(path), 10_001, "{path}");
     }
-    for path in ["files/both/notes.txt", "vault/held", "../outside", "../outside/xl.meta", "../second-name"] {
+    for path in ["files/both/notes.txt", "certs", "certs/private.key", "vault/held", "../outside", "../outside/xl.meta", "../second-name"] {
         assert_eq!(owner(path), 0, "{path}");
     }
 }

@@ -8,7 +8,7 @@
 use super::{Freeing, FreeingProgress, Remover, check_store, fetch_trust};
 use crate::import::volume::{LossList, StoredBucket, VolumeFinding};
 use crate::operator::Operator;
-use minio_volume::{Content, Error, Finding, Key, KeyFiles, Version};
+use minio_volume::KeyFiles;
 use runtime::task::compute;
 use runtime::time::{Instant, now, since, sleep};
 use sha2::{Digest, Sha256};
@@ -131,7 +131,7 @@ impl<'a> Pass<'a> {
         let read_errors = self.remover.volume().read_error_count();
         // The walk has read the key before `files`. Only what is read after them is certain to be their content, if they stay the same.
         let own = files.clone();
-        let key = match self.blocking(move |remover| read_versions(remover, &own)).await {
+        let key = match self.blocking(move |remover| remover.read_versions(&own)).await {
             Ok(key) => key,
             Err(finding) => {
                 self.leave(finding.to_string());
@@ -203,32 +203,6 @@ impl<'a> Pass<'a> {
 /// One step of a walk that blocks.
 async fn next<W: Iterator<Item: Send + 'static> + Send + 'static>(mut walk: W) -> (Option<W::Item>, W) {
     compute(move || (walk.next(), walk)).await
-}
-
-/// The versions that the store must have before `files` may go. The remains on a stale drive are none: MinIO did not serve them.
-fn read_versions(remover: &Remover, files: &KeyFiles) -> Result<Key, Finding> {
-    let volume = remover.volume();
-    let read_errors = volume.read_error_count();
-    let mut key =
-        volume.key(&files.bucket, &files.key)?.unwrap_or_else(|| Key { name: files.key.clone(), versions: Vec::new(), remains: 0 });
-    if remover.is_begun(files) {
-        // What is still whole is compared again, because the store may have lost it since the removal began.
-        key.versions.retain(|version| !is_broken(version));
-        if volume.read_error_count() != read_errors {
-            return Err(Finding { place: files.folder.clone(), error: Error::Io("a drive has failed while it was read".to_owned()) });
-        }
-    }
-    Ok(key)
-}
-
-/// Whether too few drives have it. Other obstacles, such as a missing master key, are not the work of a removal.
-fn is_broken(version: &Version) -> bool {
-    let error = match &version.content {
-        Content::Object(object) => object.read(0..object.bytes).find_map(Result::err),
-        Content::Unreadable(error) => Some(error.clone()),
-        Content::Marker => None,
-    };
-    matches!(error, Some(Error::TooFewShards { .. } | Error::NoQuorum { .. } | Error::Disputed))
 }
 
 /// It leaves out the reasons, which may change with each write of a client.

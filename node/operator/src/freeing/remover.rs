@@ -9,7 +9,10 @@
 //! - Parts are durably gone before their `xl.meta` goes, and a key is durably gone before it leaves the note.
 //! - A folder is removed only if it is empty. The key `a/b` lies in the folder of `a`.
 
-use minio_volume::{DriveFolder, DriveState, Error, Finding, KeyFiles, MasterKey, Volume, WritableFolder, is_moved, mark_moved};
+use minio_volume::{
+    Content, DriveFolder, DriveState, Error, Finding, Key, KeyFiles, MasterKey, Version, Volume, WritableFolder, is_moved, mark_moved,
+};
+use node_local::store_folders::layout::{BESIDE_MINIO, IDENTITY, IDENTITY_COPY};
 use protocol::DeletionToken;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +24,6 @@ const NOTE_PATH: &str = ".minio.sys/keepstone-freeing.json";
 const NOTE_FORMAT_VERSION: u32 = 1;
 /// Room for many batches that were cut short.
 const NOTE_BYTES_MAX: usize = 64 << 20;
-const STORE_FOLDER: &str = ".keepstone";
 
 /// By bucket and key: the digests that the copies of `xl.meta` had, in hex.
 type BegunKeys = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
@@ -54,10 +56,7 @@ impl Remover {
         for (position, report) in volume.drives().into_iter().enumerate() {
             match report.state {
                 DriveState::Used | DriveState::Healing => drives.push(position),
-                // With the store in it, this is a new disk and not an empty mount point.
-                DriveState::Unused(Error::Missing) => {
-                    replaced += usize::from(readable[position].open(STORE_FOLDER).is_err_and(|why| why.kind() == ErrorKind::IsADirectory));
-                }
+                DriveState::Unused(Error::Missing) => replaced += usize::from(is_replaced(&*readable[position])),
                 DriveState::Unused(error) => return Err(format!("MinIO's format.json in {:?}: {error}", report.name)),
             }
         }
@@ -101,6 +100,22 @@ impl Remover {
     pub fn is_begun(&self, files: &KeyFiles) -> bool {
         let begun = self.begun();
         begun.get(&files.bucket).and_then(|keys| keys.get(&files.key)).is_some_and(|noted| digests(files).is_subset(noted))
+    }
+
+    /// The versions that the store must have before `files` may go. The remains on a stale drive are none: MinIO did not serve them.
+    pub fn read_versions(&self, files: &KeyFiles) -> Result<Key, Finding> {
+        let read_errors = self.volume.read_error_count();
+        let found = self.volume.key(&files.bucket, &files.key)?;
+        let mut key = found.unwrap_or_else(|| Key { name: files.key.clone(), versions: Vec::new(), remains: 0 });
+        if self.is_begun(files) {
+            // What is still whole is compared again, because the store may have lost it since the removal began.
+            key.versions.retain(|version| !is_broken(version));
+        }
+        // The drives that have failed may be all that have some version. It would then go without a comparison.
+        if self.volume.read_error_count() != read_errors {
+            return Err(Finding { place: files.folder.clone(), error: Error::Io("a drive has failed while it was read".to_owned()) });
+        }
+        Ok(key)
     }
 
     /// Durably removes the keys of `batch`, except those that have changed or cannot be read now. Returns for each whether it is gone.
@@ -214,6 +229,8 @@ impl Remover {
     fn remove_if_empty(&self, drive: usize, path: &str) -> Result<bool, Finding> {
         match self.folders[drive].remove_empty_folder(path) {
             Err(error) if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::NotADirectory) => Ok(false),
+            // The drive's own folder often stays root's. The empty folder of a bucket in it must not stop the freeing of later buckets.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(false),
             Err(error) if error.kind() != ErrorKind::NotFound => Err(self.failure(drive, path, error)),
             _ => Ok(true),
         }
@@ -237,6 +254,22 @@ impl Remover {
     fn begun(&self) -> MutexGuard<'_, BegunKeys> {
         self.begun.lock().expect("nothing panics under this lock")
     }
+}
+
+/// Whether a folder without MinIO's files is a new disk. Each start creates the store's folder even in a bare mount point, but the
+/// identity is written only beside one of the store's first drives.
+fn is_replaced(folder: &dyn DriveFolder) -> bool {
+    [IDENTITY, IDENTITY_COPY].iter().any(|name| folder.open(&format!("{BESIDE_MINIO}/{name}")).is_ok())
+}
+
+/// Whether too few drives have it. Other obstacles, such as a missing master key, are not the work of a removal.
+fn is_broken(version: &Version) -> bool {
+    let error = match &version.content {
+        Content::Object(object) => object.read(0..object.bytes).find_map(Result::err),
+        Content::Unreadable(error) => Some(error.clone()),
+        Content::Marker => None,
+    };
+    matches!(error, Some(Error::TooFewShards { .. } | Error::NoQuorum { .. } | Error::Disputed))
 }
 
 /// Earlier digests of the key stay. A killed process may have removed a copy of `xl.meta` that a later power cut brings back.

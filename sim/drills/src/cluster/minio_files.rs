@@ -58,6 +58,8 @@ struct MinioTrial {
 pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let mut loaded = MinioDrives::load(FOUR_DRIVES);
     cuts::change_after_the_comparison(&loaded.0.entries())?;
+    cuts::lose_a_drive(&loaded.0.entries())?;
+    cuts::fail_a_read(&loaded.0.entries())?;
     cuts::stop_at_each_step(&loaded.0.entries(), &mut random)?;
     if seed % 3 == 0 {
         loaded = MinioDrives::load(ONE_DRIVE);

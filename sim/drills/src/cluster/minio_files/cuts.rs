@@ -2,6 +2,7 @@
 
 use super::drives::{Entries, MinioDrives, master_key};
 use crate::{Verdict, demand, done, same};
+use bytes::Bytes;
 use crate_drills::deletion_token;
 use minio_volume::KeyFiles;
 use node_operator::freeing::Remover;
@@ -56,6 +57,29 @@ pub(super) fn change_after_the_comparison(start: &[Entries]) -> Verdict {
     let are_gone = done("a removal", remover.remove(std::slice::from_ref(&compared), deletion_token()))?;
     let copies = drives.entries().iter().filter(|entries| entries.contains_key(&compared.container())).count();
     same("whether a key that has changed is removed, and its copies", (are_gone, copies), (vec![false], start.len()))
+}
+
+/// The last drive is not mounted, and a start has made the store's folder in its mount point. Then it is replaced.
+pub(super) fn lose_a_drive(start: &[Entries]) -> Verdict {
+    let last = start.len() - 1;
+    let mut entries = start.to_vec();
+    entries[last] = Entries::from([(".keepstone".to_owned(), None)]);
+    let drives = MinioDrives::of(entries);
+    demand(open(&drives).is_err(), || "a bare mount point passes for a replaced disk".to_owned())?;
+    drives.put(last, ".keepstone/cluster-copy.toml", Bytes::new());
+    open(&drives).map(drop)
+}
+
+/// Each drive in turn fails while the versions of a key are read. The others would make up for it, but may lack a version.
+pub(super) fn fail_a_read(start: &[Entries]) -> Verdict {
+    let drives = MinioDrives::of(start.to_vec());
+    let remover = open(&drives)?;
+    let files = done("listing files", remover.volume().key_files("history", "doc"))?;
+    for read in 1..=start.len() as u64 {
+        drives.fail_reads(&[read]);
+        demand(remover.read_versions(&files).is_err(), || format!("a key is judged although read {read} has failed"))?;
+    }
+    done("reading versions", remover.read_versions(&files)).map(drop)
 }
 
 fn remove(drives: &MinioDrives) -> Verdict {

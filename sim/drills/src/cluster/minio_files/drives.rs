@@ -222,6 +222,10 @@ impl WritableFolder for MemoryFolder {
     fn remove_empty_folder(&self, path: &str) -> io::Result<()> {
         let mut state = self.drives.lock();
         state.step()?;
+        // The first drive's own folder belongs to root, as in a container.
+        if self.drive == 0 && parent_of(path).is_empty() {
+            return Err(ErrorKind::PermissionDenied.into());
+        }
         if state.find(self.drive, path)?.is_some() {
             return Err(ErrorKind::NotADirectory.into());
         }
