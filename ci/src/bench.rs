@@ -1,12 +1,12 @@
 //! `cargo ci bench`: build the product and the driver in `ci/bench` as they ship, and run the driver. With `--hardware` the driver
-//! is `ci/hardware`.
+//! is `ci/hardware`, and with `--only features` it is `ci/features`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use crate::server;
 use crate::workspace::{self, Flavour};
+use crate::{server, tools};
 
 const HARDWARE: &str = "--hardware";
 
@@ -22,6 +22,11 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let mut driver = if arguments.iter().any(|argument| argument == HARDWARE) {
         let mut python = Command::new("python3");
         python.args(["-B", "ci/hardware/main.py"]);
+        python
+    } else if arguments.windows(2).any(|pair| pair[0] == "--only" && pair[1] == "features") {
+        let venv = tools::python_environment(target.join("ci/features"), &["boto3"])?;
+        let mut python = Command::new(venv.join("bin/python"));
+        python.args(["-B", "ci/features/timing.py"]);
         python
     } else {
         Command::new(server::build("dist", "bench")?)

@@ -65,6 +65,7 @@ Commands:
   judge ... the consistency of any S3 store (try `cargo ci judge --help`)
   bench     S3 on loopback against the machine's limits, and against MinIO, SeaweedFS and Garage if they are installed
               --quick          small and short; more: cargo ci bench --help
+              --only features  every feature beside MinIO instead; more: cargo ci bench --only features --help
               --hardware       on emulated hard disks and links instead; needs root; more: cargo ci bench --hardware --help
   clients   S3 tools, SDKs and a browser against the real binary, over HTTP and TLS
               --quick          up to 64 MiB instead of 5 GiB

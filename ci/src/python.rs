@@ -6,7 +6,8 @@ use crate::tools;
 use crate::workspace::{self, Flavour};
 
 /// From `ci/`.
-const FOLDERS: [&str; 5] = ["book", "hardware", "platforms", "../node/tests/released/make", "../crates/minio-volume/tests/volumes"];
+const FOLDERS: [&str; 6] =
+    ["book", "features", "hardware", "platforms", "../node/tests/released/make", "../crates/minio-volume/tests/volumes"];
 /// The files of `ci/clients` that have types. They are checked apart, or mypy would take the driver `boto3.py` beside them for the library.
 const CLIENT_FILES: [&str; 7] = [
     "clients/admin_calls.py",

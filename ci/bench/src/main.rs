@@ -74,6 +74,7 @@ Usage: cargo ci bench [OPTIONS]
                     most-keys, most-buckets, most-partitions: a store at that limit (a 16th of it with --quick);
                     root: the root group against made-up nodes, with drives 80 % full, or 4 % with --quick;
                     select: queries over 1 GiB of CSV, beside MinIO if it is installed. Can be repeated (default: all)
+  --only features   instead of all that, every feature at two inputs. It has options of its own: add --help
   --data DIR        where the servers keep their data (default: below the output folder)
 ";
 
