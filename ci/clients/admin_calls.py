@@ -63,7 +63,7 @@ class Refusal:
     denies_administration: bool
 
 
-# What Keepstone may refuse although MinIO might not, by the words with which `docs/operating/mc-admin.md` says so.
+# What Keepstone may refuse although MinIO might not, by the words with which `mc-admin.md` or `from-minio.md` says so.
 STRICTER: dict[str, Callable[[Refusal], bool]] = {
     "actions give no right here": lambda refusal: refusal.call.caller != ACCESS_KEY and not refusal.is_self_service,
     "denies any action outside S3": lambda refusal: refusal.denies_administration,

@@ -22,6 +22,8 @@ from pathlib import Path
 
 from admin_calls import ACCOUNTS, SECRETS, STRICTER, USERS, Call, Json, Refusal, ask, draw_history
 from drawn_policies import RESOURCES, draw_statement
+from minio import MinioAdmin
+from minio.credentials import StaticProvider
 from minio.crypto import encrypt
 from minio_pair import ACCESS_KEY, MANUAL, SECRET_KEY, Answer, Store, serving
 from permission_probes import PLAIN, Prober, send
@@ -33,7 +35,7 @@ QUICK_PROBES = [("GET", "pay/a/k"), ("GET", "pay-log/a/k"), ("PUT", "pay/user1/n
 # Clients branch on these codes.
 CODES = re.compile("XMinioAdmin(NoSuch.*|PolicyChangeAlreadyApplied)|XMinioIAMPolicyInUse|XMinioInvalidIAMCredentials")
 # Two more differences, by the manual's words. Only `PLAIN` requests must be allowed alike, and `Pair.remember` evens out the second.
-OTHER_WORDS = {"move-from-minio.md": "A few requests are judged otherwise", "mc-admin.md": "An edit without a policy keeps the policy"}
+OTHER_WORDS = {"move-from-minio.md": "A few requests are judged otherwise", "from-minio.md": "An edit without a policy keeps the policy"}
 # A gateway may learn of a change a moment after it was acknowledged.
 SETTLING_SECONDS = 5
 RESIDENT_MIB_MAX = 256
@@ -232,8 +234,11 @@ def judge_counts(options: argparse.Namespace, counts: Counter[str]) -> str:
 
 
 def judge_manual() -> None:
-    for page, words in [*OTHER_WORDS.items(), *(("mc-admin.md", words) for words in STRICTER)]:
+    for page, words in OTHER_WORDS.items():
         assert words in " ".join(MANUAL.with_name(page).read_text().split()), f'{page} no longer says "{words}"'
+    both = " ".join((MANUAL.read_text() + MANUAL.with_name("mc-admin.md").read_text()).split())
+    for words in STRICTER:
+        assert words in both, f'the manual no longer says "{words}"'
 
 
 def judge_bucket_named_minio(options: argparse.Namespace) -> None:
@@ -245,6 +250,10 @@ def judge_bucket_named_minio(options: argparse.Namespace) -> None:
             for call in (Call("policy add", client, {"policy": policy}, client=client), Call("policy info", client, client=client)):
                 answer = ask(options.mc, store, call, SECRET_KEY)
                 assert answer.is_success, f"{call}: {answer}"
+        regional = MinioAdmin(endpoint=store.address, credentials=StaticProvider(*ROOT), region="us-east-1", secure=False)
+        regional.policy_add("regional", policy=policy)
+        regional.add_service_account(access_key="regional", secret_key=SECRETS[0])
+        assert "regional" in regional.policy_list(), "a call that is signed for a region was not served"
         assert b"<Key>" not in root.must("GET", "minio")[0], "an admin call has stored an object"
         root.must("PUT", f"{ADMIN}/info", "an object")
         assert root.must("GET", f"{ADMIN}/info")[0] == b"an object", "an S3 request was taken for an admin call"

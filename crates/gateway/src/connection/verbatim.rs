@@ -1,6 +1,6 @@
 //! Ends a connection with an answer that hyper cannot write, because it is not well-formed HTTP. Only some refusals of `mc admin` need one.
 //!
-//! Always holds: until such an answer is set, every byte passes unchanged.
+//! Always holds: only the first answer of a connection is replaced. On any other connection, every byte passes unchanged.
 
 use std::io;
 use std::pin::Pin;
@@ -13,21 +13,26 @@ use runtime::io::{AsyncRead, AsyncWrite, ReadBuf};
 #[derive(Clone)]
 pub(crate) struct VerbatimAnswer(pub String);
 
-/// The stream that hyper writes to. Once `answer` is set, it sends that and discards what hyper writes.
+/// The stream that hyper writes to. If `answer` is set before the first write, it sends that and discards what hyper writes.
 pub(crate) struct Verbatim<S> {
     stream: S,
     answer: Arc<OnceLock<VerbatimAnswer>>,
     sent_bytes: usize,
+    /// hyper has begun an answer of its own. It may still hold the end of that one when it takes the next request.
+    is_passing: bool,
 }
 
 impl<S: AsyncWrite + Unpin> Verbatim<S> {
     pub(crate) fn new(stream: S, answer: Arc<OnceLock<VerbatimAnswer>>) -> Verbatim<S> {
-        Verbatim { stream, answer, sent_bytes: 0 }
+        Verbatim { stream, answer, sent_bytes: 0, is_passing: false }
     }
 
     /// Sends the rest of the answer. Returns whether there is one.
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        let Some(VerbatimAnswer(text)) = self.answer.get() else { return Poll::Ready(Ok(false)) };
+        let Some(VerbatimAnswer(text)) = self.answer.get().filter(|_| !self.is_passing) else {
+            self.is_passing = true;
+            return Poll::Ready(Ok(false));
+        };
         while self.sent_bytes < text.len() {
             match ready!(Pin::new(&mut self.stream).poll_write(cx, &text.as_bytes()[self.sent_bytes..]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),

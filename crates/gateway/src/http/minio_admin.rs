@@ -2,13 +2,14 @@
 //! refuses those that are not served, verifies the signature of the others, and hands them to the [node](super::minio_call).
 //!
 //! The paths are also valid keys in a bucket named `minio`. Admin clients differ from S3 clients in that they sign for an empty region.
+//! If one is given a region, its library or the parameters of its call tell it apart.
 //!
 //! Always holds: an admin call never reaches an S3 operation, whether or not the API is on.
 
 use std::net::IpAddr;
 
 use control::SignedApi;
-use http::{HeaderValue, StatusCode, header, request};
+use http::{HeaderValue, Method, StatusCode, Version, header, request};
 use runtime::time::wall_ms;
 use s3s::{Body, HttpResponse};
 use serde_json::json;
@@ -20,6 +21,7 @@ use crate::audit::cut;
 use crate::auth::sessions::token_of;
 use crate::connection::table::ConnectionHandle;
 use crate::connection::verbatim::VerbatimAnswer;
+use crate::gate::parameter;
 use crate::gate::query::Query;
 use crate::gate::signing::{Fields, Scope};
 use crate::gate::target::Hosts;
@@ -36,6 +38,12 @@ const CALL_BYTES_MAX: usize = 64 << 10;
 const MESSAGE_CHARS_MAX: usize = 2000;
 /// `mc` discards the body of an error in these calls before it looks for the message.
 const DISCARDING_CALLS: [&str; 3] = ["trace", "export-iam", "export-bucket-metadata"];
+/// A request with one of these has passed a proxy.
+const PROXY_HEADERS: [&str; 5] = ["via", "forwarded", "x-forwarded-for", "x-forwarded-proto", "x-real-ip"];
+/// Parameters by which the served calls name their subjects. S3 has none of them.
+const SUBJECT_PARAMETERS: [&str; 5] = ["accessKey", "bucket", "group", "name", "userOrGroup"];
+/// The beginnings of the names of those calls that are a PUT without any parameter.
+const BARE_PUTS: [&str; 4] = ["add-service-account", "update-group-members", "set-config-kv", "site-replication/"];
 /// A part of the name of a call, and the commands that do its work. The first match counts.
 const COMMANDS: [(&str, &str); 24] = [
     ("add-user", "`keepstone access-key import` or `keepstone apply`"),
@@ -73,13 +81,28 @@ impl ConsoleEntry {
 
 /// Whether a request is meant for MinIO's admin API, or for that of its KMS.
 pub(super) fn is_call(head: &request::Parts, hosts: &Hosts) -> bool {
-    if split_path(head.uri.path()).is_none() {
-        return false;
-    }
+    let Some((_, _, name)) = split_path(head.uri.path()) else { return false };
     let fields = head.headers.get(header::AUTHORIZATION).and_then(|value| Fields::parse(value.to_str().ok()?).ok());
-    let has_no_region = fields.and_then(|fields| Scope::parse(fields.credential)).is_some_and(|scope| scope.region.is_empty());
+    let scope = fields.and_then(|fields| Scope::parse(fields.credential));
+    let is_for_admin = scope.is_some_and(|scope| scope.region.is_empty() || has_form_of_call(head, name));
     // The Go library sends no S3 request at all, whichever host and region it is given.
-    is_of_go_library(head) || (has_no_region && !is_of_bucket(&head.headers, hosts))
+    is_of_go_library(head) || (is_for_admin && !is_of_bucket(&head.headers, hosts))
+}
+
+/// Whether a request that is signed for a region, as those of S3 are, is the call `name` all the same.
+fn has_form_of_call(head: &request::Parts, name: &str) -> bool {
+    let Ok(query) = Query::parse_repeating(head.uri.query(), |_| true) else { return false };
+    if MinioRoute::of(&head.method, name).is_some() && SUBJECT_PARAMETERS.iter().any(|subject| query.has(subject)) {
+        return true;
+    }
+    // minio-py sends this type with every admin call. In S3 it sends none with a GET, HEAD or DELETE.
+    let is_of_python = is_of_library(head, "minio-py")
+        && head.headers.get(header::CONTENT_TYPE).is_some_and(|given| given == "application/octet-stream")
+        && !head.headers.contains_key("x-amz-copy-source");
+    // Its upload to one of the `BARE_PUTS` cannot be told from that call. As a call the upload fails, whereas the call would seem to
+    // succeed as an upload.
+    let is_upload = head.method == Method::PUT && query.iter().next().is_none() && !BARE_PUTS.iter().any(|bare| name.starts_with(bare));
+    is_of_python && !is_upload && query.iter().all(|(given, _)| given == "policy" || parameter::is_own(given))
 }
 
 /// The API, the version and the name in `/minio/API/vVERSION/NAME`.
@@ -90,7 +113,18 @@ fn split_path(path: &str) -> Option<(&str, u32, &str)> {
 }
 
 fn is_of_go_library(head: &request::Parts) -> bool {
-    head.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).is_some_and(|agent| agent.contains("madmin-go"))
+    is_of_library(head, "madmin-go")
+}
+
+fn is_of_library(head: &request::Parts, library: &str) -> bool {
+    head.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).is_some_and(|agent| agent.contains(library))
+}
+
+/// Whether the refusal of the call `name` goes out [with a malformed trailer](with_message_as_trailer). Only `mc` itself may get that:
+/// a proxy could count it as a failure of this node.
+fn needs_trailer(head: &request::Parts, name: &str) -> bool {
+    let is_direct = head.version == Version::HTTP_11 && !PROXY_HEADERS.iter().any(|added| head.headers.contains_key(*added));
+    DISCARDING_CALLS.contains(&name) && head.method == Method::GET && is_of_go_library(head) && is_direct
 }
 
 impl Edge {
@@ -126,7 +160,7 @@ impl Edge {
             Err(fault) => fault,
         };
         let mut refusal = response(fault.status, document(&fault).into_bytes());
-        if fault.status == StatusCode::NOT_IMPLEMENTED && DISCARDING_CALLS.contains(&name) && is_of_go_library(head) {
+        if fault.status == StatusCode::NOT_IMPLEMENTED && needs_trailer(head, name) {
             refusal.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             refusal.extensions_mut().insert(with_message_as_trailer(&fault));
         }
@@ -209,7 +243,7 @@ fn document(fault: &MinioFault) -> String {
 
 /// The refusal of one of the [`DISCARDING_CALLS`]. The only text of an error that `mc` shows there is a trailer line that it cannot parse,
 /// so the message is sent as a line without a colon. The message is a fixed text for these calls. A success cannot carry it: `mc` would
-/// save the advice as an export.
+/// save the advice as an export. It shows no reason phrase and no header, and retries for long before it names the target of a redirect.
 fn with_message_as_trailer(fault: &MinioFault) -> VerbatimAnswer {
     let head = format!("HTTP/1.1 {}\r\nConnection: close\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked", fault.status);
     let body = document(fault);
@@ -236,6 +270,47 @@ mod tests {
             let request = http::Request::put(path).header("host", host).header("user-agent", agent).header("authorization", authorization);
             let (head, ()) = request.body(()).unwrap().into_parts();
             assert_eq!(is_call(&head, &hosts), expected, "{host} {path} {region} {agent}");
+        }
+    }
+
+    #[test]
+    fn a_call_that_is_signed_for_a_region_is_told_from_an_s3_request_by_its_form() {
+        let hosts = Hosts::new(&["s3.test".to_owned()]);
+        let bytes = "application/octet-stream";
+        for (method, rest, agent, content_type, expected) in [
+            ("PUT", "add-canned-policy?name=a", "curl", "", true),
+            ("PUT", "add-service-account", "minio-py", bytes, true),
+            ("PUT", "restore-config-history-kv?restoreId=1", "minio-py", bytes, true),
+            ("GET", "list-users", "minio-py", bytes, true),
+            ("GET", "idp/builtin/policy-entities?policy=a&policy=b", "minio-py", bytes, true),
+            ("POST", "service?action=restart", "minio-py", bytes, true),
+            ("PUT", "add-canned-policy", "minio-py", bytes, false),
+            ("PUT", "add-service-account?x-id=PutObject", "aws-sdk-js", bytes, false),
+            ("PUT", "add-service-account?partNumber=1&uploadId=a", "minio-py", bytes, false),
+            ("POST", "add-service-account?uploads", "minio-py", bytes, false),
+            ("GET", "list-users", "minio-py", "", false),
+            ("DELETE", "add-service-account", "minio-py", "", false),
+            ("GET", "photo?name=a", "curl", "", false),
+        ] {
+            let authorization = "AWS4-HMAC-SHA256 Credential=a/20260101/eu/s3/aws4_request, SignedHeaders=host, Signature=0";
+            let request = http::Request::builder().method(method).uri(format!("/minio/admin/v3/{rest}")).header("host", "s3.test");
+            let request = request.header("user-agent", agent).header("content-type", content_type).header("authorization", authorization);
+            let (head, ()) = request.body(()).unwrap().into_parts();
+            assert_eq!(is_call(&head, &hosts), expected, "{method} {rest} {agent}");
+        }
+    }
+
+    #[test]
+    fn only_mc_itself_gets_the_malformed_trailer() {
+        for (method, version, added, expected) in [
+            ("GET", Version::HTTP_11, "accept", true),
+            ("GET", Version::HTTP_11, "x-forwarded-for", false),
+            ("GET", Version::HTTP_10, "accept", false),
+            ("HEAD", Version::HTTP_11, "accept", false),
+        ] {
+            let request = http::Request::builder().method(method).version(version).header("user-agent", "madmin-go/3").header(added, "a");
+            let (head, ()) = request.body(()).unwrap().into_parts();
+            assert_eq!(needs_trailer(&head, "trace"), expected, "{method} {version:?} {added}");
         }
     }
 }
