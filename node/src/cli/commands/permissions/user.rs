@@ -46,6 +46,9 @@ struct UserInAccount {
     #[serde(flatten)]
     row: UserRow,
     account_name: String,
+    /// Those of its keys that are service accounts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    service_accounts: Vec<String>,
 }
 
 pub(crate) async fn run(command: UserCommand) -> Result<(), Failure> {
@@ -62,9 +65,11 @@ pub(crate) async fn run(command: UserCommand) -> Result<(), Failure> {
         UserCommand::List(flags) => {
             let operator = flags.store.connect()?;
             let (users, names) = (operator.users(now() + ANSWER_WAIT).await?, account::fetch_names(&operator).await?);
+            let directory = operator.control().directory_now(now() + ANSWER_WAIT).await?;
             let rows = users.into_iter().map(|user| {
                 let account_name = names.get(&user.rights.owner.account).cloned().unwrap_or_default();
-                UserInAccount { row: UserRow::from(user), account_name }
+                let service_accounts = Vec::from_iter(user.keys.iter().filter(|key| directory.is_service_account(key)).cloned());
+                UserInAccount { row: UserRow::from(user), account_name, service_accounts }
             });
             flags.print(&Vec::from_iter(rows));
         }
@@ -83,7 +88,9 @@ impl Listed for UserInAccount {
     const NONE: &'static str = "There are no users. `keepstone user create NAME` creates one.";
 
     fn cells(&self) -> Vec<String> {
-        let UserInAccount { row: UserRow { account, name, id, policies, keys }, account_name } = self;
+        let UserInAccount { row: UserRow { account, name, id, policies, keys }, account_name, service_accounts } = self;
+        let marked = |key: &String| if service_accounts.contains(key) { format!("{key} (service account)") } else { key.clone() };
+        let keys = Vec::from_iter(keys.iter().map(marked));
         vec![account.clone(), id.clone(), account_name.clone(), name.clone(), policies.join(", "), keys.join(" ")]
     }
 }
