@@ -4,10 +4,14 @@ use crate::from_minio::{ask, server};
 use crate::machines::eventually;
 use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
 use crate::three_zones::said;
+use control::directory::accounts::KeyOwner;
 use jepsen_like::s3::{Client, Credentials, Request, Step, raw_exchange};
 use node_admin::minio_bodies::{draw, open, seal};
+use node_operator::operator::{NewServiceAccount, Operator};
 use runtime::process::block_on;
+use runtime::time::{now, sleep};
 use serde_json::{Value, json};
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 type Pair = (&'static str, &'static str);
@@ -74,9 +78,15 @@ fn an_admin_call_stores_no_object_in_a_bucket_named_minio_and_gets_advice() {
     assert_eq!([get(), put(), get()].map(|request| ask(&up, "us-east-1", request).0), [404, 200, 200]);
     assert_eq!(ask(&up, "", Request::new("GET", "/minio/admin/v4/info")).0, 426);
 
-    let trace = Step::Send("GET /minio/admin/v3/trace HTTP/1.1\r\nHost: a\r\nUser-Agent: madmin-go/3\r\n\r\n".into());
-    let (answer, is_closed) = block_on(async { raw_exchange(up.address, &[trace], Duration::from_secs(60), 4096).await.unwrap() });
-    let answer = String::from_utf8_lossy(&answer);
+    let exchange = |names: &[&str]| {
+        let request = |name: &&str| format!("GET /minio/admin/v3/{name} HTTP/1.1\r\nHost: a\r\nUser-Agent: madmin-go/3\r\n\r\n");
+        let steps = [Step::Send(String::from_iter(names.iter().map(request)).into())];
+        let (answer, is_closed) = block_on(async { raw_exchange(up.address, &steps, Duration::from_secs(60), 4096).await.unwrap() });
+        (String::from_utf8_lossy(&answer).into_owned(), is_closed)
+    };
+    let (both, _) = exchange(&["heal", "trace"]);
+    assert!(both.contains("keepstone scrub") && both.contains("keepstone trace") && !both.contains("chunked"), "{both}");
+    let (answer, is_closed) = exchange(&["trace"]);
     let (head, trailer) = answer.split_once("\r\n0\r\n").unwrap();
     assert!(is_closed && head.starts_with("HTTP/1.1 501 ") && trailer.contains("keepstone trace") && !trailer.contains(':'), "{answer}");
 }
@@ -107,6 +117,7 @@ fn the_root_key_sets_up_a_user_whose_service_account_follows_its_rights() {
     assert_eq!(code(root("DELETE remove-canned-policy name=photos", Vec::new())), "XMinioIAMPolicyInUse");
     assert_eq!(root("GET list-users", Vec::new()), Ok(json!({ "app": { "policyName": "photos", "status": "enabled" } })));
     call(&up, APP, "PUT add-service-account", narrow()).unwrap();
+    assert!(command(&["user", "list"]).stdout.contains("app app-narrow (service account)"));
     await_status(&up, APP, "PUT", 200);
     await_status(&up, NARROW, "GET", 200);
     await_status(&up, NARROW, "PUT", 403);
@@ -118,6 +129,14 @@ fn the_root_key_sets_up_a_user_whose_service_account_follows_its_rights() {
     assert_eq!(code(call(&up, (ACCESS_KEY, "a-wrong-secret"), "GET info", Vec::new())), "SignatureDoesNotMatch");
     root("POST update-service-account accessKey=app-narrow", sealed(ROOT, json!({ "newName": "renamed" }))).unwrap();
     assert_eq!(root("GET info-service-account accessKey=app-narrow", Vec::new()).unwrap()["impliedPolicy"], false);
+
+    let declared = folder.path().join("store.toml");
+    std::fs::write(&declared, "enforce = true\n[[key]]\naccess_key = 'app-narrow'\nuser = 'app'\nsecret_key_file = 'narrow.key'").unwrap();
+    let secret_file = folder.path().join("narrow.key");
+    std::fs::write(&secret_file, "a-declared-secret").unwrap();
+    std::fs::set_permissions(&secret_file, std::fs::Permissions::from_mode(0o600)).unwrap();
+    let applied = command(&["apply", declared.to_str().unwrap()]);
+    assert!(!applied.success && format!("{applied:?}").contains("it is a service account"), "{applied:?}");
 
     // A Deny outside S3 is only in the original text.
     let denial = json!({ "Version": "2012-10-17", "Statement": [{ "Effect": "Deny", "Action": ["admin:CreateServiceAccount"] }] });
@@ -149,4 +168,56 @@ fn the_root_key_sets_up_a_user_whose_service_account_follows_its_rights() {
         if records.contains("minio:RemoveUser") { Ok(()) } else { Err(format!("the removal has no record: {records}")) }
     });
     assert!(records.contains("gave app-narrow") && [ROOT, APP, NARROW].iter().all(|pair| !records.contains(pair.1)), "{records}");
+}
+
+/// Each call here is the last step of one that has judged the name `app` before it passed to another holder.
+#[test]
+fn a_change_for_the_former_holder_of_a_name_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut settings = crate::slow_slots::settings();
+    settings.configured.map.nodes[0].address.set_port(crate::ports::reserve());
+    settings.listens = node_local::settings::ListenPolicy::Always;
+    let open_drive = |ordinal: u32| {
+        let path = folder.path().join(ordinal.to_string());
+        std::fs::create_dir(&path).unwrap();
+        Ok(runtime::disk::open_folder(&path).unwrap())
+    };
+    let drives: Vec<_> = (0..6).map(open_drive).collect();
+    node_local::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
+    block_on(async {
+        let operator = Operator::new(&settings.configured, settings.secrets.clone());
+        let node = node::Node::start(settings, drives).await.unwrap();
+        node.ready().await.unwrap();
+        crate::jobs::until_overview(&operator, node_health::overview::Overview::is_well).await;
+        let deadline = now() + Duration::from_secs(120);
+        while operator.minio_directory(deadline).await.is_err() {
+            assert!(now() < deadline, "the cluster does not reach level 11");
+            sleep(Duration::from_millis(200)).await;
+        }
+        let user = KeyOwner { user: Some(APP.0.to_owned()), ..KeyOwner::FIRST_ROOT };
+        let new = |parent: KeyOwner, access_key: &str| NewServiceAccount {
+            parent,
+            access_key: Some(access_key.to_owned()),
+            secret_key: None,
+            name: String::new(),
+            description: String::new(),
+            policy: None,
+            expiry: Default::default(),
+            enabled: true,
+            is_by_parent: false,
+        };
+        operator.add_service_account(&new(KeyOwner::FIRST_ROOT, APP.0), deadline).await.unwrap();
+        for owner in [&user, &KeyOwner::FIRST_ROOT] {
+            assert!(operator.replace_secret(APP.0, owner, APP.1, deadline).await.is_err(), "{owner:?}");
+        }
+        operator.remove_identity(APP.0, deadline).await.unwrap();
+
+        operator.put_minio_user(APP.0, "of-the-new-holder", true, deadline).await.unwrap();
+        let own = new(user.clone(), NARROW.0);
+        assert!(operator.add_service_account_for(&own, Some(APP.1), deadline).await.is_err());
+        assert!(operator.replace_secret(APP.0, &KeyOwner::FIRST_ROOT, APP.1, deadline).await.is_err());
+        assert!(operator.replace_secret(APP.0, &user, APP.1, deadline).await.unwrap());
+        operator.add_service_account_for(&own, Some(APP.1), deadline).await.unwrap();
+        node.shut_down().await;
+    });
 }

@@ -82,7 +82,9 @@ impl AdmittedCall<'_> {
             enabled: change.enabled.unwrap_or(true),
             is_by_parent: !self.call.is_root_key,
         };
-        let (access_key, secret_key) = self.state.operator.add_service_account(&new, deadline()).await.map_err(of_error)?;
+        let parent_secret = new.is_by_parent.then_some(self.call.secret_key.as_str());
+        let (access_key, secret_key) =
+            self.state.operator.add_service_account_for(&new, parent_secret, deadline()).await.map_err(of_error)?;
         // After a leak, the keys that were made with the leaked one must be found.
         if let Some(audited) = audited {
             audited.change = format!("{:.8000} gave {access_key}", audited.change);

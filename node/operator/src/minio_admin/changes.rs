@@ -56,7 +56,8 @@ impl Operator {
         if !enabled {
             self.set_user_enabled(AccountId::FIRST, name, false, deadline).await?;
         }
-        self.replace_secret(name, secret_key, deadline).await?;
+        let owner = KeyOwner { account: AccountId::FIRST, user: Some(name.to_owned()) };
+        self.replace_secret(name, &owner, secret_key, deadline).await?;
         if enabled {
             self.set_user_enabled(AccountId::FIRST, name, true, deadline).await?;
         }

@@ -74,16 +74,19 @@ impl Operator {
         Ok(true)
     }
 
-    /// Gives a key this secret key, and ends its sessions. Its owner, status and service accounts stay.
-    /// Returns false, and changes nothing, if it has that secret key already.
+    /// Gives a key of `owner` this secret key, and ends its sessions. Its status and service accounts stay. Returns false, and changes
+    /// nothing, if it has that secret key already. Refused if the key is another's, or a service account.
     #[runtime::boxed]
-    pub async fn replace_secret(&self, access_key: &str, secret_key: &str, deadline: Instant) -> Result<bool, Error> {
+    pub async fn replace_secret(&self, access_key: &str, owner: &KeyOwner, secret_key: &str, deadline: Instant) -> Result<bool, Error> {
         let secret = self.encrypt_secret(access_key, secret_key, deadline).await?;
         let directory = self.control.directory_now(deadline).await?;
         if self.is_imported(&directory, access_key, secret_key) {
+            check_owner(&directory, access_key, owner)?;
             return Ok(false);
         }
-        self.control.update_key(access_key, Some(&secret), None, deadline, |_, _| Ok(())).await?;
+        // The name may pass to another key at any time, and the secret would then open that one's rights.
+        let check = |directory: &control::Directory, _: &mut control::Edit| check_owner(directory, access_key, owner);
+        self.control.update_key(access_key, Some(&secret), None, deadline, check).await?;
         Ok(true)
     }
 
@@ -93,4 +96,11 @@ impl Operator {
         self.check_store_secret(deadline).await?;
         Ok(imported_keys::encrypt(&self.secret_keys, access_key, secret_key))
     }
+}
+
+fn check_owner(directory: &control::Directory, access_key: &str, owner: &KeyOwner) -> Result<(), control::Error> {
+    if directory.get::<KeyOwner>(access_key).as_deref() != Some(owner) || directory.is_service_account(access_key) {
+        return Err(control::Error::Refused(format!("the access key {access_key} has another owner, or is a service account")));
+    }
+    Ok(())
 }

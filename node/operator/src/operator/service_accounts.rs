@@ -64,6 +64,17 @@ impl Operator {
     /// Refused if the access key is taken.
     #[runtime::boxed]
     pub async fn add_service_account(&self, new: &NewServiceAccount, deadline: Instant) -> Result<(String, String), Error> {
+        self.add_service_account_for(new, None, deadline).await
+    }
+
+    /// The same for a parent that has proved itself with `parent_secret`. It counts as missing unless it still has that secret key.
+    #[runtime::boxed]
+    pub async fn add_service_account_for(
+        &self,
+        new: &NewServiceAccount,
+        parent_secret: Option<&str>,
+        deadline: Instant,
+    ) -> Result<(String, String), Error> {
         let access_key = new.access_key.clone().unwrap_or_else(|| secret_keys::access_key(random()));
         let secret_key = new.secret_key.clone().unwrap_or_else(|| secret_keys::letters(&random::<{ secret_keys::SECRET_BYTES }>()));
         imported_keys::check(&access_key, &secret_key).map_err(|rule| Error::Invalid(rule.to_owned()))?;
@@ -79,9 +90,17 @@ impl Operator {
         let details = KeyDetails { description, expiry: new.expiry, terms: Some(terms) };
         // The name stays out of the label: some labels mark the store's own keys, and a label cannot change.
         let key = ImportedKey { access_key, label: String::new(), enabled: new.enabled, secret, holder, details };
-        match self.control.import_key_if(&key, deadline, |directory| new.check(directory, &key.access_key)).await {
+        let parent = new.parent.user.as_deref().unwrap_or_default();
+        let check = |directory: &Directory| -> Result<(), control::Error> {
+            // The name may have passed to another person since the request was signed.
+            if parent_secret.is_some_and(|signed_with| !self.is_imported(directory, parent, signed_with)) {
+                return Err(control::Error::NoSuchIdentity);
+            }
+            new.check(directory, &key.access_key)
+        };
+        match self.control.import_key_if(&key, deadline, check).await {
             Ok(()) => Ok((key.access_key, secret_key)),
-            Err(control::Error::NoSuchIdentity) => Err(no_user(new.parent.user.as_deref().unwrap_or_default())),
+            Err(control::Error::NoSuchIdentity) => Err(no_user(parent)),
             Err(error) => Err(error.into()),
         }
     }

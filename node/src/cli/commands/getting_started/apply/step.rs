@@ -6,6 +6,7 @@ use super::document::{element, leaves};
 use super::events::{self, DeclaredEventRule, DeclaredWebhook};
 use crate::cli::endpoint::served;
 use crate::cli::{ANSWER_WAIT, Failure};
+use control::directory::accounts::KeyOwner;
 use control::settings::{SettingKey, SettingValue};
 use control::{Directory, Edit, KeyChange};
 use node_operator::operator::{AccountChange, ExistingKeys, Operator, QuotaTarget, RequestedOwner, SettingsGateway};
@@ -101,7 +102,10 @@ impl Step<'_> {
                     |_: &Directory, _: &mut Edit| Ok::<_, String>(((), Some(KeyChange::Remove { access_key: key.access_key.clone() })));
                 operator.control().edit_account(id(key.account.as_deref()).await?, now() + ANSWER_WAIT, remove).await??;
             }
-            Step::ReplaceSecret(key) => _ = operator.replace_secret(&key.access_key, &key.secret_key, now() + ANSWER_WAIT).await?,
+            Step::ReplaceSecret(key) => {
+                let owner = KeyOwner { account: id(key.account.as_deref()).await?, user: key.user.clone() };
+                operator.replace_secret(&key.access_key, &owner, &key.secret_key, now() + ANSWER_WAIT).await?;
+            }
             Step::DescribeKey(key, text) => operator.describe_identity(&key.access_key, text, now() + ANSWER_WAIT).await?,
             Step::DisableKey(access_key) => _ = operator.set_identity_enabled(access_key, false, now() + ANSWER_WAIT).await?,
             Step::PutWebhook(declared) => {

@@ -26,6 +26,8 @@ impl<'a> Plan<'a> {
         if let Some(identity) = self.identities.get(name).cloned() {
             let present = self.directory.get::<KeyOwner>(name);
             require(present.is_some_and(|present| Owner::Present(present.account) == owner && present.user == key.user), DIFFERS)?;
+            // Its user could remove it, and its own policy is not the declared one.
+            require(!self.directory.is_service_account(name), "it is a service account: declare another access key")?;
             return self.compare_key(key, &identity);
         }
         let was_removed = declared_keys::is_noted(&self.directory, name);
