@@ -13,6 +13,7 @@ import shutil
 import signal
 import socket
 import ssl
+import subprocess
 import threading
 import time
 import tomllib
@@ -82,7 +83,8 @@ def free_port() -> int:
 
 
 def proc_number(pid: int, file: str, name: str) -> int:
-    return int(re.findall(rf"^{name}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text(), re.MULTILINE)[0])
+    """A process that is being replaced has no line about its memory, and then this is 0."""
+    return sum(map(int, re.findall(rf"^{name}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text(), re.MULTILINE)))
 
 
 class Contender:
@@ -106,6 +108,7 @@ class Contender:
         self.events: list[str] = []
         if "events" in traits:
             self.listen_for_events()
+        self.processes: list[subprocess.Popen[bytes]] = []
         self.pids: list[int] = []
         self.turns: list[Figures] = []
         self.made: dict[object, Any] = {}
@@ -145,7 +148,7 @@ class Contender:
         self.s3, self.resident_peak = self.client("s3", *self.keys), 0
 
         def serves() -> object:
-            if any("State:\tZ" in Path(f"/proc/{pid}/status").read_text() for pid in self.pids):
+            if any(process.poll() is not None for process in self.processes):
                 raise TrialError("the store has ended at its start")
             # The kernel forgets the peak when the program replaces itself after a conversion.
             self.resident_peak = max(self.resident_peak, sum(proc_number(pid, "status", "VmHWM") for pid in self.pids) * KIB)

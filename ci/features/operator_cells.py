@@ -94,7 +94,7 @@ def export(store: Contender, amount: int, size: int = 0) -> None:
             # An export is durable when it ends.
             run("sync", "--file-system", out)
         else:
-            run(store.program, "export", other.data, "--to", out)
+            run(store.program, "export", *other.data.glob("drive-*"), "--to", out)
     [top] = out.glob(f"**/{bucket}")
     for key in names(count):
         expect((top / key).read_bytes(), body(key, size))
@@ -108,12 +108,16 @@ def import_bucket(store: Contender, amount: int, size: int = 0) -> None:
     bucket = source.filled(count, size)
     with store.another() as target:
         target.start()
+        line = ["import", f"{source.url}/{bucket}", "--credentials-file", keys_file(source)]
+        if not store.is_minio:
+            # It returns once the new store is ready for an import.
+            target.command(*line, "--dry-run")
         with store.timed(target):
             if store.is_minio:
                 target.s3.create_bucket(Bucket=bucket)
                 target.mc("mirror", f"source/{bucket}", f"m/{bucket}", source=source)
             else:
-                target.command("import", f"{source.url}/{bucket}", "--credentials-file", keys_file(source))
+                target.command(*line)
         each(lambda key: target.check(bucket, key, size), names(count))
 
 
