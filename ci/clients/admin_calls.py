@@ -12,7 +12,7 @@ from typing import Any
 
 import urllib3
 from minio import MinioAdmin
-from minio.credentials import StaticProvider
+from minio.credentials.providers import StaticProvider
 from minio.error import MinioAdminException
 from minio_pair import ACCESS_KEY, Answer, Store
 

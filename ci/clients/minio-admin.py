@@ -23,7 +23,7 @@ from pathlib import Path
 from admin_calls import ACCOUNTS, SECRETS, STRICTER, USERS, Call, Json, Refusal, ask, draw_history
 from drawn_policies import RESOURCES, draw_statement
 from minio import MinioAdmin
-from minio.credentials import StaticProvider
+from minio.credentials.providers import StaticProvider
 from minio.crypto import encrypt
 from minio_pair import ACCESS_KEY, MANUAL, SECRET_KEY, Answer, Store, serving
 from permission_probes import PLAIN, Prober, send
