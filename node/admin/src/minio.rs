@@ -34,6 +34,9 @@ const TURN_WAIT: Duration = Duration::from_secs(30);
 /// The parameters and fields that an audit record shows.
 const AUDITED: &str = "accessKey bucket expiration group isGroup isRemove members name newExpiration newName newPolicy newStatus policies \
     policy policyName quota size Statement status targetUser user userOrGroup";
+/// The fields of all bodies but a policy's.
+const FIELDS: &str = "accessKey description expiration group groupStatus isRemove members name newDescription newExpiration newName \
+    newPolicy newSecretKey newStatus policies policy quota quotatype rate requests secretKey size status targetUser user";
 
 /// A call that its signer may make.
 struct AdmittedCall<'a> {
@@ -184,7 +187,7 @@ impl AdmittedCall<'_> {
 
     fn json<T: DeserializeOwned>(&self) -> Result<T, MinioFault> {
         // The parser's own message may quote a value, which may be a secret.
-        serde_json::from_slice(self.body).map_err(|error| invalid(format!("the JSON of the call is wrong at column {}", error.column())))
+        serde_json::from_value(Value::Object(fields_of(self.body)?)).map_err(|_| invalid("a field of the call's JSON has the wrong type"))
     }
 
     async fn directory(&self) -> Result<Arc<Directory>, MinioFault> {
@@ -230,9 +233,24 @@ fn has_encrypted_answer(route: MinioRoute) -> bool {
         || matches!(route, AddServiceAccount | ListServiceAccounts | GetServiceAccount | ListAccessKeys | GetAccessKey)
 }
 
+/// The fields of a JSON object, spelled as in [`FIELDS`]. MinIO ignores the case of their names. If a `Policy` or a `TargetUser` were
+/// passed over here, a service account would get all the rights of the root.
+fn fields_of(body: &[u8]) -> Result<Map<String, Value>, MinioFault> {
+    let given: Map<String, Value> =
+        serde_json::from_slice(body).map_err(|error| invalid(format!("the JSON of the call is wrong at column {}", error.column())))?;
+    let mut fields = Map::new();
+    for (name, value) in given {
+        let known = FIELDS.split(' ').find(|known| known.eq_ignore_ascii_case(&name));
+        if fields.insert(known.map_or(name, str::to_owned), value).is_some() {
+            return Err(invalid("the JSON of the call has a field in two spellings"));
+        }
+    }
+    Ok(fields)
+}
+
 /// The call for its audit record, with the plain `body`.
 fn describe(call: &MinioCall, body: &[u8]) -> String {
-    let mut fields: Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
+    let mut fields = fields_of(body).unwrap_or_default();
     let has_new_secret = fields.get("newSecretKey").is_some_and(|secret| secret != "");
     fields.extend(call.query.iter().map(|(name, value)| (name.to_owned(), Value::from(value))));
     fields.retain(|name, _| AUDITED.split(' ').any(|audited| audited == name));

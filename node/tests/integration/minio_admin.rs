@@ -130,6 +130,12 @@ fn the_root_key_sets_up_a_user_whose_service_account_follows_its_rights() {
     root("POST update-service-account accessKey=app-narrow", sealed(ROOT, json!({ "newName": "renamed" }))).unwrap();
     assert_eq!(root("GET info-service-account accessKey=app-narrow", Vec::new()).unwrap()["impliedPolicy"], false);
 
+    // MinIO reads the names of fields in any case.
+    let capitals = json!({ "AccessKey": "app-other", "TargetUser": "app", "Policy": allowing(&["s3:GetObject"], "*") });
+    root("PUT add-service-account", sealed(ROOT, capitals)).unwrap();
+    let other = root("GET info-service-account accessKey=app-other", Vec::new()).unwrap();
+    assert!(other["parentUser"] == "app" && other["impliedPolicy"] == false, "{other}");
+
     let declared = folder.path().join("store.toml");
     std::fs::write(&declared, "enforce = true\n[[key]]\naccess_key = 'app-narrow'\nuser = 'app'\nsecret_key_file = 'narrow.key'").unwrap();
     let secret_file = folder.path().join("narrow.key");
