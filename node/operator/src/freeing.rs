@@ -120,7 +120,7 @@ impl Freeing {
         let state = ConversionState::fetch(operator).await.map_err(|error| error.to_string())?;
         let state = state.filter(|state| state.is_finished).ok_or("the store's metadata knows of no finished conversion")?;
         let silent: VolumeObserver = Arc::new(|_: VolumeEvent<'_>| ());
-        let digest = VolumeSource { volume: remover.volume().clone(), root_user: None }.survey(&silent).await.digest;
+        let digest = VolumeSource { volume: remover.volume().clone(), root_user: None, root_password: None }.survey(&silent).await.digest;
         let mut change = LossList::default();
         if digest != state.digest {
             // A start names the same line, so one accepted digest serves both.

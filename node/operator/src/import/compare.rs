@@ -13,6 +13,7 @@ use bytes::{Buf, Bytes};
 use futures::TryFutureExt;
 use http::HeaderMap;
 use protocol::RankedId;
+use protocol::limits::PUT_BYTES_MAX;
 use remote::Entry;
 use remote::replica::ReplicaHeader;
 use runtime::time::wall_ms;
@@ -55,8 +56,12 @@ pub(super) async fn compare_from<S>(
         {
             pass.log.leave_out(Some(entry), "its annotations, which this store lacks: save them as objects");
         }
-        for index in (0..entry.size.div_ceil(RANGE_BYTES)).filter(|_| pass.options.verify) {
-            retry(|| compare_bytes(pass, reader, entry, &id, index * RANGE_BYTES)).await?;
+        // A compressed part on MinIO's drives is decoded from its start for each range. With ranges of a part's size, that is twice at most.
+        let range_bytes = if matches!(reader, VersionReader::Volume(_)) { PUT_BYTES_MAX } else { RANGE_BYTES };
+        for index in (0..entry.size.div_ceil(range_bytes)).filter(|_| pass.options.verify) {
+            let start = index * range_bytes;
+            let end = entry.size.min(start + range_bytes);
+            retry(|| compare_bytes(pass, reader, entry, &id, start, end)).await?;
         }
     }
     pass.log.state().report.compared += 1;
@@ -105,11 +110,11 @@ async fn head<S>(pass: &BucketPass<S>, entry: &Entry, id: &str) -> Attempt<Heade
     Ok(retry(|| pass.destination.head_object(&entry.key, Some(id)).map_err(Here)).await?.headers)
 }
 
-async fn compare_bytes<S>(pass: &BucketPass<S>, reader: VersionReader<'_>, entry: &Entry, id: &str, start: u64) -> Attempt<()> {
-    let (end, mut range) = (entry.size.min(start + RANGE_BYTES), HeaderMap::new());
+async fn compare_bytes<S>(pass: &BucketPass<S>, reader: VersionReader<'_>, entry: &Entry, id: &str, start: u64, end: u64) -> Attempt<()> {
+    let mut range = HeaderMap::new();
     attributes::set(&mut range, "range", &format!("bytes={start}-{}", end - 1));
     let _admitted = pass.admit(end - start).await;
-    let mut source = reader.get(entry, (entry.size > RANGE_BYTES).then_some(start..end)).await?;
+    let mut source = reader.get(entry, (end - start < entry.size).then_some(start..end)).await?;
     let mut copy = pass.destination.get_object(&entry.key, Some(id), range).await.map_err(Here)?;
     let (mut theirs, mut ours) = (Some(Bytes::new()), Some(Bytes::new()));
     loop {

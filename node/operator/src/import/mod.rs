@@ -35,8 +35,8 @@ mod walk;
 
 pub use folder::FolderImport;
 pub use gap::{AcceptedGaps, ImportGap};
+pub(crate) use minio::{BUILT_IN, StorablePolicy, built_in, denies_administration};
 pub use minio::{IamExport, IamOutcome, translate_key_policy};
-pub(crate) use minio::{StorablePolicy, denies_administration};
 pub use report::{BucketReport, FindingKind, ImportEvent, ImportFinding, Observer};
 
 use crate::operator::{Error, Operator};

@@ -1,8 +1,9 @@
 //! Changes MinIO's users, groups and policies.
 
 use super::MinioError;
-use super::view::{MinioView, built_in};
+use super::view::MinioView;
 use crate::import::StorablePolicy;
+use crate::import::built_in;
 use crate::operator::{Error, ExistingKeys, Operator, RequestedOwner};
 use access::AccountId;
 use control::directory::accounts::{KeyOwner, StoredPolicy};

@@ -173,7 +173,7 @@ impl MinioTrial {
                 }
             }
         });
-        let source = VolumeSource { volume: self.drives.volume()?, root_user: Some("rootkey".to_owned()) };
+        let source = VolumeSource { volume: self.drives.volume()?, root_user: Some("rootkey".to_owned()), root_password: None };
         let survey = source.survey(&observer).await;
         let conversion = Conversion { source, node: NodeId(1), root_access_key: None, accepted, ignore_etags: false, observer };
         conversion.run(&self.store.cluster.operator(), &survey).await.map(drop).map_err(|error| error.to_string())

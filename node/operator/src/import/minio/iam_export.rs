@@ -9,6 +9,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) const NAME_RULE: &str = "a name has 1 to 64 letters, digits and characters of +=,.@_- here: rename it at MinIO";
+
 /// MinIO's users, groups, service accounts and policies. It has no `Debug`, because it holds secret keys.
 pub struct IamExport {
     pub(super) policies: BTreeMap<String, Value>,
@@ -114,7 +116,10 @@ impl ServiceAccount {
     /// Milliseconds since 1970. MinIO writes the start of that year, or of year 1, for never.
     pub(super) fn expiry_ms(&self) -> Result<Option<u64>, &'static str> {
         let at_ms = self.expiration.as_deref().map_or(Some(0), remote::parse_time).ok_or("its expiry cannot be read")?;
-        Ok((at_ms > 0).then_some(at_ms))
+        // The token may end sooner. There only 0 means never.
+        let claimed_s = self.claims.get("exp").map_or(Some(0), Value::as_i64).ok_or("the expiry of its token cannot be read")?;
+        let claimed_ms = u64::try_from(claimed_s).map_or(1, |seconds| seconds.saturating_mul(1000));
+        Ok([at_ms, claimed_ms].into_iter().filter(|at_ms| *at_ms > 0).min())
     }
 }
 

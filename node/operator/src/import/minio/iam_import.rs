@@ -4,7 +4,7 @@
 //! - A key works only once all its policies and its expiry are stored. The holders of what is left out are left out too: it may deny.
 //! - Nothing that exists is changed, so the import can be repeated. What differs from the export is named.
 
-use super::iam_export::{IamExport, MinioUser, ServiceAccount, is_enabled};
+use super::iam_export::{IamExport, MinioUser, NAME_RULE, ServiceAccount, is_enabled};
 use super::key_policy;
 use super::policy::TranslatedPolicy;
 use super::rule::{AccessRule, allow_nothing, allow_nothing_together, identity_policies};
@@ -272,7 +272,7 @@ impl IamImport<'_> {
     /// Creates a user or group in one edit, or finds it with exactly these rights.
     async fn create_holder(&self, kind: EntityKind, name: &str, attachments: &BTreeSet<String>) -> Result<(), Error> {
         if !access::is_valid_name(name) {
-            return Err(invalid("a name has 1 to 64 letters, digits and characters of +=,.@_- here: rename it at MinIO"));
+            return Err(invalid(NAME_RULE));
         }
         let holder = Entity::new(self.account, kind, name);
         let attachments = Vec::from_iter(attachments.clone());

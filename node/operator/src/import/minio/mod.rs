@@ -3,6 +3,7 @@
 //! Always holds: a translation allows no more, and deletes no sooner, than its original did at MinIO. What it loses is named.
 
 mod actions;
+mod built_in_policies;
 mod conditions;
 mod glob;
 mod iam_export;
@@ -16,6 +17,7 @@ mod rule;
 mod stored_policy;
 mod zip;
 
+pub(crate) use built_in_policies::{BUILT_IN, built_in};
 pub use iam_export::IamExport;
 pub use iam_import::IamOutcome;
 pub use key_policy::translate_key_policy;

@@ -13,6 +13,8 @@ pub struct VolumeSource {
     pub volume: Volume,
     /// The name of MinIO's root user, which the drives do not hold. Its service accounts need it.
     pub root_user: Option<String>,
+    /// Its password, with which the token of a service account may be signed.
+    pub root_password: Option<String>,
 }
 
 impl VolumeSource {

@@ -23,11 +23,11 @@ pub(super) struct VolumeUsers {
 
 impl VolumeUsers {
     pub(super) async fn read(source: &VolumeSource) -> VolumeUsers {
-        let volume = source.volume.clone();
-        compute(move || VolumeUsers::read_files(&volume)).await
+        let source = source.clone();
+        compute(move || VolumeUsers::read_files(&source.volume, source.root_password.as_deref())).await
     }
 
-    fn read_files(volume: &Volume) -> VolumeUsers {
+    fn read_files(volume: &Volume, root_password: Option<&str>) -> VolumeUsers {
         let mut export = IamExport::built_in();
         let mut digest = VolumeDigest::default();
         let mut findings = Vec::new();
@@ -57,19 +57,23 @@ impl VolumeUsers {
                 digest.add(&file.name);
                 digest.add(&*file.json);
             }
-            if export.add_file(&file).is_none() {
+            if let Err(why) = export.add_file(&file, root_password) {
                 is_in_doubt |= may_deny;
-                findings.push(VolumeFinding::new(Severity::Loss, format!("the file for the {what} {:?} has an unknown form", file.name)));
+                findings.push(VolumeFinding::new(Severity::Loss, format!("the {what} {:?}: {why}", file.name)));
             }
         }
         if is_in_doubt {
             findings.push(VolumeFinding::new(Severity::Loss, "all users, because a file that cannot be read may deny them something"));
+        } else {
+            // The import would refuse these only after all objects are copied.
+            let loss = |(name, why): (String, &str)| VolumeFinding::new(Severity::Loss, format!("the access key {name:?}: {why}"));
+            findings.extend(export.unfit_keys().into_iter().map(loss));
         }
         VolumeUsers { export: (!is_in_doubt).then_some(export), digest, findings }
     }
 
     /// Creates them in `account`. `surveyed` is their digest at the survey, which has named the files that cannot be read.
-    /// Returns a loss for each key that does not exist afterwards, and warnings that say why, or which rights are narrowed.
+    /// Returns a loss for each further key that does not exist afterwards, and warnings that say why, or which rights are narrowed.
     pub(super) async fn import(
         source: &VolumeSource,
         surveyed: VolumeDigest,
@@ -86,6 +90,8 @@ impl VolumeUsers {
         let observer = |outcome: IamOutcome| outcomes.lock().expect("a push does not panic").push(outcome);
         export.import(operator, account, source.root_user.as_deref(), root_access_key, &observer).await?;
         let mut missing = export.access_keys();
+        // The survey has named these.
+        export.unfit_keys().keys().for_each(|name| _ = missing.remove(name));
         let mut findings = Vec::new();
         for outcome in outcomes.into_inner().expect("a push does not panic") {
             if let Some(access_key) = &outcome.access_key {

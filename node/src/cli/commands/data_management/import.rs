@@ -99,6 +99,7 @@ async fn import_drives(flags: Flags) -> Result<(), Failure> {
     let paths = [PathBuf::from(&flags.url)].into_iter().chain(flags.drives);
     let folders = Vec::from_iter(paths.map(|path| Arc::new(RealFolder::new(&path)) as Arc<dyn DriveFolder>));
     let master_key = minio_variables::master_key()?;
+    let root_password = minio_variables::all()?.get("MINIO_ROOT_PASSWORD").cloned();
     let opened = runtime::task::compute(move || Volume::open(folders, master_key)).await;
     let volume = opened.map_err(|finding| format!("cannot import {finding}"))?;
     // Before the survey, which may take long.
@@ -111,7 +112,7 @@ async fn import_drives(flags: Flags) -> Result<(), Failure> {
     };
     let (printer, observer) = ImportPrinter::begin(flags.json, options.dry_run);
     let import = VolumeImport {
-        source: VolumeSource { volume, root_user: flags.minio_root },
+        source: VolumeSource { volume, root_user: flags.minio_root, root_password },
         buckets: flags.bucket.into_iter().collect(),
         account: flags.account,
         with_users: flags.users,

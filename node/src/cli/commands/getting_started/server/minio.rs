@@ -224,6 +224,8 @@ impl MinioFlags {
 }
 
 fn source(volume: Volume, store: &Store) -> VolumeSource {
-    let root_user = store.flags.keys.known.as_ref().map_or(WELL_KNOWN_KEY, |(keys, _)| keys.access_key.as_str());
-    VolumeSource { volume, root_user: Some(root_user.to_owned()) }
+    let known = store.flags.keys.known.as_ref();
+    let root_user = known.map_or(WELL_KNOWN_KEY, |(keys, _)| keys.access_key.as_str());
+    let root_password = known.map_or(WELL_KNOWN_KEY, |(keys, _)| keys.secret_key.as_str());
+    VolumeSource { volume, root_user: Some(root_user.to_owned()), root_password: Some(root_password.to_owned()) }
 }
