@@ -9,6 +9,7 @@ mod minio;
 mod namesakes;
 mod owners;
 mod policies;
+mod private;
 mod replicas;
 mod replication;
 mod sessions;
