@@ -5,6 +5,7 @@ use crate::cli::flags::duration;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::output::json;
 use crate::cli::startup::certificate::CertificateFiles;
+use crate::cli::startup::data_folder;
 use crate::cli::startup::node_folders::NodeFolders;
 use crate::cli::startup::setup::{self, CLUSTER_FILE, CREDENTIALS, MoreLines, SetupFlags};
 use crate::cli::{Failure, files};
@@ -123,6 +124,13 @@ impl Invite {
             };
             (Some(token.encode()), token.addresses)
         };
+        let identity = store.config.is_none().then(|| data_folder::identity_of(&data_folder::find(&store.data)));
+        if adopt.is_none() && matches!(&identity, Some(Ok(Some(found))) if found.is_sealed()) {
+            errln!(
+                "The store secret is sealed under MinIO's master key only on this machine. One that joins keeps it unsealed beside its \
+                 node file: put that on another disk than its drives, or on an encrypted one."
+            );
+        }
         match token {
             token if is_json => outln!("{}", json(&InvitationAnswer { token, zone, uses, minutes, addresses })),
             None => outln!("no invitation was made; one would lead to {}", addresses.join(", ")),
