@@ -369,11 +369,11 @@ pub(super) static CHECKS: &[Check] = &[
             "no conversion of MinIO's drives is under way, and MinIO has not run on them since this start",
             "wait for the conversion, or stop MinIO and restart the store",
         )
-        .see("from-minio.md"),
+        .see("switch-from-minio.md"),
     Check::new("minio-files-freed", Notice, Whole(Overview::minio_files))
         .needs(&[Nodes])
         .says("no files of a converted MinIO hold space", "once you no longer need the way back, start with `--minio-files delete`")
-        .see("from-minio.md"),
+        .see("switch-from-minio.md"),
     Check::new("requests-succeed", Problem, Whole(Overview::failing_requests))
         .needs(&[Nodes])
         .counts("such failure")

@@ -44,7 +44,7 @@ pub(crate) fn find(folder: &Path) -> Option<PathBuf> {
 pub(crate) fn advice(drive: &Path) -> String {
     format!(
         "{} holds MinIO's data, which was not changed. To serve it, give `keepstone server` exactly the folders that MinIO had. To copy \
-         it into another store, see `keepstone import`. docs/operating/from-minio.md has the details",
+         it into another store, see `keepstone import`. docs/operating/switch-from-minio.md has the details",
         std::path::absolute(drive.join(".")).unwrap_or_else(|_| drive.to_owned()).display()
     )
 }

@@ -102,7 +102,7 @@ impl MinioFolders {
         let refuse = |why: String| {
             format!(
                 "not started, because MinIO's drives cannot be converted: {why}. MinIO's files were not changed. `keepstone import` can \
-                 also copy from a MinIO that runs: see docs/operating/from-minio.md"
+                 also copy from a MinIO that runs: see docs/operating/move-from-minio.md"
             )
         };
         if self.folders.len() < self.named_count {
