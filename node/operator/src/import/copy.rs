@@ -144,7 +144,9 @@ impl<S> VersionCopy<'_, S> {
         let upload = retry(|| pass.destination.create_upload(&entry.key, first.clone()).map_err(Here)).await?;
         pass.log.state().uploads.insert(upload.id.clone(), entry.key.clone());
         let result = async {
-            let ranges = borders.clone().unwrap_or_else(|| even_borders(entry.size));
+            // A compressed object on MinIO's drives is decoded from its start for each part, so it gets as few as can be.
+            let part_bytes = if matches!(self.source, VersionReader::Volume(_)) { PUT_BYTES_MAX } else { PART_BYTES };
+            let ranges = borders.clone().unwrap_or_else(|| even_borders(entry.size, part_bytes));
             let sending = stream::iter(ranges.into_iter().zip(1..)).map(|(range, number)| self.send_part(&upload.id, number, range));
             let mut parts: Vec<Part> = sending.buffer_unordered(pass.options.parallel.get().into()).try_collect().await?;
             parts.sort_by_key(|part| part.number);
@@ -191,7 +193,7 @@ impl<S> VersionCopy<'_, S> {
         let bucket = match self.source {
             VersionReader::Store(bucket) => bucket,
             // Its checksum is then one of the whole file, which holds for any borders.
-            VersionReader::Export(file) if file.parts.is_empty() => return Ok(Some(even_borders(self.entry.size))),
+            VersionReader::Export(file) if file.parts.is_empty() => return Ok(Some(even_borders(self.entry.size, PART_BYTES))),
             VersionReader::Export(file) => return Ok(Some(file.parts.clone())),
             VersionReader::Volume(file) => {
                 let sizes = Vec::from_iter(file.part_bytes().into_iter().map(Some));
@@ -263,8 +265,8 @@ fn borders(sizes: &[Option<u64>], total: u64) -> Option<Vec<Range<u64>>> {
     (total.checked_sub(start)? <= PUT_BYTES_MAX).then_some(ranges)
 }
 
-fn even_borders(total: u64) -> Vec<Range<u64>> {
-    let size = total.div_ceil(PART_NUMBER_MAX.into()).max(PART_BYTES);
+fn even_borders(total: u64, part_bytes: u64) -> Vec<Range<u64>> {
+    let size = total.div_ceil(PART_NUMBER_MAX.into()).max(part_bytes);
     (0..total.div_ceil(size).max(1)).map(|index| index * size..total.min((index + 1).saturating_mul(size))).collect()
 }
 
@@ -281,7 +283,8 @@ mod tests {
         fn whatever_the_source_says_the_parts_cover_the_object_and_are_valid_here(sizes: Vec<u32>, total: u64, shift: u8) -> bool {
             let total = (total % protocol::limits::OBJECT_BYTES_MAX) >> (shift % 24);
             let sizes: Vec<Option<u64>> = sizes.iter().take(2).map(|size| Some(u64::from(*size))).collect();
-            let parts = borders(&sizes, total).unwrap_or_else(|| even_borders(total));
+            let part_bytes = if shift < 128 { PART_BYTES } else { PUT_BYTES_MAX };
+            let parts = borders(&sizes, total).unwrap_or_else(|| even_borders(total, part_bytes));
             (parts[0].start, parts[parts.len() - 1].end) == (0, total)
                 && parts.len() <= PART_NUMBER_MAX.into()
                 && parts.iter().all(|part| part.end - part.start <= PUT_BYTES_MAX)
