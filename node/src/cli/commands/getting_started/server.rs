@@ -163,7 +163,7 @@ pub(crate) async fn run(mut server: Server) -> Result<(), Failure> {
         drop(early_stop);
         announce(&url);
         if let Some(converted) = converted {
-            return Box::pin(converted.watch(&data, report_minio)).await;
+            Box::pin(converted.watch(&data, report_minio)).await;
         }
         if is_new {
             folders::create_late_buckets(&data, empty_folders).await;
