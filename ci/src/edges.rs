@@ -241,6 +241,7 @@ const TABLE: [(&str, &[&str]); 34] = [
         &[
             "sim",
             "crate-drills",
+            "node-admin",
             "node-operator",
             "node-server",
             "node-recovery",

@@ -36,6 +36,11 @@ impl Node {
         self.0.ready.borrow().iter().flatten().for_each(|served| served.health.open_privately());
     }
 
+    /// Where the console's logins enter the gateway, once that serves. The simulator uses it in place of an admin port.
+    pub fn console(&self) -> Option<Arc<gateway::admin::ConsoleEntry>> {
+        self.0.ready.borrow().iter().flatten().find_map(|served| served.console.upgrade())
+    }
+
     /// Waits until S3 is served, and returns its address. The metrics address is known by then too.
     pub async fn ready(&self) -> Result<SocketAddr, Error> {
         self.0.ready().await

@@ -66,6 +66,7 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::Settings => check("settings-never-go-back", cluster::settings::run(seed, random).await),
         Drill::Transit => check("keys-stay-outside", cluster::transit::run(seed, random).await),
         Drill::MinioFiles => check("minio-files-lose-nothing", cluster::minio_files::run(seed, random).await),
+        Drill::MinioAdmin => check("keys-keep-to-their-rights", cluster::minio_admin::run(seed, random).await),
         Drill::Caches => check("cached-was-true-lately", placement::caches::run(seed, random).await),
         Drill::Host => check("host-as-promised", consensus::host::run(seed, random).await),
         Drill::Gateway => check("gateway-as-promised", gateway::run(seed, random).await),

@@ -120,6 +120,8 @@ pub enum Drill {
     Settings,
     /// A real volume of MinIO is converted and freed, through power cuts, read errors and a restore
     MinioFiles,
+    /// Users and service accounts of MinIO's admin API, through lost answers, power cuts, a restore and a takeover
+    MinioAdmin,
 }
 
 impl Drill {
@@ -129,7 +131,7 @@ impl Drill {
         match self {
             S3 | Rights | SlotAges | GarbageHolds | NewerCopy | FullDisk | Pinned | MinioFiles => 1,
             Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit | Unwritable | HiddenQuota | NoSpace | BadBlock
-            | Rise | Audit | Settings => 2,
+            | Rise | Audit | Settings | MinioAdmin => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
             Disaster | Rollback | Group | Costs | Repair | Shapes | Handover | SmallLife => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,

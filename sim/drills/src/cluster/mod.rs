@@ -15,6 +15,7 @@ pub(crate) mod handover;
 pub(crate) mod hidden_quota;
 mod hung_drive;
 pub(crate) mod load;
+pub(crate) mod minio_admin;
 pub(crate) mod minio_files;
 pub(crate) mod mirror;
 pub(crate) mod moves;
