@@ -264,3 +264,30 @@ fn only_the_store_changes_hands_until_minios_files_are_to_be_freed() {
     assert!(!up.printed.contains("MinIO's files") && anonymous(&up, "GET", "/nothing").0 == 200, "{}", up.printed);
     assert_serves_all(&up, folder.path());
 }
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn minios_files_are_freed_on_a_disk_that_is_too_full_for_uploads() {
+        let Some(mount) = Mount::new("800m") else { return };
+        let folder = mount.folder.path();
+        let data = folder.join("drive");
+        unpack_into("one-drive", folder);
+        server(folder, "drive", &[]).unwrap().stop();
+        // One per cent stays free, which is less than the store's margin.
+        let mut filler = fs::File::create(folder.join("filler")).unwrap();
+        let chunk = vec![1; 1 << 20];
+        while filler.write_all(&chunk).is_ok() {}
+        filler.set_len(filler.metadata().unwrap().len() - (8 << 20)).unwrap();
+
+        let up = server(folder, "drive --minio-files delete", &[]).unwrap();
+        until_status_says(&data, "store-writable");
+        eventually(|| {
+            let is_freed = fs::read_to_string(data.join(".keepstone/minio.toml")).unwrap().contains("is_freed = true");
+            if is_freed { Ok(()) } else { Err(command(&data, "status").stdout) }
+        });
+        assert!(!data.join("files/size/1/xl.meta").exists());
+        assert_serves_all(&up, folder);
+    }
+}
