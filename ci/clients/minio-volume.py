@@ -38,6 +38,7 @@ BULK_BYTES = 64 << 20
 FOREIGN = ["files/notes.txt", "files/size/1/notes.txt"]
 # Only the stale drive has some files of these buckets. They are no version, so they may stay.
 STALE_BUCKETS = {"changed", "removed"}
+FREEING_END = "The freeing of MinIO's files has ended"
 
 
 def make_emptied_2023(programs: Any, folder: Path) -> Any:
@@ -137,13 +138,22 @@ def settings_and_rights(start: Start) -> Json:
     return facts | {f"{keys and keys[0]} may {' '.join(probe)}": allows(start.address, keys, *probe) for keys in KEYS for probe in PROBES}
 
 
+def list_in_order(server: Any, bucket: str) -> list[Json]:
+    """boto3 separates delete markers from versions, and equal dates do not order them again. Pages of one entry do."""
+    pages = server.s3.get_paginator("list_object_versions").paginate(Bucket=bucket, PaginationConfig={"PageSize": 1})
+    entries = [entry for page in pages for entry in page.get("Versions", []) + page.get("DeleteMarkers", [])]
+    places = {(entry["Key"], entry["VersionId"]): (not entry["IsLatest"], place) for place, entry in enumerate(entries)}
+    return sorted(make.list_versions(server, bucket, True), key=lambda version: places[version["key"], version["id"]])
+
+
 def flatten(buckets: Json, versioning: Json) -> Json:
     """One entry for each fact, so that a difference names itself."""
     facts = {f"versioning of {bucket}": status for bucket, status in versioning.items()}
     for bucket, versions in buckets.items():
         for version in versions:
             key = f"{bucket}/{version['key']}"
-            facts.setdefault(f"versions of {key}", []).append((version["id"], version["modified_ms"]))
+            # Like S3, the store lists whole seconds.
+            facts.setdefault(f"versions of {key}", []).append((version["id"], version["modified_ms"] // 1000))
             described = dict(version["object"] or {})
             described |= described.pop("headers", {}) | described.pop("checksums", {})
             if until_date := described.get("x-amz-object-lock-retain-until-date"):
@@ -160,10 +170,11 @@ class Volume:
         self.name = name
         self.home = scratch
         self.folder = scratch / "drives"
+        self.accepted: tuple[str, ...] = ()
 
     @contextmanager
     def started(self, program: str, *flags: str) -> Iterator[Start]:
-        start = Start(program, self.site, self.home, flags)
+        start = Start(program, self.site, self.home, flags + (self.accepted if program == self.options.keepstone else ()))
         try:
             yield start
         finally:
@@ -191,7 +202,7 @@ class Volume:
         server = start.server
         names = [bucket["Name"] for bucket in server.s3.list_buckets()["Buckets"]]
         versioning = {name: server.s3.get_bucket_versioning(Bucket=name).get("Status") for name in names}
-        ours = flatten({name: make.list_versions(server, name, True) for name in names}, versioning) | settings_and_rights(start)
+        ours = flatten({name: list_in_order(server, name) for name in names}, versioning) | settings_and_rights(start)
         # As in S3, an object without a checksum gets one. The older release also stores checksums that it does not return.
         compared = self.facts.keys() | {name for name in ours if not name.startswith("x-amz-checksum-")}
         wrong = [f"{name}: {self.facts.get(name)} became {ours.get(name)}" for name in compared if self.facts.get(name) != ours.get(name)]
@@ -222,6 +233,15 @@ class Volume:
         self.link.symlink_to(self.home / "outside")
         self.digests = {file: self.digest(file) for file in self.files()}
 
+    def refuse(self) -> None:
+        """A link may lead to objects, so the operator must accept that it is not followed. Nothing else may be left out."""
+        with self.started(self.options.keepstone) as start:
+            assert not start.wait() and start.process.returncode > 0, f"the link does not stop it: {start.said()}"
+        left_out = [line for line in start.log.read_text().splitlines() if "left out:" in line]
+        assert len(left_out) == 1 and "files/size/1/link" in left_out[0], f"it leaves out {left_out}: {start.said()}"
+        assert not any(self.folder.glob("*/.keepstone")), "the refusal has written to the drives"
+        self.accepted = ("--minio-accept", re.findall(r"--minio-accept (\w+)", start.said())[-1])
+
     def kill(self) -> None:
         """Once as the store is founded, and once amid the large objects."""
         moments: list[Callable[[Start], bool]] = [
@@ -250,7 +270,7 @@ class Volume:
         for flags in ((), ("--minio-files", "delete")):
             with self.started(self.options.keepstone, *flags) as start:
                 assert not start.wait(), "it serves although MinIO has taken a write"
-                assert start.process.returncode > 0 and "MinIO" in start.said(), start.said()
+                assert start.process.returncode > 0 and "MinIO has taken writes" in start.said(), start.said()
         # Without that write, the volume is again the one that was converted.
         with self.serving(self.site.minio) as start:
             assert start.server.s3.get_object(Bucket="bulk", Key="later")["Body"].read() == b"only MinIO has this"
@@ -265,9 +285,10 @@ class Volume:
         assert held > BULK_BYTES, f"MinIO's files hold only {held} bytes before they are freed"
         with self.serving(self.options.keepstone, "--minio-files", "delete") as start:
             try:
-                until("MinIO's files are gone", lambda: not remains() or start.process.poll() is not None)
+                until("the freeing ends", lambda: FREEING_END in start.log.read_text() or start.process.poll() is not None)
             finally:
                 assert not remains(), f"{len(remains())} files stay, such as {remains()[0]}: {start.said()}"
+            assert start.is_ready(), f"it does not serve after the freeing: {start.said()}"
         assert self.link.is_symlink() and all(file.is_file() for file in self.foreign), "a foreign file is gone"
         with self.started(self.site.minio) as start:
             # On several drives, MinIO waits for drives that it can read.
@@ -308,7 +329,7 @@ def main() -> int:
     for name in options.only:
         with tempfile.TemporaryDirectory() as scratch:
             volume = Volume(options, name, Path(scratch))
-            for step in (volume.fill, volume.kill, volume.convert, volume.go_back, volume.free, volume.remove_parent):
+            for step in (volume.fill, volume.refuse, volume.kill, volume.convert, volume.go_back, volume.free, volume.remove_parent):
                 label = f"{step.__name__.replace('_', '-')} {name}"
                 try:
                     print(label, "ok", step() or "", sep="\t", flush=True)
