@@ -291,10 +291,9 @@ class Volume:
             assert start.is_ready(), f"it does not serve after the freeing: {start.said()}"
         assert self.link.is_symlink() and all(file.is_file() for file in self.foreign), "a foreign file is gone"
         with self.started(self.site.minio) as start:
-            # On several drives, MinIO waits for drives that it can read.
-            assert not start.wait(lambda: "Unable to use the drive" in start.log.read_text()) or not start.is_ready(), (
-                "MinIO serves the remains"
-            )
+            # On several drives, MinIO waits for drives that it can read, and a request would hang meanwhile.
+            until("MinIO refuses the remains", lambda: start.process.poll() is not None or "Waiting for a minimum" in start.log.read_text())
+            assert "Unable to use the drive" in start.log.read_text(), f"MinIO gives another reason: {start.said()}"
         with self.serving(self.options.keepstone) as start:
             return f"{held >> 20} MiB freed, {self.compare(start)}"
 
