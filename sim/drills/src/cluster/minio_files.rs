@@ -10,7 +10,7 @@
 mod cuts;
 mod drives;
 
-use super::backup::{confirm, repeated, soon, wipe};
+use super::backup::{confirm, repeated, wipe};
 use super::{DATA, PARITY, Store, answered, on_own_machine, served};
 use crate::{Verdict, demand, done, same};
 use bytes::Bytes;
@@ -61,7 +61,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     cuts::lose_a_drive(&loaded.0.entries())?;
     cuts::fail_a_read(&loaded.0.entries())?;
     cuts::stop_at_each_step(&loaded.0.entries(), &mut random)?;
-    if seed % 3 == 0 {
+    if seed.is_multiple_of(3) {
         loaded = MinioDrives::load(ONE_DRIVE);
     }
     let (drives, objects) = loaded;
@@ -84,7 +84,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             cluster.enable_admin_service();
             let foreign = spoil(&drives, &mut random);
             let mut trial = MinioTrial { store: Store { cluster, random }, drives, objects, foreign, left_out: Arc::default() };
-            let verdict = Box::pin(trial.go_through(seed % 2 == 0)).await;
+            let verdict = Box::pin(trial.go_through(seed.is_multiple_of(2))).await;
             trial.store.end(trial.foreign.len(), verdict)
         });
         running.await.expect("nothing aborts it")
