@@ -103,6 +103,7 @@ fn the_page_of_status_lines_names_each_line_and_no_other() {
         "health/src/survival",
         "health/src/tolerance",
         "replication/src/faults",
+        "src/cli/commands/getting_started/server/minio/watch",
     ]
     .map(strings)
     .concat();
