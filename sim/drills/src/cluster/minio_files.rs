@@ -24,7 +24,7 @@ use node_recovery::restore::RestoreRequest;
 use protocol::{NodeId, Scheme};
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
-use runtime::side::{Habits, Machine, SimDrive, shrink_limits};
+use runtime::side::{Habits, Machine, SimDrive, shrink_limits, step_calendar};
 use runtime::time::{sleep, timeout};
 use sha2::{Digest, Sha256};
 use sim::cluster::{Cluster, Outsider, Site};
@@ -80,6 +80,8 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             };
             // Under small limits the store would refuse some of what the real MinIO took.
             shrink_limits(BTreeSet::new());
+            // Simulated time begins years before MinIO wrote these volumes, and the store refuses versions from the future.
+            step_calendar(Duration::from_hours(10 * 365 * 24));
             let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
             cluster.enable_admin_service();
             let foreign = spoil(&drives, &mut random);
