@@ -24,6 +24,7 @@ pub(crate) use directory::Directory;
 pub use exchange::GroupView;
 pub use splitting::{LearnerCondition, LearnerReport};
 
+use crate::applied_signals::AppliedSignals;
 use crate::members::Members;
 use crate::place::{GroupSpec, ReplicaPlace};
 use crate::wire::{Answer, ELECTING, SessionStamp};
@@ -33,6 +34,7 @@ use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::wire::decode;
 use protocol::{CommandId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::{self, Class, Method, ReceivedReply, Rpc, flow};
+use runtime::sync::watch;
 use runtime::time::{self, Backoff, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -171,6 +173,11 @@ impl Client {
     /// of groups there. The value must not hold a client, or neither is ever dropped.
     pub fn annex<T: std::any::Any + Default + Send + Sync>(&self) -> Arc<T> {
         self.inner.directory.annex()
+    }
+
+    /// Changes whenever a leader of `group` on this client's host has applied entries. It says nothing of leaders on other nodes.
+    pub fn watch_applied(&self, group: GroupId) -> watch::Receiver<()> {
+        self.annex::<AppliedSignals>().subscribe(group)
     }
 
     /// Propose `command` and return the state machine's reply. With a session it is retried over leader changes

@@ -10,6 +10,7 @@ pub mod restore;
 pub mod rows;
 pub mod stopped_rows;
 
+mod applied_signals;
 mod backend;
 mod budget;
 mod children;

@@ -3,6 +3,7 @@
 //! Always holds: a replica stays on one drive of its node. No call waits for a driver: an input that finds the inbox full is refused.
 
 use crate::StateMachine;
+use crate::applied_signals::AppliedSignals;
 use crate::budget::{Budget, Inbox, InboxPermit};
 use crate::children::Children;
 use crate::client::Directory;
@@ -86,6 +87,7 @@ pub(crate) struct Switchboard {
     pub fences: Mutex<BTreeMap<GroupId, u64>>,
     pub floors: Arc<Floors>,
     pub screen: Arc<crate::CommandScreen>,
+    pub applied_signals: Arc<AppliedSignals>,
 }
 
 impl Switchboard {
@@ -104,6 +106,7 @@ impl Switchboard {
             floors: Arc::default(),
             rpc,
             screen: directory.annex(),
+            applied_signals: directory.annex(),
             directory,
             founding,
             children: Children::default(),

@@ -294,6 +294,9 @@ impl Driver {
         }
         replica.raw.advance_apply_to(applied.meta.applied);
         replica.proposals.answer_applied(applied.answers, applied.meta.applied);
+        if replica.leads() {
+            self.shared.applied_signals.raise(key.group);
+        }
         self.dirty.insert(key);
         if is_removed {
             return self.remove(key, None);

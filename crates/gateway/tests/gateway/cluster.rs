@@ -121,12 +121,12 @@ impl Cluster {
         let changes = control::Changes::default();
         let fed = changes.clone();
         let (host, failed) =
-            consensus::Host::open(settings, rpc.clone(), host_drives, specs.clone(), consensus::HostMemory::default(), move |group| {
+            consensus::Host::open(settings, rpc.clone(), host_drives, specs, consensus::HostMemory::default(), move |group| {
                 if group == ROOT { fed.fed_by(Arc::new(control::Root)) } else { partition.clone() }
             })
             .await;
         assert!(failed.is_empty(), "{failed:?}");
-        let groups = consensus::Client::new(rpc.clone(), specs);
+        let groups = host.client();
         let bootstrap = Bootstrap {
             map,
             partitions: partitions.into(),

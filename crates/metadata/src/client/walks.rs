@@ -59,6 +59,11 @@ impl Walks {
         Walks { router, seen: Arc::default(), weaker: None, naming: Naming::default(), tally: None }
     }
 
+    /// Changes whenever `partition` has applied commands while this node leads it.
+    pub fn watch_applied(&self, partition: GroupId) -> runtime::sync::watch::Receiver<()> {
+        self.router.groups.watch_applied(partition)
+    }
+
     /// The same client, whose [`ahead`](Self::ahead) and [`expire`](Self::expire) include transitions. Locked versions take none to the
     /// classes in `weaker`. Needs level 5.
     pub fn with_transitions(&self, weaker: Vec<ClassName>) -> Walks {

@@ -15,6 +15,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 #[test]
+fn a_leader_signals_the_commands_that_it_applies() {
+    runtime::process::block_on(async {
+        let cluster = Cluster::start(1, 1, quick()).await;
+        let client = cluster.client();
+        let (mut applied, other) = (client.watch_applied(GROUP), client.watch_applied(GroupId(2)));
+        for number in 1..=3 {
+            applied.mark_unchanged();
+            client.propose(GROUP, session(number, number), append(1, number, 100), within(30)).await.unwrap();
+            time::timeout_at(within(30), applied.changed()).await.unwrap().unwrap();
+        }
+        assert!(!other.has_changed().unwrap());
+    });
+}
+
+#[test]
 fn three_hosts_survive_the_loss_of_any_one_and_catch_up_by_snapshot() {
     runtime::process::block_on(async {
         // Small enough that the log is cut behind a host that is away.

@@ -29,16 +29,17 @@ use metadata::{BucketRef, Partitions, Walks};
 use protocol::{BucketId, GroupId};
 use runtime::sync::watch;
 use runtime::task::Task;
-use runtime::time::{now, poll_pause, since, sleep};
+use runtime::time::{Backoff, now, poll_pause, since, sleep};
 use sender::REPLY_TIMEOUT;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a node looks at what it leads.
+/// How often a node looks at what it leads, and at links without work in a partition that does not change.
 const TICK: Duration = Duration::from_secs(1);
-/// How often a partition with links is asked for them. After a slow answer the pause is [`REST`] times as long, up to a tick.
-const POLL: Duration = Duration::from_millis(250);
+/// The pauses between two looks at a partition's links. They grow while there is work, so that a stream of writes is taken in batches.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(40), Duration::from_millis(250));
+/// After a slow answer the pause is so many times as long, up to a tick.
 const REST: u32 = 4;
 
 /// The buckets for which the root group has rules.
@@ -73,13 +74,18 @@ pub(crate) async fn run(resources: Arc<Resources>, led: impl Fn() -> Vec<GroupId
 /// Tell each link's worker the state of its link, and start one where there is work.
 async fn serve_partition(resources: Arc<Resources>, partition: GroupId, mut buckets: watch::Receiver<ReplicatedBuckets>) {
     let mut workers: BTreeMap<LinkId, (watch::Sender<LinkStatus>, Task<()>)> = BTreeMap::new();
+    let mut applied = resources.walks.watch_applied(partition);
+    let mut pauses = PAUSES;
     loop {
+        // Before the query, so that a write which it misses causes another.
+        applied.mark_unchanged();
         let asked = now();
         let Ok(page) = resources.walks.link_pages(partition, None, now() + REPLY_TIMEOUT).await else {
             sleep(TICK).await;
             continue;
         };
         let is_unused = page.links.is_empty() && !page.has_discarded;
+        let has_work = page.has_discarded || page.links.iter().any(link::has_work);
         let mut former = std::mem::take(&mut workers);
         for status in page.links {
             let id = status.id;
@@ -99,13 +105,23 @@ async fn serve_partition(resources: Arc<Resources>, partition: GroupId, mut buck
         {
             tracing::debug!(%partition, %error, "rows of a removed replication link stay for now");
         }
-        sleep((since(asked) * REST).clamp(POLL, TICK)).await;
+        if !has_work {
+            pauses.reset();
+        }
+        sleep((since(asked) * REST).clamp(pauses.next_pause(), TICK)).await;
         if is_unused {
             let all = Partitions::new(&resources.walks, &resources.cluster.partitions);
             let is_needed =
                 |buckets: &ReplicatedBuckets| may_hold(&resources.walks, &all, partition, buckets.values().map(|it| reference(it)));
             if buckets.wait_for(is_needed).await.is_err() {
                 return;
+            }
+        }
+        if !has_work {
+            // Work comes with a command, except when a failed task is due again.
+            runtime::select! {
+                _ = applied.changed() => {}
+                () = poll_pause(TICK) => {}
             }
         }
     }
