@@ -61,7 +61,7 @@ use runtime::jobs::JobPace;
 use runtime::rpc::{Class, Rpc};
 use runtime::sync::{Receiver, Sender, channel};
 use runtime::task::Task;
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{Instant, now, poll_pause, sleep};
 use session::Sessions;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU32;
@@ -710,8 +710,9 @@ async fn send_heartbeats(rpc: Rpc, to: NodeId, pulse: Arc<impl Fn() -> Heartbeat
     loop {
         let heartbeat = pulse();
         let closed: Vec<bool> = heartbeat.drives.iter().map(|drive| drive.closed.is_some()).collect();
-        let is_due =
-            last.as_ref().is_none_or(|(sent, reported)| *reported != closed || now().saturating_duration_since(*sent) >= limits::HEARTBEAT);
+        // At the poll that is nearest to the interval's end, which may come just before it.
+        let due_by = now() + HEALTH_POLL_INTERVAL / 2;
+        let is_due = last.as_ref().is_none_or(|(sent, reported)| *reported != closed || *sent + limits::HEARTBEAT <= due_by);
         if is_due {
             let sent = now();
             let meta = Bytes::from(wire::encode(&heartbeat));
@@ -722,6 +723,6 @@ async fn send_heartbeats(rpc: Rpc, to: NodeId, pulse: Arc<impl Fn() -> Heartbeat
                 Err(error) => tracing::debug!(%to, %error, "a heartbeat was lost"),
             }
         }
-        sleep(HEALTH_POLL_INTERVAL).await;
+        poll_pause(HEALTH_POLL_INTERVAL).await;
     }
 }

@@ -64,7 +64,7 @@ use requests::{encoded, refuse};
 use runtime::rpc::Rpc;
 use runtime::sync::Notify;
 use runtime::task::Task;
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{Instant, now, poll_pause};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
@@ -292,7 +292,7 @@ async fn work(root_leader: Arc<RootLeader>) {
         let pause = if hurries { FIRST_TICK } else { TICK };
         runtime::select! {
             _ = root_leader.wake.notified() => {}
-            _ = sleep(pause) => {}
+            _ = poll_pause(pause) => {}
         }
         let elapsed = now().saturating_duration_since(last);
         last = now();

@@ -35,7 +35,7 @@ use remains::Remains;
 use runtime::disk::Disk;
 use runtime::jobs::Job;
 use runtime::task::{Task, spawn};
-use runtime::time::{Instant, now, since, since_boot, sleep, wall_ms};
+use runtime::time::{Instant, now, poll_pause, since, since_boot, sleep, wall_ms};
 use search::{Obstacle, Scope};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -160,7 +160,7 @@ impl<'a> CutUploads<'a> {
         }
         let mut was_full = false;
         loop {
-            sleep(TICK).await;
+            poll_pause(TICK).await;
             let own_full_drives = (self.node.full_drives)();
             // Uploads through another node may have been cut since the last search, and now their space is needed.
             if !was_full && !own_full_drives.is_empty() {

@@ -12,7 +12,7 @@ pub use progress::OverdueWork;
 
 use crate::sync::{Notify, watch};
 use crate::task::{self, Task};
-use crate::time::{Backoff, Instant, now, since, sleep};
+use crate::time::{Backoff, Instant, now, poll_length, since, sleep};
 use futures::FutureExt;
 use progress::JobProgress;
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ pub struct JobPace {
 #[serde(default)]
 pub struct JobStatus {
     pub name: String,
-    /// The least pause between two rounds, for a job that has a fixed pace. Pauses are [shorter](pause_by_uptime) after a start.
+    /// The usual pause between two rounds, for a job that has a fixed pace. Pauses are [shorter](pause_by_uptime) after a start.
     pub pause_ms: Option<u64>,
     /// Since the last round that succeeded, or found nothing to do. `None` before the first, and for a job without rounds.
     pub success_age_s: Option<u64>,
@@ -169,7 +169,8 @@ impl JobPause {
 }
 
 impl JobPace {
-    /// A pause of `pause` before each round, or [less](pause_by_uptime) while the process has not run for that long.
+    /// A pause of `pause` before each round, or [less](pause_by_uptime) while the process has not run for that long. Like a
+    /// [`poll_pause`](crate::time::poll_pause), it varies a little so that jobs wake together.
     pub const fn every(pause: Duration) -> JobPace {
         JobPace { pause, rest: 0, begins_at_once: false, patience: PATIENCE }
     }
@@ -250,7 +251,8 @@ impl Job {
                 }
                 Err(_) => (memory, rest) = (Memory::default(), rest.max(restarts.next_pause())),
             }
-            let pause = JobPause::begin(pace.pause).at_least(rest);
+            // The uptime caps it first, as a configured pause may be too long to add to the clock.
+            let pause = JobPause::begin(poll_length(pause_by_uptime(pace.pause))).at_least(rest);
             match wake {
                 None => pause.wait().await,
                 Some(wake) => pause.wait_or_wake(wake, since(begun)).await,

@@ -3,9 +3,13 @@
 //! Both are the machine's own: in a simulation they may run too fast or too slow, and the wall clock may jump or stand still.
 
 use std::future::Future;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 pub use tokio::time::{Instant, error::Elapsed};
+
+/// Loops with longer periods meet the others at whole seconds.
+const COMMON_STEP_MAX: Duration = Duration::from_secs(1);
 
 /// Monotonic now.
 pub fn now() -> Instant {
@@ -23,17 +27,31 @@ pub async fn sleep(duration: Duration) {
     crate::side::sleep(duration).await;
 }
 
-/// The pause of a loop that polls for ever. All such loops wake at multiples of their `period` on one clock, so an idle process wakes once
-/// for many of them. A single pause lasts from a quarter to five quarters of `period`: use it for no timeout, and for no election.
+/// The pause of a loop that polls for ever. All such loops drift to common moments, so an idle process wakes once for many of them.
+/// A single pause differs from `period` by up to a tenth: use it for no timeout, and for no election.
 pub async fn poll_pause(period: Duration) {
-    // A wake-up costs a simulation nothing, and loops that keep apart meet in more orders there.
-    sleep(if cfg!(madsim) { period } else { until_multiple(since_boot(), period) }).await;
+    sleep(poll_length(period)).await;
 }
 
-fn until_multiple(clock: Duration, period: Duration) -> Duration {
-    let left = period - Duration::from_nanos((clock.as_nanos() % period.as_nanos()) as u64);
-    // A round that ended just before a multiple must not be followed by another at once.
-    if left < period / 4 { left + period } else { left }
+/// The length of a [`poll_pause`] that begins now.
+pub(crate) fn poll_length(period: Duration) -> Duration {
+    let begun = now();
+    let common = common_moment(begun + period, period.min(COMMON_STEP_MAX));
+    common.saturating_duration_since(begun).clamp(period - period / 10, period + period / 10)
+}
+
+/// The moment nearest to `due` among those, `step` apart, at which the periodic work of this process wakes. Waking a thread costs more
+/// than most of that work does.
+pub fn common_moment(due: Instant, step: Duration) -> Instant {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(now);
+    // A wake-up costs a simulation nothing, and loops that keep apart meet in more orders there.
+    if cfg!(madsim) { due } else { *ORIGIN + nearest_multiple(due.saturating_duration_since(*ORIGIN), step) }
+}
+
+fn nearest_multiple(span: Duration, step: Duration) -> Duration {
+    let Some(past_ns) = span.as_nanos().checked_rem(step.as_nanos()) else { return span };
+    let past = Duration::from_nanos(past_ns as u64);
+    if past < step / 2 { span - past } else { span - past + step }
 }
 
 /// Wait until `deadline`.
@@ -149,8 +167,17 @@ mod tests {
     }
 
     #[test]
-    fn polls_end_at_a_multiple_of_their_period_and_never_follow_closely() {
-        let pause_ms = |clock_ms| until_multiple(Duration::from_millis(clock_ms), Duration::from_millis(200)).as_millis();
-        assert_eq!([1000, 1003, 1150, 1199].map(pause_ms), [200, 197, 50, 201]);
+    fn a_span_is_rounded_to_the_nearest_step() {
+        let rounded_ms = |span_ms, step_ms| nearest_multiple(Duration::from_millis(span_ms), Duration::from_millis(step_ms)).as_millis();
+        assert_eq!([1000, 1003, 1099, 1100, 1199].map(|span_ms| rounded_ms(span_ms, 200)), [1000, 1000, 1000, 1200, 1200]);
+        assert_eq!(rounded_ms(7, 0), 7);
+    }
+
+    #[test]
+    #[cfg(not(madsim))]
+    fn work_that_is_due_at_any_time_wakes_at_few_moments() {
+        let (first, step) = (now() + Duration::from_secs(60), Duration::from_millis(100));
+        let moments = (0..=1000).map(|ms| common_moment(first + Duration::from_millis(ms), step));
+        assert_eq!(std::collections::BTreeSet::from_iter(moments).len(), 11);
     }
 }

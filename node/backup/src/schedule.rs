@@ -6,7 +6,7 @@ use super::upkeep::Heartbeats;
 use super::{BackupClient, BackupRequest, Error, REPLY_TIMEOUT, Store};
 use control::directory::backups::{BackupCatalog, BackupSchedule, shortened};
 use keys::remotes::Remote;
-use runtime::time::{Backoff, now, sleep, wall_ms};
+use runtime::time::{Backoff, now, poll_pause, wall_ms};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -24,7 +24,7 @@ impl BackupClient {
 
     /// After a pause, the cached catalog, if this node leads.
     async fn look(&self, leads_root: &(dyn Fn() -> bool + Sync)) -> Option<BackupCatalog> {
-        sleep(POLL_INTERVAL).await;
+        poll_pause(POLL_INTERVAL).await;
         if !leads_root() {
             return None;
         }

@@ -9,7 +9,7 @@ use node_local::map_follower::MapFollower;
 use node_local::notes::fence_note::Fences;
 use node_local::plural::count;
 use protocol::{NodeId, ROOT};
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{Instant, now, poll_pause};
 use std::time::Duration;
 
 /// How often the fences are checked.
@@ -78,7 +78,7 @@ impl std::fmt::Display for MissedRestore {
 pub async fn report(follower: &MapFollower) {
     let mut reported = Fences::new();
     loop {
-        sleep(POLL_INTERVAL).await;
+        poll_pause(POLL_INTERVAL).await;
         let Some((all, mut fences)) = follower.host.upgrade().map(|host| (host.fences(), host.fences_with_former_replicas())) else {
             continue;
         };

@@ -23,7 +23,7 @@ use futures::{FutureExt, StreamExt};
 use protocol::{GroupId, ROOT};
 use runtime::disk::{self, Disk};
 use runtime::sync::watch;
-use runtime::time::{Instant, now, since, sleep, timeout, wall_ms};
+use runtime::time::{Instant, now, poll_pause, since, timeout, wall_ms};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -132,7 +132,7 @@ impl ProgressWatch {
             if let Err(error) = self.rounds.lock().await.look(&self.follower).await {
                 tracing::debug!(%error, "the note `reached` cannot be compared with the store yet");
             }
-            sleep(pause).await;
+            poll_pause(pause).await;
             pause = POLL_INTERVAL.min(pause + RETRY_MIN);
         }
     }

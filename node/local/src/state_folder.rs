@@ -13,7 +13,7 @@ use crate::drives::{HANGS, times, without_label};
 use crate::facts::StateReport;
 use protocol::DriveId;
 use runtime::disk::{self, Disk, Lane, timed};
-use runtime::time::sleep;
+use runtime::time::poll_pause;
 use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -93,7 +93,7 @@ impl StateFolder {
             let is_idle = times(disk).unsynced_s >= PROBE_AFTER_S;
             let outcome = if is_idle { test_write(disk).await } else { Ok(()) };
             self.state().write_error = outcome.err();
-            sleep(TICK).await;
+            poll_pause(TICK).await;
         }
     }
 
@@ -137,7 +137,7 @@ impl StateFolder {
 async fn count_ticks(disk: &Arc<dyn Disk>) {
     while disk.closed().is_none() {
         disk.timer().inspect(|timer| timer.tick());
-        sleep(TICK).await;
+        poll_pause(TICK).await;
     }
 }
 
@@ -147,7 +147,7 @@ async fn verify_path(disk: &Arc<dyn Disk>) {
         let own = disk.clone();
         // No note is written in this lane, so a disk that was replaced because it hangs is noticed too.
         let _ = disk::run_in(disk, Lane::Log, move || own.verify()).await;
-        sleep(TICK).await;
+        poll_pause(TICK).await;
     }
 }
 

@@ -374,7 +374,20 @@ impl Driver {
         if self.ticks % RELIEF_TICKS == self.drive.0 % RELIEF_TICKS * 3 % RELIEF_TICKS || self.shared.budget.is_short() {
             self.relieve(now);
         }
-        self.next_tick = tick_after(self.next_tick, now, time::now(), self.shared.settings.tick);
+        self.schedule_tick(now);
+    }
+
+    /// Each driver has its own schedule of ticks, because voters that time out at the same moment split the vote. While no election is
+    /// near, a tick runs up to half a period off that schedule, so that an idle node wakes once for all its drives.
+    fn schedule_tick(&mut self, begun: Instant) {
+        let settings = &self.shared.settings;
+        self.next_tick = tick_after(self.next_tick, begun, time::now(), settings.tick);
+        let is_led = |replica: &Replica| {
+            // The leader's ticks move too, so a heartbeat may come a tick late.
+            replica.leads() || (replica.leader().is_some() && replica.raw.raft.election_elapsed <= settings.heartbeat_ticks + 1)
+        };
+        self.wakes_at =
+            if self.replicas.values().all(is_led) { time::common_moment(self.next_tick, settings.tick) } else { self.next_tick };
     }
 }
 

@@ -120,6 +120,8 @@ pub(crate) struct Driver {
     outbox: Outbox,
     jobs: FuturesUnordered<BoxFuture<'static, FinishedJob>>,
     next_tick: Instant,
+    /// When that tick runs: see [`Driver::schedule_tick`].
+    wakes_at: Instant,
     ticks: u64,
     closing: Option<(Instant, oneshot::Sender<()>)>,
     /// Why the log is no longer written, if it is not.
@@ -138,6 +140,7 @@ impl Driver {
         gone: BTreeSet<Key>,
     ) -> Driver {
         let replicas: BTreeMap<Key, Replica> = replicas.into_iter().map(|replica| (replica.key, replica)).collect();
+        let next_tick = time::now() + shared.settings.tick;
         Driver {
             drive,
             disk: ReservedDisk::for_states(reserve.clone()),
@@ -158,7 +161,8 @@ impl Driver {
             listing_threads: Arc::new(Semaphore::new(queries::LISTING_THREADS)),
             outbox: Outbox { frames: BTreeMap::new(), bytes_max: shared.outbox_bytes() },
             jobs: FuturesUnordered::new(),
-            next_tick: time::now() + shared.settings.tick,
+            next_tick,
+            wakes_at: next_tick,
             ticks: 0,
             closing: None,
             failed: None,
@@ -181,7 +185,7 @@ impl Driver {
             // Taking more input while the next batch is full would only grow memory.
             let room = self.batch.bytes < TURN_BYTES_MAX;
             runtime::select! {
-                () = time::sleep_until(self.next_tick) => self.tick(),
+                () = time::sleep_until(self.wakes_at) => self.tick(),
                 Some(done) = self.jobs.next(), if !self.jobs.is_empty() => self.finished(done),
                 input = self.inbox.recv(), if room => match input {
                     Some(input) => self.drain_inputs(input),

@@ -92,7 +92,7 @@ impl Delivery {
             if waiting.value == 0 && !has_targets {
                 return;
             }
-            time::sleep(POLL_EVERY).await;
+            time::poll_pause(POLL_EVERY).await;
         }
     }
 

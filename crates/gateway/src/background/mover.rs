@@ -20,7 +20,7 @@ use metadata::{StoredEntry, StoredPosition, Walks};
 use protocol::{ClassName, GroupId};
 use runtime::sync::Semaphore;
 use runtime::task::Task;
-use runtime::time::{Backoff, Instant, now, since, sleep};
+use runtime::time::{Backoff, Instant, now, poll_pause, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -113,7 +113,7 @@ impl Mover {
         let mut tasks: BTreeMap<GroupId, Task<()>> = BTreeMap::new();
         let (mut looked, mut walked, job) = (now(), None, self.control.job("move-blobs"));
         loop {
-            sleep(TICK).await;
+            poll_pause(TICK).await;
             let mut served = led();
             if since(asked_for_short) >= IDLE_TICK && copying_short.as_ref().is_none_or(Task::is_finished) {
                 asked_for_short = now();

@@ -11,7 +11,7 @@ use metadata::tiers::{TierClock, VERSIONS_MAX};
 use metadata::{BucketRef, Extra, Walks};
 use protocol::{GroupId, Record};
 use runtime::jobs::RoundFailure;
-use runtime::time::{now, sleep};
+use runtime::time::{now, poll_pause};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl ReadNotes {
     pub(crate) async fn run(&self) {
         let job = self.control.job("note-reads");
         loop {
-            sleep(PAUSE).await;
+            poll_pause(PAUSE).await;
             job.note(self.send_all().await);
         }
     }

@@ -8,7 +8,7 @@ use control::root_messages::RootCommand;
 use control::{Bootstrap, Error, PartitionTable};
 use protocol::NodeId;
 use runtime::rpc::Rpc;
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{Instant, now, poll_pause, sleep};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
     loop {
         runtime::select! {
             () = root_leader.base_entered.notified() => {}
-            () = sleep(pause) => {}
+            () = poll_pause(pause) => {}
         }
         pause = (pause + pause / 16).min(PAUSE_MAX);
         let Some(term) = root_leader.term().filter(|term| Some(*term) != reached_in) else { continue };

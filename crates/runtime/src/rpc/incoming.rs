@@ -28,7 +28,7 @@ use crate::net::{TcpListener, TcpStream};
 use crate::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use crate::task::TaskSet;
 use crate::ticks::TICK;
-use crate::time::{Instant, now, since, sleep, timeout};
+use crate::time::{Instant, now, poll_pause, since, sleep, timeout};
 
 /// The longest that a handshake may take.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(3);
@@ -241,7 +241,7 @@ impl Listener {
         let silence_max = if session.class == Class::Control { CONTROL_SILENCE_MAX } else { BULK_SILENCE_MAX };
         let watching = async {
             while life.silence() < silence_max {
-                sleep(WATCH).await;
+                poll_pause(WATCH).await;
             }
             format!("silent for {} s", silence_max.as_secs())
         };

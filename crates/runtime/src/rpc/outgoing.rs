@@ -27,7 +27,7 @@ use super::{Class, Error, Method, ReceivedReply};
 use crate::io::{BufReader, Duplex, split};
 use crate::task::Task;
 use crate::ticks::{STALLED_AFTER, TICK};
-use crate::time::{Instant, now, since, sleep, timeout_at};
+use crate::time::{Instant, now, poll_pause, since, timeout_at};
 
 /// After a failure, calls fail at once for this long.
 const BACKOFF: Duration = Duration::from_millis(200);
@@ -423,7 +423,7 @@ impl Driver {
         let Connection { life, calls, queue, draining, .. } = &*self.connection;
         let mut ticks = 0u64;
         loop {
-            sleep(TICK).await;
+            poll_pause(TICK).await;
             ticks += 1;
             // Not only while calls wait: callers that give up early must not hide that the peer is dead.
             let owed = life.unanswered();

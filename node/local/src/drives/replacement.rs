@@ -29,7 +29,7 @@ use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk, Open};
 use runtime::note::{self, Note, Reading};
 use runtime::rpc::Rpc;
-use runtime::time::{now, sleep, timeout};
+use runtime::time::{now, poll_pause, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
@@ -125,7 +125,7 @@ impl DriveReplacer {
         let mut rebuilds = Rebuilds::default();
         let mut full = FullDrives::new();
         loop {
-            sleep(POLL_INTERVAL).await;
+            poll_pause(POLL_INTERVAL).await;
             self.say_what_is_left(&mut rebuilds).await;
             let (mut asked, mut causes) = (Vec::new(), Causes::new());
             self.drive_table.extend_places(self.follower.folder_count.as_ref().map_or(0, |count| count()));

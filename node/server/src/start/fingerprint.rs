@@ -59,7 +59,7 @@ impl FingerprintCheck {
                     tracing::debug!(%error, "the store secret's fingerprint is not recorded yet");
                 }
             }
-            time::sleep(POLL_INTERVAL).await;
+            time::poll_pause(POLL_INTERVAL).await;
         }
     }
 

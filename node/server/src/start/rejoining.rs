@@ -18,7 +18,7 @@ use protocol::DriveId;
 use runtime::disk::{self, Disk};
 use runtime::sync::watch;
 use runtime::task::Task;
-use runtime::time::{Backoff, Instant, now, since, sleep};
+use runtime::time::{Backoff, Instant, now, poll_pause, since, sleep};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl Rejoiner {
                 let _task = self.follower.rpc.jobs().job("start").spawn_vital(reopening);
                 attempts.insert(place, Attempt { begun: now(), pauses, _task });
             }
-            sleep(POLL_INTERVAL).await;
+            poll_pause(POLL_INTERVAL).await;
         }
     }
 
@@ -107,7 +107,7 @@ impl Rejoiner {
                 let Entry::Vacant(free) = looks.entry(place) else { continue };
                 free.insert(self.follower.rpc.jobs().job("start").spawn_vital(self.clone().look_for(place)));
             }
-            sleep(POLL_INTERVAL).await;
+            poll_pause(POLL_INTERVAL).await;
         }
     }
 

@@ -6,7 +6,7 @@ use crate::cli::files;
 use control::settings::RootPair;
 use keys::root_key::RootKey;
 use node_local::config::Credentials;
-use runtime::time::sleep;
+use runtime::time::{poll_pause, sleep};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub(crate) async fn follow(file: Option<PathBuf>, root_key: RootKey, report: imp
     let mut logged = None;
     let mut hung_pause = RELOAD_EVERY;
     loop {
-        sleep(RELOAD_EVERY).await;
+        poll_pause(RELOAD_EVERY).await;
         let path = file.clone();
         let found = runtime::disk::unless_blocked(READ_WAIT, move || read(&path));
         match found {

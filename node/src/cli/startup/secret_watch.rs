@@ -24,7 +24,7 @@ impl SecretWatch {
     pub(crate) async fn run(&mut self, node: &Node) {
         let mut logged: Option<(String, Instant)> = None;
         loop {
-            time::sleep(RELOAD_EVERY).await;
+            time::poll_pause(RELOAD_EVERY).await;
             match self.reload(node).map_err(|error| error.to_string()) {
                 Ok(()) => logged = None,
                 Err(problem) if logged.as_ref().is_some_and(|(last, at)| *last == problem && time::since(*at) < REPEAT_EVERY) => {}

@@ -7,7 +7,7 @@ use super::{APART_HURRIED, CheckDepth, Prover, REPLY_TIMEOUT, REST, SlotRepairer
 use metadata::{BucketRef, Partitions, StoredEntry, StoredPosition, keys};
 use protocol::{BlobRef, GroupId};
 use runtime::task::{Task, spawn};
-use runtime::time::{now, since, sleep};
+use runtime::time::{now, poll_pause, since, sleep};
 use std::time::Duration;
 
 /// How often failed reads are polled, and the longest rest after a check.
@@ -40,7 +40,7 @@ impl Prover {
             undecided.retain(|read| !reads.contains(read));
             let pause = if reads.is_empty() && !undecided.is_empty() { APART_HURRIED } else { POLL_INTERVAL };
             reads.append(&mut undecided);
-            sleep(pause).await;
+            poll_pause(pause).await;
             for read in reads {
                 let begun = now();
                 if let Err(error) = self.check_read(&read, &mut searched).await {

@@ -12,7 +12,7 @@ use metadata::{StoredEntry, Walks};
 use protocol::GroupId;
 use runtime::disk::Disk;
 use runtime::note::Note;
-use runtime::time::{Backoff, Instant, now, since, sleep};
+use runtime::time::{Backoff, Instant, now, poll_pause, since, sleep};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl LongCheck<'_> {
         loop {
             self.walk_while_due(slow_from).await;
             self.check.note_slow(false);
-            sleep(TICK).await;
+            poll_pause(TICK).await;
             slow_from = now() + LOOK_MAX;
         }
     }

@@ -17,7 +17,7 @@ use runtime::jobs::Job;
 use runtime::probe;
 use runtime::sync::{Semaphore, watch};
 use runtime::task::Task;
-use runtime::time::{Backoff, now, since, sleep, timeout};
+use runtime::time::{Backoff, now, poll_pause, since, sleep, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl Prover {
             cause.send_if_modified(|known| std::mem::replace(known, present) != present);
             let until = now() + if present.is_some() { ASK_IDLE_EVERY } else { ASK_EVERY };
             while now() < until && signs() == before {
-                sleep(TICK).await;
+                poll_pause(TICK).await;
             }
         }
     }
@@ -96,7 +96,7 @@ impl Prover {
                 self.losses.hand_over(sought);
                 cause.send_modify(|_| {});
             }
-            sleep(TICK).await;
+            poll_pause(TICK).await;
         }
     }
 
@@ -110,7 +110,7 @@ impl Prover {
                 let keeper = || LossKeeper { prover: self.clone(), partition, pages: pages.clone() };
                 keepers.entry(partition).or_insert_with(|| job.spawn_part(keeper().run(cause.subscribe())));
             }
-            sleep(TICK).await;
+            poll_pause(TICK).await;
         }
     }
 }

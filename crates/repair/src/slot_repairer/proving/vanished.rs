@@ -12,7 +12,7 @@ use crate::loss_survey::fetch_cause;
 use control::{DivergedReplica, Doubt};
 use metadata::{StoredEntry, StoredPosition, Visit};
 use protocol::GroupId;
-use runtime::time::{now, sleep};
+use runtime::time::{now, poll_pause};
 use std::time::Duration;
 
 /// The pause between two looks at a suspicion.
@@ -60,7 +60,7 @@ impl Prover {
     pub(super) async fn follow_suspicions(&self, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
         let mut known_rows = 0;
         loop {
-            sleep(PAUSE).await;
+            poll_pause(PAUSE).await;
             self.losses.expire_deferrals();
             if let Some(served) = self.losses.suspicion()
                 && self.have_searches_ended().await.unwrap_or(false)
