@@ -141,9 +141,9 @@ impl Copier {
         Ok(erasure::verify(&erasure::decode_pieces(code, bytes, stripes, &shards)?, copy.checksum)?)
     }
 
-    /// Whether the row is known not to reference `blob` any more.
+    /// Whether the object or part is known not to reference `blob` any more.
     async fn is_gone(&self, partition: GroupId, entry: &StoredEntry, blob: &BlobRef) -> bool {
-        let page = self.cluster.metadata.walks().stored(partition, entry.at.clone(), 1, now() + WORK_MAX).await;
-        page.is_ok_and(|page| !page.entries.iter().any(|present| present.blobs.contains(blob)))
+        let present = self.cluster.metadata.walks().stored_now(partition, entry.at.clone(), now() + WORK_MAX).await;
+        present.is_ok_and(|present| present.is_none_or(|present| !present.blobs.contains(blob)))
     }
 }

@@ -9,6 +9,7 @@ use protocol::{BlobId, BucketId, ClassName, DeletionToken, GroupId, ROOT, Revisi
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::client::coverage::Tally;
@@ -24,7 +25,7 @@ use crate::format::range::Range;
 use crate::machine::recovery_mark::{self, REVISIONS_PER_MS};
 use crate::{
     ClassedPage, Cursor, Cutoff, EnvelopePage, Error, ExpiredItem, ExpiryStep, Garbage, GarbageId, Lookahead, OverduePage, Rebind, Rewrap,
-    StoredPage, StoredPosition, Terms,
+    StoredEntry, StoredPage, StoredPosition, Terms,
 };
 
 /// Walks over partitions for the lifecycles of their buckets; cheap to clone.
@@ -37,6 +38,19 @@ pub struct Walks {
     naming: Naming,
     /// Counts the replies of the partition that is being visited.
     tally: Option<Arc<Tally>>,
+}
+
+/// One step of [`Walks::stored_now`]: the answer, or where to ask next. `page` was asked for from `at`.
+pub(crate) fn follow(at: &StoredPosition, page: StoredPage) -> ControlFlow<Option<StoredEntry>, StoredPosition> {
+    // A page begins at an earlier row only if the row of `at` is gone. That is then the first row of its key.
+    match page.entries.into_iter().next().filter(|first| first.at.row <= at.row) {
+        // Asking again for this very entry would not end while a client keeps writing the key.
+        Some(first) if first.at.part == at.part => ControlFlow::Break(Some(first)),
+        Some(first) if first.at.row < at.row && (1..at.part).contains(&first.at.part) => {
+            ControlFlow::Continue(StoredPosition { row: first.at.row, part: at.part })
+        }
+        _ => ControlFlow::Break(None),
+    }
 }
 
 /// What partitions said of themselves.
@@ -287,6 +301,20 @@ impl Walks {
     #[runtime::boxed]
     pub async fn stored(&self, partition: GroupId, from: StoredPosition, blobs_max: u32, deadline: Instant) -> Result<StoredPage, Error> {
         Ok(self.ask(partition, &Query::Stored { from, blobs_max }, deadline).await?.0)
+    }
+
+    /// The entry that would have the blobs of the one that a walk met at `at`, also after a copy onto itself. It may be a later write, so
+    /// the caller compares the blobs.
+    #[runtime::boxed]
+    pub async fn stored_now(&self, partition: GroupId, at: StoredPosition, deadline: Instant) -> Result<Option<StoredEntry>, Error> {
+        let mut from = at;
+        loop {
+            let page = self.stored(partition, from.clone(), 1, deadline).await?;
+            match follow(&from, page) {
+                ControlFlow::Break(entry) => return Ok(entry),
+                ControlFlow::Continue(next) => from = next,
+            }
+        }
     }
 
     /// As [`stored`](Self::stored), with classes and with uploads first. Needs level 5.

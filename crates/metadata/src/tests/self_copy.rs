@@ -2,18 +2,30 @@
 
 use super::golden::hex;
 use super::*;
+use crate::client::walks::follow;
 use crate::format::command_versions::{VERSION_8, VERSION_9};
 use crate::format::keys;
 use crate::machine::losses::{self, LossCommand};
 use crate::machine::short::{self, ShortCommand};
 use crate::{AppliedWrite, Extra, RankFacts, Rebind, SelfCopy, StoredPage, StoredPosition, VersionSource};
 use protocol::{ClassName, RankedId, Versioning};
+use std::ops::ControlFlow;
 
 fn with_objects(version: u32) -> Machine {
     let mut machine = Machine::open_at(version);
     for (key, counter) in [("a", 1), ("k", 2)] {
         machine.put(key, record("e", Body::Blobs(vec![blob(counter, 10)]))).unwrap();
     }
+    machine
+}
+
+fn with_three_parts() -> Machine {
+    let mut machine = with_objects(VERSION_9);
+    machine.create_upload("k", 1).unwrap();
+    for number in 1..=3 {
+        machine.put_part("k", 1, part(number, u64::from(number), &[blob(10 + u64::from(number), 5 << 20)])).unwrap();
+    }
+    machine.complete("k", 1, vec![named(1, 1), named(2, 2), named(3, 3)]).unwrap();
     machine
 }
 
@@ -75,12 +87,7 @@ fn a_rebind_follows_the_body_to_its_new_row_but_not_to_a_later_write() {
 
 #[test]
 fn a_walk_ends_although_a_copy_follows_each_of_its_pages() {
-    let mut machine = with_objects(VERSION_9);
-    machine.create_upload("k", 1).unwrap();
-    for number in 1..=3 {
-        machine.put_part("k", 1, part(number, u64::from(number), &[blob(10 + u64::from(number), 5 << 20)])).unwrap();
-    }
-    machine.complete("k", 1, vec![named(1, 1), named(2, 2), named(3, 3)]).unwrap();
+    let mut machine = with_three_parts();
     let (mut met, mut next) = (Vec::new(), Some(StoredPosition::default()));
     for _ in 0..9 {
         let Some(from) = next else { break };
@@ -90,6 +97,38 @@ fn a_walk_ends_although_a_copy_follows_each_of_its_pages() {
         copy(&mut machine).unwrap();
     }
     assert_eq!(met, [0, 1, 2, 3]);
+}
+
+#[test]
+fn the_blobs_of_an_entry_are_found_in_their_new_row_at_the_first_look() {
+    // So no series of copies can keep the search from ending.
+    for mut machine in [with_objects(VERSION_9), with_three_parts()] {
+        let met = page(&machine, StoredPosition::default(), 9).entries.pop().unwrap();
+        let look = |machine: &Machine| follow(&met.at, page(machine, met.at.clone(), 1));
+        assert_eq!(look(&machine), ControlFlow::Break(Some(met.clone())));
+        copy(&mut machine).unwrap();
+        let moved = page(&machine, StoredPosition::default(), 9).entries.pop().unwrap();
+        assert!(moved.at != met.at && moved.blobs == met.blobs);
+        assert_eq!(look(&machine), ControlFlow::Break(Some(moved)));
+        machine.delete("k").unwrap();
+        machine.put("z", record("n", Body::Blobs(vec![blob(30, 10)]))).unwrap();
+        assert_eq!(look(&machine), ControlFlow::Break(None), "the next key does not stand in for it");
+    }
+}
+
+#[test]
+fn with_suspended_versioning_a_later_part_is_found_at_the_second_look() {
+    let mut machine = with_three_parts();
+    for (attempt, versioning) in [(2, Versioning::Enabled), (3, Versioning::Suspended)] {
+        machine.apply::<()>(&Command::SetVersioning { bucket: BUCKET, attempt, versioning }).unwrap();
+    }
+    let met = page(&machine, StoredPosition::default(), 9).entries.pop().unwrap();
+    let look = |machine: &Machine, at: &StoredPosition| follow(at, page(machine, at.clone(), 1));
+    copy(&mut machine).unwrap();
+    let next = look(&machine, &met.at).continue_value().unwrap();
+    assert_eq!(look(&machine, &next).break_value().flatten().unwrap().blobs, [blob(13, 5 << 20)]);
+    machine.put("k", record("n", Body::Blobs(vec![blob(30, 10)]))).unwrap();
+    assert_eq!(look(&machine, &next), ControlFlow::Break(None), "an object without parts has replaced it");
 }
 
 #[test]

@@ -312,16 +312,10 @@ impl Prover {
 
     /// `stored` without the blobs that its row has given up since. A Rebind replaces some, and leaves the unreadable ones.
     async fn still_referenced(walks: &Walks, partition: GroupId, mut stored: StoredEntry) -> Result<StoredEntry, String> {
-        let present = loop {
-            let page = walks.stored(partition, stored.at.clone(), 1, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-            match page.entries.into_iter().next() {
-                Some(first) if first.at == stored.at => break first.blobs,
-                // The row is gone, so the page began at the first row of its key. A copy onto itself may have moved the blobs there.
-                Some(first) if first.at.row < stored.at.row => stored.at.row = first.at.row,
-                _ => break Vec::new(),
-            }
-        };
-        stored.blobs.retain(|blob| present.contains(blob));
+        let present = walks.stored_now(partition, stored.at.clone(), now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let Some(present) = present else { return Ok(StoredEntry { blobs: Vec::new(), ..stored }) };
+        stored.at = present.at;
+        stored.blobs.retain(|blob| present.blobs.contains(blob));
         Ok(stored)
     }
 
