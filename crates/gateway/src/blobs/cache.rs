@@ -182,6 +182,7 @@ impl CachedRange {
         }
         blob.figures.served_bytes.inc_by((end - start) as u64);
         if end == self.range.end {
+            runtime::probe!("blob-served-from-the-cache");
             blob.figures.hits.inc();
         }
         self.range.start = end;

@@ -17,6 +17,42 @@ fn code<T>(result: S3Result<T>) -> String {
 }
 
 #[test]
+fn large_deletions_at_once_each_answer_for_all_their_keys_in_order() {
+    // More keys than the widest request deletes at a time, and one request more than may be that wide.
+    const KEYS: usize = 140;
+    const REQUESTS: usize = 3;
+    block_on(async {
+        let cluster = Cluster::start().await;
+        cluster.create_bucket("bucket").await.unwrap();
+        let key = |batch: usize, index: usize| format!("{batch}-{index}");
+        let stored = Vec::from_iter((0..REQUESTS).flat_map(|batch| [0, 50, KEYS - 1].map(|index| key(batch, index))));
+        futures::future::try_join_all(stored.iter().map(|key| cluster.put("bucket", key, b"x"))).await.unwrap();
+        let deletions = (0..REQUESTS).map(|batch| {
+            let mut objects = Vec::from_iter((0..KEYS).map(|index| ObjectIdentifier { key: key(batch, index), ..Default::default() }));
+            objects[50].e_tag = Some(ETag::Strong("another".into()));
+            cluster.operations.delete_objects(request(DeleteObjectsInput {
+                bucket: "bucket".into(),
+                delete: Delete { objects, quiet: None },
+                bypass_governance_retention: None,
+                checksum_algorithm: None,
+                expected_bucket_owner: None,
+                mfa: None,
+                request_payer: None,
+            }))
+        });
+        for (batch, answer) in futures::future::try_join_all(deletions).await.unwrap().into_iter().enumerate() {
+            let deleted = Vec::from_iter(answer.output.deleted.unwrap().into_iter().map(|one| one.key.unwrap()));
+            assert_eq!(deleted, Vec::from_iter((0..KEYS).filter(|index| *index != 50).map(|index| key(batch, index))));
+            let errors = Vec::from_iter(answer.output.errors.unwrap().into_iter().map(|one| (one.key.unwrap(), one.code.unwrap())));
+            assert_eq!(errors, [(key(batch, 50), "PreconditionFailed".to_owned())]);
+        }
+        for key in &stored {
+            assert_eq!(code(cluster.get("bucket", key).await), if key.ends_with("-50") { "no error" } else { "NoSuchKey" }, "{key}");
+        }
+    });
+}
+
+#[test]
 fn a_body_that_breaks_off_or_lies_leaves_nothing() {
     block_on(async {
         let cluster = Cluster::start().await;

@@ -139,6 +139,29 @@ mod tests {
     }
 
     #[test]
+    fn bytes_that_join_a_pending_large_write_arrive_once_and_so_does_the_tail() {
+        use crate::io::{AsyncReadExt, AsyncWriteExt};
+        let (chain, key) = self_signed(&["s3.test".to_owned()], 0..2 * crate::time::wall_ms(), 1).unwrap();
+        let certificate = Certificate::parse(&chain, &key).unwrap();
+        let sent: Vec<u8> = (0..=250).cycle().take(1_500_000).collect();
+        crate::process::block_on(async {
+            let (near, far) = crate::io::duplex(32 << 10);
+            let connecting = connect(Box::new(near), "s3.test", &chain, false);
+            let (mut client, (mut server, _)) = futures::future::try_join(connecting, certificate.accept(Box::new(far))).await.unwrap();
+            // More than the socket takes, so the large write finds bytes in the buffer.
+            let head = server.write(&sent[..60_000]).await.unwrap();
+            assert!(futures::poll!(std::pin::pin!(server.write(&sent[head..400_000]))).is_pending());
+            let writing = async {
+                server.write_all(&sent[head..]).await?;
+                server.shutdown().await
+            };
+            let mut received = Vec::new();
+            futures::future::try_join(writing, client.read_to_end(&mut received)).await.unwrap();
+            assert!(received == sent);
+        });
+    }
+
+    #[test]
     fn a_client_needs_no_second_round_trip_whichever_group_it_prefers() {
         use NamedGroup::{X25519, secp256r1, secp384r1};
         let (chain, key) = self_signed(&["s3.test".to_owned()], 0..2 * crate::time::wall_ms(), 1).unwrap();
