@@ -6,7 +6,6 @@ Any Python with minio-py can run this file.
 
 import argparse
 import json
-import os
 import random
 import re
 import signal
@@ -26,6 +25,7 @@ from minio import MinioAdmin
 from minio.credentials.providers import StaticProvider
 from minio.crypto import encrypt
 from minio_pair import ACCESS_KEY, MANUAL, SECRET_KEY, Answer, Store, serving
+from minio_programs import parser_with_programs
 from permission_probes import PLAIN, Prober, send
 
 ROOT = (ACCESS_KEY, SECRET_KEY)
@@ -274,16 +274,11 @@ def judge_memory(options: argparse.Namespace) -> str:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    conda = os.environ.get("KEEPSTONE_CONDA")
-    programs = {"keepstone": os.environ.get("KEEPSTONE_BINARY"), "minio": conda and f"{conda}/bin/minio", "mc": conda and f"{conda}/bin/mc"}
-    for name, default in programs.items():
-        parser.add_argument(f"--{name}", type=os.path.abspath, default=default, required=not default, metavar="PATH")
+    parser = parser_with_programs(__doc__)
     parser.add_argument("--seed", type=int, default=1, help="the first seed")
     parser.add_argument("--seeds", type=int, default=3, help="how many histories")
     parser.add_argument("--calls", type=int, default=80, help="drawn calls in each history")
     parser.add_argument("--replays", type=int, default=40, help="the most runs that may be spent on shortening a history")
-    parser.add_argument("files", nargs="*", help=argparse.SUPPRESS)
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
     counts: Counter[str] = Counter()

@@ -5,7 +5,6 @@ Each result must be the same, a refusal that names the cause, or a row of *What 
 """
 
 import argparse
-import os
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
@@ -17,6 +16,7 @@ import minio_mc_coverage
 import minio_sdk
 import minio_starts
 from minio_pair import Answer, Differs, Refused, Store, fault, serving
+from minio_programs import parser_with_programs
 
 # The name of each check, and what is wrong, if anything.
 Verdicts = Iterator[tuple[str, str | None]]
@@ -61,14 +61,8 @@ def compare_all(options: argparse.Namespace, scratch: Path) -> Verdicts:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    conda = os.environ.get("KEEPSTONE_CONDA")
-    programs = {"keepstone": os.environ.get("KEEPSTONE_BINARY"), "minio": conda and f"{conda}/bin/minio", "mc": conda and f"{conda}/bin/mc"}
-    for name, default in programs.items():
-        parser.add_argument(f"--{name}", type=os.path.abspath, default=default, required=not default, metavar="PATH")
+    parser = parser_with_programs(__doc__)
     parser.add_argument("--only", nargs="+", choices=["coverage", "mc", "minio-py", "starts", *minio_mc.STORIES, *minio_sdk.STORIES])
-    # `cargo ci clients` passes its sample files to every driver.
-    parser.add_argument("files", nargs="*", help=argparse.SUPPRESS)
     options = parser.parse_args()
     has_failed = False
     with tempfile.TemporaryDirectory() as scratch:

@@ -24,6 +24,7 @@ sys.path.append(sys.path.pop(0))
 sys.path.append(str(Path(__file__).parents[2] / "crates/minio-volume/tests/volumes"))
 
 import make
+from minio_programs import parser_with_programs
 from permission_probes import Keys, send
 
 Json = dict[str, Any]
@@ -315,13 +316,8 @@ class Volume:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    conda = os.environ.get("KEEPSTONE_CONDA")
-    programs = {"keepstone": os.environ.get("KEEPSTONE_BINARY"), "minio": conda and f"{conda}/bin/minio", "mc": conda and f"{conda}/bin/mc"}
-    for name, default in (programs | {"old-minio": conda and f"{conda}-2023/bin/minio"}).items():
-        parser.add_argument(f"--{name}", type=os.path.abspath, default=default, required=not default, metavar="PATH")
+    parser = parser_with_programs(__doc__, old_minio="-2023/bin/minio")
     parser.add_argument("--only", nargs="+", choices=list(VOLUMES), default=list(VOLUMES))
-    parser.add_argument("files", nargs="*", help=argparse.SUPPRESS)
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
     has_failed = False

@@ -9,11 +9,12 @@ use crate::workspace::{self, Flavour};
 const FOLDERS: [&str; 6] =
     ["book", "features", "hardware", "platforms", "../node/tests/released/make", "../crates/minio-volume/tests/volumes"];
 /// The files of `ci/clients` that have types. They are checked apart, or mypy would take the driver `boto3.py` beside them for the library.
-const CLIENT_FILES: [&str; 7] = [
+const CLIENT_FILES: [&str; 8] = [
     "clients/admin_calls.py",
     "clients/drawn_policies.py",
     "clients/minio-admin.py",
     "clients/minio-volume.py",
+    "clients/minio_programs.py",
     "clients/late-failure.py",
     "clients/report.py",
     "clients/samtools.py",
