@@ -278,6 +278,8 @@ class OnePod(Release):
             ("viewer", "a-long-secret", "get_object", "ok"),
             ("viewer", "a-long-secret", "put_object", "AccessDenied"),
         )
+        announced = [line for line in self.cluster.pods["keepstone-0"].log() if line.startswith("API:")]
+        must(len(announced) == 1, f"the log must name the address once, and has {announced}")
 
     def follows_changes(self) -> None:
         self.cluster.files["store-root"]["rootPassword"] = "second-of-root"
@@ -337,7 +339,7 @@ def run_releases() -> None:
         for pod in release.cluster.pods.values():
             pod.send(signal.SIGKILL)
             if not is_passed:
-                print(pod.name, *(pod.folder / "log").read_text().splitlines()[-10:], sep="\n", file=sys.stderr)
+                print(pod.name, *pod.log()[-10:], sep="\n", file=sys.stderr)
 
 
 # Helm uses nothing of the user's own cluster.

@@ -106,10 +106,15 @@ class Pod:
             sandbox += ["--setenv", variable["name"], self.value_of(variable)]
         sandbox += ["--remount-ro", "/", "--chdir", "/data", "setpriv", f"--reuid={USER}", f"--regid={USER}", f"--groups={group}"]
         (self.folder / f"{container['name']}.json").write_text(json.dumps(sandbox))
-        with open(self.folder / "log", "ab") as log:
+        # Two files, because a container's streams are two pipes, and a program can tell.
+        with open(self.folder / "stdout", "ab") as stdout, open(self.folder / "stderr", "ab") as stderr:
             command = container.get("command", ENTRYPOINT) + container.get("args", [])
-            self.process = subprocess.Popen(sandbox + command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(sandbox + command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr)
         return self.process
+
+    def log(self) -> list[str]:
+        """The lines of stdout, and then those of stderr."""
+        return [line for stream in ("stdout", "stderr") for line in (self.folder / stream).read_text().splitlines()]
 
     def value_of(self, variable: Document) -> str:
         source = variable.get("valueFrom", {})

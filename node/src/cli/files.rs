@@ -215,7 +215,17 @@ pub(super) fn prints_to_journal() -> bool {
 pub(super) fn is_journal(descriptor: u8) -> bool {
     let Ok(journal) = std::env::var("JOURNAL_STREAM") else { return false };
     // Inherited by whatever a service starts: it counts only if it names our output.
-    fs::metadata(format!("/proc/self/fd/{descriptor}")).is_ok_and(|output| format!("{}:{}", output.dev(), output.ino()) == journal)
+    target_of(descriptor) == Some(journal)
+}
+
+/// Whether stdout and stderr are known to lead to the same file or pipe.
+pub(super) fn outputs_are_joined() -> bool {
+    target_of(1).is_some_and(|stdout| target_of(2) == Some(stdout))
+}
+
+/// Device and inode of what this file descriptor leads to.
+fn target_of(descriptor: u8) -> Option<String> {
+    mark_of(Path::new(&format!("/proc/self/fd/{descriptor}"))).ok()
 }
 
 /// A node's configuration with every path resolved and every file read.

@@ -54,7 +54,8 @@ data:
   start: |
     #!/bin/sh -e
     {{- include "keepstone.interfaces" . | nindent 4 }}
-    exec keepstone server --metrics "$any:9180" "$@"
+    # On two streams the server prints its address to each, and the pod's log would show it twice.
+    exec keepstone server --metrics "$any:9180" "$@" 2>&1
   store.toml: |
     {{- include "keepstone.declaration" . | trim | nindent 4 }}
 ---

@@ -179,8 +179,8 @@ pub(crate) async fn run(mut server: Server) -> Result<(), Failure> {
 /// Tells the programs that wait for MinIO that S3 is served at `url`.
 fn announce(url: &str) {
     outln!("API: {url}");
-    // MinIO has moved this line from one stream to the other, so each has its watchers.
-    if !std::io::stderr().is_terminal() {
+    // MinIO has moved this line from one stream to the other, so each has its watchers. A reader of both needs it once.
+    if !std::io::stderr().is_terminal() && !files::outputs_are_joined() {
         errln!("API: {url}");
     }
     if let Err(error) = runtime::process::notify_ready() {
