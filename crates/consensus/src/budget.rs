@@ -5,6 +5,7 @@
 //!
 //! No group starves: each may always hold [`GROUP_BYTES_MIN`].
 
+use runtime::counter::{self, Holding, Tally};
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -33,7 +34,7 @@ pub struct Budget {
     queued: AtomicUsize,
     most: AtomicUsize,
     /// Bytes in the write queues of states.
-    queued_blocks: AtomicUsize,
+    queued_blocks: Tally,
     compacted_pages: Arc<Semaphore>,
 }
 
@@ -53,14 +54,16 @@ impl Budget {
     pub fn new(bytes_max: usize) -> Arc<Budget> {
         let bytes_max = bytes_max.max(NODE_BYTES_MIN);
         let compacted_pages = Arc::new(Semaphore::new(COMPACTED_PAGES_MAX as usize));
-        Arc::new(Budget {
+        let budget = Arc::new(Budget {
             bytes_max,
             entries: AtomicUsize::new(0),
             queued: AtomicUsize::new(0),
             most: AtomicUsize::new(0),
-            queued_blocks: AtomicUsize::new(0),
+            queued_blocks: Tally::new("bytes in the write queues of states"),
             compacted_pages,
-        })
+        });
+        counter::register("bytes that wait for all drivers", &budget, |budget| budget.held().queued);
+        budget
     }
 
     pub fn held(&self) -> EntryMemory {
@@ -76,7 +79,9 @@ impl Budget {
     /// What waits for the driver of one of `drives` drives. Each has its own part: one that stands still holds up no other.
     pub fn inbox(self: &Arc<Budget>, drives: usize) -> Inbox {
         let bytes_max = (self.bytes_max / QUEUES_SHARE / drives.max(1)).max(INBOX_BYTES_MIN);
-        Inbox { budget: self.clone(), bytes_max, queued: Arc::default() }
+        let queued = Arc::new(AtomicUsize::new(0));
+        counter::register("bytes that wait for one driver", &queued, |queued| queued.load(Ordering::Relaxed));
+        Inbox { budget: self.clone(), bytes_max, queued }
     }
 
     /// Memory to compact a state with `used_bytes` in use, if it is free. All drives together get what the largest compaction needs.
@@ -86,19 +91,18 @@ impl Budget {
     }
 
     /// A copy of `bytes` for the write queue of a state.
-    pub(crate) fn queue_block(self: &Arc<Budget>, bytes: &[u8]) -> QueuedBlock {
-        self.queued_blocks.fetch_add(bytes.len(), Ordering::Relaxed);
-        QueuedBlock { budget: self.clone(), bytes: bytes.into() }
+    pub(crate) fn queue_block(&self, bytes: &[u8]) -> QueuedBlock {
+        QueuedBlock { bytes: bytes.into(), _counted: self.queued_blocks.hold(bytes.len()) }
     }
 
     /// Whether the write queues hold less than a third of what entries leave free. The rest of their memory is for applies.
     pub(crate) fn has_room_for_checkpoint(&self) -> bool {
-        self.queued_blocks.load(Ordering::Relaxed) < self.free() / 2
+        self.queued_blocks.get() < self.free() / 2
     }
 
     /// Whether they hold more than half of what entries leave free.
     pub(crate) fn are_write_queues_full(&self) -> bool {
-        self.queued_blocks.load(Ordering::Relaxed) > self.free()
+        self.queued_blocks.get() > self.free()
     }
 
     /// Whether checkpoints should make room without delay.
@@ -113,7 +117,7 @@ impl Budget {
 
     fn free(&self) -> usize {
         let held = self.held();
-        self.bytes_max.saturating_sub(held.entries + held.queued + self.queued_blocks.load(Ordering::Relaxed))
+        self.bytes_max.saturating_sub(held.entries + held.queued + self.queued_blocks.get())
     }
 
     fn note(&self, held: usize) {
@@ -123,19 +127,13 @@ impl Budget {
 
 /// A block in a write queue, counted until it is dropped.
 pub(crate) struct QueuedBlock {
-    budget: Arc<Budget>,
     bytes: Box<[u8]>,
+    _counted: Holding,
 }
 
 impl QueuedBlock {
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
-    }
-}
-
-impl Drop for QueuedBlock {
-    fn drop(&mut self) {
-        self.budget.queued_blocks.fetch_sub(self.bytes.len(), Ordering::Relaxed);
     }
 }
 

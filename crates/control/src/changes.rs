@@ -17,7 +17,7 @@ use crate::root_messages::RootCommand;
 use crate::rows::{Group, Identity};
 use consensus::{Election, Members, Rows, RowsMut, StateMachine};
 use protocol::{DriveId, ROOT, Volume, VolumeId, wire};
-use runtime::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use runtime::sync::{OwnedSemaphorePermit, StandingSemaphore, watch};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -180,15 +180,21 @@ struct Inner {
     signal: watch::Sender<u64>,
     /// The revision of the last change that is not batched.
     urgent: watch::Sender<u64>,
-    places: Arc<Semaphore>,
+    places: Arc<StandingSemaphore>,
 }
 
 impl Default for Changes {
     fn default() -> Changes {
         let (signal, _) = watch::channel(0);
-        let places = Arc::new(Semaphore::new(WATCHERS_MAX));
+        let places = Arc::new(StandingSemaphore::new(WATCHERS_MAX));
         let bounds = runtime::shrinkable("change-ring", BOUNDS, Bounds { changes: 3, page_changes: 2, ..BOUNDS });
-        Changes { inner: Arc::new(Inner { ring: Mutex::new(ChangeRing::new(bounds)), signal, urgent: watch::channel(0).0, places }) }
+        let inner = Arc::new(Inner { ring: Mutex::new(ChangeRing::new(bounds)), signal, urgent: watch::channel(0).0, places });
+        // At rest, each watcher that has a place waits for the signal.
+        runtime::counter::register_recounted("places of watchers", &inner, |inner| {
+            let taken = WATCHERS_MAX - inner.places.available_permits();
+            (taken, taken.min(inner.signal.receiver_count()))
+        });
+        Changes { inner }
     }
 }
 

@@ -20,6 +20,17 @@ pub(crate) struct SpaceClaims {
     pub unwritten_metadata_bytes: AtomicU64,
 }
 
+impl SpaceClaims {
+    /// For a whole drive.
+    pub(crate) fn registered() -> Arc<SpaceClaims> {
+        let claims = Arc::<SpaceClaims>::default();
+        runtime::counter::register("bytes of a drive that shards have claimed", &claims, |claims| {
+            claims.begun.load(Ordering::SeqCst).abs_diff(claims.ended.load(Ordering::SeqCst)) as usize
+        });
+        claims
+    }
+}
+
 /// The claims of one batch. They end when it is dropped.
 pub(crate) struct BatchClaim {
     claims: Arc<SpaceClaims>,

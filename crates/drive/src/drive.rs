@@ -15,12 +15,13 @@ use crate::{START_AGAIN, horizon};
 use protocol::layout::SlotAddress;
 use protocol::limits::{takes_slots, takes_slots_for_small_objects};
 use protocol::{BlobId, DeletionToken, Epoch, Generation, Scheme, SlotIndex, VolumeId};
+use runtime::counter::Tally;
 use runtime::disk::{self, Disk, Open};
 use runtime::sync::Semaphore;
 use runtime::time::{Instant, now, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Once, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
@@ -55,7 +56,7 @@ pub struct Drive {
     /// Slots that other nodes asked for and that are missing. Some of them may be lost.
     absent: Mutex<BTreeSet<SlotAddress>>,
     /// Bytes reserved for slots that are being filled.
-    pub(crate) promised: AtomicU64,
+    pub(crate) promised: Tally,
     pub(crate) partial_files: Arc<PartialFiles>,
     /// A slot file could not be created or opened, and no [test](Drive::test_creation) has passed since.
     pub(crate) needs_creation_test: AtomicBool,
@@ -141,7 +142,7 @@ impl Drive {
             recoveries,
             creating: Mutex::new(horizon),
             absent: Mutex::default(),
-            promised: AtomicU64::new(0),
+            promised: Tally::new("bytes of a drive that are reserved for fills"),
             partial_files,
             needs_creation_test: AtomicBool::new(false),
             pin_survey: Mutex::default(),

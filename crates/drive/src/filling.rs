@@ -17,11 +17,11 @@ use bytes::Bytes;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::limits::{SHARD_BLOCK_BYTES, left_by_rebuilding};
 use protocol::{BlobId, Epoch, Scheme};
+use runtime::counter::Holding;
 use runtime::disk;
 use runtime::time::timeout;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The longest wait for a job of the drive. The filling holds memory that other work waits for.
@@ -41,33 +41,8 @@ pub struct Filling {
     in_place: bool,
     /// The drive that this one replaces had the slot.
     is_inherited: bool,
-    promised: SpaceReservation,
-}
-
-/// Drive space that a filling still needs.
-struct SpaceReservation {
-    drive: Arc<Drive>,
-    bytes: u64,
-}
-
-impl SpaceReservation {
-    fn new(drive: Arc<Drive>, bytes: u64) -> SpaceReservation {
-        drive.promised.fetch_add(bytes, Ordering::Relaxed);
-        SpaceReservation { drive, bytes }
-    }
-
-    /// Release the part of the reservation that is now written.
-    fn keep(&mut self, bytes: u64) {
-        let kept = bytes.min(self.bytes);
-        self.bytes -= kept;
-        self.drive.promised.fetch_sub(kept, Ordering::Relaxed);
-    }
-}
-
-impl Drop for SpaceReservation {
-    fn drop(&mut self) {
-        self.keep(self.bytes);
-    }
+    /// Drive space that it still needs.
+    promised: Holding,
 }
 
 impl Drive {
@@ -104,7 +79,7 @@ impl Drive {
 impl Filling {
     fn new(drive: &Arc<Drive>, claim: FileClaim) -> Filling {
         let in_place = !matches!(drive.slot(claim.at), Err(Refusal::NotFound));
-        let (promised, earlier) = (SpaceReservation::new(drive.clone(), 0), EarlierShards::default());
+        let (promised, earlier) = (drive.promised.hold(0), EarlierShards::default());
         Filling { drive: drive.clone(), file: None, claim: Arc::new(claim), earlier, in_place, is_inherited: false, promised }
     }
 
@@ -153,10 +128,10 @@ impl Filling {
         if self.in_place {
             return Ok(self);
         }
-        self.promised = SpaceReservation::new(self.drive.clone(), bytes.saturating_sub(self.written_bytes()));
+        self.promised = self.drive.promised.hold(bytes.saturating_sub(self.written_bytes()) as usize);
         let drive = self.drive.clone();
         let has_room = disk::run(self.drive.disk(), move || {
-            let needed = |total| left_by_rebuilding(total).saturating_add(drive.promised.load(Ordering::Relaxed));
+            let needed = |total| left_by_rebuilding(total).saturating_add(drive.promised.get() as u64);
             let fits = || drive.disk().space().map(|space| space.free >= needed(space.total));
             if fits()? {
                 return Ok(true);
@@ -191,9 +166,9 @@ impl Filling {
     }
 
     async fn write(&mut self, shards: Shards, syncing: Syncing) -> Result<(), Refusal> {
-        let (replaces, bytes) = (self.in_place || self.is_inherited, shards.iter().map(|(_, _, bytes)| bytes.len() as u64).sum());
+        let (replaces, bytes) = (self.in_place || self.is_inherited, shards.iter().map(|(_, _, bytes)| bytes.len()).sum());
         self.run(move |file| file.fill(shards, replaces, syncing)).await?;
-        self.promised.keep(bytes);
+        self.promised.release(bytes);
         Ok(())
     }
 

@@ -60,13 +60,12 @@ pub(crate) struct Admission {
 
 impl Admission {
     pub(crate) fn new() -> Arc<Admission> {
-        let semaphore = |bytes: usize| Arc::new(Semaphore::new(bytes / PERMIT_BYTES));
         Arc::new(Admission {
-            queued: semaphore(QUEUED_BYTES_MAX),
-            reading: semaphore(READING_BYTES_MAX),
-            accepted: semaphore(ACCEPTED_BYTES_MAX),
+            queued: Arc::new(Semaphore::new(QUEUED_BYTES_MAX / PERMIT_BYTES)),
+            reading: Arc::new(Semaphore::new(READING_BYTES_MAX / PERMIT_BYTES)),
+            accepted: Arc::new(Semaphore::new(ACCEPTED_BYTES_MAX / PERMIT_BYTES)),
             streaming: Arc::new(Semaphore::new(1)),
-            claims: Arc::default(),
+            claims: SpaceClaims::registered(),
         })
     }
 

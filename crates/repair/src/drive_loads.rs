@@ -4,11 +4,17 @@
 //! Only speed depends on the counts.
 
 use protocol::DriveId;
+use runtime::counter::{Registered, locked};
 use std::sync::{Mutex, MutexGuard};
 
 /// Has a drive once for each fill that uses it.
-#[derive(Default)]
-pub(crate) struct DriveLoads(Mutex<Vec<DriveId>>);
+pub(crate) struct DriveLoads(Registered<Mutex<Vec<DriveId>>>);
+
+impl Default for DriveLoads {
+    fn default() -> DriveLoads {
+        DriveLoads(Registered::new("drives that fills use", Mutex::new(Vec::new()), |used| locked(used).len()))
+    }
+}
 
 /// The drives of one fill count until this is dropped.
 pub(crate) struct FillLoad<'a> {

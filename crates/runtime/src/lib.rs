@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+pub mod counter;
 pub mod disk;
 pub mod entropy;
 pub mod fetch;

@@ -93,13 +93,15 @@ pub struct Turn {
 
 impl Pace {
     pub(crate) fn new() -> Arc<Pace> {
-        Arc::new(Pace {
+        let pace = Arc::new(Pace {
             state: Mutex::new(State::new(now())),
             door: Door::new(()),
             ended: Notify::new(),
             shared: Mutex::default(),
             sharing: Notify::new(),
-        })
+        });
+        runtime::counter::register("turns of background work", &pace, |pace| pace.state().under_way.len());
+        pace
     }
 
     /// Wait until a piece of background work may begin. What it does must not wait for another turn.

@@ -9,6 +9,7 @@ use crate::Error;
 use futures::FutureExt;
 use futures::future::try_join_all;
 use protocol::{NodeId, UploadId, wire};
+use runtime::counter::Registered;
 use runtime::rpc::{self, Class, Method};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,8 +23,14 @@ const ARRIVING: Method = Method(0x1101);
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many parts of each upload this node is receiving.
-#[derive(Default)]
-pub(super) struct ArrivingParts(Mutex<BTreeMap<UploadId, usize>>);
+pub(super) struct ArrivingParts(Registered<Mutex<BTreeMap<UploadId, usize>>>);
+
+impl Default for ArrivingParts {
+    fn default() -> ArrivingParts {
+        let counts = Mutex::new(BTreeMap::new());
+        ArrivingParts(Registered::new("uploads with arriving parts", counts, |counts| runtime::counter::locked(counts).len()))
+    }
+}
 
 /// One part. It has arrived or failed when this is dropped.
 #[must_use]

@@ -9,7 +9,6 @@ use protocol::{CommandId, WriterId};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-#[derive(Default)]
 pub(super) struct Sessions {
     numbers: Arc<Mutex<Numbers>>,
     /// Held while the writer id is fetched, so that it is fetched once.
@@ -27,6 +26,14 @@ struct Numbers {
 pub(super) struct PendingCommand {
     session: Session,
     numbers: Arc<Mutex<Numbers>>,
+}
+
+impl Default for Sessions {
+    fn default() -> Sessions {
+        let numbers = Arc::new(Mutex::new(Numbers::default()));
+        runtime::counter::register("unfinished commands to the root group", &numbers, |numbers| lock(numbers).unfinished.len());
+        Sessions { numbers, opening: runtime::sync::Mutex::default() }
+    }
 }
 
 impl Sessions {

@@ -46,7 +46,11 @@ impl Sessions {
 
     /// The next number in `group`.
     pub(crate) fn begin(&self, group: GroupId) -> Result<PendingCommand, Error> {
-        let unused = || Arc::new(Mutex::new(Numbers { last: self.base, unfinished: BTreeSet::new() }));
+        let unused = || {
+            let numbers = Arc::new(Mutex::new(Numbers { last: self.base, unfinished: BTreeSet::new() }));
+            runtime::counter::register("unfinished commands to a partition", &numbers, |numbers| lock(numbers).unfinished.len());
+            numbers
+        };
         let numbers = Arc::clone(lock(&self.groups).entry(group).or_insert_with(unused));
         let mut state = lock(&numbers);
         let lowest = state.unfinished.first().copied();

@@ -21,6 +21,7 @@ pub(crate) use disk::{
     backing_of, blocked_during, files_left, open_folder, open_folder_to_read, open_folder_within, syncs, unless_blocked,
 };
 pub(crate) use net::{TcpListener, TcpStream};
+pub use tokio::sync::Semaphore;
 pub(crate) use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::uptime::Uptime;
@@ -89,6 +90,18 @@ pub(crate) fn never_twice(_kind: &'static str, _id: &[u64]) {}
 /// Nothing, in production.
 #[inline(always)]
 pub(crate) fn tell(_kind: &'static str, _numbers: &[u64]) {}
+
+/// Only a simulation looks at counters, so their state needs no shared owner here.
+pub(crate) type CounterOwner<T> = T;
+
+#[inline(always)]
+pub(crate) fn counter_owner<T>(state: T) -> CounterOwner<T> {
+    state
+}
+
+/// Nothing, in production.
+#[inline(always)]
+pub(crate) fn register_counter<T>(_name: &str, _owner: &CounterOwner<T>, _read: impl Fn(&T) -> (usize, usize)) {}
 
 /// Only a simulation counts calls.
 #[inline(always)]

@@ -25,7 +25,7 @@ use super::trust::Identity;
 use super::{Class, Method, Request};
 use crate::io::{AsyncReadExt, BufReader, Duplex, split};
 use crate::net::{TcpListener, TcpStream};
-use crate::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use crate::sync::{Notify, OwnedSemaphorePermit, Semaphore, StandingSemaphore};
 use crate::task::TaskSet;
 use crate::ticks::TICK;
 use crate::time::{Instant, now, poll_pause, since, sleep, timeout};
@@ -195,8 +195,13 @@ impl Listener {
             peer: session.peer,
             class: session.class,
             answers: Answers { queue: Arc::new(queue) },
-            under_way: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
+            under_way: Arc::new(StandingSemaphore::new(REQUESTS_PER_CONNECTION_MAX)),
         };
+        let services = Arc::downgrade(&self.services);
+        crate::counter::register_recounted("requests under way on a connection", &serving.under_way, move |under_way| {
+            let taken = REQUESTS_PER_CONNECTION_MAX - under_way.available_permits();
+            services.upgrade().map_or((0, 0), |services| services.recount(taken))
+        });
 
         let reading = async {
             loop {
@@ -290,7 +295,7 @@ struct ServedConnection<'a> {
     peer: NodeId,
     class: Class,
     answers: Answers,
-    under_way: Arc<Semaphore>,
+    under_way: Arc<StandingSemaphore>,
 }
 
 impl ServedConnection<'_> {

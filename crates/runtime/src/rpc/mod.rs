@@ -207,7 +207,7 @@ impl Rpc {
     }
 
     fn of(own: Identity, listen: SocketAddr, peers: BTreeMap<NodeId, String>) -> Rpc {
-        let services = Arc::new(Services::new(own.node));
+        let services = Services::new(own.node);
         let (own, jobs, stands_aside) = (Arc::new(own), Jobs::default(), AtomicBool::new(false));
         let inner = Inner { own, listen, services, peers: Mutex::default(), address: Mutex::default(), jobs, stands_aside };
         let rpc = Rpc { inner: Arc::new(inner) };

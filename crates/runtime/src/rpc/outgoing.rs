@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use protocol::limits::REQUESTS_PER_CONNECTION_MAX;
 use protocol::{DriveId, NodeId};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use super::outbox::{Outbox, OutboxReader, Rank, outbox};
 use super::progress::DriveStalls;
 use super::trust::Identity;
 use super::{Class, Error, Method, ReceivedReply};
+use crate::counter::{Holding, Tally};
 use crate::io::{BufReader, Duplex, split};
 use crate::task::Task;
 use crate::ticks::{STALLED_AFTER, TICK};
@@ -83,7 +84,7 @@ struct Connection {
     established: AtomicBool,
     draining: AtomicBool,
     /// Bytes of one-way messages that wait to be written, or are being written.
-    casts: Arc<AtomicUsize>,
+    casts: Tally,
     /// Why calls do not wait for this connection to be established, if they do not.
     impatient: Option<String>,
 }
@@ -105,28 +106,9 @@ enum OutboundMessage {
         method: Method,
         meta: Bytes,
         body: Vec<Bytes>,
-        queued: QueuedBytes,
+        queued: Holding,
     },
     Ping,
-}
-
-/// Counts the bytes of a message until this is dropped.
-pub(super) struct QueuedBytes {
-    of: Arc<AtomicUsize>,
-    bytes: usize,
-}
-
-impl QueuedBytes {
-    pub(super) fn new(of: &Arc<AtomicUsize>, bytes: usize) -> QueuedBytes {
-        of.fetch_add(bytes, Ordering::Relaxed);
-        QueuedBytes { of: of.clone(), bytes }
-    }
-}
-
-impl Drop for QueuedBytes {
-    fn drop(&mut self) {
-        self.of.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
 }
 
 impl Link {
@@ -255,7 +237,7 @@ impl Link {
     pub(super) fn cast(self: &Arc<Self>, method: Method, meta: Bytes, body: Vec<Bytes>) {
         if let Ok(connection) = self.connection() {
             let bytes = frame::section_bytes(&meta, &body);
-            let queued = QueuedBytes::new(&connection.casts, bytes);
+            let queued = connection.casts.hold(bytes);
             // One rank for all sizes keeps them in order.
             connection.queue.push(Rank::Small, bytes, OutboundMessage::Cast { method, meta, body, queued });
         }
@@ -263,7 +245,7 @@ impl Link {
 
     /// Bytes of one-way messages that are not written yet.
     pub(super) fn queued_bytes(&self) -> usize {
-        self.state().current.as_ref().map_or(0, |(connection, _)| connection.casts.load(Ordering::Relaxed))
+        self.state().current.as_ref().map_or(0, |(connection, _)| connection.casts.get())
     }
 
     /// The connection to use: the present one, or a new one that is being dialled.
@@ -288,7 +270,7 @@ impl Link {
                     calls: Calls::new(self.to),
                     established: AtomicBool::new(false),
                     draining: AtomicBool::new(false),
-                    casts: Arc::default(),
+                    casts: Tally::new("bytes of one-way messages that wait to be sent"),
                     impatient,
                 });
                 let driver = Driver {
@@ -447,7 +429,7 @@ impl Driver {
     }
 
     /// The frame for `outbound`, with the guard that counts its bytes. `None` if the caller has given up.
-    fn frame(&self, outbound: OutboundMessage) -> Option<(Frame, Option<QueuedBytes>)> {
+    fn frame(&self, outbound: OutboundMessage) -> Option<(Frame, Option<Holding>)> {
         match outbound {
             OutboundMessage::Call(id) => {
                 let begun = now();

@@ -13,13 +13,13 @@
 
 use bytes::Bytes;
 use protocol::{DriveId, NodeId};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use super::outgoing::{Link, QueuedBytes};
+use super::outgoing::Link;
 use super::trust::Identity;
 use super::{Class, Error, Method, ReceivedReply, frame};
+use crate::counter::Tally;
 use crate::ticks::TICK;
 use crate::time::{Instant, now};
 
@@ -48,7 +48,7 @@ pub(super) struct Peer {
 struct BulkLink {
     link: Arc<Link>,
     /// Of its unanswered calls. Each counts as large at least, because the size of its reply is unknown.
-    pending_bytes: Arc<AtomicUsize>,
+    pending_bytes: Tally,
 }
 
 /// Whether calls of one kind have lately been answered fast.
@@ -89,7 +89,7 @@ impl Throughput {
 
 impl BulkLink {
     fn pending_bytes(&self) -> usize {
-        self.pending_bytes.load(Ordering::Relaxed)
+        self.pending_bytes.get()
     }
 }
 
@@ -100,7 +100,7 @@ impl Peer {
         let third = link(Class::Bulk, Vec::new());
         let bulk = [link(Class::Bulk, vec![second.clone(), third.clone()]), second, third];
         let control = link(Class::Control, bulk.to_vec());
-        let bulk = bulk.map(|link| BulkLink { link, pending_bytes: Arc::default() });
+        let bulk = bulk.map(|link| BulkLink { link, pending_bytes: Tally::new("bytes of unanswered bulk calls") });
         Peer { control, bulk, large_calls: Throughput::default(), small_calls: Throughput::default() }
     }
 
@@ -119,7 +119,7 @@ impl Peer {
         }
         let sent_bytes = frame::section_bytes(&meta, &body);
         let bulk = self.choose_bulk();
-        let _pending = QueuedBytes::new(&bulk.pending_bytes, sent_bytes.max(LARGE_CALL_BYTES));
+        let _pending = bulk.pending_bytes.hold(sent_bytes.max(LARGE_CALL_BYTES));
         let reply = bulk.link.call(method, epoch, meta, body, deadline).await?;
         self.note_moved(sent_bytes + reply.body.len());
         Ok(reply)

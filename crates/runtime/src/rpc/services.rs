@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use super::progress::WatchedDrives;
 use super::{Class, Error, Method, Reply, Request, Service, frame};
-use crate::sync::{OwnedSemaphorePermit, Semaphore, Sender, channel, oneshot};
+use crate::counter;
+use crate::sync::{OwnedSemaphorePermit, Semaphore, Sender, StandingSemaphore, channel, oneshot};
 use crate::task::TaskSet;
 use crate::time::{Instant, now, timeout_at};
 
@@ -40,8 +41,8 @@ pub(crate) struct Services {
     pub drives: WatchedDrives,
     registered: Mutex<ServiceTable>,
     running: TaskSet,
-    own_calls: Arc<Semaphore>,
-    control_bytes: Arc<Semaphore>,
+    own_calls: Arc<StandingSemaphore>,
+    control_bytes: Arc<StandingSemaphore>,
     bulk_bytes: Arc<Semaphore>,
     /// All permits of `bulk_bytes`, free or not.
     bulk_units: AtomicUsize,
@@ -85,17 +86,27 @@ impl Drop for Answer {
 }
 
 impl Services {
-    pub(super) fn new(own: NodeId) -> Services {
-        Services {
+    pub(super) fn new(own: NodeId) -> Arc<Services> {
+        let services = Arc::new(Services {
             own,
             drives: WatchedDrives::default(),
             registered: Mutex::default(),
             running: TaskSet::new(RUNNING_MAX),
-            own_calls: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
-            control_bytes: Arc::new(Semaphore::new(CONTROL_BYTES_MAX / BUDGET_UNIT)),
+            own_calls: Arc::new(StandingSemaphore::new(REQUESTS_PER_CONNECTION_MAX)),
+            control_bytes: Arc::new(StandingSemaphore::new(CONTROL_BYTES_MAX / BUDGET_UNIT)),
             bulk_bytes: Arc::new(Semaphore::new(BULK_BYTES_MAX / BUDGET_UNIT)),
             bulk_units: AtomicUsize::new(BULK_BYTES_MAX / BUDGET_UNIT),
-        }
+        });
+        counter::register_recounted("KiB of control requests, and calls of the node to itself", &services, |services| {
+            let units = CONTROL_BYTES_MAX / BUDGET_UNIT - services.control_bytes.available_permits();
+            services.recount(units + REQUESTS_PER_CONNECTION_MAX - services.own_calls.available_permits())
+        });
+        services
+    }
+
+    /// `taken` permits, and how many of them are right at rest. Only requests that wait for news run then, and each needs one at most.
+    pub(super) fn recount(&self, taken: usize) -> (usize, usize) {
+        (taken, taken.min(self.running.len()))
     }
 
     /// Bytes of requests that are under way here.

@@ -51,9 +51,11 @@ impl Job {
             // madsim keeps a record of every finished task until it is asked for the number of tasks.
             madsim::runtime::Handle::current().metrics().num_tasks_by_node();
         }
+        let unfinished = super::counters::note_job();
         let body = move |yielder: &Yielder<(), Wait>, ()| {
             RUNNING.set(yielder);
             work();
+            drop(unfinished);
         };
         Job(ManuallyDrop::new(Coroutine::with_stack(stack, body)))
     }

@@ -63,6 +63,7 @@ impl Machine {
         F: Future<Output = ()> + 'static,
     {
         let id = madsim::runtime::Handle::current().create_node().name(name).init(start).build().id();
+        super::counters::begin_process(id, name);
         SimNet::current().add(super::number_of(id), address);
         super::clock::boot(super::number_of(id));
         super::note("machine start", name.as_bytes());
@@ -146,6 +147,7 @@ impl Machine {
         network.process_died(self.number());
         network.power_on(self.number());
         UPTIMES.with_borrow_mut(|uptimes| uptimes.remove(&self.number()));
+        super::counters::begin_process(self.id, &self.name);
         simulation.restart(self.id);
     }
 

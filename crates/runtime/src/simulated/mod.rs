@@ -5,6 +5,7 @@
 
 mod clock;
 mod content;
+mod counters;
 mod drive;
 mod entropy;
 mod event;
@@ -28,6 +29,7 @@ mod present;
 mod probes;
 pub(crate) mod process;
 mod run;
+mod semaphore;
 mod starvation;
 mod steps;
 pub(crate) mod tls;
@@ -36,6 +38,7 @@ mod waypoint;
 pub use crate::seeded::stream_for;
 pub use clock::{Clock, DRIFT_PPM_MAX, step_calendar};
 pub use content::Cut;
+pub use counters::{Counter, CounterReading, counters};
 pub use drive::SimDrive;
 pub use event::{Watcher, elapsed_ns, end_record, event_count, event_hash, record_events, watch_events};
 pub use extents::CopyOnWrite;
@@ -55,11 +58,13 @@ pub use net::{
 pub use pages::shared_page_bytes;
 pub use probes::{listen, places_of_bugs, plant, probes, shrink_limits};
 pub use run::{Settings, run};
+pub use semaphore::Semaphore;
 pub use starvation::{Starvation, starve};
 pub use steps::{Step, StepNamer, name_steps};
 pub use waypoint::{ArmedWaypoint, ReachedWaypoint, arm_waypoint};
 
 pub(crate) use clock::{is_wall_clock_synchronised, now, since_boot, sleep, sleep_until, timeout, wall_ms};
+pub(crate) use counters::{CounterOwner, counter_owner, register_counter};
 pub(crate) use entropy::{fill_entropy, stream as entropy_stream};
 pub(crate) use event::note;
 pub(crate) use ids::never_twice;
