@@ -12,6 +12,7 @@ use crate::metrics::CacheFigures;
 use bytes::Bytes;
 use erasure::{BLOCK_BYTES, BlockChecksums};
 use protocol::{BlobId, BlobRef, VolumeId};
+use runtime::counter::{Registered, locked};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,7 +33,7 @@ type Key = (VolumeId, BlobId, u32, u64);
 pub(crate) struct BlobCache {
     bytes_max: usize,
     figures: CacheFigures,
-    state: Mutex<State>,
+    state: Registered<Mutex<State>>,
 }
 
 #[derive(Default)]
@@ -63,7 +64,16 @@ struct LentBlob(Arc<CachedBlob>);
 impl BlobCache {
     /// With 0 it takes nothing.
     pub(crate) fn new(bytes_max: usize) -> BlobCache {
-        BlobCache { bytes_max, figures: CacheFigures::default(), state: Mutex::default() }
+        let figures = CacheFigures::default();
+        let held_bytes = figures.held_bytes.clone();
+        let state = Registered::recounted("bytes of the blob cache", Mutex::new(State::default()), move |state| {
+            (held_bytes.get() as usize, locked(state).unlent_bytes())
+        });
+        let state = state.and_recounted("bytes of blobs that the cache has seen once", |state| {
+            let state = locked(state);
+            (state.seen_bytes, state.seen.values().sum())
+        });
+        BlobCache { bytes_max, figures, state }
     }
 
     pub(crate) fn figures(&self) -> &CacheFigures {
@@ -144,6 +154,12 @@ fn cost(bytes: usize) -> i64 {
 }
 
 impl State {
+    /// The cost of the blobs that no response has a slice of. At rest that is all that the cache holds.
+    fn unlent_bytes(&self) -> usize {
+        let unlent = self.blobs.values().filter(|cached| Arc::strong_count(cached) == 1);
+        unlent.map(|cached| cost(cached.bytes.len()) as usize).sum()
+    }
+
     fn remember(&mut self, blob: &BlobRef, bytes_max: usize) {
         let weight = (blob.bytes as usize + OVERHEAD_BYTES).max(SEEN_BYTES_MIN);
         self.take_seen(key(blob));
@@ -228,6 +244,10 @@ impl<V> RecencyMap<V> {
 
     fn remove(&mut self, key: Key) -> Option<V> {
         self.entries.remove(&self.turns.remove(&key)?).map(|(_, value)| value)
+    }
+
+    fn values(&self) -> impl Iterator<Item = &V> {
+        self.entries.values().map(|(_, value)| value)
     }
 
     fn oldest(&self, is_eligible: impl Fn(&V) -> bool) -> Option<Key> {

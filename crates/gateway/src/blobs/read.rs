@@ -28,12 +28,12 @@ use loads::DriveLoads;
 use metadata::BucketRef;
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobRef, Body, Home, Volume};
+use runtime::counter::Tally;
 use runtime::rpc::flow::{ADMISSION_MAX, Budget, STALL_MAX, TICK, WORK_MAX};
 use runtime::time::{Instant, now};
 use slow_start::MismatchedBlobs;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 /// Reads bodies.
 pub(crate) struct ReadPath {
@@ -46,7 +46,7 @@ pub(crate) struct ReadPath {
     loads: DriveLoads,
     mismatched: MismatchedBlobs,
     /// Memory of the share of reads whose bytes are being fetched.
-    fetching_bytes: AtomicUsize,
+    fetching_bytes: Tally,
     /// Held by the response that is next to get the memory for a whole blob.
     whole_blobs: runtime::sync::Mutex<()>,
     hedges: Budget,
@@ -118,7 +118,7 @@ impl ReadPath {
             throttle: Throttle::default(),
             loads: DriveLoads::default(),
             mismatched: MismatchedBlobs::default(),
-            fetching_bytes: AtomicUsize::new(0),
+            fetching_bytes: Tally::new("bytes that reads are fetching"),
             whole_blobs: Default::default(),
             hedges: Budget::default(),
             under_way: Arc::default(),

@@ -6,6 +6,7 @@
 use control::messages::garbage_holds::{KEYS_OF_NODE_MAX, ReadAges, ReadReport};
 use metadata::BucketRef;
 use protocol::{BlobRef, Home};
+use runtime::counter::{Registered, locked};
 use runtime::time::{Instant, now, since};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,7 +17,7 @@ const FAILED_MAX: usize = 16;
 /// The reads in progress on one gateway.
 pub struct Reads {
     created: Instant,
-    starts: Mutex<ReadStarts>,
+    starts: Registered<Mutex<ReadStarts>>,
     failed: Mutex<Vec<(BucketRef, String, BlobRef)>>,
 }
 
@@ -35,7 +36,9 @@ pub(crate) struct ActiveRead {
 
 impl Default for Reads {
     fn default() -> Reads {
-        Reads { created: now(), starts: Mutex::default(), failed: Mutex::default() }
+        let starts =
+            Registered::new("reads that hold garbage back", Mutex::new(ReadStarts::default()), |starts| locked(starts).since.len());
+        Reads { created: now(), starts, failed: Mutex::default() }
     }
 }
 

@@ -4,6 +4,7 @@
 //! Those that are under way together stay with one, and share its syncs.
 
 use protocol::{DriveId, SlotPlace};
+use runtime::counter::{Registered, locked};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -24,8 +25,14 @@ pub(super) struct Rotation {
 }
 
 /// For each drive, the bytes of the large blobs whose shards it has yet to acknowledge.
-#[derive(Default)]
-pub(super) struct WriteLoads(Mutex<BTreeMap<DriveId, usize>>);
+pub(super) struct WriteLoads(Registered<Mutex<BTreeMap<DriveId, usize>>>);
+
+impl Default for WriteLoads {
+    fn default() -> WriteLoads {
+        let bytes = Mutex::new(BTreeMap::<DriveId, usize>::new());
+        WriteLoads(Registered::new("bytes of blobs with pending shards", bytes, |bytes| locked(bytes).values().sum()))
+    }
+}
 
 /// Counts in [`WriteLoads`] until it is dropped.
 pub(super) struct PendingShard<'a> {

@@ -14,6 +14,7 @@
 use super::space_forecast::{Shortfall, SpaceForecast};
 use futures::future::BoxFuture;
 use protocol::{ClassName, GroupId, NodeId};
+use runtime::counter::{Registered, locked};
 use runtime::time::{Instant, now, sleep, sleep_until, timeout_at};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock};
@@ -79,7 +80,7 @@ pub(crate) struct SpaceWait {
     source: OnceLock<OutlookSource>,
     /// Locked while an outlook is fetched, so that all writes share it.
     latest: runtime::sync::Mutex<Option<Observation>>,
-    waiters: Mutex<Vec<WaitingBody>>,
+    waiters: Registered<Mutex<Vec<WaitingBody>>>,
     /// Whether `waiters` has any, so that an ordinary write takes no lock.
     has_waiters: AtomicBool,
     memory_bytes_max: usize,
@@ -136,7 +137,7 @@ impl SpaceWait {
         SpaceWait {
             source: OnceLock::new(),
             latest: Default::default(),
-            waiters: Mutex::default(),
+            waiters: Registered::new("bodies that wait for space", Mutex::new(Vec::new()), |waiters| locked(waiters).len()),
             has_waiters: AtomicBool::new(false),
             memory_bytes_max,
         }

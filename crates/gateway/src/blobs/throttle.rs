@@ -8,6 +8,7 @@
 //! - A blob waits while the bytes in flight fill the *window*. One blob always fits.
 //! - Both lines are first come, first served. Small blobs have their own.
 
+use runtime::counter::{Registered, locked};
 use runtime::rpc::flow::BACKLOG_MAX;
 use runtime::sync::Notify;
 use runtime::time::{Instant, now, timeout_at};
@@ -31,7 +32,7 @@ pub(super) struct Throttle {
 }
 
 struct Lane {
-    load: Mutex<Load>,
+    load: Registered<Mutex<Load>>,
     /// By [`Stage`].
     lines: [Line; 2],
 }
@@ -77,7 +78,11 @@ struct Waiter<'a>(&'a Lane, Stage);
 
 impl Default for Throttle {
     fn default() -> Throttle {
-        let lane = |bytes| Lane { load: Mutex::new(Load::new(bytes, now())), lines: Default::default() };
+        let lane = |bytes| {
+            let load = Registered::new("bytes in a throttle", Mutex::new(Load::new(bytes, now())), |load| locked(load).bytes.iter().sum());
+            let load = load.and_recounted("blobs that wait for a throttle", |load| (locked(load).waiting.iter().sum(), 0));
+            Lane { load, lines: Default::default() }
+        };
         Throttle { small: lane(SMALL_WINDOW_BYTES), large: lane(LARGE_WINDOW_BYTES) }
     }
 }

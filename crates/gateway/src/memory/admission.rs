@@ -14,6 +14,7 @@ use super::share::Share;
 use super::transfers::Transfers;
 use crate::stopping::{OrderlyStop, StopPhase};
 use crate::tenants::tenant::Tenant;
+use runtime::counter::{self, Tally};
 use runtime::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use runtime::time::{Instant, timeout_at};
 use std::pin::pin;
@@ -79,7 +80,7 @@ struct Pool {
     semaphore: Arc<Semaphore>,
     units: u32,
     /// Units that are waited for.
-    wanted: AtomicUsize,
+    wanted: Tally,
     /// Units in leases. The semaphore cannot tell: it also counts as taken what it has set aside for the first in line.
     leased: Arc<LeasedUnits>,
 }
@@ -111,22 +112,6 @@ impl Drop for Lease {
     }
 }
 
-/// A request that waits for units of a pool.
-struct PoolWaiter<'a>(&'a Pool, usize);
-
-impl<'a> PoolWaiter<'a> {
-    fn enter(pool: &'a Pool, units: u32) -> PoolWaiter<'a> {
-        pool.wanted.fetch_add(units as usize, Ordering::Relaxed);
-        PoolWaiter(pool, units as usize)
-    }
-}
-
-impl Drop for PoolWaiter<'_> {
-    fn drop(&mut self) {
-        self.0.wanted.fetch_sub(self.1, Ordering::Relaxed);
-    }
-}
-
 /// Admitted bytes, released on drop.
 #[derive(Debug)]
 pub struct AdmittedMemory {
@@ -142,7 +127,10 @@ pub struct MemoryExhaustion;
 impl Pool {
     fn of(share: Share, bytes: usize) -> Pool {
         let units = u32::try_from((bytes / UNIT).max(1)).unwrap_or(u32::MAX);
-        Pool { share, semaphore: Arc::new(Semaphore::new(units as usize)), units, wanted: AtomicUsize::new(0), leased: Arc::default() }
+        let leased = Arc::<LeasedUnits>::default();
+        counter::register("KiB of bodies that are leased", &leased, |leased| leased.count.load(Ordering::Relaxed));
+        let wanted = Tally::new("KiB for bodies that requests wait for");
+        Pool { share, semaphore: Arc::new(Semaphore::new(units as usize)), units, wanted, leased }
     }
 
     /// Units of `bytes`, never more than there are: a request larger than the bound has all of it to itself.
@@ -163,7 +151,7 @@ impl Pool {
 
     /// Bytes that must be released before all waiting requests fit.
     fn shortage(&self) -> usize {
-        let claimed = self.leased.count.load(Ordering::Relaxed) + self.wanted.load(Ordering::Relaxed);
+        let claimed = self.leased.count.load(Ordering::Relaxed) + self.wanted.get();
         claimed.saturating_sub(self.units as usize).saturating_mul(UNIT)
     }
 
@@ -174,8 +162,7 @@ impl Pool {
     }
 
     fn try_take_for(&self, busy: Option<&Tenant>, bytes: usize) -> Option<(Lease, u32)> {
-        let has_waiters =
-            |busy: &Tenant| self.wanted.load(Ordering::Relaxed) > 0 && busy.memory_lines[self.share as usize].try_lock().is_err();
+        let has_waiters = |busy: &Tenant| self.wanted.get() > 0 && busy.memory_lines[self.share as usize].try_lock().is_err();
         if busy.is_some_and(|busy| has_waiters(busy) || !self.has_headroom(busy, bytes)) { None } else { self.try_take(bytes) }
     }
 
@@ -190,7 +177,7 @@ impl Pool {
         if let Some(taken) = self.try_take_for(Some(busy), bytes) {
             return Ok(taken);
         }
-        let waiting = PoolWaiter::enter(self, self.units_of(bytes));
+        let waiting = self.wanted.hold(self.units_of(bytes) as usize);
         let _first = timeout_at(deadline, busy.memory_lines[self.share as usize].lock()).await.map_err(|_| MemoryExhaustion)?;
         let until = deadline.min(runtime::time::now() + HEADROOM_WAIT);
         while !self.has_headroom(busy, bytes) && runtime::time::now() < until {
@@ -207,7 +194,7 @@ impl Pool {
             return Ok(taken);
         }
         let units = self.units_of(bytes);
-        let _waiting = PoolWaiter::enter(self, units);
+        let _waiting = self.wanted.hold(units as usize);
         let mut permit = pin!(self.semaphore.clone().acquire_many_owned(units));
         loop {
             transfers.relieve(self.share, self.shortage());

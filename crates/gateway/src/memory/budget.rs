@@ -12,6 +12,7 @@
 
 use access::{AccountId, Principal};
 use bytes::Bytes;
+use runtime::counter::{self, locked};
 use runtime::sync::Notify;
 use runtime::time::{Instant, timeout_at};
 use std::collections::BTreeMap;
@@ -107,7 +108,11 @@ enum Allowance {
 
 impl FairBudget {
     fn new(bytes_max: usize) -> FairBudget {
-        FairBudget { ledger: Arc::new(Mutex::new(Ledger { bytes_max, ..Ledger::default() })), released: Arc::default() }
+        let ledger = Arc::new(Mutex::new(Ledger { bytes_max, ..Ledger::default() }));
+        counter::register("bytes of a request budget", &ledger, |ledger| locked(ledger).held_bytes);
+        counter::register("accounts that hold part of a request budget", &ledger, |ledger| locked(ledger).of_accounts.len());
+        counter::register("claimants that hold part of a request budget", &ledger, |ledger| locked(ledger).of_claimants.len());
+        FairBudget { ledger, released: Arc::default() }
     }
 
     /// A claim of no bytes yet.

@@ -307,7 +307,7 @@ impl Quotas {
         if ledgers.len() >= LEDGERS_MAX {
             ledgers.retain(|_, ledger| Arc::strong_count(ledger) > 1);
         }
-        ledgers.entry(scope).or_default().clone()
+        ledgers.entry(scope).or_insert_with(Ledger::registered).clone()
     }
 }
 
@@ -376,6 +376,15 @@ impl AddAssign for Load {
 }
 
 impl Ledger {
+    fn registered() -> Arc<Ledger> {
+        let ledger = Arc::<Ledger>::default();
+        runtime::counter::register("bytes and objects that are reserved under a quota", &ledger, |ledger| {
+            let Load { bytes, metadata_bytes, objects, markers } = ledger.state().reserved;
+            (bytes + metadata_bytes + objects + markers) as usize
+        });
+        ledger
+    }
+
     /// What a sum may take beyond [`SUM_WAIT`].
     fn extra_wait(&self) -> Duration {
         SUM_WAIT * u32::try_from(self.state().bucket_count / buckets_a_wait()).unwrap_or(0)

@@ -5,9 +5,9 @@ use super::token_bucket::TokenBucket;
 use super::turns::{Lane, Scheduler, Turn};
 use crate::metrics::AccountCounters;
 use control::directory::tenants::RateLimit;
+use runtime::counter::{Holding, Tally};
 use runtime::time;
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(crate) struct RateExceeded;
 pub(crate) struct Tenant {
     payer: Payer,
     scheduler: Arc<Scheduler>,
-    requests: AtomicUsize,
+    requests: Tally,
     allowance: Mutex<Allowance>,
     lane: Arc<Lane>,
     /// Listings take their turns apart, so that the tenant's other requests do not wait behind them.
@@ -52,11 +52,16 @@ struct Allowance {
 }
 
 /// A request that is under way.
-pub(crate) struct TenantRequest(Arc<Tenant>);
+pub(crate) struct TenantRequest {
+    tenant: Arc<Tenant>,
+    /// Among those of its tenant, and of all tenants.
+    _counted: [Holding; 2],
+}
 
 impl Tenant {
     pub(super) fn new(payer: Payer, scheduler: Arc<Scheduler>, counters: AccountCounters) -> Tenant {
-        let (requests, allowance, lane, listing_lane, yielding, memory_lines) = Default::default();
+        let requests = Tally::new("requests of a tenant");
+        let (allowance, lane, listing_lane, yielding, memory_lines) = Default::default();
         Tenant { payer, scheduler, requests, allowance, lane, listing_lane, yielding, memory_lines, counters }
     }
 
@@ -67,14 +72,14 @@ impl Tenant {
         allowance.bytes[Direction::Write as usize].set_rate(limit.write_bytes_per_s);
         drop(allowance);
         self.counters.requests.inc();
-        self.requests.fetch_add(1, Ordering::Relaxed);
-        self.scheduler.begin_request(self.payer, self.is_busy());
-        TenantRequest(self)
+        let own = self.requests.hold(1);
+        let among_all = self.scheduler.begin_request(self.payer, self.is_busy());
+        TenantRequest { tenant: self, _counted: [own, among_all] }
     }
 
     /// Requests under way, until the last byte of their responses.
     pub(crate) fn requests(&self) -> usize {
-        self.requests.load(Ordering::Relaxed)
+        self.requests.get()
     }
 
     pub(crate) fn is_busy(&self) -> bool {
@@ -144,19 +149,12 @@ impl Tenant {
 
 impl TenantRequest {
     pub(crate) fn tenant(&self) -> &Arc<Tenant> {
-        &self.0
-    }
-}
-
-impl Drop for TenantRequest {
-    fn drop(&mut self) {
-        self.0.requests.fetch_sub(1, Ordering::Relaxed);
-        self.0.scheduler.end_request();
+        &self.tenant
     }
 }
 
 impl fmt::Debug for TenantRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.payer.fmt(f)
+        self.tenant.payer.fmt(f)
     }
 }

@@ -5,10 +5,10 @@
 
 use super::Payer;
 use super::concurrency::{ConcurrencyLimit, UNITS_MIN, WorkKind, WorkSample};
+use runtime::counter::{Holding, Registered, Tally, locked};
 use runtime::sync::Notify;
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -27,9 +27,8 @@ const SLOWDOWN_BESIDE_QUIET: f64 = 1.25;
 const SLOWDOWN_AMONG_BUSY: f64 = 8.0;
 
 /// What all tenants of a gateway share.
-#[derive(Default)]
 pub(super) struct Scheduler {
-    requests: AtomicUsize,
+    requests: Tally,
     state: Mutex<State>,
 }
 
@@ -45,11 +44,10 @@ struct State {
 }
 
 /// The turns of one tenant.
-#[derive(Default)]
 pub(super) struct Lane {
     /// Held by the first in line.
     line: runtime::sync::Mutex<()>,
-    running: Mutex<RunningTurns>,
+    running: Registered<Mutex<RunningTurns>>,
     ended: Notify,
 }
 
@@ -72,14 +70,17 @@ pub(crate) struct Turn {
     pub waited: Duration,
 }
 
-impl Scheduler {
-    pub(super) fn begin_request(&self, payer: Payer, is_busy: bool) {
-        self.requests.fetch_add(1, Ordering::Relaxed);
-        self.state().note(payer, is_busy);
+impl Default for Scheduler {
+    fn default() -> Scheduler {
+        Scheduler { requests: Tally::new("requests of all tenants"), state: Mutex::default() }
     }
+}
 
-    pub(super) fn end_request(&self) {
-        self.requests.fetch_sub(1, Ordering::Relaxed);
+impl Scheduler {
+    /// The request counts until the result is dropped.
+    pub(super) fn begin_request(&self, payer: Payer, is_busy: bool) -> Holding {
+        self.state().note(payer, is_busy);
+        self.requests.hold(1)
     }
 
     pub(super) fn note_quiet(&self, payer: Payer) {
@@ -88,7 +89,7 @@ impl Scheduler {
 
     /// Under way, of all tenants.
     pub(super) fn requests(&self) -> usize {
-        self.requests.load(Ordering::Relaxed)
+        self.requests.get()
     }
 
     pub(super) fn is_contended(&self) -> bool {
@@ -145,6 +146,13 @@ impl State {
 
 fn is_recent(at: Option<Instant>) -> bool {
     at.is_some_and(|at| time::since(at) < ACTIVE)
+}
+
+impl Default for Lane {
+    fn default() -> Lane {
+        let running = Registered::new("units of a tenant's turns", Mutex::new(RunningTurns::default()), |running| locked(running).units);
+        Lane { line: runtime::sync::Mutex::default(), running, ended: Notify::new() }
+    }
 }
 
 impl Lane {

@@ -97,7 +97,7 @@ impl Services {
             bulk_bytes: Arc::new(Semaphore::new(BULK_BYTES_MAX / BUDGET_UNIT)),
             bulk_units: AtomicUsize::new(BULK_BYTES_MAX / BUDGET_UNIT),
         });
-        counter::register_recounted("KiB of control requests, and calls of the node to itself", &services, |services| {
+        counter::register_recounted("KiB of control requests or calls to itself", &services, |services| {
             let units = CONTROL_BYTES_MAX / BUDGET_UNIT - services.control_bytes.available_permits();
             services.recount(units + REQUESTS_PER_CONNECTION_MAX - services.own_calls.available_permits())
         });

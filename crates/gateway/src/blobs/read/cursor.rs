@@ -20,7 +20,6 @@ use runtime::time::{Instant, now, timeout_at};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The longest wait for memory and for room in the window, between blobs.
@@ -80,22 +79,6 @@ impl StoredBytes {
             StoredBytes::Inline(bytes) => bytes.len(),
             StoredBytes::Blob(blob) => blob.bytes as usize,
         }
-    }
-}
-
-/// Part of a sum, until this is dropped.
-struct CountedBytes<'a>(&'a AtomicUsize, usize);
-
-impl CountedBytes<'_> {
-    fn add(sum: &AtomicUsize, bytes: usize) -> CountedBytes<'_> {
-        sum.fetch_add(bytes, Ordering::Relaxed);
-        CountedBytes(sum, bytes)
-    }
-}
-
-impl Drop for CountedBytes<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(self.1, Ordering::Relaxed);
     }
 }
 
@@ -212,7 +195,7 @@ impl Cursor {
                 let admission = self.path.admission.for_tenant(self.tenant.clone());
                 let admitting = self.admit(&admission, window.share(), &mut range, is_new, deadline);
                 let (_backlog, mut admitted) = admission.unless_stopping(is_new, admitting).await.ok_or(Error::Busy)?;
-                let _fetching = (window.share() == Share::Reads).then(|| CountedBytes::add(&self.path.fetching_bytes, admitted.bytes()));
+                let _fetching = (window.share() == Share::Reads).then(|| self.path.fetching_bytes.hold(admitted.bytes()));
                 let turn = Tenant::turn(self.tenant.as_deref(), "read", range.len()).await;
                 let pieces = self.fetch(&place, range.clone(), deadline + turn.as_ref().map_or(Duration::ZERO, |turn| turn.waited)).await?;
                 // A whole blob has no partial stripes beyond its ends.
@@ -267,7 +250,7 @@ impl Cursor {
             let in_turn = async {
                 let _turn = path.whole_blobs.lock().await;
                 // Where the drives set the pace, whole blobs spare them seeks. Elsewhere they would serve only a few clients at a time.
-                if !admission.do_reads_wait_for_drives(path.fetching_bytes.load(Ordering::Relaxed)) {
+                if !admission.do_reads_wait_for_drives(path.fetching_bytes.get()) {
                     return None;
                 }
                 admission.read(share, whole_bytes, deadline).await.ok()

@@ -9,6 +9,7 @@
 use crate::blobs::distance::{Distance, Surroundings};
 use crate::blobs::suspects::SUSPICION;
 use protocol::{DriveId, Volume};
+use runtime::counter::{Registered, locked};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -30,8 +31,16 @@ const AGE_MAX: Duration = Duration::from_secs(10);
 /// A drive that lost to a hedge is asked last for so many times as long as it was waited for.
 const OUTRUN_FACTOR: u32 = 20;
 
-#[derive(Default)]
-pub(super) struct DriveLoads(Mutex<BTreeMap<DriveId, DriveLoad>>);
+pub(super) struct DriveLoads(Registered<Mutex<BTreeMap<DriveId, DriveLoad>>>);
+
+impl Default for DriveLoads {
+    fn default() -> DriveLoads {
+        let loads = Mutex::new(BTreeMap::<DriveId, DriveLoad>::new());
+        DriveLoads(Registered::new("pending reads of shards", loads, |loads| {
+            locked(loads).values().map(|load| load.pending as usize).sum()
+        }))
+    }
+}
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct DriveLoad {
