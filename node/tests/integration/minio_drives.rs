@@ -160,6 +160,8 @@ fn the_store_secret_stays_sealed_under_the_master_key_in_every_folder() {
     assert!(server(folder.path(), "drive{1...5}", &[MASTER_KEY]).err().unwrap().contains("MinIO had 4 drives"));
     let up = server(folder.path(), "drive{1...4}", &[MASTER_KEY]).unwrap();
     assert!(up.printed.contains("rs(2,2)"), "{}", up.printed);
+    // The conversion copies many encrypted objects at once.
+    assert_eq!(up.printed.matches("encryption is now in use").count(), 1, "{}", up.printed);
     assert_serves_all(&up, folder.path());
 
     until_status_says(&at("drive3"), "in 4 of 4 folders");

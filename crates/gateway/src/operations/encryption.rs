@@ -177,8 +177,13 @@ impl Operations {
         match control.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_control)?.get::<RingKey>(name) {
             Some(key) => Ok(key.current.clone()),
             None if name == DEFAULT_KEY => {
-                tracing::warn!("encryption is now in use: back up the store secret, which `keepstone encryption-key export` prints");
-                control.create_ring_key(&self.store_key.draw_master(name), now() + REPLY_TIMEOUT).await.map_err(error::of_control)
+                let drawn = self.store_key.draw_master(name);
+                let stored = control.create_ring_key(&drawn, now() + REPLY_TIMEOUT).await.map_err(error::of_control)?;
+                // Many requests may get here at once, but the key of only one is stored.
+                if stored == drawn {
+                    tracing::warn!("encryption is now in use: back up the store secret, which `keepstone encryption-key export` prints");
+                }
+                Ok(stored)
             }
             None => Err(headers::no_such_key(name)),
         }
