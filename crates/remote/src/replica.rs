@@ -21,6 +21,8 @@ pub const FOREIGN_ID: &str = "x-keepstone-foreign-id";
 pub const FOREIGN_ID_BYTES_MAX: usize = 128;
 /// Longest ETag that is kept.
 pub const ETAG_BYTES_MAX: usize = 128;
+/// How far the time of a version may be ahead of the receiver's clocks.
+pub const REPLICA_LEAD_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
 /// The S3 error codes that only requests with the header get.
 pub mod codes {

@@ -5,14 +5,14 @@
 
 use super::{Operations, REPLY_TIMEOUT, check_key, reference};
 use crate::error;
-use crate::replication::clock::{OWN_LEAD_MS_MAX, REPLICA_LEAD_MS_MAX};
+use crate::replication::clock::OWN_LEAD_MS_MAX;
 use crate::values::lock;
 use crate::values::version::RequestedVersion;
 use access::{Acl, ObjectFacts};
 use http::{HeaderMap, StatusCode};
 use metadata::{BucketRef, Client, Lock, Replica, Terms};
 use protocol::RankedId;
-use remote::replica::{ProbeAnswer, codes};
+use remote::replica::{ProbeAnswer, REPLICA_LEAD_MS_MAX, codes};
 use runtime::time::{now, wall_ms};
 use s3s::{S3Response, S3Result, s3_error};
 

@@ -11,8 +11,6 @@ use std::time::Duration;
 
 /// How far this node's clock may be ahead of most root voters', in milliseconds.
 pub(crate) const OWN_LEAD_MS_MAX: u64 = 15 * 60 * 1000;
-/// The same for the time of a received version.
-pub(crate) const REPLICA_LEAD_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 /// Pause between two readings while the root leader has not heard most voters.
 const PAUSE: Duration = Duration::from_millis(200);
 

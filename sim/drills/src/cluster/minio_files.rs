@@ -80,7 +80,8 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             };
             // Under small limits the store would refuse some of what the real MinIO took.
             shrink_limits(BTreeSet::new());
-            // Simulated time begins years before MinIO wrote these volumes, and the store refuses versions from the future.
+            // Simulated time begins years before MinIO wrote these volumes.
+            judge_slow_clock(&drives).await?;
             step_calendar(Duration::from_hours(10 * 365 * 24));
             let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
             cluster.enable_admin_service();
@@ -175,7 +176,7 @@ impl MinioTrial {
                 }
             }
         });
-        let source = VolumeSource { volume: self.drives.volume()?, root_user: Some("rootkey".to_owned()), root_password: None };
+        let source = source_of(&self.drives)?;
         let survey = source.survey(&observer).await;
         let conversion = Conversion { source, node: NodeId(1), root_access_key: None, accepted, ignore_etags: false, observer };
         conversion.run(&self.store.cluster.operator(), &survey).await.map(drop).map_err(|error| error.to_string())
@@ -307,6 +308,19 @@ impl MinioTrial {
         self.store.cluster.machines.iter().for_each(Machine::restart);
         sleep(Duration::from_secs(5)).await;
     }
+}
+
+/// A clock that is behind MinIO's dates stops the conversion, and no digest gets past that.
+async fn judge_slow_clock(drives: &MinioDrives) -> Verdict {
+    let silent: VolumeObserver = Arc::new(|_: VolumeEvent<'_>| ());
+    let survey = source_of(drives)?.survey(&silent).await;
+    let verdict = survey.verdict(&[survey.losses.digest()]);
+    let names_clock = verdict.as_ref().is_err_and(|text| text.contains("clock shows") && !text.contains("--minio-accept"));
+    demand(names_clock, || format!("under a clock that is years behind, the survey says {verdict:?}"))
+}
+
+fn source_of(drives: &MinioDrives) -> Result<VolumeSource, String> {
+    Ok(VolumeSource { volume: drives.volume()?, root_user: Some("rootkey".to_owned()), root_password: None })
 }
 
 /// Adds strangers' files, and rot that the other drives make up for. Returns for each drive the files that must not change.

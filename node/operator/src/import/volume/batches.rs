@@ -20,6 +20,7 @@ use control::BucketView;
 use futures::stream::{self, LocalBoxStream, StreamExt, TryStreamExt};
 use metadata::BucketRef;
 use minio_volume::{Content, Finding, Key, Volume};
+use remote::replica::codes;
 use runtime::sync::Semaphore;
 use runtime::task::spawn;
 use runtime::time::wall_ms;
@@ -189,6 +190,9 @@ impl BucketCopy {
             match result {
                 Ok(()) => key.versions.push((entry, file)),
                 Err(obstacle) if obstacle.ends_pass() => return Err(obstacle),
+                Err(ImportObstacle::Here(error)) if error.code() == Some(codes::AHEAD) => {
+                    key.note(Severity::Stop, &entry, "it is dated over a day ahead of the store's clock. Check that clock");
+                }
                 Err(obstacle) => key.note(Severity::Loss, &entry, obstacle),
             }
         }

@@ -152,6 +152,10 @@ impl ConversionRun<'_> {
         self.counted.replace((progress_of(row, self.survey), Some(log)));
         let mut batches = copy.batches(&self.conversion.source.volume, row.cursor.key.clone());
         while let Some(batch) = batches.try_next().await? {
+            // The clock may have been set back since the survey.
+            if let Some(VolumeFinding { reason, key: Some(key), .. }) = batch.losses.iter().find(|loss| loss.severity == Severity::Stop) {
+                return Err(ImportObstacle::Failed(format!("{key:?}: {reason}")));
+            }
             batch.losses.iter().for_each(|loss| (self.conversion.observer)(VolumeEvent::Finding(loss)));
             row.advance(&batch);
             row.commit(self.operator).await.map_err(ImportObstacle::failed)?;

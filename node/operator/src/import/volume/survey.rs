@@ -12,8 +12,10 @@ use crate::import::PROGRESS_EVERY;
 use minio_volume::{Content, DriveState, Key};
 use node_local::plural::count;
 use protocol::limits::{BLOB_BYTES, INLINE_BYTES_MAX, SHARD_OVERHEAD_BYTES_MAX};
+use remote::format_time;
+use remote::replica::REPLICA_LEAD_MS_MAX;
 use runtime::task::compute;
-use runtime::time::{Instant, now};
+use runtime::time::{Instant, now, wall_ms};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One blocking step reads about this many versions.
@@ -47,6 +49,8 @@ pub struct VolumeSurvey {
     blobs: u64,
     blob_bytes: u64,
     record_bytes: u64,
+    /// The time of the newest version, and its bucket and key.
+    newest: Option<(u64, String)>,
 }
 
 /// A bucket that can be brought.
@@ -106,6 +110,18 @@ impl VolumeSurvey {
                 "{} on MinIO's drives cannot be read: see the lines that begin with `cannot be read`. Correct that, or start MinIO again, \
                  and move its data with `keepstone import URL`",
                 count(self.stops, "item")
+            ));
+        }
+        // The store refuses versions from the future. They are no loss to accept: under a clock that is far behind, that is all of them.
+        let clock_ms = wall_ms();
+        if let Some((newest_ms, place)) = &self.newest
+            && newest_ms.saturating_sub(clock_ms) > REPLICA_LEAD_MS_MAX
+        {
+            return Err(format!(
+                "not started: this machine's clock shows {}, but MinIO has dated {place:?} over a day later, at {}. Set the clock, and \
+                 start again. If the clock is right, start MinIO, copy that object onto itself, and delete the misdated version",
+                format_time(clock_ms),
+                format_time(*newest_ms)
             ));
         }
         self.losses.require(accepted)
@@ -228,6 +244,9 @@ impl Surveyor<'_> {
             bucket.bytes = bucket.bytes.saturating_add(entry.size);
             survey.versions += 1;
             survey.bytes = survey.bytes.saturating_add(entry.size);
+            if survey.newest.as_ref().is_none_or(|(newest_ms, _)| entry.modified_ms > *newest_ms) {
+                survey.newest = Some((entry.modified_ms, format!("{}/{}", bucket.name, entry.key)));
+            }
             let headers = file.headers.iter().map(|(name, value)| name.as_str().len() + value.len());
             let tags = file.tags.iter().map(|(name, value)| name.len() + value.len());
             survey.record_bytes += RECORD_BYTES + (entry.key.len() + headers.chain(tags).sum::<usize>()) as u64;
