@@ -14,10 +14,9 @@ mod remover;
 pub use progress::FreeingProgress;
 pub use remover::Remover;
 
-use crate::import::volume::{ConversionState, LossList, VolumeEvent, VolumeObserver, VolumeSource};
+use crate::import::volume::{ConversionState, LossList, VolumeEvent, VolumeObserver, VolumeSource, fetch_recoveries};
 use crate::operator::Operator;
 use control::trust::{Basis, Purpose, Trust};
-use metadata::Visit;
 use minio_volume::{MasterKey, WritableFolder};
 use node_health::check::CheckResult;
 use pass::{Fingerprint, KeptKeys, Pass};
@@ -148,10 +147,6 @@ async fn check_store(operator: &Operator) -> Result<(), String> {
 
 /// Call it after the comparisons that it is to vouch for.
 async fn fetch_trust(operator: &Operator) -> Result<Trust, String> {
-    let partitions = operator.inventory(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?.partitions();
-    // The comparisons went through a gateway, but only a client that has itself heard from a partition knows of its recovery.
-    let ask = |visit: Visit| async move { visit.walks.holds(visit.partition, now() + REPLY_TIMEOUT).await };
-    partitions.try_cover(ask).await.map_err(|error| error.to_string())?;
-    let basis = Basis::new(partitions.recoveries());
+    let basis = Basis::new(fetch_recoveries(operator).await?);
     operator.control().trust(Purpose::MinioFiles, basis, now() + REPLY_TIMEOUT).await.map_err(|why| why.to_string())
 }

@@ -74,6 +74,15 @@ impl LocalListing {
         Ok(false)
     }
 
+    /// How many of its versions an import wrote.
+    pub(super) async fn count_imported(mut self) -> Attempt<u64> {
+        let mut count = 0;
+        while self.peek().await?.is_some() {
+            count += self.page.drain(..).filter(|(_, version)| version.is_imported()).count() as u64;
+        }
+        Ok(count)
+    }
+
     /// Skips the keys before `key`, and returns its versions.
     pub(super) async fn versions_of(&mut self, key: &str) -> Attempt<Vec<DestinationVersion>> {
         let mut versions = Vec::new();

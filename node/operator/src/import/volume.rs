@@ -28,4 +28,5 @@ pub use progress::{VolumeEvent, VolumeObserver, VolumeProgress, VolumeStage};
 pub use row::ConversionState;
 pub use source::VolumeSource;
 pub use stored::StoredBucket;
+pub(crate) use stored::fetch_recoveries;
 pub use survey::VolumeSurvey;

@@ -3,6 +3,7 @@
 //! that was taken during the conversion.
 //!
 //! - Each version that MinIO served can be read from its files or from the store, until the operator accepts its loss.
+//! - A conversion does not finish while the store lacks a version that its cursor has passed.
 //! - Strangers' files, and MinIO's settings and users, stay as they are. Nothing goes while a restore is unconfirmed.
 //! - A stale drive brings back neither a key nor a tag, and a service account keeps its narrow policy.
 //! - What the store has is freed in the end, also if it was half removed.
@@ -15,6 +16,7 @@ use super::{DATA, PARITY, Store, answered, on_own_machine, served};
 use crate::{Verdict, demand, done, same};
 use bytes::Bytes;
 use drives::{Entries, FOUR_DRIVES, MinioDrives, ONE_DRIVE, ServedObject, master_key};
+use futures::future::{Either, select};
 use jepsen_like::s3::{Credentials, Request};
 use minio_volume::Content;
 use node_backup::{Backup, BackupRequest};
@@ -25,7 +27,7 @@ use protocol::{NodeId, Scheme};
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Habits, Machine, SimDrive, shrink_limits, step_calendar};
-use runtime::time::{sleep, timeout};
+use runtime::time::{now, sleep, timeout};
 use sha2::{Digest, Sha256};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::nemesis::transient::progress;
@@ -87,7 +89,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             cluster.enable_admin_service();
             let foreign = spoil(&drives, &mut random);
             let mut trial = MinioTrial { store: Store { cluster, random }, drives, objects, foreign, left_out: Arc::default() };
-            let verdict = Box::pin(trial.go_through(seed.is_multiple_of(2))).await;
+            let verdict = Box::pin(trial.go_through(seed)).await;
             trial.store.end(trial.foreign.len(), verdict)
         });
         running.await.expect("nothing aborts it")
@@ -96,12 +98,16 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
 }
 
 impl MinioTrial {
-    async fn go_through(&mut self, restores: bool) -> Verdict {
+    async fn go_through(&mut self, seed: u64) -> Verdict {
+        let restores = seed.is_multiple_of(2);
         self.store.await_level().await?;
         // A metadata copy that is newer than the backup would rightly raise an alarm after the restore.
         done("turning copies off", self.store.cluster.operator().set_metadata_copy(false).await)?;
         let untouched = self.drives.entries();
         let backups = node_backup::Store::folder(SimDrive::new("backups", 1 << 30).mount());
+        if seed % 4 == 1 {
+            self.lose_a_version_behind_the_cursor().await?;
+        }
         self.convert(restores.then_some(&backups)).await?;
         demand(self.drives.entries() == untouched, || "the conversion has changed MinIO's files".to_owned())?;
         self.judge_conversion().await?;
@@ -135,6 +141,24 @@ impl MinioTrial {
         self.drives.restart(true, &mut self.store.random);
         same("the keys that stay after their loss was accepted", (self.keys_left(), outcome.kept_keys), (BTreeSet::new(), 0))?;
         self.judge_foreign_files()
+    }
+
+    /// Leaves the cursor ahead of the store, as a restore does whose backup has saved the partitions before the root group.
+    async fn lose_a_version_behind_the_cursor(&mut self) -> Verdict {
+        let silent: VolumeObserver = Arc::new(|_: VolumeEvent<'_>| ());
+        let accepted = vec![source_of(&self.drives)?.survey(&silent).await.losses.digest()];
+        let operator = self.store.cluster.operator();
+        // Buckets are converted in the order of their names.
+        let is_past_files = async {
+            while operator.control().bucket_view_now("history", now() + Duration::from_secs(10)).await.is_err() {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        if let Either::Left((outcome, _)) = select(Box::pin(self.convert_once(accepted)), Box::pin(is_past_files)).await {
+            return Err(format!("the conversion ends before it reaches the bucket `history`: {outcome:?}"));
+        }
+        let client = self.store.client();
+        served("a deletion", || client.delete("files", "folder-x")).await
     }
 
     /// The first try is cut short. The operator accepts each list of losses that a try names.
@@ -214,7 +238,7 @@ impl MinioTrial {
         };
         // A digest of another list must accept nothing.
         let freeing = Box::pin(self.free(vec!["0".repeat(16)]));
-        if let futures::future::Either::Left((outcome, _)) = futures::future::select(freeing, Box::pin(stopping)).await {
+        if let Either::Left((outcome, _)) = select(freeing, Box::pin(stopping)).await {
             outcome?;
         }
         let is_power_cut = self.store.random.random_ratio(2, 3);

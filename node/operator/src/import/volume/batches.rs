@@ -59,6 +59,8 @@ pub(super) struct FinishedBatch {
     /// With those that have failed.
     pub versions: u64,
     pub bytes: u64,
+    /// The imported versions of its keys that the store had when they were compared.
+    pub stored: u64,
     /// Those that the survey could not foresee, by key.
     pub losses: Vec<VolumeFinding>,
 }
@@ -132,27 +134,28 @@ impl BucketCopy {
         }
         let options = self.pass.options;
         if !options.dry_run {
-            keys = self.visit(keys, after.clone(), false).await?;
+            (keys, _) = self.visit(keys, after.clone(), false).await?;
         }
         if options.verify || options.finish {
-            keys = self.visit(keys, after, true).await?;
+            (keys, batch.stored) = self.visit(keys, after, true).await?;
         }
         batch.losses.extend(keys.into_iter().flat_map(|key| key.findings));
         Ok(batch)
     }
 
-    /// Copies or compares `keys`, many at once, and returns them in order.
-    async fn visit(self: &Arc<Self>, keys: Vec<VolumeKey>, after: Option<String>, compares: bool) -> Attempt<Vec<VolumeKey>> {
+    /// Copies or compares `keys`, many at once, and returns them in order. Also returns how many imported versions of them it has listed.
+    async fn visit(self: &Arc<Self>, keys: Vec<VolumeKey>, after: Option<String>, compares: bool) -> Attempt<(Vec<VolumeKey>, u64)> {
         let mut listing = self.listing().within("", after);
         let mut listed = Vec::new();
         for key in keys {
             let local = listing.versions_of(&key.name).await?;
             listed.push((key, local));
         }
+        let stored = listed.iter().flat_map(|(_, local)| local).filter(|version| version.is_imported()).count() as u64;
         let tasks = stream::iter(listed).map(|(key, local)| spawn(self.clone().visit_key(key, local, compares)));
         let mut keys: Vec<VolumeKey> = tasks.buffer_unordered(self.pass.options.parallel.get().into()).try_collect().await?;
         keys.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(keys)
+        Ok((keys, stored))
     }
 
     async fn visit_key(self: Arc<Self>, mut key: VolumeKey, local: Vec<DestinationVersion>, compares: bool) -> Attempt<VolumeKey> {

@@ -5,6 +5,8 @@
 //! Always holds:
 //! - The cursor passes a key only after its versions were read back and compared, or named as losses.
 //! - The row is finished only if every loss is accepted, and the drives still have the digest that they had at the beginning.
+//! - A restore can take the partitions back further than the cursor, since a backup saves the root group last. So the store's versions
+//!   are counted before the row goes on.
 //! - Every step can be repeated, so the process may be killed at any time.
 
 use super::batches::{BucketCopy, VERIFYING};
@@ -12,6 +14,7 @@ use super::finding::{LossList, Severity, VolumeFinding};
 use super::progress::{VolumeEvent, VolumeObserver, VolumeProgress, VolumeStage};
 use super::row::{ConversionRow, ConversionStage, ConversionState};
 use super::source::VolumeSource;
+use super::stored::fetch_recoveries;
 use super::survey::{SurveyedBucket, VolumeSurvey};
 use super::users::VolumeUsers;
 use crate::import::destination::ImportDestination;
@@ -25,6 +28,8 @@ use protocol::NodeId;
 use runtime::time::{now, sleep};
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex};
+
+const BEGIN_ANEW: &str = "move the folder .keepstone out of each drive, and start again";
 
 /// What to convert, and where to.
 pub struct Conversion {
@@ -67,12 +72,22 @@ struct ConversionRun<'a> {
 }
 
 impl Conversion {
-    /// Goes on where an earlier start has stopped, and returns at once if that has finished. `survey` is that of this start.
+    /// Goes on where an earlier start has stopped, and copies nothing if that has finished. `survey` is that of this start.
     /// The future may be dropped at any time.
     #[runtime::boxed(?Send)]
     pub async fn run(&self, operator: &Operator, survey: &VolumeSurvey) -> Result<ConversionState, ConversionError> {
         let mut row = ConversionRow::fetch(operator).await?.unwrap_or_else(|| ConversionRow::new(survey.digest));
         if row.state().is_finished {
+            // The earlier start has left no mark. If the marks were lost instead, clients may have written, so there must be a way on.
+            let mut losses = LossList::default();
+            if let Some(line) = self.find_loss_by_restore(operator, survey, &row).await? {
+                losses.add(&line);
+                if !losses.is_accepted(&self.accepted) {
+                    let digest = losses.digest();
+                    let advice = format!("If clients have written to this store, serve it as it is: start with --minio-accept {digest}");
+                    return Err(ConversionError::Refused(format!("{line}. {advice}. Otherwise {BEGIN_ANEW}")));
+                }
+            }
             return Ok(row.state());
         }
         survey.verdict(&self.accepted).map_err(ConversionError::Refused)?;
@@ -89,6 +104,18 @@ impl Conversion {
             outcome = run.finish(row) => outcome,
             () = run.show_progress() => unreachable!("it never ends"),
         }
+    }
+
+    /// For a row that is past the copy. Lifecycle rules may have removed versions since, so a lower count alone shows no loss.
+    async fn find_loss_by_restore(&self, operator: &Operator, survey: &VolumeSurvey, row: &ConversionRow) -> Result<Option<String>, Error> {
+        if fetch_recoveries(operator).await.map_err(Error::Incomplete)?.is_empty() {
+            return Ok(None);
+        }
+        let destination = ImportDestination::open(operator, self.node, None).await?;
+        let stored = count_stored(&destination, survey).await?;
+        let copied = row.cursor.stored;
+        Ok((stored < copied)
+            .then(|| format!("the store's metadata was restored, and has only {stored} of the {copied} converted versions")))
     }
 }
 
@@ -113,6 +140,14 @@ impl ConversionRun<'_> {
                 let hint = "If MinIO ran with --no-compat, its ETags are no MD5: give that flag here too, and not --ignore-etags.";
                 return Err(ConversionError::Refused(format!("{advice}\n{}\n{hint}", row.examples.join("\n"))));
             }
+            // Now is the last chance to copy again. The next start skips the versions that are there.
+            let stored = count_stored(&destination, self.survey).await?;
+            if stored != row.cursor.stored {
+                ConversionRow::new(row.digest).commit(self.operator).await?;
+                let copied = row.cursor.stored;
+                let why = format!("the store has {stored} versions, but {copied} were copied. Its metadata may have been restored");
+                return Err(Error::Incomplete(why).into());
+            }
             row.stage = ConversionStage::Settling;
             row.commit(self.operator).await?;
         }
@@ -128,6 +163,9 @@ impl ConversionRun<'_> {
         });
         if Box::pin(source.survey(&progress_only)).await.digest != row.digest {
             return Err(ConversionError::Changed);
+        }
+        if let Some(line) = Box::pin(self.conversion.find_loss_by_restore(self.operator, self.survey, &row)).await? {
+            return Err(ConversionError::Refused(format!("{line}. It is too late to copy the others, so {BEGIN_ANEW}")));
         }
         row.stage = ConversionStage::Finished { accepted_losses: self.survey.losses.count() + row.losses.count() + refused.count() };
         row.commit(self.operator).await?;
@@ -241,6 +279,17 @@ fn progress_of(row: &ConversionRow, survey: &VolumeSurvey) -> VolumeProgress {
         bytes_total: survey.bytes,
         left: None,
     }
+}
+
+/// The imported versions in all buckets of `survey`. It reads only the store's listings.
+async fn count_stored(destination: &ImportDestination<'_>, survey: &VolumeSurvey) -> Result<u64, Error> {
+    let mut count = 0;
+    for bucket in &survey.surveyed {
+        let view = destination.find(&bucket.name).await.map_err(|obstacle| stopped(bucket, &obstacle))?;
+        let copy = BucketCopy::new(destination, view.as_ref(), VERIFYING, Arc::new(PassLog::silent(&bucket.name)));
+        count += copy.listing().count_imported().await.map_err(|obstacle| stopped(bucket, &obstacle))?;
+    }
+    Ok(count)
 }
 
 fn stopped(bucket: &SurveyedBucket, obstacle: &ImportObstacle) -> Error {

@@ -63,6 +63,8 @@ pub(super) struct Cursor {
     /// In all buckets so far.
     pub versions: u64,
     pub bytes: u64,
+    /// The versions that the comparisons have found in the store. If it has fewer later, a restore has taken its partitions back.
+    pub stored: u64,
 }
 
 impl Row for ConversionRow {
@@ -120,6 +122,7 @@ impl ConversionRow {
         batch.digests.iter().for_each(|digest| self.cursor.digest.add(digest.0));
         self.cursor.key = batch.last_key.clone().or(self.cursor.key.take());
         self.cursor.versions += batch.versions;
+        self.cursor.stored += batch.stored;
         self.cursor.bytes = self.cursor.bytes.saturating_add(batch.bytes);
     }
 
@@ -136,7 +139,7 @@ mod tests {
 
     fn batch(number: usize, has_loss: bool) -> FinishedBatch {
         let losses = Vec::from_iter(has_loss.then(|| VolumeFinding::new(Severity::Loss, "\u{10ffff}".repeat(2000))));
-        FinishedBatch { last_key: Some(number.to_string()), digests: vec![VolumeDigest([1; 32])], versions: 2, bytes: 3, losses }
+        FinishedBatch { last_key: Some(number.to_string()), digests: vec![VolumeDigest([1; 32])], versions: 2, bytes: 3, stored: 1, losses }
     }
 
     fn after(batches: &[bool]) -> ConversionRow {
@@ -158,10 +161,10 @@ mod tests {
 
     #[test]
     fn the_stored_bytes_do_not_change() {
-        let cursor = Cursor { bucket: "b".into(), key: Some("k".into()), digest: VolumeDigest([8; 32]), versions: 2, bytes: 3 };
+        let cursor = Cursor { bucket: "b".into(), key: Some("k".into()), digest: VolumeDigest([8; 32]), versions: 2, bytes: 3, stored: 4 };
         let stage = ConversionStage::Finished { accepted_losses: 5 };
         let row = ConversionRow { stage, cursor, examples: vec!["e".into()], ..ConversionRow::new(VolumeDigest([7; 32])) };
-        let expected: [&[u8]; 7] = [&[1], &[7; 32], &[3, 5, 1, b'b', 1, 1, b'k'], &[8; 32], &[2, 3, 0], &[0; 32], &[1, 1, b'e', 0]];
+        let expected: [&[u8]; 7] = [&[1], &[7; 32], &[3, 5, 1, b'b', 1, 1, b'k'], &[8; 32], &[2, 3, 4, 0], &[0; 32], &[1, 1, b'e', 0]];
         assert_eq!(protocol::wire::encode(&row), expected.concat());
     }
 }

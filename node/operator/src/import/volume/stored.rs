@@ -6,12 +6,15 @@ use super::batches::{BucketCopy, VERIFYING};
 use super::finding::VolumeFinding;
 use super::key::VolumeKey;
 use crate::import::ImportOptions;
-use crate::import::destination::ImportDestination;
+use crate::import::destination::{ImportDestination, REPLY_TIMEOUT};
 use crate::import::obstacle::ImportObstacle;
 use crate::import::pass::PassLog;
 use crate::operator::{Error, Operator};
+use control::rows::recoveries::RecoveryNumbers;
+use metadata::Visit;
 use minio_volume::Key;
 use protocol::NodeId;
+use runtime::time::now;
 use std::sync::Arc;
 
 /// One bucket of the store. It holds a temporary access key until [`Self::close`], or else until the bucket is next opened.
@@ -45,6 +48,15 @@ impl<'a> StoredBucket<'a> {
     pub async fn close(mut self) -> Result<(), Error> {
         self.destination.remove_own_key().await
     }
+}
+
+/// The recoveries and restores that the partitions have been through.
+pub(crate) async fn fetch_recoveries(operator: &Operator) -> Result<RecoveryNumbers, String> {
+    let partitions = operator.inventory(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?.partitions();
+    // Comparisons go through a gateway, but only a client that has itself heard from a partition knows of its recovery.
+    let ask = |visit: Visit| async move { visit.walks.holds(visit.partition, now() + REPLY_TIMEOUT).await };
+    partitions.try_cover(ask).await.map_err(|error| error.to_string())?;
+    Ok(partitions.recoveries())
 }
 
 fn unanswered(obstacle: ImportObstacle) -> Error {
