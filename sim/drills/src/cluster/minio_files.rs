@@ -3,6 +3,7 @@
 //! that was taken during the conversion.
 //!
 //! - Each version that MinIO served can be read from its files or from the store, until the operator accepts its loss.
+//!   That includes one that differs from the store's only in its bytes.
 //! - A conversion does not finish while the store lacks a version that its cursor has passed.
 //! - Strangers' files, and MinIO's settings and users, stay as they are. Nothing goes while a restore is unconfirmed.
 //! - A stale drive brings back neither a key nor a tag, and a service account keeps its narrow policy.
@@ -18,7 +19,7 @@ use bytes::Bytes;
 use drives::{Entries, FOUR_DRIVES, MinioDrives, ONE_DRIVE, ServedObject, master_key};
 use futures::future::{Either, select};
 use jepsen_like::s3::{Credentials, Request};
-use minio_volume::Content;
+use minio_volume::{Content, Volume};
 use node_backup::{Backup, BackupRequest};
 use node_operator::freeing::{Freeing, FreeingProgress};
 use node_operator::import::volume::{Conversion, Severity, VolumeEvent, VolumeObserver, VolumeSource};
@@ -118,6 +119,7 @@ impl MinioTrial {
         for key in &CHANGED_KEYS[1..] {
             served("a deletion", || client.delete("files", key)).await?;
         }
+        self.swap_bytes()?;
         let drive_count = self.foreign.len() as u64;
         for stop in 0..STOPS {
             // The first stop falls among the marks and the first note. The drives are closed by the second, as the restore needs.
@@ -134,6 +136,7 @@ impl MinioTrial {
         if !restores {
             let mut lacking = self.left_out.lock().expect("nothing panics under this lock").clone();
             lacking.extend(CHANGED_KEYS.map(|key| format!("files/{key}")));
+            lacking.insert("vault/held".to_owned());
             same("the keys that stay although the store has them", &self.keys_left() - &lacking, BTreeSet::new())?;
             demand(outcome.kept_keys >= CHANGED_KEYS.len() as u64 && outcome.untouched > 0, || format!("it reports {outcome:?}"))?;
         }
@@ -226,6 +229,20 @@ impl MinioTrial {
         same("the status of a read outside a service account's policy", outside.err().and_then(|error| error.status()), Some(403))
     }
 
+    /// Gives MinIO's `vault/held` other bytes, with valid hashes. Its id, date, size and ETag still equal those in the store.
+    fn swap_bytes(&mut self) -> Verdict {
+        // The file ends with the inline shard, which its checksum does not cover: a hash, and this drive's share of four bytes.
+        let shard_bytes = 32 + if self.foreign.len() == 1 { 4 } else { 2 };
+        for (drive, entries) in self.drives.entries().iter().enumerate() {
+            let [held, kept] = ["vault/held/xl.meta", "vault/kept/xl.meta"].map(|path| entries[path].clone().expect("it is a file"));
+            let swapped = [&held[..held.len() - shard_bytes], &kept[kept.len() - shard_bytes..]].concat();
+            self.drives.put(drive, "vault/held/xl.meta", swapped.into());
+        }
+        let sha256 = digests_of(&self.drives.volume()?, "vault", "held").pop().ok_or("the swapped bytes cannot be read")?;
+        let is_new = self.objects.insert(ServedObject { bucket: "vault".to_owned(), key: "held".to_owned(), sha256 });
+        demand(is_new, || "the swap has changed no byte".to_owned())
+    }
+
     /// It meets read errors, and is killed or loses power after so many changes and syncs.
     async fn free_until_step(&mut self, steps: u64) -> Verdict {
         let failing_reads = [(); 4].map(|()| self.store.random.random_range(1..2_000 * self.foreign.len() as u64));
@@ -308,14 +325,7 @@ impl MinioTrial {
     /// Those of `objects` that can be read from what is left of MinIO's files.
     fn minio_objects(&self) -> Result<BTreeSet<ServedObject>, String> {
         let volume = self.drives.volume()?;
-        let is_readable = |wanted: &&ServedObject| {
-            let versions = volume.key(&wanted.bucket, &wanted.key).ok().flatten().map(|key| key.versions).unwrap_or_default();
-            versions.iter().any(|version| {
-                let Content::Object(object) = &version.content else { return false };
-                let chunks: Result<Vec<Bytes>, _> = object.read(0..object.bytes).collect();
-                chunks.is_ok_and(|chunks| hex::encode(Sha256::digest(chunks.concat())) == wanted.sha256)
-            })
-        };
+        let is_readable = |wanted: &&ServedObject| digests_of(&volume, &wanted.bucket, &wanted.key).contains(&wanted.sha256);
         Ok(self.objects.iter().filter(is_readable).cloned().collect())
     }
 
@@ -341,6 +351,17 @@ async fn judge_slow_clock(drives: &MinioDrives) -> Verdict {
     let verdict = survey.verdict(&[survey.losses.digest()]);
     let names_clock = verdict.as_ref().is_err_and(|text| text.contains("clock shows") && !text.contains("--minio-accept"));
     demand(names_clock, || format!("under a clock that is years behind, the survey says {verdict:?}"))
+}
+
+/// The SHA-256 of each version of a key that can be read.
+fn digests_of(volume: &Volume, bucket: &str, key: &str) -> Vec<String> {
+    let versions = volume.key(bucket, key).ok().flatten().map(|key| key.versions).unwrap_or_default();
+    let digests = versions.iter().filter_map(|version| {
+        let Content::Object(object) = &version.content else { return None };
+        let chunks: Result<Vec<Bytes>, _> = object.read(0..object.bytes).collect();
+        Some(hex::encode(Sha256::digest(chunks.ok()?.concat())))
+    });
+    digests.collect()
 }
 
 fn source_of(drives: &MinioDrives) -> Result<VolumeSource, String> {
