@@ -49,6 +49,8 @@ pub struct Lane {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
+    /// The part of the run that is under way.
+    Phase,
     Node,
     Drive,
     /// Which node leads, in which term.

@@ -3,9 +3,11 @@
 mod addresses;
 mod balancer;
 mod membership;
+mod view;
 
 pub use addresses::Site;
 pub use sim_base::outsider::Outsider;
+pub(crate) use view::ClusterView;
 
 use crate::canary::{Canary, LyingDisk};
 use crate::plan::{DriveAddress, Knobs, Plan, Shape, zone_name};
@@ -228,7 +230,7 @@ impl Cluster {
             });
             machines.push(machine);
         }
-        Cluster {
+        let cluster = Cluster {
             machines,
             bootstrap,
             has_changes,
@@ -242,7 +244,9 @@ impl Cluster {
             copies: AtomicU16::new(0),
             seed,
             streams: AtomicU64::new(0),
-        }
+        };
+        ClusterView::note_start(&cluster);
+        cluster
     }
 
     pub fn seed(&self) -> u64 {

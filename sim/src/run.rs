@@ -144,7 +144,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let chores = RunningChores::begin(stage, plan.knobs.chores(&scenario), plan.seed, scenario.until(), &mut report.violations).await;
 
     let recorder = Arc::new(Recorder::new());
-    let _watching = watch.start(cluster.clone(), plan.shape);
+    let _watching = watch.start(&cluster);
     let told = judge.clone();
     BEGAN_NS.store(side::elapsed_ns(), Ordering::Relaxed);
     recorder.on_end(move |operation| {
@@ -192,9 +192,11 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     }
     fail_fast::offer(&report.violations);
     if let Some(margin) = margin {
+        watch.phase("margin");
         clocks::synchronize(&cluster, &judge, &plan).await;
         report.violations.extend(clients_machine.spawn(async move { margin?.run().await }).await.err());
     }
+    watch.phase("recovery");
     let healed = time::now();
     {
         let (judge, clients) = (judge.clone(), clients.clone());
@@ -229,6 +231,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let has_settled = unsettled.is_empty();
     report.violations.extend(unsettled);
     if plan.knobs.runs(Phase::Repair) {
+        watch.phase("repair");
         judge.is_whole_again(healed, &plan).await;
         judge.losses_are_told(healed).await;
         report.violations.extend(judge.spreads_and_evens_out(healed).await);
@@ -237,9 +240,11 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let has_ending = scenario.chores.attended && plan.knobs.runs(Phase::Space);
     let has_losses = has_ending && scenario.beyond_budget();
     if has_losses {
+        watch.phase("losses");
         cluster.set_hardware(SlowHardware::default());
         report.violations.extend(judge.bears_losses(&clients_machine, &mut stream_for(plan.seed, "losses", 0, 0)).await);
     }
+    watch.phase("read-back");
     let living = judge.living_sizes();
     let reader = work.clone();
     let read_back = clients_machine.spawn(async move { reader.read_all(SETTLE_MAX).await }).await;
@@ -252,8 +257,10 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         cluster.set_hardware(SlowHardware::default());
     }
     if plan.knobs.runs(Phase::Tidiness) {
+        watch.phase("tidiness");
         report.violations.extend(judge.is_tidy(&plan, &deeds).await);
     }
+    watch.phase("calm");
     time::sleep_until(healed + CALM_AFTER).await;
     let guard = clients_machine.spawn(guard.in_the_calm(deeds.damaged.is_empty() && deeds.exchanged.is_empty())).await;
     if plan.knobs.runs(Phase::Calm) {
@@ -266,15 +273,18 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let restores_snapshots = plan.knobs.runs(Phase::Repair) && jepsen_like::swarm::restores_snapshots(&scenario, plan.seed);
     let mut epilogue = None;
     if plan.knobs.runs(Phase::Space) && !has_losses {
+        watch.phase("space");
         judge.space_returns(&clients_machine, &plan).await;
         epilogue = (has_ending && !restores_snapshots && early_end.is_none()).then(|| Epilogue::draw(&plan, &judge)).flatten();
         if has_ending && !epilogue.as_ref().is_some_and(Epilogue::replaces_ending) {
+            watch.phase("ending");
             report.violations.extend(judge.ends_well(&clients_machine).await);
         }
     }
     if has_settled {
         report.violations.extend(judge.splits_settle(&plan).await);
     }
+    watch.phase("final checks");
     drop(judging);
     let history = recorder.history();
     report.violations.extend(judge.has_split_unnoticed(&plan, &history));
@@ -300,6 +310,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.violations.extend(take_panics());
     }
     drop(confirming);
+    watch.phase("epilogue");
     let goes_on = report.violations.is_empty() && early_end.is_none();
     if goes_on && restores_snapshots {
         is_judged.store(true, Ordering::Relaxed);

@@ -1,20 +1,20 @@
 //! [`Watch`] fills the timeline of a simulated run.
 //!
-//! Invariant: a run goes the same way whether it is watched or not. The same timer ticks in both; only when asked does
-//! it look, and looking waits for nothing and draws nothing.
+//! Invariant: a run goes the same way whether it is watched or not. In the run of a plan the same timer ticks in both, and a
+//! drill is looked at between the polls of its own tasks. Looking waits for nothing and draws nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use jepsen_like::history::History;
 use jepsen_like::timeline::{FaultEvent, Kind, Timeline, TimelineViolation};
 use runtime::side;
 use runtime::task::{self, Task};
-use runtime::time::{self, Instant};
+use runtime::time;
 
-use crate::cluster::Cluster;
-use crate::plan::{DriveAddress, Plan, Shape, zone_name};
+use crate::cluster::{Cluster, ClusterView};
+use crate::plan::{DriveAddress, Plan, zone_name};
 use crate::violation::Violation;
 
 /// Between two looks.
@@ -26,6 +26,9 @@ const LOOKS_PER_PASSAGES: u64 = 10;
 /// Events of machines, drives, links and clocks that are kept.
 const MARKS_MAX: usize = 5_000;
 
+/// The state of this process's drill, if that is watched.
+static DRILL: OnceLock<Arc<Mutex<WatchState>>> = OnceLock::new();
+
 /// Watches a run, or does not; cheap to clone.
 #[derive(Clone)]
 pub struct Watch(Option<Arc<Mutex<WatchState>>>);
@@ -36,6 +39,11 @@ struct WatchState {
     paused: BTreeSet<String>,
     /// Simulated nanoseconds at which clients began.
     began_ns: u64,
+    /// What the run of a plan does at present.
+    phase: Option<&'static str>,
+    /// The times from which a drill's machines and volumes are looked at again.
+    next_look_us: u64,
+    next_volumes_us: u64,
 }
 
 impl Watch {
@@ -49,17 +57,27 @@ impl Watch {
         Watch(Some(Arc::default()))
     }
 
+    /// Watches the clusters that the drill of this process will start. Its times count from the start of the simulation.
+    pub(crate) fn of_drill() -> Watch {
+        let watching = DRILL.get_or_init(Arc::default);
+        keep_marks(watching.clone());
+        side::observe_polls(look_at_drill);
+        Watch(Some(watching.clone()))
+    }
+
     /// Clients begin now: watch `cluster` until the task is dropped.
-    pub fn start(&self, cluster: Arc<Cluster>, shape: Shape) -> Task<()> {
-        let (began, watching) = (time::now(), self.0.clone());
+    pub fn start(&self, cluster: &Cluster) -> Task<()> {
+        let (began, watching, cluster) = (time::now(), self.0.clone(), ClusterView::of(cluster));
         if let Some(watching) = &watching {
-            let seen = watching.clone();
-            side::watch_events(Box::new(move |ns, kind, bytes| lock(&seen).mark(ns, kind, bytes)));
+            lock(watching).began_ns = side::elapsed_ns();
+            keep_marks(watching.clone());
         }
+        self.phase("faults");
         task::spawn(async move {
             for number in 0..=u64::MAX {
                 if let Some(watching) = &watching {
-                    look(&mut lock(watching), &cluster, &shape, began, number);
+                    let us = time::now().duration_since(began).as_micros() as u64;
+                    look(&mut lock(watching), &cluster, us, number.is_multiple_of(LOOKS_PER_VOLUMES));
                 }
                 if number.is_multiple_of(LOOKS_PER_PASSAGES) {
                     crate::strike::passages::look();
@@ -67,6 +85,13 @@ impl Watch {
                 time::sleep(LOOK_EVERY).await;
             }
         })
+    }
+
+    /// Names what the run does from now on. Some phases stop machines, and the page would otherwise show outages without a cause.
+    pub(crate) fn phase(&self, name: &'static str) {
+        if let Some(watching) = &self.0 {
+            lock(watching).phase = Some(name);
+        }
     }
 
     /// What was planned, what the nemesis and the clients did.
@@ -85,6 +110,26 @@ impl Watch {
     }
 }
 
+fn keep_marks(watching: Arc<Mutex<WatchState>>) {
+    side::watch_events(Box::new(move |ns, kind, bytes| lock(&watching).mark(ns, kind, bytes)));
+}
+
+fn look_at_drill() {
+    let Some(watching) = DRILL.get() else { return };
+    let (mut watching, us) = (lock(watching), side::elapsed_ns() / 1000);
+    if us < watching.next_look_us {
+        return;
+    }
+    let (every_us, counts_volumes) = (LOOK_EVERY.as_micros() as u64, us >= watching.next_volumes_us);
+    watching.next_look_us = us + every_us;
+    if counts_volumes {
+        watching.next_volumes_us = us + LOOKS_PER_VOLUMES * every_us;
+    }
+    for cluster in ClusterView::latest() {
+        look(&mut watching, &cluster, us, counts_volumes);
+    }
+}
+
 fn lock(watching: &Arc<Mutex<WatchState>>) -> MutexGuard<'_, WatchState> {
     watching.lock().expect("nothing panics under this lock")
 }
@@ -95,6 +140,10 @@ impl WatchState {
         // Texts only: all else is traffic.
         let text = std::str::from_utf8(bytes).ok().filter(|text| !text.chars().any(char::is_control));
         let (true, Some(text)) = (rare, text) else { return };
+        if kind.starts_with("machine ") {
+            // If that was the last machine, no task may be polled for long, so the look cannot wait for its turn.
+            (self.next_look_us, self.next_volumes_us) = (0, 0);
+        }
         match kind {
             "machine pause" => {
                 self.paused.insert(text.to_owned());
@@ -111,12 +160,13 @@ impl WatchState {
     }
 }
 
-fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Instant, number: u64) {
-    let us = time::now().duration_since(began).as_micros() as u64;
-    if number == 0 {
-        watching.began_ns = side::elapsed_ns();
-    }
+fn look(watching: &mut WatchState, cluster: &ClusterView, us: u64, counts_volumes: bool) {
     watching.timeline.until_us = us;
+    if let Some(phase) = watching.phase {
+        watching.timeline.note(us, Kind::Phase, "phase", "", phase.to_owned());
+    }
+    // A lane is known by its name, and only the machines of a peer have names of their own.
+    let site = if cluster.is_peer { "peer:" } else { "" };
     // Group -> the claim to lead it of the highest term.
     let mut leaders: BTreeMap<u64, (u64, Option<String>)> = BTreeMap::new();
     let mut reachable: BTreeSet<String> = BTreeSet::new();
@@ -130,7 +180,7 @@ fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Inst
             None => "starting",
             Some(_) => "up",
         };
-        watching.timeline.note(us, Kind::Node, &name, &zone_name(shape.zone_of(index)), state.to_owned());
+        watching.timeline.note(us, Kind::Node, &name, &zone_name(cluster.shape.zone_of(index)), state.to_owned());
         let drives = running.as_ref().map(|node| node.storage().status()).unwrap_or_default();
         for (position, drive) in machine.drives().iter().enumerate() {
             let seen = drives.iter().find(|status| status.label == drive.label());
@@ -142,7 +192,7 @@ fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Inst
             if state == "open" && !paused {
                 reachable.insert(drive.label().to_owned());
             }
-            watching.timeline.note(us, Kind::Drive, &DriveAddress { node: index, drive: position }.to_string(), &name, state);
+            watching.timeline.note(us, Kind::Drive, &format!("{site}{}", DriveAddress { node: index, drive: position }), &name, state);
         }
         for replica in running.iter().flat_map(|node| node.host().status()) {
             let claim = leaders.entry(replica.group.0).or_insert((0, None));
@@ -154,18 +204,17 @@ fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Inst
     }
     for (group, (term, leader)) in leaders {
         let state = leader.map_or_else(|| "no leader".to_owned(), |name| format!("{name} term {term}"));
-        let name = if group == protocol::ROOT.0 { "root group".to_owned() } else { format!("group {group}") };
+        let name = if group == protocol::ROOT.0 { format!("{site}root group") } else { format!("{site}group {group}") };
         watching.timeline.note(us, Kind::Group, &name, "", state);
     }
-    if number.is_multiple_of(LOOKS_PER_VOLUMES) {
-        let state = volumes(cluster, shape, &reachable);
-        watching.timeline.note(us, Kind::Volumes, "volumes", "", state);
+    if counts_volumes {
+        watching.timeline.note(us, Kind::Volumes, &format!("{site}volumes"), "", volumes(cluster, &reachable));
     }
 }
 
 /// How many volumes are whole, lack slots, or cannot be read, counted by the slot files on the raw drives.
-fn volumes(cluster: &Cluster, shape: &Shape, reachable: &BTreeSet<String>) -> String {
-    let (k, n) = (shape.scheme.data(), shape.scheme.total());
+fn volumes(cluster: &ClusterView, reachable: &BTreeSet<String>) -> String {
+    let (k, n) = (cluster.shape.scheme.data(), cluster.shape.scheme.total());
     // Volume and generation -> slots, and those within reach.
     let mut slots: BTreeMap<String, (BTreeSet<String>, BTreeSet<String>)> = BTreeMap::new();
     for drive in cluster.machines.iter().flat_map(|machine| machine.drives()) {

@@ -75,6 +75,7 @@ fn a_failing_sweep_saves_the_plan_and_says_how_to_repeat_it() {
     let summary = scratch("summary.json");
     let text = finds(&["sweep", "smoke", "--seeds", "1", "--from", "3", "--canary", CANARY, "--json", summary.to_str().unwrap()]);
     assert!(text.contains(&format!("again: cargo sim run smoke --seed 3 --canary {CANARY}  # commit ")), "{text}");
+    assert!(text.contains(&format!("look:  cargo sim report smoke --seed 3 --canary {CANARY}\n")), "{text}");
     assert!(text.contains("probes were never reached"), "{text}");
     assert!(text.lines().last().unwrap().starts_with("sweep FAILED: "), "{text}");
 
@@ -157,6 +158,7 @@ fn a_failing_run_is_shrunk_to_what_it_needs_and_shown() {
     succeeds(&["report", "--plan", small, "--canary", CANARY, "--to", page]);
     let page = std::fs::read_to_string(page).unwrap();
     assert!(page.len() < 5_000_000 && page.contains("VIOLATION") && page.contains("not listed"), "{} bytes", page.len());
+    assert!(page.contains(r#""kind":"phase""#));
 }
 
 #[test]
@@ -198,8 +200,9 @@ workload = [{ kind = "put-get-delete", clients = 1, keys = 4, object_bytes = "20
     // Each later backup would find the same again.
     let short = finds(&[&["run"], &run[..]].concat());
     assert_eq!(short.matches("VIOLATION: backup-keeps-its-blobs").count(), 1, "{short}");
-    let blob = short.lines().find_map(|line| line.split_once(" --blob ")).unwrap().1;
-    let story = succeeds(&[&["explain"], &run[..], &["--blob", blob]].concat());
+    assert!(short.contains(", but shard "), "{short}");
+    let why = short.lines().find_map(|line| line.strip_prefix("why:   cargo sim ")).unwrap();
+    let story = succeeds(&why.split(' ').collect::<Vec<_>>());
     assert_eq!(story.lines().last(), short.lines().last());
     assert!(story.contains("backup-keeps-its-blobs is kept in: crates/metadata/src/machine/hold.rs"), "{story}");
 }

@@ -6,7 +6,7 @@ const OUTCOMES = { done: "#2e7d32", read: "#1976d2", listed: "#00838f", copied: 
 const LEADERS = ["#3f6a9a", "#b5651d", "#3f7f45", "#8a5a86", "#2f7f7a", "#7d5a48", "#8c7414", "#b0506a", "#4f6fb5", "#5d7a1f", "#9a4fb0", "#56616e"];
 // Reads that a run makes by itself when all clients have ended.
 const LAST_CLIENT = 4294967295;
-const HEIGHT = { node: 18, drive: 9, group: 15, volumes: 18, fault: 15, client: 11, check: 13 };
+const HEIGHT = { phase: 15, node: 18, drive: 9, group: 15, volumes: 18, fault: 15, client: 11, check: 13 };
 const byId = id => document.getElementById(id);
 const axis = byId("axis"), lanes = byId("lanes"), tip = byId("tip");
 const END = Math.max(DATA.until_us, 1);
@@ -25,6 +25,7 @@ function arrange() {
   if (DATA.checks.length) title("violations");
   for (const check of DATA.checks) row({ kind: "check", name: check.name, check });
   title("faults");
+  for (const lane of DATA.lanes.filter(l => l.kind === "phase")) row({ kind: "phase", name: lane.name, lane });
   const free = [];
   for (const fault of DATA.faults) {
     let slot = free.findIndex(end => end < fault.from_us);
@@ -51,7 +52,7 @@ function arrange() {
   for (const lane of groups) row({ kind: "group", name: lane.name, lane });
   title("volumes: whole, reduced, unreadable");
   for (const lane of DATA.lanes.filter(l => l.kind === "volumes")) row({ kind: "volumes", name: lane.name, lane });
-  title("clients");
+  if (DATA.operations.length) title("clients");
   const clients = [...new Set(DATA.operations.map(o => o[0]))].sort((a, b) => a - b);
   for (const client of clients) row({ kind: "client", name: client === LAST_CLIENT ? "at the end" : "client " + client, ops: DATA.operations.filter(o => o[0] === client) });
   return y + 14;
@@ -71,6 +72,7 @@ function carriedOut() {
 
 function colour(kind, state) {
   if (kind === "group") return state === "no leader" ? "#c62828" : LEADERS[hash(state.split(" ")[0]) % LEADERS.length];
+  if (kind === "phase") return LEADERS[hash(state) % LEADERS.length];
   if (state in STATES) return STATES[state];
   return "#e57373";
 }
@@ -160,7 +162,7 @@ function drawRow(pen, row) {
     if (row.kind === "volumes") { health(pen, row, a, b, state); continue; }
     const fill = colour(row.kind, state);
     const place = bar(pen, row, a, b, fill, { head: row.name + ": " + state, text: seconds(a) + " to " + seconds(b) }, 1.5);
-    if (row.kind === "group") words(pen, row, place, state, "#fff");
+    if (row.kind === "group" || row.kind === "phase") words(pen, row, place, state, "#fff");
     else if (row.kind === "node" && state !== "up") words(pen, row, place, state, "#3a4554");
   }
   if (row.ops) for (const o of row.ops) operation(pen, row, o);
@@ -278,7 +280,10 @@ function pick(found) {
 function light(keys) { lit = keys && keys.size ? keys : null; draw(); }
 
 byId("name").textContent = DATA.scenario;
-byId("facts").textContent = "seed " + DATA.seed + " · " + seconds(DATA.until_us) + " · " + DATA.faults.length + " faults · " + DATA.operation_count + " operations";
+// A drill has neither a plan of faults nor a history of operations.
+const planned = DATA.faults.length + DATA.operation_count > 0;
+byId("facts").textContent = "seed " + DATA.seed + " · " + seconds(DATA.until_us) + (planned ? " · " + DATA.faults.length + " faults · " + DATA.operation_count + " operations" : "");
+byId("deeds-of").parentElement.hidden = !planned;
 byId("claim").textContent = DATA.claim;
 byId("again").textContent = DATA.again;
 const count = DATA.checks.reduce((sum, check) => sum + check.found.length, 0), verdict = byId("verdict");

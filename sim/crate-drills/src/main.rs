@@ -17,8 +17,11 @@ fn main() -> std::process::ExitCode {
     if !crate_drills::DRILLS.contains(&arguments.drill) {
         return refuse("this program has only the drills of single crates; use `cargo sim drill`".to_owned());
     }
+    if arguments.options.timeline.is_some() {
+        return refuse("a drill of a single crate has no timeline; run it with --log or --events".to_owned());
+    }
     sim_base::log::start(arguments.options.log.as_deref())
-        .and_then(|()| process::drill(|drill, seed| Box::pin(crate_drills::run(drill, seed)), &arguments))
+        .and_then(|()| process::drill(|drill, seed| Box::pin(crate_drills::run(drill, seed)), &arguments, |_| Ok(())))
         .unwrap_or_else(refuse)
 }
 

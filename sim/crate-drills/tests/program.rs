@@ -13,7 +13,7 @@ fn the_program_has_exactly_the_drills_whose_code_the_list_places_here() {
         // A drill that the program has is refused later, for its timeline. So none runs.
         let arguments = ["drill", row[1], "--seed", "1", "--timeline", "unused"];
         let output = Command::new(env!("CARGO_BIN_EXE_crate-drills")).args(arguments).output().unwrap();
-        let reason = if row[3].starts_with("crate-drills/") { "a drill has no timeline" } else { "only the drills of single crates" };
+        let reason = if row[3].starts_with("crate-drills/") { "has no timeline" } else { "only the drills of single crates" };
         assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{}: {output:?}", row[1]);
     }
 }

@@ -19,6 +19,15 @@ fn a_drill_repeats_event_for_event() {
     assert!(last_line("sim", "diff --drill slot --seed 7").starts_with("the same, all "));
 }
 
+#[test]
+fn a_drill_of_a_whole_cluster_is_drawn_and_has_the_same_events_when_it_is_watched() {
+    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/bad-block");
+    assert_eq!(last_line("sim", "drill bad-block --seed 1"), last_line("sim", &format!("drill bad-block --seed 1 --timeline {file}")));
+    last_line("sim", &format!("report --drill bad-block --seed 1 --to {file}"));
+    let page = std::fs::read_to_string(file).unwrap();
+    assert!(page.contains("drill bad-block seed 1") && page.contains(r#""name":"store-drill-node-1""#) && page.contains(r#","up"]"#));
+}
+
 /// A drill also passes if nothing strikes it, so only its counts show that the faults are there.
 #[test]
 fn transient_faults_strike_inside_commands_and_after_a_disaster() {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use runtime::side;
-use sim_base::driver::process::{self, DrillArguments, refuse};
+use sim_base::driver::process::{DrillArguments, refuse};
 
 use crate::driver::drill::DrillCode;
 use crate::driver::leaks::{self, Leak};
@@ -156,9 +156,7 @@ pub fn main_of_drills(code: DrillCode) -> ExitCode {
     let Some((Source::Drill { drill, seed }, options)) = asked else {
         return refuse("this program runs one drill; use `cargo sim` for everything else".to_owned());
     };
-    crate::log::start(options.log.as_deref())
-        .and_then(|()| process::drill(code, &DrillArguments { drill, seed, options }))
-        .unwrap_or_else(refuse)
+    once::run_drill(code, &DrillArguments { drill, seed, options }).unwrap_or_else(refuse)
 }
 
 fn run(arguments: &Run) -> Result<ExitCode, String> {

@@ -1,15 +1,19 @@
 //! One run in this process: what `run` and `replay` do, and what the processes of a sweep are.
 #![allow(clippy::disallowed_methods, reason = "around the simulation, not in it: the real clock")]
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use clap::ValueEnum;
+use jepsen_like::timeline::Timeline;
 use runtime::side;
 pub(super) use sim_base::driver::process::Options;
-use sim_base::driver::process::{TIME_MAX, conclude, prepare};
+use sim_base::driver::process::{self, DrillArguments, TIME_MAX, conclude, prepare};
 
+use crate::driver::drill::DrillCode;
 use crate::driver::outcome::Outcome;
-use crate::driver::processes::Source;
+use crate::driver::processes::{Source, drill_title};
 use crate::driver::{drill, heap, which};
 use crate::fail_fast;
 use crate::plan::Plan;
@@ -48,10 +52,29 @@ pub(super) fn run_plan(plan: Plan, options: &Options) -> Result<Report, String> 
         ended.unwrap_or_else(|violations| Report { violations, took: Duration::from_nanos(side::elapsed_ns()), ..Report::default() })
     });
     if let (Some(path), Some(timeline)) = (&options.timeline, watch.take(&report.violations)) {
-        let json = serde_json::to_string(&timeline).map_err(|error| error.to_string())?;
-        std::fs::write(path, json).map_err(|error| format!("{}: {error}", path.display()))?;
+        save(&timeline, path)?;
     }
     Ok(report)
+}
+
+/// Runs a drill of `code`, and prints the outcome.
+pub(super) fn run_drill(code: DrillCode, arguments: &DrillArguments) -> Result<ExitCode, String> {
+    let DrillArguments { drill, seed, ref options } = *arguments;
+    crate::log::start(options.log.as_deref())?;
+    let watch = if options.timeline.is_some() { Watch::of_drill() } else { Watch::off() };
+    process::drill(code, arguments, |violations| {
+        let (Some(path), Some(seen)) = (&options.timeline, watch.take(violations)) else { return Ok(()) };
+        if seen.lanes.is_empty() {
+            return Err("this drill started no whole cluster, so it has no timeline; run it with --log or --events".to_owned());
+        }
+        let claim = drill.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string)).unwrap_or_default();
+        save(&Timeline { scenario: drill_title(drill), seed, claim, ..seen }, path)
+    })
+}
+
+fn save(timeline: &Timeline, path: &Path) -> Result<(), String> {
+    let json = serde_json::to_string(timeline).map_err(|error| error.to_string())?;
+    std::fs::write(path, json).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// The faults of a plan, one a line, those that it leaves out, and the phases that it skips.

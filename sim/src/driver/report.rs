@@ -35,7 +35,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     // Perhaps it was not written.
     let _ = std::fs::remove_file(&seen);
     let timeline = timeline?;
-    let to = arguments.to.clone().unwrap_or_else(|| folder.join(format!("{}-{}.html", timeline.scenario, timeline.seed)));
+    let to = arguments.to.clone().unwrap_or_else(|| folder.join(format!("{}-{}.html", timeline.scenario.replace(' ', "-"), timeline.seed)));
     let page = page(&timeline, &reproduce::line(&run.command()));
     std::fs::write(&to, &page).map_err(|error| format!("{}: {error}", to.display()))?;
     println!(
@@ -53,7 +53,7 @@ fn watch(run: &Run, seen: &std::path::Path) -> Result<Timeline, String> {
     arguments.extend(["--json".to_owned(), "--timeline".to_owned(), seen.display().to_string()]);
     let child = processes::start(&arguments).map_err(|error| format!("cannot start a simulator process: {error}"))?;
     let output = child.wait_with_output().map_err(|error| format!("waiting for the run: {error}"))?;
-    let text = std::fs::read_to_string(seen)
-        .map_err(|_| format!("the run did not finish, so there is nothing to show:\n{}", String::from_utf8_lossy(&output.stderr)))?;
+    let text =
+        std::fs::read_to_string(seen).map_err(|_| format!("the run left no timeline:\n{}", String::from_utf8_lossy(&output.stderr)))?;
     serde_json::from_str(&text).map_err(|error| format!("the run's timeline cannot be read: {error}"))
 }

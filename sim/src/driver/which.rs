@@ -15,7 +15,7 @@ pub(super) struct RunSelector {
     /// A scenario, with --seed
     #[arg(group = "seeded")]
     scenario: Option<String>,
-    /// Or a drill, with --seed (for replay and diff)
+    /// Or a drill, with --seed (for replay, diff and report)
     #[arg(long, value_name = "NAME", group = "seeded", hide_possible_values = true)]
     drill: Option<Drill>,
     #[arg(long, requires = "seeded")]
@@ -53,6 +53,6 @@ pub(super) fn plan(source: &Source) -> Result<Plan, String> {
     match source {
         Source::Seed { scenario, seed } => scenarios::draw(scenario, *seed),
         Source::Plan(path) => Plan::load(path).map_err(|error| format!("{}: {error}", path.display())),
-        Source::Drill { .. } => Err("a drill has no plan to shrink, draw, strike or explain; run it with --log or --events".to_owned()),
+        Source::Drill { .. } => Err("a drill has no plan to shrink, strike or explain; run it with --log or --events".to_owned()),
     }
 }

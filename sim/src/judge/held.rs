@@ -27,7 +27,9 @@ impl Judge {
                 None => "its volume is removed".to_owned(),
                 Some(volume) => {
                     let shards = (0..volume.slots.len()).map(|slot| acknowledged::shard(&volume, slot, blob, *home, &drives, slots));
-                    let missing: Vec<String> = shards.filter_map(Result::err).collect();
+                    let lack = |slot: usize, why: String| format!("shard {slot} on {}: {why}", drives.label(volume.slots[slot].drive));
+                    let missing: Vec<String> =
+                        shards.enumerate().filter_map(|(slot, shard)| shard.err().map(|why| lack(slot, why))).collect();
                     (missing.len() > volume.scheme.parity()).then(|| missing.join("; "))?
                 }
             };

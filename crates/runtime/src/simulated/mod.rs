@@ -22,6 +22,7 @@ mod job;
 mod machine;
 mod methods;
 mod net;
+mod observer;
 mod pages;
 pub(crate) mod peer_tls;
 mod platter;
@@ -55,6 +56,7 @@ pub use net::{
     Connections, Firewall, Link, block, clear_link, connections, divert, exempt_from_bandwidth, heal, heal_all, partition,
     partition_one_way, reset_connections, set_bandwidth, set_default_link, set_firewall, set_link, set_slow_accept, unblock,
 };
+pub use observer::observe_polls;
 pub use pages::shared_page_bytes;
 pub use probes::{listen, places_of_bugs, plant, probes, shrink_limits};
 pub use run::{Settings, run};

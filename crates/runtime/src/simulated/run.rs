@@ -43,7 +43,8 @@ where
         runtime.block_on(async move {
             let _present = super::present::enter();
             net::start(settings.seed, Link::calm(settings.latency));
-            make().await
+            let mut future = std::pin::pin!(make());
+            std::future::poll_fn(|cx| super::observer::observed(future.as_mut().poll(cx))).await
         })
     });
     let ended = simulation.join();

@@ -74,6 +74,6 @@ impl<T> Future for Scheduled<T> {
             ready!(Pin::new(wait).poll(cx));
             self.wait = None;
         }
-        Pin::new(&mut self.future).poll(cx)
+        super::observer::observed(Pin::new(&mut self.future).poll(cx))
     }
 }

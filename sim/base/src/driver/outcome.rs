@@ -51,6 +51,9 @@ pub struct Outcome {
     /// Where a second strike could be aimed.
     #[serde(default, skip_serializing_if = "Passages::is_empty")]
     pub passages: Passages,
+    /// It started a whole cluster and came to its end, so `report` can draw it.
+    #[serde(default)]
+    pub has_timeline: bool,
     /// The first key or blob that its violations name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<Subject>,

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -15,12 +15,16 @@ use crate::driver::outcome::Outcome;
 use crate::driver::source::{Run, Source, drill_title};
 use crate::driver::{heap, reproduce};
 use crate::subject::Subject;
+use crate::violation::Violation;
 use crate::{armed, fail_fast, panics, passages, violation};
 
 /// Simulated time for a drill, and for a plan beyond its workloads. A run that needs more is taken to hang.
 pub const TIME_MAX: Duration = Duration::from_hours(3);
 /// The same for the drill `small-life`, whose machine runs for hours.
 const LIFE_TIME_MAX: Duration = Duration::from_hours(24);
+
+/// Whether the run of this process has started a whole cluster.
+pub static HAS_CLUSTER: AtomicBool = AtomicBool::new(false);
 
 /// What is to be seen of a run.
 #[derive(Args, Clone, Debug, Default)]
@@ -68,12 +72,13 @@ pub struct DrillArguments {
 }
 
 /// Runs a drill of `code`, and prints the outcome; success if nothing was found. An error means that an option is wrong. The caller
-/// starts the log.
-pub fn drill(code: DrillCode, arguments: &DrillArguments) -> Result<ExitCode, String> {
+/// starts the log, and can write the timeline in `ended`.
+pub fn drill(
+    code: DrillCode,
+    arguments: &DrillArguments,
+    ended: impl FnOnce(&[Violation]) -> Result<(), String>,
+) -> Result<ExitCode, String> {
     let DrillArguments { drill, seed, ref options } = *arguments;
-    if options.timeline.is_some() {
-        return Err("a drill has no timeline; run it with --log or --events".to_owned());
-    }
     let started = Instant::now();
     prepare(options)?;
     let check = options.fail_fast.clone();
@@ -83,6 +88,7 @@ pub fn drill(code: DrillCode, arguments: &DrillArguments) -> Result<ExitCode, St
         let violations = fail_fast::until_violation(check, code(drill, seed)).await.unwrap_or_else(|first| first);
         (violations, Duration::from_nanos(side::elapsed_ns()))
     });
+    ended(&violations)?;
     let found = Outcome { scenario: drill_title(drill), seed, violations, simulated_seconds: took.as_secs_f64(), ..Outcome::default() };
     conclude(Source::Drill { drill, seed }, found, &[], started, options)
 }
@@ -108,6 +114,7 @@ pub fn conclude(source: Source, found: Outcome, idle: &[String], started: Instan
     let outcome = Outcome {
         hash: Some(format!("{:016x}", side::event_hash())),
         subject: Subject::of(&found.violations),
+        has_timeline: HAS_CLUSTER.load(Ordering::Relaxed),
         armed: armed::all(),
         passages: passages::take(),
         violations: violation::abridged(found.violations),
@@ -123,7 +130,7 @@ pub fn conclude(source: Source, found: Outcome, idle: &[String], started: Instan
     if options.json {
         println!("{}", serde_json::to_string(&outcome).map_err(|error| error.to_string())?);
     } else if options.prints_text() {
-        print(&outcome, idle, &Run { source, defects: options.defects.clone() });
+        print(&outcome, idle, &Run { source, defects: options.defects.clone() }, options.fail_fast.as_deref());
     }
     Ok(if outcome.failed() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
@@ -149,7 +156,7 @@ fn processor_seconds() -> f64 {
     fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / 100.0
 }
 
-fn print(outcome: &Outcome, idle: &[String], run: &Run) {
+fn print(outcome: &Outcome, idle: &[String], run: &Run, fail_fast: Option<&str>) {
     let tally: Vec<String> = outcome.tally.iter().map(|(name, count)| format!("{count} {name}")).collect();
     println!(
         "{:.1} simulated seconds in {:.2} s ({:.0} a second), {} events, at most {} MiB{}{}",
@@ -168,8 +175,7 @@ fn print(outcome: &Outcome, idle: &[String], run: &Run) {
         println!("VIOLATION: {violation}");
     }
     if outcome.failed() {
-        run.explanation(outcome).iter().for_each(|command| println!("why:   {command}"));
-        println!("again: {}", reproduce::line(&run.command()));
+        run.hints(outcome, fail_fast).iter().for_each(|line| println!("{line}"));
     }
     println!("event hash: {}", outcome.hash.as_deref().unwrap_or("none"));
 }

@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use crate::driver::defects::Defects;
 use crate::driver::drill::Drill;
 use crate::driver::outcome::Outcome;
+use crate::driver::reproduce;
 
 /// What is run.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,10 +59,17 @@ impl Run {
         format!("cargo sim {}", self.arguments().join(" "))
     }
 
-    /// The command that explains its failure, if that is about a key, a blob or a group.
-    pub fn explanation(&self, outcome: &Outcome) -> Option<String> {
-        let subject = outcome.subject.as_ref().filter(|_| !matches!(self.source, Source::Drill { .. }))?;
-        Some(format!("cargo sim explain {} {}", self.arguments()[1..].join(" "), subject.option()))
+    /// The lines under a failure, each with a command: one that explains it if it is about a key, a blob or a group, one that draws it,
+    /// and last the one that repeats it. `fail_fast` is the check whose first violation has ended the run.
+    pub fn hints(&self, outcome: &Outcome, fail_fast: Option<&str>) -> Vec<String> {
+        let is_drill = matches!(self.source, Source::Drill { .. });
+        let selector = format!("{}{}", if is_drill { "--drill " } else { "" }, self.arguments()[1..].join(" "));
+        let ending = fail_fast.map(|check| format!(" --fail-fast={check}")).unwrap_or_default();
+        let subject = outcome.subject.as_ref().filter(|_| !is_drill);
+        let why = subject.map(|subject| format!("why:   cargo sim explain {selector}{ending} {}", subject.option()));
+        let look = outcome.has_timeline.then(|| format!("look:  cargo sim report {selector}"));
+        let again = format!("again: {}", reproduce::line(&format!("{}{ending}", self.command())));
+        why.into_iter().chain(look).chain([again]).collect()
     }
 }
 

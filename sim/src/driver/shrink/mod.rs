@@ -106,7 +106,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         println!("VIOLATION: {violation}");
     }
     let replay = Run { source: Source::Plan(to), defects: arguments.defects.clone() };
-    println!("again: {}", reproduce::line(&replay.command()));
+    replay.hints(&shrinking.outcome, None).iter().for_each(|line| println!("{line}"));
     if shrinking.is_over() {
         println!("the time was over: more may go (--wall)");
     }

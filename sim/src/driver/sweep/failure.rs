@@ -44,8 +44,7 @@ pub(crate) fn save_and_describe(purpose: Purpose, run: &Run, outcome: &Outcome) 
         Some(Err(reason)) => lines[0] += &format!(" (its plan could not be saved: {reason})"),
         None => {}
     }
-    lines.extend(run.explanation(outcome).map(|command| format!("    why:   {command}")));
-    lines.push(again(&run));
+    lines.extend(run.hints(outcome, None).iter().map(|line| format!("    {line}")));
     lines
 }
 
@@ -60,13 +59,9 @@ pub(super) fn not_deterministic(source: &Source, Outcome { scenario, seed, .. }:
 pub(super) fn missed_canary(canary: Canary, outcome: &Outcome) -> Option<String> {
     let (name, check) = (processes::word(&canary), canary.check());
     (!outcome.checks().contains(check)).then(|| {
-        let again = again(&scenarios::canary_run(canary));
-        format!("THE CANARY PASSED: the check `{check}` does not find `{name}`: this sweep proves nothing\n{again}")
+        let again = reproduce::line(&scenarios::canary_run(canary).command());
+        format!("THE CANARY PASSED: the check `{check}` does not find `{name}`: this sweep proves nothing\n    again: {again}")
     })
-}
-
-fn again(run: &Run) -> String {
-    format!("    again: {}", reproduce::line(&run.command()))
 }
 
 /// Save the plan of a seed that failed, for `replay`, `shrink` and, once the bug is fixed, `chaos-scenarios/regression`.
