@@ -5,7 +5,6 @@ use node_local::drives::{DriveFolder, RefusedDrive};
 use node_local::notes::map_note::MapNote;
 use node_local::secrets::Secrets;
 use node_local::settings::Settings;
-use node_server::endpoint::HeldBytes;
 use node_server::start::{Error, Roles};
 use protocol::{DriveId, Volume, VolumeId};
 use runtime::jobs::Jobs;
@@ -120,11 +119,6 @@ impl Node {
     /// The metrics address, if it is open.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.0.metrics_address()
-    }
-
-    /// Memory held for requests in progress.
-    pub fn held(&self) -> HeldBytes {
-        self.0.held()
     }
 
     /// Drives that are not used, and why.

@@ -41,4 +41,4 @@ pub mod timeline;
 pub use driver::{KeyPattern, Writers, drill, main, main_of_drills};
 use jepsen_like::violation;
 pub use sim_base::log;
-use sim_base::{armed, exposure, fail_fast, inventory, root, subject};
+use sim_base::{armed, counters, exposure, fail_fast, inventory, root, subject};

@@ -328,6 +328,9 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.violations.extend(found);
     }
     report.violations.extend(judge.errors().end());
+    if report.violations.is_empty() {
+        report.violations.extend(crate::counters::judge().await);
+    }
     report.violations.extend(take_panics());
     report.took = time::now().duration_since(began);
     report

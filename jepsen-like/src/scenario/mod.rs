@@ -189,8 +189,8 @@ impl File {
     fn unsound(&self) -> Option<(usize, String)> {
         for invariant in &self.invariants {
             let number = invariant.get_ref().strip_prefix('I').and_then(|number| number.parse::<u32>().ok());
-            if !number.is_some_and(|number| (1..=14).contains(&number)) {
-                return Some((invariant.span().start, format!("there is no invariant {}: I1 to I14", invariant.get_ref())));
+            if !number.is_some_and(|number| (1..=15).contains(&number)) {
+                return Some((invariant.span().start, format!("there is no invariant {}: I1 to I15", invariant.get_ref())));
             }
         }
         if self.runs_on.get_ref().is_empty() {

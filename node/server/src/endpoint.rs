@@ -25,8 +25,7 @@ pub struct S3Endpoint {
 pub type Readiness = watch::Receiver<Option<Result<S3Endpoint, String>>>;
 
 /// Bytes held for requests in progress, by memory budget. All are 0 on an idle node.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct HeldBytes {
+pub(crate) struct HeldBytes {
     /// Bodies of objects, at the gateway.
     pub bodies: usize,
     /// Requests of other nodes and its own.

@@ -23,7 +23,7 @@ pub mod serving;
 mod skipping;
 mod stores;
 
-use crate::endpoint::{HeldBytes, Readiness};
+use crate::endpoint::Readiness;
 use crate::monitoring::ListenerState;
 use control::Bootstrap;
 use gateway::audit::AuditStream;
@@ -364,11 +364,6 @@ impl Roles {
             ListenerState::At(address) => Some(address),
             ListenerState::NotYet | ListenerState::Not => None,
         }
-    }
-
-    /// Memory held for requests in progress.
-    pub fn held(&self) -> HeldBytes {
-        HeldBytes::now(&self.ready, &self.rpc, &self.host, &self.storage)
     }
 
     /// Give running requests 5 s, unless [`finish_requests`](Self::finish_requests) has, and cut the rest. Then hand leadership away,

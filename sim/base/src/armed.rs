@@ -4,8 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 /// The checks that only some runs arm. A sweep lists them even if no run did.
-pub const CONDITIONAL: &[&str] =
-    &["redundancy-returns", "space-returns", "served-within-promise", "safe-as-said", "survives-as-said", "well-in-the-end", "stays-right"];
+pub const CONDITIONAL: &[&str] = &[
+    "redundancy-returns",
+    "space-returns",
+    "served-within-promise",
+    "safe-as-said",
+    "survives-as-said",
+    "well-in-the-end",
+    "stays-right",
+    "counters-balance",
+];
 
 static ARMED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
 

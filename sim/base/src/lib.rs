@@ -5,6 +5,7 @@
 
 pub mod armed;
 pub mod canary;
+pub mod counters;
 pub mod driver;
 pub mod exposure;
 pub mod fail_fast;

@@ -149,7 +149,15 @@ pub fn check(name: &'static str, verdict: Verdict) -> Vec<Violation> {
 pub async fn on_own_machine(name: &str, place: Outsider, trial: impl Future<Output = Verdict> + Send + 'static) -> Verdict {
     let machine = Machine::start(name, place.address(), Vec::new(), std::future::pending::<()>);
     let verdict = machine.spawn(trial).await;
-    machine.kill();
+    end_machines(&[machine], verdict).await
+}
+
+/// Kills the `machines` of a trial, and passes its `verdict` on. If that is good, their counters must balance first.
+pub async fn end_machines<E>(machines: &[Machine], verdict: Result<(), E>) -> Result<(), E> {
+    if verdict.is_ok() {
+        sim_base::counters::before_kill(machines).await;
+    }
+    machines.iter().for_each(Machine::kill);
     verdict
 }
 

@@ -30,7 +30,6 @@ mod living;
 mod log_files;
 mod logs;
 mod losses;
-pub mod memory;
 mod moved;
 mod mover;
 mod orphans;
@@ -530,7 +529,7 @@ impl Judge {
             found.extend(buckets::lifecycles_differ(&self.advanced().logs));
         }
         if self.scenario.expect.memory_bounded {
-            found.extend(memory::judge(&self.cluster).await);
+            found.extend(crate::counters::judge().await);
         }
         found.extend(self.state.lock().expect("nothing panics under this lock").growth.judge());
         if let Some(most) = self.scenario.expect.slots_max {

@@ -1,7 +1,7 @@
 //! What groups must tidy up, although no client would notice: files, memory, and the root group's records of their members.
 
+use super::Judge;
 use super::drives::Harm;
-use super::{Judge, memory};
 use crate::fault_log::FaultLog;
 use crate::plan::{DRIVE_BYTES, Plan, restarts_groups};
 use crate::violation::Violation;
@@ -50,7 +50,7 @@ impl Judge {
         if !can_work(plan) {
             return Vec::new();
         }
-        let mut found = memory::judge(&self.cluster).await;
+        let mut found = crate::counters::judge().await;
         // What a full drive or a recovery leaves behind may stay until the next start.
         if !restarts_groups(plan) && plan.faults.iter().all(|planned| planned.fault != Fault::DriveFull) {
             found.extend(ends("no-files-left-behind", time::now() + FILES_GO_WITHIN, || self.needless_files(deeds)).await);

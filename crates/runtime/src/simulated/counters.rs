@@ -66,6 +66,11 @@ pub fn counters() -> Vec<Counter> {
     PROCESSES.with_borrow(|processes| processes.values().flat_map(|process| process.counters().clone()).collect())
 }
 
+/// Those of one machine.
+pub(super) fn counters_of(machine: u64) -> Vec<Counter> {
+    PROCESSES.with_borrow(|processes| processes.get(&machine).map(|process| process.counters().clone()).unwrap_or_default())
+}
+
 /// A machine starts, or starts again. The counters of its former process are forgotten.
 pub(super) fn begin_process(machine: NodeId, name: &str) {
     PROCESSES.with_borrow_mut(|processes| processes.insert(super::number_of(machine), Process::new(Some(machine), name)));

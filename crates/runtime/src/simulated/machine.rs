@@ -168,6 +168,11 @@ impl Machine {
         madsim::runtime::Handle::current().is_exit(self.id)
     }
 
+    /// The [counters](crate::counter) that its present process has registered.
+    pub fn counters(&self) -> Vec<super::Counter> {
+        super::counters::counters_of(self.number())
+    }
+
     /// Run `future` on this machine, in its present life.
     pub fn spawn<F>(&self, future: F) -> crate::task::Task<F::Output>
     where

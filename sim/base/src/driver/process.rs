@@ -16,7 +16,7 @@ use crate::driver::source::{Run, Source, drill_title};
 use crate::driver::{heap, reproduce};
 use crate::subject::Subject;
 use crate::violation::Violation;
-use crate::{armed, fail_fast, panics, passages, violation};
+use crate::{armed, counters, fail_fast, panics, passages, violation};
 
 /// Simulated time for a drill, and for a plan beyond its workloads. A run that needs more is taken to hang.
 pub const TIME_MAX: Duration = Duration::from_hours(3);
@@ -85,7 +85,11 @@ pub fn drill(
     let time_max = if drill == Drill::SmallLife { LIFE_TIME_MAX } else { TIME_MAX };
     let (violations, took) = side::run(side::Settings { time_max, ..side::Settings::new(seed) }, move || async move {
         heap::begin();
-        let violations = fail_fast::until_violation(check, code(drill, seed)).await.unwrap_or_else(|first| first);
+        let mut violations = fail_fast::until_violation(check, code(drill, seed)).await.unwrap_or_else(|first| first);
+        // A drill that has failed may have left its store in the middle of a fault.
+        if violations.is_empty() {
+            violations = counters::judge().await;
+        }
         (violations, Duration::from_nanos(side::elapsed_ns()))
     });
     ended(&violations)?;
@@ -107,9 +111,10 @@ pub fn prepare(options: &Options) -> Result<(), String> {
 }
 
 /// Adds what this process has measured to what its run has `found`, and prints it. `idle` names the faults that found nothing to strike.
-pub fn conclude(source: Source, found: Outcome, idle: &[String], started: Instant, options: &Options) -> Result<ExitCode, String> {
+pub fn conclude(source: Source, mut found: Outcome, idle: &[String], started: Instant, options: &Options) -> Result<ExitCode, String> {
     let wall_seconds = started.elapsed().as_secs_f64();
     side::end_record();
+    found.tally.extend(counters::tally());
 
     let outcome = Outcome {
         hash: Some(format!("{:016x}", side::event_hash())),

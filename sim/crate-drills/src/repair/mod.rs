@@ -215,8 +215,7 @@ async fn start(case: Case, number: u8, mut random: ChaCha12Rng) -> Verdict {
     let platters: Vec<SimDrive> = (1..=DRIVES).map(|drive| SimDrive::new(&format!("drive {drive} of {name}"), DRIVE_BYTES)).collect();
     let machine = Machine::start(&name, address, platters.clone(), std::future::pending::<()>);
     let verdict = machine.spawn(async move { go_through(case, Bench::start(scheme, address, platters, random).await).await }).await;
-    machine.kill();
-    verdict
+    crate::end_machines(&[machine], verdict).await
 }
 
 async fn go_through(case: Case, mut bench: Bench) -> Verdict {

@@ -111,7 +111,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         }
         let mut audit = AuditTrial { store, trial, receiver: Receiver::start(seed), signers: Vec::new(), changes: Vec::new(), prefixes: 0 };
         let verdict = audit.go_through().await;
-        audit.store.end(trial, verdict)
+        audit.store.end(trial, verdict).await
     })
     .await
 }

@@ -63,7 +63,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let mut trial = BackupTrial { store, latest: BTreeMap::new(), saved: BTreeMap::new(), versions: BTreeMap::new() };
         let verdict = trial.go_through(losses, seed).await;
-        trial.store.end(losses, verdict)
+        trial.store.end(losses, verdict).await
     })
     .await
 }

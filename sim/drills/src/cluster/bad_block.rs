@@ -85,7 +85,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let mut trial = BlockTrial { store, objects: Objects::new(), keys: BTreeSet::new() };
         let verdict = trial.go_through(case).await;
-        trial.store.end(case, verdict)
+        trial.store.end(case, verdict).await
     })
     .await
 }

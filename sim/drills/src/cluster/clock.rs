@@ -55,7 +55,8 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let own = clients.clone();
     let verdict =
         clients.spawn(async move { if has_stops { trial.run_with_stops(&own).await } else { trial.run(&own, case).await } }).await;
-    cluster.machines.iter().chain([&clients]).for_each(Machine::kill);
+    clients.kill();
+    let verdict = super::end_machines(&cluster.machines, verdict).await;
     let case = if has_stops { "stops".to_owned() } else { format!("{case:?}") };
     verdict.map_err(|text| format!("{case} on {zones} machines: {text}"))
 }

@@ -65,14 +65,14 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &first_knobs), random };
         let mut trial = CopyTrial { store, objects: BTreeMap::new() };
         let verdict = if has_default_delay { trial.restore_deleted_objects().await } else { trial.go_through(next, turn).await };
-        trial.store.end((zones, drives_per_node), verdict)?;
+        trial.store.end((zones, drives_per_node), verdict).await?;
 
         // A new store, so that only elections keep the volume ids of its branches apart.
         let knobs = Knobs { scrub_within_ms: 20_000, audit_after_ms: 50_000, ..knobs };
         trial.store.cluster = Cluster::start_at(Site::Peer, trial.store.random.random(), &shape, &knobs);
         trial.objects.clear();
         let verdict = trial.go_back_twice().await;
-        trial.store.end((zones, drives_per_node, "set back"), verdict)
+        trial.store.end((zones, drives_per_node, "set back"), verdict).await
     })
     .await
 }

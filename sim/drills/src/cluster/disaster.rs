@@ -104,7 +104,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let mut store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         (0..zones).for_each(|index| store.cluster.give_state_folder(index));
         let verdict = disaster.go_through(&mut store).await;
-        store.end((scheme, disaster), verdict)
+        store.end((scheme, disaster), verdict).await
     })
     .await
 }

@@ -73,7 +73,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let mut store = Store { cluster: Cluster::start_at(Site::FlakyDrill, seed, &shape, &knobs), random };
         let mut story = Vec::new();
         let verdict = store.calls_fail(&mut story).await;
-        store.end(story, verdict)
+        store.end(story, verdict).await
     })
     .await
 }

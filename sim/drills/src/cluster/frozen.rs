@@ -36,12 +36,12 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             store.hang_a_drive().await
         }
         .await;
-        store.end(scheme, verdict)?;
+        store.end(scheme, verdict).await?;
 
         let shape = Shape { zones: 1, drives_per_node: 6, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY }, ..shape };
         store.cluster = Cluster::start_at(Site::Peer, store.random.random(), &shape, &Knobs { partitions: 1, ..Knobs::usual(&shape) });
         let verdict = store.hang_a_needed_drive().await;
-        store.end("one machine", verdict)
+        store.end("one machine", verdict).await
     })
     .await
 }

@@ -49,7 +49,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let mut trial = FullDiskTrial { store, objects: BTreeMap::new() };
         let verdict = trial.go_through().await;
-        trial.store.end((zones, drives_per_node), verdict)
+        trial.store.end((zones, drives_per_node), verdict).await
     })
     .await
 }

@@ -55,7 +55,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let knobs = Knobs { partitions: 2, blob_bytes: BLOB_BYTES, collect_after_ms: 60_000, ..Knobs::usual(&shape) };
         let mut store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let verdict = go_through(&mut store, case).await;
-        store.end(case, verdict)
+        store.end(case, verdict).await
     })
     .await
 }

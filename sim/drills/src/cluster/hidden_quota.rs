@@ -42,7 +42,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let mut trial = QuotaTrial { store, objects: BTreeMap::new() };
         let verdict = trial.go_through(is_btrfs).await;
-        trial.store.end((drives_per_node, is_btrfs), verdict)
+        trial.store.end((drives_per_node, is_btrfs), verdict).await
     })
     .await
 }

@@ -37,7 +37,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     on_own_machine("load-drill", Outsider::StoreDrill, async move {
         let mut store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let verdict = store.split_by_load(seed).await;
-        store.end(scheme, verdict)
+        store.end(scheme, verdict).await
     })
     .await
 }

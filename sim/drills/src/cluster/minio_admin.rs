@@ -73,7 +73,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
             let store = Store { cluster, random };
             let mut trial = AdminTrial { store, clients, model: Model::default(), ended: Vec::new(), secret_count: 0 };
             let verdict = Box::pin(trial.go_through(seed)).await;
-            trial.store.end(&trial.model, verdict)
+            trial.store.end(&trial.model, verdict).await
         });
         running.await.expect("nothing aborts it")
     })

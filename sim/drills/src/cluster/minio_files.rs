@@ -94,7 +94,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             let mut trial =
                 MinioTrial { store: Store { cluster, random }, drives, objects, foreign, left_out: Arc::default(), is_minio_idle: false };
             let verdict = Box::pin(trial.go_through(seed)).await;
-            trial.store.end(trial.foreign.len(), verdict)
+            trial.store.end(trial.foreign.len(), verdict).await
         });
         running.await.expect("nothing aborts it")
     })

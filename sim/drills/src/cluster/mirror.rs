@@ -94,7 +94,7 @@ pub(crate) async fn run(is_automatic: bool, seed: u64, mut random: ChaCha12Rng) 
             verdict = trial.go_through(rules) => verdict,
             never = writing => match never {},
         };
-        store.end("mirror", verdict)
+        store.end("mirror", verdict).await
     })
     .await
 }

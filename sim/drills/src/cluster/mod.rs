@@ -34,7 +34,7 @@ pub(crate) mod tables;
 pub(crate) mod transit;
 pub(crate) mod unwritable;
 
-pub(crate) use crate_drills::on_own_machine;
+pub(crate) use crate_drills::{end_machines, on_own_machine};
 
 use super::{Verdict, demand};
 use jepsen_like::deadline::ProgressDeadline;
@@ -42,7 +42,6 @@ use jepsen_like::s3::{Client, Content, Error};
 use protocol::Scheme;
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
-use runtime::side::Machine;
 use runtime::time;
 use sim::cluster::Cluster;
 use sim::nemesis::transient::{FaultWatch, TransientFaults};
@@ -62,10 +61,9 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Kills all nodes, and names the trial in its verdict.
-    pub(crate) fn end(&self, trial: impl Debug, verdict: Verdict) -> Verdict {
-        self.cluster.machines.iter().for_each(Machine::kill);
-        verdict.map_err(|text| format!("{trial:?}: {text}"))
+    /// Judges the counters of all nodes, kills the nodes, and names the trial in its verdict.
+    pub(crate) async fn end(&self, trial: impl Debug, verdict: Verdict) -> Verdict {
+        end_machines(&self.cluster.machines, verdict).await.map_err(|text| format!("{trial:?}: {text}"))
     }
 
     pub(crate) fn scheme(&self) -> Scheme {

@@ -93,7 +93,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             story: vec![scheme.to_string()],
         };
         let verdict = drill.rounds().await;
-        drill.store.end(drill.story, verdict)
+        drill.store.end(drill.story, verdict).await
     })
     .await
 }

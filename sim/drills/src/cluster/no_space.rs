@@ -73,7 +73,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             }
         }
         .await;
-        space.store.end((trial, kind, zones, drives_per_node), verdict)
+        space.store.end((trial, kind, zones, drives_per_node), verdict).await
     })
     .await
 }

@@ -29,7 +29,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let knobs = Knobs { partitions: 1, collect_after_ms: 500, copy_on_write: Some(kind), ..Knobs::usual(&shape) };
         let mut store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let verdict = store.delete_under_snapshots().await;
-        store.end(kind, verdict)
+        store.end(kind, verdict).await
     })
     .await
 }

@@ -101,7 +101,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         cluster.members().for_each(|index| cluster.play_held_release(index));
         let mut rise = RiseTrial { store: Store { cluster, random }, objects: BTreeMap::new() };
         let verdict = rise.go_through(trial).await;
-        rise.store.end((trial, scheme), verdict)
+        rise.store.end((trial, scheme), verdict).await
     })
     .await
 }

@@ -105,7 +105,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let outcome = trial.go_through().await;
         trial.note("the trial stops", outcome);
         let breaches = Vec::from_iter(trial.breaches.iter().map(|(rule, text)| format!("\n- {rule}: {text}")));
-        store.end(case, demand(breaches.is_empty(), || breaches.concat()))
+        store.end(case, demand(breaches.is_empty(), || breaches.concat())).await
     })
     .await
 }

@@ -124,7 +124,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let random = store.cluster.next_stream("steps");
         let mut trial = SettingsTrial { store: &store, gateways: &gateways, random, files, replaced_keys: Vec::new() };
         let verdict = trial.go_through(beginning).await;
-        store.end(beginning, verdict)
+        store.end(beginning, verdict).await
     })
     .await
 }

@@ -112,8 +112,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
     let machines = [cluster.machines[0].clone(), clients.clone()];
     let own = clients.clone();
     let judged = clients.spawn(async move { LifeTrial::new(Store { cluster, random }, own, &life).live(&life).await }).await;
-    machines.iter().for_each(Machine::kill);
-    judged.err().into_iter().collect()
+    super::end_machines(&machines, judged).await.err().into_iter().collect()
 }
 
 impl LifeTrial {

@@ -34,7 +34,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         };
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let verdict = go_through(&store, boot).await;
-        store.end((shape.drives_per_node, boot), verdict)
+        store.end((shape.drives_per_node, boot), verdict).await
     })
     .await
 }

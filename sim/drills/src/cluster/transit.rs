@@ -73,7 +73,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let mut trial = TransitTrial { store, engine: Engine::start(), key_name, objects: BTreeMap::new() };
         let verdict = trial.go_through(seed).await;
-        trial.store.end(key_name, verdict)
+        trial.store.end(key_name, verdict).await
     })
     .await
 }

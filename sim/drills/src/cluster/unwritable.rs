@@ -71,7 +71,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
             }
         }
         .await;
-        store.end(trial, verdict)
+        store.end(trial, verdict).await
     })
     .await
 }

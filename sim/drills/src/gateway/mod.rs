@@ -162,7 +162,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("gateway-drill", Outsider::GatewayDrill, async move {
         let mut store = Store { cluster: Cluster::start_at(Site::GatewayDrill, seed, &shape, &knobs), random };
         let verdict = go_through(&mut store, together, alone).await;
-        store.end("a store of one node", verdict)
+        store.end("a store of one node", verdict).await
     })
     .await
 }

@@ -122,7 +122,8 @@ pub(crate) async fn run(random: ChaCha12Rng) -> Verdict {
     on_own_machine("group-drill", Outsider::GroupDrill, async move {
         let mut drill = GroupDrill::start(random);
         let verdict = drill.trials().await;
-        drill.nodes.iter().for_each(|node| node.machine.kill());
+        let machines = Vec::from_iter(drill.nodes.iter().map(|node| node.machine.clone()));
+        let verdict = crate::end_machines(&machines, verdict).await;
         verdict.map_err(|text| format!("{text}; after: {}", drill.story.join("; ")))
     })
     .await

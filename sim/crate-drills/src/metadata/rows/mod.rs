@@ -68,8 +68,7 @@ pub(crate) async fn run(focus: Focus, mut random: ChaCha12Rng) -> Verdict {
         model.host.verdict()
     });
     let verdict = verdict.await;
-    machine.kill();
-    verdict
+    crate::end_machines(&[machine], verdict).await
 }
 
 async fn everything(model: &mut Model) -> Verdict {

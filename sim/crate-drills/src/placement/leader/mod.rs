@@ -93,8 +93,7 @@ pub(crate) async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
             machine.restart();
         }
         let verdict = machine.spawn(go_through(*trial, drives.to_vec(), ChaCha12Rng::from_seed(random.random()))).await;
-        machine.kill();
-        verdict.map_err(|text| format!("{trial:?}: {text}"))?;
+        crate::end_machines(std::slice::from_ref(&machine), verdict).await.map_err(|text| format!("{trial:?}: {text}"))?;
     }
     Ok(())
 }

@@ -60,7 +60,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let store = Store { cluster: Cluster::start_at(Site::Peer, seed, &shape, &knobs), random };
         let mut trial = CopyTrial { store, objects: BTreeMap::new() };
         let verdict = trial.recover_beside_a_newer_copy(choice).await;
-        trial.store.end((zones, choice), verdict)
+        trial.store.end((zones, choice), verdict).await
     })
     .await
 }

@@ -60,7 +60,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("cost-drill", Outsider::CostDrill, async move {
         let mut store = Store { cluster: Cluster::start_at(Site::CostDrill, seed, &shape, &knobs), random };
         let verdict = store.be_metered(trial).await;
-        store.end(trial, verdict)
+        store.end(trial, verdict).await
     })
     .await
 }

@@ -43,7 +43,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             verdict = trial.grow_and_lose_machines(drives, single_copy) => verdict,
             never = writing => match never {},
         };
-        store.end((drives, single_copy), verdict)
+        store.end((drives, single_copy), verdict).await
     })
     .await
 }

@@ -56,7 +56,7 @@ pub(crate) async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     on_own_machine("slot-ages-drill", Outsider::StoreDrill, async move {
         let mut store = layout.start(seed, random);
         let verdict = go_through(&mut store, layout, trial).await;
-        store.end((trial, layout), verdict)
+        store.end((trial, layout), verdict).await
     })
     .await
 }

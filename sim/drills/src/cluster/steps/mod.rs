@@ -27,7 +27,6 @@ use runtime::side::{self, Link};
 use runtime::time;
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
-use sim::judge::memory;
 use sim::plan::{Knobs, Shape};
 use std::time::Duration;
 
@@ -78,7 +77,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let (disturbed, undisturbed, operator) = (cluster.client(DISTURBED), cluster.client(UNDISTURBED), cluster.operator());
         let mut drill = StepDrill { store: Store { cluster, random }, disturbed, undisturbed, operator, buckets: 0 };
         let verdict = drill.cases().await;
-        drill.store.end(format_args!("{partitions} partitions"), verdict)
+        drill.store.end((partitions, "partitions"), verdict).await
     })
     .await
 }
@@ -100,7 +99,7 @@ impl StepDrill {
             let later = bucket.objects(&self.undisturbed).await?;
             demand(later == objects, || format!("{} changed by itself: {}", bucket.target.bucket, difference(&later, &objects)))?;
         }
-        memory::judge(&self.store.cluster).await.into_iter().next().map_or(Ok(()), |kept| Err(kept.to_string()))
+        Ok(())
     }
 
     /// Disturbs a request in several ways. Returns each bucket, and the objects that it ends with.

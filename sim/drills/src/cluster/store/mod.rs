@@ -78,7 +78,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("store-drill", Outsider::StoreDrill, async move {
         let mut store = Store::start(trial, seed, random);
         let verdict = store.go_through(trial).await;
-        store.end(trial, verdict)
+        store.end(trial, verdict).await
     })
     .await
 }

@@ -135,7 +135,8 @@ pub(crate) async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
     let verdict = machine.spawn(async move {
         let mut bench = Bench::new(random);
         let verdict = trials(&mut bench, &own).await;
-        bench.nodes.iter_mut().for_each(node::Node::kill);
+        let machines = Vec::from_iter(bench.nodes.iter().map(|node| node.machine.clone()));
+        let verdict = crate_drills::end_machines(&machines, verdict).await;
         verdict.map_err(|text| format!("{}: {text}", bench.story.join("; ")))
     });
     let verdict = verdict.await;

@@ -39,7 +39,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let machine = Machine::start("cache-drill-observer", Outsider::CacheObserver.address(), Vec::new(), std::future::pending::<()>);
         let verdict = observe(&mut store, &machine, observing).await;
         machine.kill();
-        store.end("caches", verdict)
+        store.end("caches", verdict).await
     })
     .await
 }
