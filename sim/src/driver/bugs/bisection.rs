@@ -2,8 +2,8 @@
 //!
 //! The *search* runs all bugs that are still sought. If that fails, the bugs whose code was reached are the *suspects*, and they are halved
 //! until one fails alone. But switching a bug off changes the timing of all that follows, so the half with the culprit may pass. Then each
-//! suspect is removed in turn, and at last each runs alone under *nearby seeds*, which give the same case another timing. Whenever fewer bugs
-//! fail the same check, their failure replaces the first. If they fail another check, both failures are followed up.
+//! suspect runs alone, each is removed in turn, and at last each runs alone under *nearby seeds*, which give the same case another timing.
+//! Whenever fewer bugs fail the same check, their failure replaces the first. If they fail another check, both failures are followed up.
 //!
 //! Always holds:
 //! - A bug is found by a run that reached the code of no other bug that was on, under a seed that passes without bugs.
@@ -19,12 +19,14 @@ use crate::driver::processes::INCONCLUSIVE;
 
 /// The place's own seed, and the nearby ones.
 const SEEDS: usize = 4;
-/// More suspects than this are removed in groups.
-const REMOVALS_MAX: usize = 16;
+/// More suspects than this are not tried one by one, and are removed in groups.
+const FEW_SUSPECTS_MAX: usize = 16;
 /// More suspects than this share the runs of a nearby seed.
 const RUNS_PER_SEED_MAX: usize = 4;
 /// After so many runs in a row that find no bug, the open failures are reported.
 const FRUITLESS_RUNS_MAX: usize = 100;
+/// After so many, they wait for the end of the search.
+const PROMISING_RUNS_MAX: usize = 24;
 /// The runs that an unpromising failure is expected to take. They are more than most halvings take, so that fresh failures go first.
 const UNPROMISING_RUNS: u64 = 8;
 const VIOLATION_CHARS_MAX: usize = 160;
@@ -45,15 +47,6 @@ pub(super) struct Trial {
     /// How far its seed is from that of the place.
     pub nearby: usize,
     pub bugs: Bugs,
-}
-
-/// How promising the next run for an open failure is.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Prospect {
-    /// So many more runs should isolate a bug.
-    Halving { runs: u64 },
-    /// Both halves have passed, or failed other checks.
-    LongShot,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -92,6 +85,8 @@ pub(super) struct Bisection {
     pub hung: BTreeMap<String, usize>,
     /// The bugs that it does not find, each with whether it reaches their code.
     pub missed: BTreeMap<String, bool>,
+    /// The bugs whose code a failed run has reached. Such a run neither finds nor misses them.
+    pub reached_in_failures: Bugs,
     pub unexplained: Vec<(Reason, Failure)>,
     /// The open failures. They share no check, and each has some suspects of the one before it. The last is followed up first.
     pub failures: Vec<Failure>,
@@ -111,15 +106,16 @@ impl Bisection {
         (!bugs.is_empty()).then_some(Trial { nearby: 0, bugs })
     }
 
-    /// The next run for the last open failure. After [`settle`](Self::settle), `None` means that none is open.
-    pub(super) fn follow_up(&self, hunted: &HuntedBugs) -> Option<(Trial, Prospect)> {
+    /// The next run for the last open failure, and how many more should isolate a bug. After [`settle`](Self::settle), `None` means
+    /// that no failure is open.
+    pub(super) fn follow_up(&self, hunted: &HuntedBugs) -> Option<(Trial, u64)> {
         let failure = self.failures.last()?;
         let nearby = failure.trial.nearby;
         let suspects = &failure.trial.bugs;
         let (sought, settled): (Bugs, Bugs) = suspects.iter().cloned().partition(|bug| self.is_sought(bug, hunted));
         let halvings = u64::from(suspects.len().next_power_of_two().ilog2());
         // A bug that was found elsewhere is the likeliest culprit. If it is, the run without bugs is not needed.
-        let halving = Prospect::Halving { runs: if settled.is_empty() { halvings + 1 } else { UNPROMISING_RUNS } };
+        let halving = if settled.is_empty() { halvings + 1 } else { UNPROMISING_RUNS };
         if settled.is_empty() && self.baselines[nearby].is_none() {
             return Some((Trial { nearby, bugs: Bugs::new() }, halving));
         }
@@ -131,10 +127,17 @@ impl Bisection {
         if sought.is_empty() || failure.conclusive().is_none() {
             return None;
         }
-        let removals = groups(suspects, REMOVALS_MAX).into_iter().map(|group| Trial { nearby, bugs: suspects - &group });
+        let few = sought.iter().filter(|_| sought.len() <= FEW_SUSPECTS_MAX);
+        let one_by_one = few.map(|bug| Trial { nearby, bugs: Bugs::from([bug.clone()]) });
+        let removals = groups(suspects, FEW_SUSPECTS_MAX).into_iter().map(|group| Trial { nearby, bugs: suspects - &group });
         let alone = (0..SEEDS).flat_map(|nearby| groups(&sought, RUNS_PER_SEED_MAX).into_iter().map(move |bugs| Trial { nearby, bugs }));
-        let long_shot = removals.chain(alone).find(is_new)?;
-        Some((long_shot, Prospect::LongShot))
+        let long_shot = one_by_one.chain(removals).chain(alone).find(is_new)?;
+        Some((long_shot, UNPROMISING_RUNS))
+    }
+
+    /// Whether the open failures have had so many runs in vain that a new seed promises more.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.fruitless_runs >= PROMISING_RUNS_MAX
     }
 
     /// Takes in how a run ended. The caller then calls [`settle`](Self::settle).
@@ -144,6 +147,7 @@ impl Bisection {
         }
         self.fruitless_runs += 1;
         if outcome.failed() {
+            self.reached_in_failures.extend(trial.bugs.intersection(&outcome.places).cloned());
             let failure = Failure::of(&trial, outcome);
             if failure.trial.bugs.is_empty() {
                 self.miss(trial.bugs.iter(), outcome);
@@ -278,15 +282,6 @@ impl Failure {
         let first = likely.unwrap_or_else(|| suspects.iter().take(suspects.len() / 2).cloned().collect());
         let second = suspects - &first;
         [first, second]
-    }
-}
-
-impl Prospect {
-    pub(super) fn runs(self) -> u64 {
-        match self {
-            Prospect::Halving { runs } => runs,
-            Prospect::LongShot => UNPROMISING_RUNS,
-        }
     }
 }
 

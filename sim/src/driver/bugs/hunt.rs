@@ -1,5 +1,7 @@
 //! Hunts all planted bugs together, in the sweep's order. Most runs find nothing, so each *place* of the order first runs with all unfound
-//! bugs switched on. A failure is [bisected](super::bisection) until one bug fails alone, as far as the [budget](super::budget) allows.
+//! bugs switched on. A failure is [bisected](super::bisection) until one bug fails alone. That comes before new places, since a bug that
+//! is still on would fail many of them too. Only a failure that is costly, or that many runs have not explained, is *set aside* until the
+//! search is over: most bugs also fail some cheaper run.
 //!
 //! Many bugs break nearly every run, and each hides the others until it is found. So the cheapest drills go first, and so do the cheapest
 //! bisections. A place makes one run at a time, because each run decides what the next one is.
@@ -11,8 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::bisection::{Failure, HuntedBugs, Reason, Trial};
-use super::budget::{self, Budget, TimeSpent};
-use super::learned::{Lesson, LessonFile};
+use super::learned::{Lesson, LessonFile, TimeSpent};
 use crate::driver::bug_table::{self, Detection};
 use crate::driver::defects::Defects;
 use crate::driver::drill::Drill;
@@ -25,6 +26,11 @@ use crate::plan::Plan;
 
 /// So many places without a failure are open at once: more than the first seeds of all drills.
 const OPEN_MAX: usize = 160;
+/// A failure is set aside if the rest of its bisection is likely to take longer.
+const BISECTION_MS_MAX: u64 = 300_000;
+/// A run is taken to hang after so many times its usual time, and so much more.
+const SLOWDOWN_MAX: u64 = 4;
+const SLACK_MS: u64 = 20_000;
 /// The drills that take a few seconds at most, the cheapest first.
 const CHEAP_DRILLS: &[Drill] = {
     use Drill::*;
@@ -38,6 +44,8 @@ pub(super) struct Hunt {
     order: Order,
     /// Runs by place, for an order that has none.
     pub listed: BTreeMap<u64, Source>,
+    /// A bug that was found is still sought at all other places.
+    pub seeks_all_finders: bool,
     /// All that take turns.
     scenarios: Vec<String>,
     /// Folder of the varied plans, and of those with nearby seeds.
@@ -45,7 +53,8 @@ pub(super) struct Hunt {
     open: BTreeMap<u64, OpenPlace>,
     learned: LessonFile,
     wall: Option<Duration>,
-    budget: Budget,
+    /// With the earlier hunts that this one continues.
+    pub spent: TimeSpent,
     /// The reports of the places that are closed.
     unexplained: BTreeSet<String>,
     pub progress: Progress,
@@ -56,9 +65,11 @@ pub(super) struct Hunt {
 struct Bug {
     /// The cheapest place that found it.
     found: Option<(u64, Source, Detection)>,
+    /// The command lines of all places that found it.
+    finders: BTreeSet<String>,
     /// A run that it kept from ending. It is not tried again, as each try could take the whole time limit.
     hung: Option<Source>,
-    /// The rounds that missed it, each with whether it reached the bug's code. Verdicts call a round a seed.
+    /// The rounds that did not find it, each with whether it reached the bug's code. Verdicts call a round a seed.
     missed: BTreeMap<u64, bool>,
 }
 
@@ -78,8 +89,6 @@ struct OpenPlace {
 pub(super) struct StartedTrial {
     place: u64,
     trial: Trial,
-    /// Its time limit, if the budget has set one.
-    granted_ms: Option<u64>,
 }
 
 impl Hunt {
@@ -97,10 +106,11 @@ impl Hunt {
             hunted: HuntedBugs { sought: names().collect(), checks: BTreeMap::new() },
             order,
             listed: BTreeMap::new(),
+            seeks_all_finders: false,
             scenarios,
             varied,
             open: BTreeMap::new(),
-            budget: Budget { spent: learned.spent(), granted_ms: 0 },
+            spent: learned.spent(),
             learned,
             wall,
             unexplained: BTreeSet::new(),
@@ -108,22 +118,21 @@ impl Hunt {
         }
     }
 
-    /// The cheapest bisection that the budget allows, or else the search.
+    /// The cheapest bisection that is not set aside, or else the search.
     fn choose(&self) -> Option<StartedTrial> {
         let idle = || self.open.iter().filter(|(_, open)| !open.is_running);
         let is_search_over = self.open.values().all(OpenPlace::has_failure);
         let bisections = idle().filter_map(|(place, open)| {
-            let (trial, prospect) = open.lesson.bisection.follow_up(&self.hunted)?;
-            // To wait would gain nothing if no search is left, or if this run is likely to end the hunt.
-            let is_unlimited = is_search_over || (self.hunted.sought.len() == 1 && trial.bugs.is_empty());
-            let granted_ms = if is_unlimited { None } else { Some(self.budget.grant(open.lesson.run_ms, prospect)?) };
-            Some((budget::expected_ms(open.lesson.run_ms, prospect), StartedTrial { place: *place, trial, granted_ms }))
+            let (trial, runs) = open.lesson.bisection.follow_up(&self.hunted)?;
+            let expected_ms = open.lesson.run_ms.max(1) * runs;
+            let is_promising = expected_ms <= BISECTION_MS_MAX && !open.lesson.bisection.is_stuck();
+            (is_promising || is_search_over).then_some((expected_ms, StartedTrial { place: *place, trial }))
         });
         if let Some((_, started)) = bisections.min_by_key(|(expected_ms, _)| *expected_ms) {
             return Some(started);
         }
         let (place, open) = idle().filter(|(_, open)| !open.has_failure()).min_by_key(|(_, open)| open.rank)?;
-        Some(StartedTrial { place: *place, trial: open.lesson.bisection.search(&self.hunted)?, granted_ms: None })
+        Some(StartedTrial { place: *place, trial: open.lesson.bisection.search(&self.hunted)? })
     }
 
     /// Opens as many places as the order gives.
@@ -180,8 +189,11 @@ impl Hunt {
         open.lesson.bisection.settle(&self.hunted);
         let bisection = &open.lesson.bisection;
         for (name, bug) in &mut self.bugs {
-            if let Some(is_reached) = bisection.missed.get(name) {
+            if let Some(is_reached) = bisection.reached_in_failures.contains(name).then_some(true).or(bisection.missed.get(name).copied()) {
                 *bug.missed.entry(self.order.round_of(place)).or_default() |= is_reached;
+            }
+            if bisection.found.contains_key(name) {
+                bug.finders.insert(open.source.arguments().join(" "));
             }
             if let Some((nearby, detection)) = bisection.found.get(name)
                 && bug.found.as_ref().is_none_or(|(known_place, _, known)| (detection.cost, place) < (known.cost, *known_place))
@@ -191,7 +203,7 @@ impl Hunt {
             if let Some(nearby) = bisection.hung.get(name) {
                 bug.hung.get_or_insert_with(|| open.source_at(*nearby, &self.varied));
             }
-            if bug.found.is_some() || bug.hung.is_some() {
+            if (bug.found.is_some() && !self.seeks_all_finders) || bug.hung.is_some() {
                 self.hunted.sought.remove(name);
             }
         }
@@ -226,9 +238,9 @@ impl Hunt {
         self.unexplained.iter().cloned().chain(self.open.values().flat_map(|open| open.reports(&self.varied))).collect()
     }
 
-    /// With the earlier hunts that this one continues.
-    pub(super) fn spent(&self) -> TimeSpent {
-        self.budget.spent
+    /// A line for each bug and each place that found it, with a tab between them.
+    pub(super) fn finders(&self) -> String {
+        self.bugs.iter().flat_map(|(name, bug)| bug.finders.iter().map(move |run| format!("{name}\t{run}\n"))).collect()
     }
 
     /// How many bugs were found, and of how many.
@@ -332,32 +344,25 @@ impl Driver for Hunt {
             return None;
         }
         let started = self.choose()?;
-        self.budget.granted_ms += started.granted_ms.unwrap_or(0);
         let open = self.open.get_mut(&started.place).expect("it was chosen among the open ones");
         open.is_running = true;
         let run = open.run(&started.trial, &self.varied);
         Some((started, run))
     }
 
-    fn ended(&mut self, StartedTrial { place, trial, granted_ms }: StartedTrial, outcome: Outcome) {
+    fn ended(&mut self, StartedTrial { place, trial }: StartedTrial, outcome: Outcome) {
         let open = self.open.get_mut(&place).expect("open while it runs");
         open.is_running = false;
         let took_ms = (outcome.wall_seconds * 1000.0).ceil() as u64;
         let (search_ms, bisection_ms) = if open.has_failure() { (0, took_ms) } else { (took_ms, 0) };
         open.lesson.spent.add(TimeSpent { search_ms, bisection_ms });
-        self.budget.spent.add(TimeSpent { search_ms, bisection_ms });
-        self.budget.granted_ms -= granted_ms.unwrap_or(0);
-        if granted_ms.is_some_and(|granted_ms| took_ms >= granted_ms) && outcome.checks().contains(processes::TOO_LONG) {
-            // It has shown nothing, and is made again when the budget has room for twice as long a run.
-            open.lesson.run_ms = open.lesson.run_ms.max(2 * took_ms);
-        } else {
-            open.lesson.run_ms = open.lesson.run_ms.max(took_ms);
-            if trial.nearby == 0 && (!outcome.failed() || trial.bugs.is_empty()) {
-                open.lesson.reached.get_or_insert_with(|| ReachedProbes::by(&outcome));
-            }
-            open.lesson.bisection.record(trial, &outcome, &self.hunted);
-            open.lesson.bisection.settle(&self.hunted);
+        self.spent.add(TimeSpent { search_ms, bisection_ms });
+        open.lesson.run_ms = open.lesson.run_ms.max(took_ms);
+        if trial.nearby == 0 && (!outcome.failed() || trial.bugs.is_empty()) {
+            open.lesson.reached.get_or_insert_with(|| ReachedProbes::by(&outcome));
         }
+        open.lesson.bisection.record(trial, &outcome, &self.hunted);
+        open.lesson.bisection.settle(&self.hunted);
         self.keep(place);
         self.learn(place);
         let (found, bugs) = self.found();
@@ -370,13 +375,12 @@ impl Driver for Hunt {
         Some(crate::fail_fast::ANY_CHECK)
     }
 
-    fn time_max(&self, StartedTrial { place, trial, granted_ms }: &StartedTrial) -> Option<Duration> {
+    fn time_max(&self, StartedTrial { place, trial }: &StartedTrial) -> Option<Duration> {
         let open = &self.open[place];
         let usual_ms = open.lesson.bisection.usual_ms().or(cheap_rank(&open.source).map(|_| 0));
         // A run that seems to hang is bisected. A bug that is sought gets the whole time alone, so this limit costs no verdict.
         let is_decisive = trial.bugs.len() <= 1 && trial.bugs.is_subset(&self.hunted.sought);
-        let hangs_after_ms = usual_ms.filter(|_| !is_decisive).map(budget::slowest_ms);
-        hangs_after_ms.into_iter().chain(*granted_ms).min().map(Duration::from_millis)
+        usual_ms.filter(|_| !is_decisive).map(|usual_ms| Duration::from_millis(SLOWDOWN_MAX * usual_ms + SLACK_MS))
     }
 }
 

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::bisection::Bisection;
-use super::budget::TimeSpent;
 use crate::driver::processes::Source;
 use crate::driver::scenarios;
 use crate::driver::sweep::ReachedProbes;
@@ -55,12 +54,35 @@ fn hex(digest: Sha256) -> String {
     digest.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// The wall time of runs, added up over all processors.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct TimeSpent {
+    pub search_ms: u64,
+    /// All runs at a place that has an open failure, including the one without bugs.
+    pub bisection_ms: u64,
+}
+
+impl TimeSpent {
+    pub(super) fn add(&mut self, more: TimeSpent) {
+        self.search_ms += more.search_ms;
+        self.bisection_ms += more.bisection_ms;
+    }
+}
+
+impl std::fmt::Display for TimeSpent {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let all_ms = self.search_ms + self.bisection_ms;
+        let percent = 100.0 * self.bisection_ms as f64 / all_ms.max(1) as f64;
+        write!(formatter, "bisection took {percent:.1} % of the time of all runs: {} s of {} s", self.bisection_ms / 1000, all_ms / 1000)
+    }
+}
+
 /// What the runs of one seed or plan have shown so far. A later line replaces an earlier one.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Lesson {
     pub bisection: Bisection,
     pub spent: TimeSpent,
-    /// The wall time that a further run is expected to take: that of the longest so far, or more if one was cut short.
+    /// The wall time that a further run is expected to take: that of the longest so far.
     pub run_ms: u64,
     /// What it means for the order, once a run has passed or had no bug, or the order could not wait for that.
     pub reached: Option<ReachedProbes>,

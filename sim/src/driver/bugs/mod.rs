@@ -3,7 +3,6 @@
 //! A run finds a bug if it fails with that bug alone, and passes without it.
 
 mod bisection;
-mod budget;
 mod hunt;
 mod learned;
 
@@ -49,6 +48,9 @@ pub(super) struct Arguments {
     /// Write the run that found each bug, and its cost, into sim/bugs/
     #[arg(long)]
     record: bool,
+    /// Seek each bug in every run, also once it is found, and write all pairs of a bug and a run that finds it to FILE
+    #[arg(long, value_name = "FILE")]
+    finders: Option<PathBuf>,
     /// Start no run after this many seconds of wall time; the next hunt resumes there
     #[arg(long, value_name = "SECONDS")]
     wall: Option<u64>,
@@ -82,7 +84,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let listed = listed.iter().map(|line| Source::parse(line)).collect::<Result<Vec<_>, _>>()?;
 
     let folder = reproduce::root().join(FOLDER);
-    let (learned, lost) = LessonFile::open(&folder.join("learned.jsonl"), &Origin::here()?, arguments.forget)?;
+    // An ordinary hunt leaves open whether a run finds a bug that another has found before, so the two kinds share no lessons.
+    let lessons = folder.join(if arguments.finders.is_some() { "finders.jsonl" } else { "learned.jsonl" });
+    let (learned, lost) = LessonFile::open(&lessons, &Origin::here()?, arguments.forget)?;
+    let varied = folder.join(if arguments.finders.is_some() { "varied-finders" } else { "varied" });
     if lost && !arguments.forget {
         println!("the program or a scenario has changed since the last hunt: this one starts over");
     }
@@ -90,15 +95,16 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         println!("{} seeds and plans of earlier hunts are known", learned.runs());
     } else {
         // Remove obsolete plans, if any.
-        let _ = std::fs::remove_dir_all(folder.join("varied"));
+        let _ = std::fs::remove_dir_all(&varied);
     }
     let order = match arguments.runs {
         Some(_) => Order::new(Vec::new(), Vec::new(), 0, true),
         None => Order::new(chosen.clone(), vec![arguments.from], arguments.seeds, arguments.strict).with_drills(),
     };
     let wall = arguments.wall.map(Duration::from_secs);
-    let mut hunt = Hunt::new(&wanted, order, chosen, folder.join("varied"), learned, wall);
+    let mut hunt = Hunt::new(&wanted, order, chosen, varied, learned, wall);
     hunt.listed = (0_u64..).zip(listed).collect();
+    hunt.seeks_all_finders = arguments.finders.is_some();
     if !arguments.blind {
         hunt.hunted.checks = bug_table::checks()?;
     }
@@ -109,7 +115,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     if arguments.record {
         hunt.record()?;
     }
-    println!("{}", hunt.spent());
+    if let Some(path) = &arguments.finders {
+        std::fs::write(path, hunt.finders()).map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    println!("{}", hunt.spent);
     let (found, bugs) = hunt.found();
     println!("{found} of {bugs} planted bugs found");
     Ok(if found == bugs { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -80,7 +80,7 @@ fn a_guided_order_does_not_wait_for_a_failure_that_is_set_aside() {
     let mut hunt = Hunt::new(&["a", "b"], order, scenarios, PathBuf::new(), LessonFile::nothing(), None);
     let first = std::cell::OnceCell::new();
     let runs = drive(&mut hunt, 1, |run| match *first.get_or_init(|| run.source.clone()) == run.source {
-        true => Outcome { wall_seconds: 100.0, ..outcome(if run.command().contains("--bug a") { &["lost"] } else { &[] }, &["a", "b"]) },
+        true => Outcome { wall_seconds: 1000.0, ..outcome(if run.command().contains("--bug a") { &["lost"] } else { &[] }, &["a", "b"]) },
         false => outcome(&[], &["a", "b"]),
     });
     assert_eq!(runs.iter().position(|run| run.defects.bugs.is_empty()), Some(12));

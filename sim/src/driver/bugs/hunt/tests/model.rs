@@ -16,8 +16,6 @@ const SEEDS_PER_PLACE: u64 = 10;
 struct MadeRun {
     run: Run,
     outcome: Outcome,
-    /// What the hunt had spent by then.
-    spent: TimeSpent,
 }
 
 fn hunt_with(learned: LessonFile, drill: Drill, places: u64) -> Hunt {
@@ -56,7 +54,7 @@ fn drive_for(hunt: &mut Hunt, jobs: usize, wall_seconds: f64, world: impl Fn(&Ru
         let Some((end, started, run, outcome)) = under_way.pop() else { return made };
         now = end;
         hunt.ended(started, outcome.clone());
-        made.push(MadeRun { run, outcome, spent: hunt.spent() });
+        made.push(MadeRun { run, outcome });
         assert!(made.len() < 20_000, "the hunt goes round in circles");
     }
 }
@@ -158,32 +156,46 @@ fn a_found_bug_fails_alone_where_the_run_without_it_passes_and_a_finished_hunt_s
 }
 
 #[test]
-fn bisection_of_costly_failures_never_has_a_fifth_of_the_time() {
-    fn holds(seed: u64, jobs: u8) {
-        // Even a run that fails early is too long for an advance.
-        let world = World { seed, seconds: &[30.0, 30.0, 60.0, 600.0] };
-        let jobs = 1 + usize::from(jobs % 4);
-        let mut hunt = patient_hunt_at(10_000);
-        // The last bug needs no budget, so two stay hidden.
-        for hidden in ["never", "nowhere"] {
-            hunt.bugs.insert(hidden.to_owned(), Bug::default());
-            hunt.hunted.sought.insert(hidden.to_owned());
-        }
-        let made = drive_for(&mut hunt, jobs, 10_000.0 / jobs as f64, |run| world.run(run));
-        assert!(made.iter().all(|made| 4 * made.spent.bisection_ms < made.spent.search_ms), "{}", hunt.spent());
-        // The account has every run. The one that follows the first failure of a place is no search.
-        let ms = |made: &MadeRun| (made.outcome.wall_seconds * 1000.0).ceil() as u64;
-        let spent = hunt.spent();
-        assert_eq!(spent.search_ms + spent.bisection_ms, made.iter().map(ms).sum::<u64>());
-        let mut failed_first = BTreeMap::new();
-        let second_runs = made.iter().filter(|made| {
-            let is_first = !failed_first.contains_key(&place_of(&made.run));
-            failed_first.insert(place_of(&made.run), is_first && made.outcome.failed()) == Some(true)
-        });
-        assert!(spent.bisection_ms >= second_runs.map(ms).sum());
-        assert!(hunt.found().0 > 0);
-    }
-    quickcheck::QuickCheck::new().tests(30).quickcheck(holds as fn(_, _));
+fn a_failure_with_few_suspects_is_explained_before_another_place_runs() {
+    let world = |run: &Run| Outcome { wall_seconds: 30.0, ..outcome(has(run, "f").then_some("lost").as_slice(), &["b", "f", "k"]) };
+    let mut hunt = patient_hunt_at(1000);
+    let made = drive_for(&mut hunt, 1, 150.0, world);
+    assert!(made.iter().all(|made| place_of(&made.run) == 0));
+    assert_eq!((hunt.found().0, hunt.reports().len()), (1, 0));
+}
+
+#[test]
+fn a_bug_that_fails_alone_is_found_at_once_although_its_half_passes() {
+    let world = |run: &Run| taking(5.0, (has(run, "f") && [1, BUGS.len()].contains(&run.defects.bugs.len())).then_some("lost"));
+    let mut hunt = patient_hunt_at(1000);
+    // The search, the run without bugs, both halves, and the bugs up to `f`.
+    drive_for(&mut hunt, 1, 50.0, world);
+    assert_eq!(hunt.bugs["f"].found.as_ref().unwrap().0, 0);
+}
+
+#[test]
+fn a_failure_that_many_runs_do_not_explain_lets_the_search_go_on() {
+    let world = |run: &Run| taking(1.0, (place_of(run) == 0 && run.defects.bugs.len() == BUGS.len()).then_some("lost"));
+    let mut hunt = patient_hunt_at(1000);
+    let made = drive_for(&mut hunt, 1, 100.0, world);
+    assert_eq!(made.iter().filter(|made| place_of(&made.run) == 0).count(), 1 + 24);
+    assert!(hunt.reports().first().unwrap().starts_with("SET ASIDE: lost"));
+}
+
+#[test]
+fn what_a_failure_that_is_set_aside_has_reached_counts_as_reached() {
+    let mut hunt = patient_hunt_at(1000);
+    drive_for(&mut hunt, 1, 1.0, |_| Outcome { wall_seconds: 1000.0, ..outcome(&["lost"], &["a", "b"]) });
+    assert_eq!(hunt.verdicts()[0], "a missed (1 seeds; its code was reached in 1 of them)");
+}
+
+#[test]
+fn a_hunt_for_all_finders_seeks_a_bug_that_it_has_found() {
+    let world = |run: &Run| taking(1.0, ((has(run, "b") && place_of(run) != 1) || (has(run, "k") && place_of(run) == 2)).then_some("lost"));
+    let mut hunt = hunt_at(3);
+    hunt.seeks_all_finders = true;
+    drive_for(&mut hunt, 2, f64::MAX, world);
+    assert_eq!(hunt.finders(), "b\tdrill slot --seed 0\nb\tdrill slot --seed 20\nk\tdrill slot --seed 20\n");
 }
 
 #[test]
@@ -198,22 +210,7 @@ fn a_costly_failure_is_set_aside_and_its_bug_is_found_where_that_is_cheap() {
     assert_eq!(hunt.bugs["f"].found.as_ref().unwrap().0, 20);
     assert!(hunt.reports().first().unwrap().starts_with("SET ASIDE: lost\n    again: cargo sim drill disaster --seed 0 --bug a "));
     // The run without bugs, and seven halves.
-    assert_eq!(hunt.spent().to_string(), "bisection took 2.2 % of the time of all runs: 40 s of 1800 s");
-}
-
-#[test]
-fn a_run_that_outlasts_its_grant_is_cut_short_and_made_again_later() {
-    // The failure comes early, so nothing shows how long the whole run is.
-    let world = |run: &Run| match (place_of(run), has(run, "a")) {
-        (0, true) => taking(1.0, Some("lost")),
-        (0, false) => taking(100.0, None),
-        _ => taking(10.0, None),
-    };
-    let mut hunt = hunt_at(1000);
-    let made = drive_for(&mut hunt, 1, 8000.0, world);
-    let without_bugs = Vec::from_iter(made.iter().filter(|made| made.run.defects.bugs.is_empty()).map(|made| made.outcome.wall_seconds));
-    assert_eq!(without_bugs, [12.0, 100.0]);
-    assert_eq!((hunt.found().0, hunt.reports().len()), (1, 0));
+    assert_eq!(hunt.spent.to_string(), "bisection took 2.2 % of the time of all runs: 40 s of 1800 s");
 }
 
 #[test]
@@ -257,7 +254,7 @@ fn a_hunt_that_is_stopped_again_and_again_makes_the_same_runs() {
         let mut hunt = hunt_with(learned, Drill::Slot, 30);
         let made = drive_for(&mut hunt, 1, 10.0, |run| world.run(run));
         if made.is_empty() {
-            assert_eq!((hunt.reports(), hunt.spent(), hunt.found()), (whole.reports(), whole.spent(), whole.found()));
+            assert_eq!((hunt.reports(), hunt.spent, hunt.found()), (whole.reports(), whole.spent, whole.found()));
             break;
         }
         runs.extend(made.into_iter().map(|made| made.run));
