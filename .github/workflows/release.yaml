@@ -174,6 +174,41 @@ jobs:
           path: target/publish
           overwrite: true
 
+  # Published too, so that a reader can replay a run without a build.
+  simulator:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      # The simulator pins its addresses, which Docker's filter of system calls forbids.
+      - name: Build against the oldest C library that is supported, and repeat a drill
+        run: |
+          docker run --rm --interactive --security-opt seccomp=unconfined --workdir /source \
+            --volume "$PWD:/source" --volume "$(rustc --print sysroot):/rust:ro" ubuntu:22.04 sh -e <<'END'
+            apt-get update
+            apt-get install --yes --no-install-recommends build-essential ca-certificates </dev/null
+            PATH=/rust/bin:$PATH CARGO_INCREMENTAL=0 CARGO_PROFILE_SIM_CODEGEN_UNITS=1 cargo sim diff --drill slot --seed 1
+          END
+          sudo chown -R "$USER" target
+          mkdir -p target/publish/files
+          sim/package.sh target/simulation/sim target/publish/files
+      # The folder in which it was built exists only in the container.
+      - name: It works without a checkout
+        run: |
+          tar -xzf target/publish/files/*.tar.gz --directory "$RUNNER_TEMP"
+          cd "$RUNNER_TEMP"/keepstone-simulator-*
+          bin/sim run smoke --seed 1
+          bin/sim diff --drill slot --seed 1
+          bin/sim report smoke --seed 1 --canary lying-drive | grep -v '^0 violations'
+      - uses: actions/upload-artifact@v7
+        with:
+          name: publish-simulator
+          path: target/publish
+          overwrite: true
+
   # The gate draws no seeds, so this job does. Its real processes are the binary that is published.
   fuzz:
     needs: build
@@ -223,7 +258,7 @@ jobs:
 
   # Runs no code of the repository. The release becomes visible last, so a failed attempt can be repeated.
   publish:
-    needs: [verdict, build, fuzz]
+    needs: [verdict, build, simulator, fuzz]
     if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 30

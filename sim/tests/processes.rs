@@ -115,6 +115,21 @@ fn a_sweep_fails_in_a_checkout_whose_canaries_do_not_run() {
 }
 
 #[test]
+fn an_unpacked_release_has_its_own_scenarios() {
+    let release = scratch("release");
+    let _ = std::fs::remove_dir_all(&release);
+    for folder in ["bin", "chaos-scenarios"] {
+        std::fs::create_dir_all(release.join(folder)).unwrap();
+    }
+    std::fs::write(release.join("COMMIT"), "d2c139b00112\n").unwrap();
+    std::fs::write(release.join("chaos-scenarios/elsewhere.toml"), include_str!("../../chaos-scenarios/smoke.toml")).unwrap();
+    std::fs::hard_link(env!("CARGO_BIN_EXE_sim"), release.join("bin/sim")).unwrap();
+    let mut run = Command::new(release.join("bin/sim"));
+    let output = run.env_remove("KEEPSTONE_CHECKOUT").args(["run", "elsewhere", "--seed", "1", "--plan"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn the_printed_scenario_of_a_swarm_seed_draws_the_same_plan() {
     let (file, saved) = (scratch("swarm.toml"), scratch("swarm.json"));
     std::fs::write(&file, succeeds(&["swarm", "--seed", "7", "--print"])).unwrap();

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
+/// Only the release that `sim/package.sh` packs has this file, beside its folder `bin`.
+const COMMIT_FILE: &str = "COMMIT";
+
 /// What must be the same for a run to repeat event for event.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Origin {
@@ -36,6 +39,10 @@ pub fn line(command: &str) -> String {
 }
 
 fn commit() -> String {
+    // An unpacked release names its own. Git would name that of any repository around it.
+    if let Ok(commit) = std::fs::read_to_string(root().join(COMMIT_FILE)) {
+        return commit.trim().to_owned();
+    }
     let git = |arguments: &[&str]| {
         let output = Command::new("git").current_dir(root()).args(arguments).output().ok()?;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
@@ -52,11 +59,13 @@ fn lock() -> String {
     digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The checkout that holds the scenarios, the saved plans and the commit: `KEEPSTONE_CHECKOUT`, or else the workspace of this build.
-/// `cargo sim` sets the variable for the binary with planted bugs, which it builds from a copy.
+/// The checkout that holds the scenarios, the saved plans and the commit: `KEEPSTONE_CHECKOUT`, or the unpacked release that this
+/// program lies in, or else the workspace of this build. `cargo sim` sets the variable for the binary with planted bugs, which it
+/// builds from a copy.
 pub fn root() -> PathBuf {
     let built_in = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate lies two folders below the root");
-    std::env::var_os("KEEPSTONE_CHECKOUT").map_or_else(|| built_in.to_owned(), PathBuf::from)
+    let release = || Some(std::env::current_exe().ok()?.parent()?.parent()?.to_owned()).filter(|folder| folder.join(COMMIT_FILE).is_file());
+    std::env::var_os("KEEPSTONE_CHECKOUT").map(PathBuf::from).or_else(release).unwrap_or_else(|| built_in.to_owned())
 }
 
 #[cfg(test)]
