@@ -169,8 +169,12 @@ impl TransitKeys {
         }
         // It counts as used, or a sweep could remove it during its first call.
         let state = Mutex::new(State { used: Some(now()), ..State::default() });
-        let generation =
-            Arc::new(CachedGeneration { master: master.clone(), calling: runtime::sync::Mutex::new(()), commits: Arc::new(()), state });
+        let generation = Arc::new(CachedGeneration {
+            master: master.clone(),
+            calling: runtime::sync::Mutex::new(()),
+            commits: runtime::counter::token("commits under a Transit key"),
+            state,
+        });
         generations.insert(master.name.clone(), generation.clone());
         generation
     }

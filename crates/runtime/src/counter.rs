@@ -80,6 +80,15 @@ pub fn register_recounted<T: Send + Sync + 'static>(
     side::register_counter::<T>(name, owner, read);
 }
 
+/// A token whose clones are counted. Its maker keeps the result, and no other clone lives at rest.
+pub fn token(name: &'static str) -> Arc<()> {
+    let token = Arc::new(());
+    let clones = Arc::downgrade(&token);
+    // The maker has one reference, and the simulator has another while it reads.
+    register_recounted(name, &token, move |()| (clones.strong_count().saturating_sub(2), 0));
+    token
+}
+
 /// For reading a counter whose state is under a lock.
 pub fn locked<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
     state.lock().expect("nothing panics under this lock")

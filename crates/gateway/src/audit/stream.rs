@@ -91,7 +91,7 @@ impl AuditStream {
             queue: AuditQueue::default(),
             written: watch::channel(None).0,
             readers: Semaphore::new(READERS_MAX),
-            pending: Arc::default(),
+            pending: runtime::counter::token("requests with pending audit records"),
             failed_posts: AtomicU64::new(0),
             failing_since: Mutex::default(),
         }

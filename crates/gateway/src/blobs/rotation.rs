@@ -4,7 +4,7 @@
 //! Those that are under way together stay with one, and share its syncs.
 
 use protocol::{DriveId, SlotPlace};
-use runtime::counter::{Registered, locked};
+use runtime::counter::{Registered, locked, token};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -15,7 +15,6 @@ const SMALL_BYTES_MAX: usize = 128 << 10;
 /// Most blobs that follow another to its volume.
 const RUN_MAX: usize = 64;
 
-#[derive(Default)]
 pub(super) struct Rotation {
     turn: usize,
     run: usize,
@@ -43,6 +42,12 @@ pub(super) struct PendingShard<'a> {
 
 pub(super) fn is_large(blob_bytes: usize) -> bool {
     blob_bytes > runtime::shrinkable("large-blob", SMALL_BYTES_MAX, 4 << 10)
+}
+
+impl Default for Rotation {
+    fn default() -> Rotation {
+        Rotation { turn: 0, run: 0, small_blobs: token("small blobs under way"), large_blobs: token("large blobs under way") }
+    }
 }
 
 impl Rotation {

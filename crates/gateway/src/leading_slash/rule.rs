@@ -80,7 +80,7 @@ impl SlashRule {
             live,
             own_check: watch::channel(SlashCheck::Checking).0,
             failure: watch::channel(None).0,
-            literal_writes: Arc::default(),
+            literal_writes: runtime::counter::token("writes that may store a leading slash"),
             searched: Mutex::default(),
         }
     }

@@ -70,7 +70,9 @@ impl HandshakeTable {
 
 impl Strangers {
     pub(super) fn new(limit: usize) -> Arc<Strangers> {
-        Arc::new(Strangers { limit, places: Mutex::default() })
+        let strangers = Arc::new(Strangers { limit, places: Mutex::default() });
+        crate::counter::register("places for handshakes", &strangers, |strangers| strangers.lock().by_address.values().sum());
+        strangers
     }
 
     /// Admit a new connection. Also returns whether another was evicted for it.

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod clocks;
+mod counters;
 mod drive_habits;
 mod drive_jobs;
 mod starvation;
