@@ -8,6 +8,7 @@
 //! owner runs only commands that the status prints. The life ends at its first violation.
 
 mod chores;
+mod concurrent;
 mod drawn;
 mod due;
 mod ledger;
@@ -67,6 +68,7 @@ struct LifeTrial {
     ledger: Ledger,
     buckets: BTreeSet<&'static str>,
     has_time_server: bool,
+    connections: usize,
     clock_offset_ms: i64,
     /// By how much the present clock may end locks and objects early, as the manual admits.
     early_ms: u64,
@@ -107,7 +109,6 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
     cluster.give_state_folder(0);
     // As on ext4 and XFS. Otherwise the store takes its own holes for waste.
     cluster.machines[0].drives().iter().for_each(SimDrive::tell_allocation);
-    cluster.machines[0].drives().iter().for_each(|drive| drive.tell_allocation());
     let clients = Machine::start("small-life-drill", Outsider::StoreDrill.address(), Vec::new(), std::future::pending::<()>);
     let machines = [cluster.machines[0].clone(), clients.clone()];
     let own = clients.clone();
@@ -125,6 +126,7 @@ impl LifeTrial {
             clients,
             buckets: BTreeSet::new(),
             has_time_server: life.has_time_server,
+            connections: life.connections,
             clock_offset_ms: 0,
             early_ms: 0,
             fast_reading_ms: 0,

@@ -10,6 +10,7 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 use runtime::task::{Task, spawn};
 use runtime::time::sleep;
+use std::ops::Range;
 use std::time::Duration;
 
 pub(super) const BACKUPS: &str = "backups";
@@ -27,12 +28,14 @@ const RULES: &str = "<LifecycleConfiguration>\
 const DEFAULT_RETENTION: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
     <Mode>COMPLIANCE</Mode><Days>3</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
 const DEFAULT_RETENTION_DAYS: u32 = 3;
+pub(super) const PACK_BYTES: Range<u64> = 5 << 20..9 << 20;
 /// An upload that is to be cut sends so many bytes after each pause: 8 MiB a second, so that a clean stop does not wait it out.
 const PACE: (usize, Duration) = (64 << 10, Duration::from_millis(8));
 
 impl LifeTrial {
     pub(super) async fn carry_out(&mut self, chore: Chore) -> Judged {
         match chore {
+            Chore::Backup { percent } if self.connections > 1 => self.back_up_concurrently(self.ledger.percent_of_room(percent)).await,
             Chore::Backup { percent } => self.back_up(self.ledger.percent_of_room(percent)).await,
             Chore::Upload { percent } => self.put(BACKUPS, "images", self.ledger.percent_of_room(percent), None).await.map(drop),
             Chore::SmallFiles { count, bytes } => {
@@ -93,7 +96,7 @@ impl LifeTrial {
     async fn back_up(&mut self, bytes: u64) -> Judged {
         let mut written = 0;
         while written < bytes {
-            let pack_bytes = self.store.random.random_range(5 << 20..9 << 20);
+            let pack_bytes = self.store.random.random_range(PACK_BYTES);
             if self.put(BACKUPS, "packs", pack_bytes, None).await?.is_none() {
                 break;
             }
@@ -135,7 +138,7 @@ impl LifeTrial {
         let (key, content) = self.ledger.new_object("daily", 100 << 10);
         let key = &key;
         let created = self.insist(|client| async move { client.create_upload(LOGS, key).await }).await?;
-        let Some(id) = self.judge_write(key, 0, false, created)? else { return Ok(()) };
+        let Some(id) = self.judge_write(key, 0, self.ledger.is_write_owed(0, false), created)? else { return Ok(()) };
         let part = put_request(LOGS, key, content).query("partNumber", "1").query("uploadId", &id);
         self.write(key, &part).await?;
         self.ledger.uploads.push(HeldItem { key: key.clone(), id, content, end: daily });
@@ -173,11 +176,12 @@ impl LifeTrial {
     async fn write(&mut self, key: &str, request: &Request) -> Judged<Option<WriteReply>> {
         let outcome = self.insist(|client| async move { client.put_with(request.clone()).await }).await?;
         let is_part = request.query.iter().any(|(name, _)| name == "partNumber");
-        self.judge_write(key, request.source.length(), is_part, outcome)
+        let bytes = request.source.length();
+        self.judge_write(key, bytes, self.ledger.is_write_owed(bytes, is_part), outcome)
     }
 
     /// The reply to a write of `bytes`, or `None` if it was rightly refused for lack of space.
-    fn judge_write<T>(&mut self, key: &str, bytes: u64, is_part: bool, outcome: Result<T, Error>) -> Judged<Option<T>> {
+    pub(super) fn judge_write<T>(&mut self, key: &str, bytes: u64, is_owed: bool, outcome: Result<T, Error>) -> Judged<Option<T>> {
         let error = match outcome {
             Ok(reply) => {
                 self.ledger.note_write(bytes);
@@ -193,7 +197,7 @@ impl LifeTrial {
         let free_mib = self.least_free_bytes() >> 20;
         tracing::info!(key, bytes, live_mib, free_mib, "a write is refused");
         // A repair needs room beside the slot that it replaces.
-        if self.ledger.is_write_owed(bytes, is_part) && self.are_drives_sound() {
+        if is_owed && self.are_drives_sound() {
             let space = format!("live data and overhead take at most {live_mib} MiB of each drive, and {free_mib} MiB are free");
             return Err(Violation::new(ROOM, format!("{what} is refused, although {space}: {error}")));
         }
@@ -202,15 +206,18 @@ impl LifeTrial {
     }
 
     async fn delete(&mut self, key: String) -> Judged {
-        let name = (BACKUPS, key);
-        let key = &name.1;
-        self.served(&format!("deleting {key}"), |client| async move { client.delete(BACKUPS, key).await }).await?;
-        let object = self.ledger.objects.remove(&name).expect("only stored objects are deleted");
-        self.ledger.note_garbage(object.content.length, self.true_ms());
+        let name = &key;
+        self.served(&format!("deleting {name}"), |client| async move { client.delete(BACKUPS, name).await }).await?;
+        self.note_deletion(key);
         Ok(())
     }
 
-    fn keys_of_backups(&self, is_wanted: impl Fn(&str, u64) -> bool) -> Vec<String> {
+    pub(super) fn note_deletion(&mut self, key: String) {
+        let object = self.ledger.objects.remove(&(BACKUPS, key)).expect("only stored objects are deleted");
+        self.ledger.note_garbage(object.content.length, self.true_ms());
+    }
+
+    pub(super) fn keys_of_backups(&self, is_wanted: impl Fn(&str, u64) -> bool) -> Vec<String> {
         let wanted =
             self.ledger.objects.iter().filter(|((bucket, key), object)| *bucket == BACKUPS && is_wanted(key, object.content.length));
         wanted.map(|((_, key), _)| key.clone()).collect()
@@ -218,7 +225,7 @@ impl LifeTrial {
 }
 
 /// Its payload is unsigned, because hashing it twice would take most of the drill's processor time.
-fn put_request(bucket: &str, key: &str, content: Content) -> Request {
+pub(super) fn put_request(bucket: &str, key: &str, content: Content) -> Request {
     Request::object("PUT", bucket, key).source(content).payload(Payload::Unsigned)
 }
 

@@ -31,6 +31,8 @@ pub(super) fn life(random: &mut ChaCha12Rng) -> Life {
         drives,
         drive_bytes: random.random_range::<u64, _>(drive_mib) << 20,
         has_time_server: random.random(),
+        // Five is restic's default.
+        connections: one(random, &[1, 2, 5, 5]),
         runs,
     }
 }

@@ -17,6 +17,8 @@ pub(super) struct Life {
     pub drive_bytes: u64,
     /// The kernel reports its clock as synchronised whenever that is right.
     pub has_time_server: bool,
+    /// How many packs a backup sends at a time. With more than one, other programs work beside it.
+    pub connections: usize,
     pub runs: Vec<Run>,
 }
 
@@ -107,7 +109,14 @@ impl Life {
 impl fmt::Display for Life {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time_server = if self.has_time_server { "with" } else { "without" };
-        write!(f, "{} ({} x {} MiB, {time_server} a time server)", self.name, self.drives, self.drive_bytes >> 20)
+        write!(
+            f,
+            "{} ({} x {} MiB, {time_server} a time server, {} connections)",
+            self.name,
+            self.drives,
+            self.drive_bytes >> 20,
+            self.connections
+        )
     }
 }
 

@@ -28,7 +28,7 @@ const STORIES: [Story; SMALL_LIFE_STORIES as usize] = [
 /// `None` for the seeds that draw their life.
 pub(super) fn of_seed(seed: u64) -> Option<Life> {
     let (name, drives, drive_mib, runs) = *STORIES.get(usize::try_from(seed.checked_sub(1)?).ok()?)?;
-    Some(Life { name, drives, drive_bytes: drive_mib << 20, has_time_server: false, runs: runs() })
+    Some(Life { name, drives, drive_bytes: drive_mib << 20, has_time_server: false, connections: 1, runs: runs() })
 }
 
 /// The remains of the first attempt leave no room for the second.
