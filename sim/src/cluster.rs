@@ -253,6 +253,16 @@ impl Cluster {
         self.seed
     }
 
+    /// The capacity of each drive.
+    pub fn drive_bytes(&self) -> u64 {
+        self.drive_bytes
+    }
+
+    /// Whether the store's own files have made `drive` full.
+    pub fn is_filled(&self, drive: &SimDrive) -> bool {
+        !protocol::limits::takes_slots(self.drive_bytes.saturating_sub(drive.used_bytes()), self.drive_bytes)
+    }
+
     /// A new random stream at each call. Drawing from it shifts no other draw of the run.
     pub fn next_stream(&self, purpose: &str) -> ChaCha12Rng {
         stream_for(self.seed, purpose, 0, self.streams.fetch_add(1, Ordering::Relaxed))

@@ -9,6 +9,7 @@ pub mod clocks;
 pub mod cluster;
 mod companions;
 mod confirmation;
+pub mod domain_question;
 mod driver;
 mod epilogue;
 pub mod fault_log;

@@ -220,6 +220,10 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     if plan.knobs.day_ms.is_some() || scenario.has_protection(Protection::Lock) {
         clocks::synchronize(&cluster, &judge, &plan).await;
     }
+    if !plan.knobs.chores(&scenario).stopped_for().is_zero() {
+        let were_set = plan.faults.iter().any(|planned| matches!(planned.fault, Fault::ClockSkew | Fault::ClockJump));
+        report.violations.extend(clients_machine.spawn(clocks::catches_up(cluster.clone(), scenario.chores.time_service, were_set)).await);
+    }
     for findings in [companions.end().await, chores.end(&clients_machine).await] {
         report.violations.extend(findings.violations);
         report.tally.extend(findings.tally);

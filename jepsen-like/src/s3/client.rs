@@ -198,6 +198,7 @@ impl Client {
             .await
             .map_err(|_| Error::Unsent("all connections are busy".to_owned()))?
             .expect("the pool's permits are never closed");
+        let (signed_ms, signed) = (time::wall_ms(), time::now());
         let prepared = self.prepare(request);
         let mut message = hyper_request(prepared)?;
         loop {
@@ -205,6 +206,10 @@ impl Client {
             let sent = connection.sender.try_send_request(message);
             match time::timeout_at(deadline, sent).await {
                 Err(_) => return Err(Error::Unknown(format!("timed out after {limit:?}"))),
+                // The server rightly refuses a signature from before a long stop, and that says nothing about the request.
+                Ok(Ok(response)) if response.status().as_u16() == 403 && has_slept_since(signed_ms, signed) => {
+                    return Err(Error::Unknown("it was signed before a long stop".to_owned()));
+                }
                 Ok(Ok(response)) => {
                     let (head, body) = response.into_parts();
                     return Ok(Reply {
@@ -397,6 +402,11 @@ impl Reply {
 
 fn refusal(status: u16, root: &Element) -> Error {
     Error::Refused { status, code: root.text_of("Code").to_owned(), message: root.text_of("Message").to_owned() }
+}
+
+/// Whether the wall clock has gained more on the monotonic one than a signature lasts, since they showed these times.
+fn has_slept_since(wall_ms: u64, monotonic: Instant) -> bool {
+    Duration::from_millis(time::wall_ms().saturating_sub(wall_ms)) > time::since(monotonic) + Duration::from_mins(15)
 }
 
 fn hyper_request(prepared: PreparedRequest) -> Result<hyper::Request<Outgoing>, Error> {

@@ -5,12 +5,16 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use super::change::ChangeKind;
 use super::fault::Fault;
 use super::text::Time;
 use super::{Phase, Protection, Scenario};
 
 /// The sizes above which simulated partitions can be made to split.
 pub const SPLIT_KIB: [u32; 4] = [16, 32, 64, 128];
+
+/// The store aborts an upload that has got no part for a week, which the model of uploads does not expect. So all stops together are shorter.
+const STOPS_MAX: Duration = Duration::from_hours(6 * 24);
 
 /// By default there are none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -51,6 +55,22 @@ pub struct Chores {
     pub scarce: bool,
     /// Rot strikes many shards of its drive, and requests of many shapes follow each damage at once.
     pub reads_after_damage: bool,
+    /// All machines lose power, and stay off.
+    pub power_off: Option<LongStop>,
+    /// All machines sleep, and then go on where they were.
+    pub suspension: Option<LongStop>,
+    /// The kernels report their clocks as synchronised.
+    pub time_service: bool,
+    /// The pause before each change of a setting of the cluster.
+    pub settings_every: Option<Duration>,
+}
+
+/// Hours or days in which no machine runs. Only the calendar shows them, so they add nothing to the times of a scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LongStop {
+    /// Its earliest time, from the start of the workloads.
+    pub at: Duration,
+    pub lasts: Duration,
 }
 
 /// Groups lose all their replicas, and are restored.
@@ -94,6 +114,11 @@ impl Chores {
     pub fn restarts_groups(&self) -> bool {
         self.restore.is_some() || self.failover_every.is_some()
     }
+
+    /// The length of all long stops together.
+    pub fn stopped_for(&self) -> Duration {
+        self.power_off.into_iter().chain(self.suspension).map(|stop| stop.lasts).sum()
+    }
 }
 
 /// Why the chores of `scenario` cannot be done or judged, if so.
@@ -106,7 +131,17 @@ pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
     let may_be_mirror = (cluster.nodes(), cluster.drives_per_node) == (1, 2) || !scenario.changes.is_empty();
     let is_no_second = |kind| matches!(kind, Protection::Classes | Protection::Tiers) || knobs.protection == Some(kind);
     let may_guard = !(recovers || chores.restarts_groups() || scenario.beyond_budget() || scenario.has_protection(Protection::Tiers));
+    let joins = scenario.changes.iter().any(|change| matches!(change.kind, ChangeKind::Join { .. }));
+    let counts_on_dates = knobs.day.is_some() || knobs.identities || chores.backup_every.is_some() || chores.replicate || joins;
+    let bears_stops = !(counts_on_dates || recovers || chores.restarts_groups())
+        && [Phase::Guarded, Phase::Calm].iter().all(|phase| scenario.skipped_phases.contains(phase));
     let rules = [
+        (chores.stopped_for() > STOPS_MAX, "`power_off` and `suspension` last at most 144 hours together"),
+        (
+            !chores.stopped_for().is_zero() && !bears_stops,
+            "`power_off` and `suspension` need `skip` of guarded and calm, and cannot be combined with `day`, `identities`, backups, \
+             `replicate`, joins, groups-recovered, `restore` or `failover_every`",
+        ),
         ((chores.quota_in_bytes || chores.quota_of_account) && chores.quota_objects.is_none(), "each kind of quota needs `quota_objects`"),
         (
             chores.second_protection.is_some_and(is_no_second),
@@ -176,6 +211,17 @@ pub(super) struct ChoresTable {
     guarded: bool,
     scarce: bool,
     reads_after_damage: bool,
+    power_off: Option<StopTable>,
+    suspension: Option<StopTable>,
+    time_service: bool,
+    settings_every: Option<Time>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StopTable {
+    at: Time,
+    lasts: Time,
 }
 
 #[derive(Deserialize)]
@@ -198,6 +244,7 @@ struct SplitsTable {
 
 impl From<ChoresTable> for Chores {
     fn from(table: ChoresTable) -> Chores {
+        let long_stop = |stop: StopTable| LongStop { at: stop.at.0, lasts: stop.lasts.0 };
         Chores {
             backup_every: table.backup_every.map(|every| every.0),
             quota_objects: table.quota_objects,
@@ -222,6 +269,10 @@ impl From<ChoresTable> for Chores {
             guarded: table.guarded,
             scarce: table.scarce,
             reads_after_damage: table.reads_after_damage,
+            power_off: table.power_off.map(long_stop),
+            suspension: table.suspension.map(long_stop),
+            time_service: table.time_service,
+            settings_every: table.settings_every.map(|every| every.0),
         }
     }
 }

@@ -21,7 +21,7 @@ mod timing;
 mod work;
 
 pub use change::{Change, ChangeKind};
-pub use chores::{Chores, LostGroups, Restore, SPLIT_KIB, SplitSchedule};
+pub use chores::{Chores, LongStop, LostGroups, Restore, SPLIT_KIB, SplitSchedule};
 pub use cluster::{Cluster, FileSystem, Knobs, Protection, RunsOn, Sweep};
 pub use expect::{Acknowledged, Expect, Redundancy};
 pub use fault::{Budget, Fault, Side, Strikes};

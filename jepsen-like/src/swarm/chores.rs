@@ -8,7 +8,7 @@ use rand_chacha::ChaCha12Rng;
 
 use super::nemeses::{OPENING, has_opening};
 use super::one;
-use crate::scenario::{Chores, LostGroups, Restore, SPLIT_KIB, SplitSchedule};
+use crate::scenario::{Chores, LongStop, LostGroups, Restore, SPLIT_KIB, SplitSchedule};
 
 /// Chores around a restore, which loses writes that the others count on.
 pub(super) fn with_restore(seconds: u64, random: &mut ChaCha12Rng) -> Chores {
@@ -56,6 +56,9 @@ pub(super) fn table(chores: &Chores) -> Option<String> {
         LostGroups::Partitions => "partitions",
         LostGroups::All => "all",
     };
+    let stop = |key: &str, LongStop { at, lasts }: LongStop| {
+        format!("{key} = {{ at = \"{}s\", lasts = \"{}h\" }}\n", at.as_secs(), lasts.as_secs() / 3600)
+    };
     let lines = [
         chores.backup_every.map(|every| format!("backup_every = \"{}s\"\n", every.as_secs())),
         chores.quota_objects.map(|objects| format!("quota_objects = {objects}\n")),
@@ -69,6 +72,9 @@ pub(super) fn table(chores: &Chores) -> Option<String> {
         (chores.drive_deaths > 0).then(|| format!("drive_deaths = {}\n", chores.drive_deaths)),
         chores.second_protection.map(|kind| format!("second_protection = \"{kind:?}\"\n").to_lowercase()),
         chores.fill_at.map(|at| format!("fill_at = \"{}s\"\n", at.as_secs())),
+        chores.power_off.map(|one| stop("power_off", one)),
+        chores.suspension.map(|one| stop("suspension", one)),
+        chores.settings_every.map(|every| format!("settings_every = \"{}s\"\n", every.as_secs())),
     ];
     let flags = [
         ("attended", chores.attended),
@@ -82,6 +88,7 @@ pub(super) fn table(chores: &Chores) -> Option<String> {
         ("guarded", chores.guarded),
         ("scarce", chores.scarce),
         ("reads_after_damage", chores.reads_after_damage),
+        ("time_service", chores.time_service),
     ];
     let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| format!("{name} = true\n"));
     let lines: String = flags.chain(lines.into_iter().flatten()).collect();

@@ -64,6 +64,11 @@ pub const FEATURES: &[(&str, Test)] = &[
     ("events and access logs", |scenario| scenario.chores.guarded),
     ("scarce memory", |scenario| scenario.chores.scarce),
     ("copy on write", |scenario| scenario.knobs.file_system.is_some()),
+    ("one folder", |scenario| scenario.roster.last_drives == 1),
+    ("small drives", |scenario| scenario.knobs.drive_bytes.is_some()),
+    ("long stops", |scenario| scenario.chores.power_off.is_some()),
+    ("suspensions", |scenario| scenario.chores.suspension.is_some()),
+    ("changes of settings", |scenario| scenario.chores.settings_every.is_some()),
 ];
 
 /// The names of those [`FEATURES`] that `scenario` has.

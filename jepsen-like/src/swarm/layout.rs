@@ -75,6 +75,12 @@ impl Layout {
         Layout { cluster, late: Some(Hardware::Node(2)), has_witness: true }
     }
 
+    /// What `keepstone server` makes of one folder. It survives no loss.
+    pub(super) fn one_folder() -> Layout {
+        let cluster = Cluster { zones: 1, nodes_per_zone: 1, drives_per_node: 1, nodes_per_rack: 1, scheme: Scheme::Replicas { n: 1 } };
+        Layout { cluster, late: None, has_witness: false }
+    }
+
     /// A mirror that gets a third drive or a second machine.
     pub(super) fn growing_mirror(random: &mut ChaCha12Rng) -> Layout {
         let (nodes_per_zone, drives_per_node, late) =

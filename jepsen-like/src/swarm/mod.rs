@@ -8,6 +8,7 @@
 
 mod changes;
 mod chores;
+mod conditions;
 mod feature;
 mod focus;
 mod layout;
@@ -120,6 +121,14 @@ impl Mix {
         Mix { world, seconds, is_small, is_wide, is_beyond, layout, changes, settings }
     }
 
+    /// A store of one folder in its place. It has the same length, and no changes of the map.
+    fn on_one_folder(self, random: &mut ChaCha12Rng) -> Mix {
+        let layout = Layout::one_folder();
+        let changes = Changes::draw(&layout, self.seconds, 0, random);
+        let settings = Settings::draw(&layout, &changes, self.seconds, random);
+        Mix { layout, changes, settings, ..self }
+    }
+
     /// A change of hardware may leave three voters, and the coldest tier has a parity of 1.
     fn bears_two_damaged_drives(&self) -> bool {
         let changes = &self.changes;
@@ -135,6 +144,9 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     let first = Mix::draw(world, seed, 0);
     let focus = focus::draw(&mut stream("focus")).filter(|_| first.is_small && !first.is_beyond);
     let mut mix = focus.and_then(|has| (0..DRAWS_MAX).map(|attempt| Mix::draw(world, seed, attempt)).find(has)).unwrap_or(first);
+    if focus.is_none() && conditions::is_one_folder(&mix, &mut stream("single folder")) {
+        mix = mix.on_one_folder(&mut stream("settings of one folder"));
+    }
     let (is_small, is_beyond) = (mix.is_small, mix.is_beyond);
     let has_idle_drives = mix.settings.leaves_drives_idle(&mix.layout);
     mix.settings.chores.splits = has_splits.then(|| chores::splits(has_idle_drives, is_small, &mut stream("splits")));
@@ -146,6 +158,7 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     let kinds = nemeses::kinds(&mix, &mut stream("kinds"));
     let damages = kinds.iter().any(|fault| nemeses::destroys(*fault));
     mix.settings.chores.reads_after_damage = is_simulated && damages && stream("reads").random_ratio(2, 3);
+    conditions::add(&mut mix, &kinds, stream);
     let claim = if is_beyond { "every lost object is named" } else { "nothing acknowledged is lost" };
     let head = format!(
         "# Claim: {claim}, and every answer is right, in the mix that seed {seed} of the swarm draws.\n\
@@ -156,7 +169,8 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     let mut tables = vec![head, mix.layout.table()];
     let file_system = FILE_SYSTEMS.into_iter().find(|(remainder, _)| is_simulated && seed % FILE_SYSTEM_EVERY == *remainder);
     tables.extend(mix.settings.tables(&kinds, file_system.map(|(_, name)| name)));
-    tables.extend(slow_hardware(&mut stream("hardware")).filter(|_| world == RunsOn::Sim));
+    // Slow hardware would not fill small drives within a run.
+    tables.extend(slow_hardware(&mut stream("hardware")).filter(|_| is_simulated && mix.settings.drive_mib.is_none()));
     tables.extend(settings::workloads(&mix, &mut stream("workloads")));
     tables.extend(mix.changes.tables.iter().cloned());
     tables.extend(nemeses::tables(&mix, &kinds, &mut stream("nemeses")));

@@ -141,8 +141,8 @@ pub(super) fn tables(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> Ve
 pub(super) fn opening(mix: &Mix, random: &mut ChaCha12Rng) -> Option<String> {
     let of_nodes = [Fault::Kill, Fault::KillSilently, Fault::PowerCut, Fault::Pause, Fault::Partition, Fault::AsymmetricPartition];
     let (fault, target) = match mix.changes.fewest.promise(mix.layout.cluster.scheme) {
-        // Two voters need each other.
-        _ if mix.changes.fewest.drives() == 2 => (Fault::DriveSlow, Target::PartitionLeader),
+        // A single voter cannot be spared, and two need each other.
+        _ if mix.changes.fewest.drives() <= 2 => (Fault::DriveSlow, Target::PartitionLeader),
         "zone" if random.random() => (one(random, &of_nodes), Target::Some(1, Unit::Zone)),
         "zone" | "rack" | "node" if random.random_ratio(2, 3) => {
             (one(random, &of_nodes), one(random, &[Target::RootLeader, Target::PartitionLeader]))

@@ -32,6 +32,8 @@ pub(super) struct Settings {
     pub ranked: bool,
     founding_cut: bool,
     partitions: u32,
+    /// The size of each drive, if it is small.
+    pub drive_mib: Option<u64>,
     pub chores: Chores,
     skipped_phases: Vec<&'static str>,
 }
@@ -117,6 +119,11 @@ impl Settings {
         self.protection.is_none() && self.day.is_none() && !self.identities && !self.ranked && !has_chores
     }
 
+    /// Whether the run has neither the workload of events nor the calm, which comes only with that.
+    pub(super) fn skips_guarded(&self) -> bool {
+        self.skipped_phases.contains(&"guarded")
+    }
+
     pub(super) fn skip_line(&self) -> String {
         if self.skipped_phases.is_empty() { String::new() } else { format!("skip = {:?}\n", self.skipped_phases) }
     }
@@ -127,6 +134,8 @@ impl Settings {
         let mut knobs = format!("[knobs]\npartitions = {}\n", self.partitions);
         knobs.extend(self.protection.map(|name| format!("protection = \"{name}\"\n")));
         knobs.extend(file_system.map(|name| format!("file_system = \"{name}\"\n")));
+        // The smaller blobs that a plan may draw would make the judges follow thousands of them.
+        knobs.extend(self.drive_mib.map(|mib| format!("drive_bytes = \"{mib}MiB\"\nblob_bytes = \"1MiB\"\n")));
         // A copy keeps no deleted blobs while a drive is full.
         let delay_s = if kinds.contains(&Fault::DriveFull) { 3600 } else { 60 };
         knobs.extend(self.chores.restore.filter(|restore| restore.from_copy).map(|_| format!("collect_after = \"{delay_s}s\"\n")));

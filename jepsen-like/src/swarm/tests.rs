@@ -60,6 +60,15 @@ fn every_feature_is_in_one_small_mix_of_thirty() {
 }
 
 #[test]
+fn a_store_of_one_folder_gets_no_fault_that_destroys_and_small_drives_are_always_filled() {
+    for scenario in (0..400).map(|seed| parsed(small_seed(seed))) {
+        let had = features(&scenario);
+        assert!(!had.contains("one folder") || scenario.nemeses.iter().all(|nemesis| !nemeses::destroys(nemesis.fault)));
+        assert!(!had.contains("small drives") || scenario.chores.fill_at.is_some());
+    }
+}
+
+#[test]
 fn hard_disks_and_slow_links_are_drawn_alone_and_together() {
     let drawn = (0..80).map(|seed| Timing::parse(NAME, &scenario(seed)).unwrap().hardware);
     assert_eq!(drawn.map(|slow| (slow.hard_disk_cache.is_some(), slow.bandwidth.is_some())).collect::<BTreeSet<_>>().len(), 4);
@@ -119,6 +128,8 @@ fn chores_that_cannot_be_done_or_judged_are_refused() {
         ("single_copy_writes = true".to_owned(), "need `failover_every`"),
         ("reads_after_damage = true".to_owned(), "needs `attended`"),
         (format!("{restore}backup_every = \"3s\"\nguarded = true"), "`guarded` needs"),
+        ("power_off = { at = \"9s\", lasts = \"16h\" }".to_owned(), "need `skip` of guarded"),
+        ("suspension = { at = \"9s\", lasts = \"168h\" }".to_owned(), "at most 144 hours"),
         ("witness = true".to_owned(), "the last node joins"),
         ("failover_every = \"9s\"".to_owned(), "two drives"),
         ("splits = { above_kib = 16, every = \"9s\" }".to_owned(), "needs the invariant I14"),

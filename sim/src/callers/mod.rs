@@ -6,7 +6,7 @@ mod proposer;
 
 use crate::cluster::{Cluster, Outsider};
 use crate::judge::Judge;
-use crate::plan::{DRIVE_BYTES, Plan, restarts_groups};
+use crate::plan::{Plan, may_stay_full, restarts_groups};
 use crate::violation::Violation;
 use proposer::Proposal;
 use rand::RngExt;
@@ -37,7 +37,7 @@ impl Callers {
         // Saved plans hold only the seed. Without this draw they would get other callers.
         let _ = random.random_ratio(1, 4);
         // There the root group may lose commands, or refuse them for good.
-        if plan.faults.iter().any(|planned| planned.beyond) || restarts_groups(plan) || plan.knobs.drive_bytes < DRIVE_BYTES {
+        if plan.faults.iter().any(|planned| planned.beyond) || restarts_groups(plan) || may_stay_full(plan) {
             return callers;
         }
         callers.judging.push(spawn(judge.clone().away_voters_are_replaced(plan.clone())));

@@ -5,12 +5,14 @@ mod backups;
 mod quota;
 mod replication;
 mod rivals;
+mod settings;
 mod shelf;
 
 pub(crate) use shelf::{KeptBackup, Shelf};
 
 use crate::cluster::Outsider;
 use crate::companions::Stage;
+use crate::domain_question::store_objects;
 use crate::violation::Violation;
 use backups::Backups;
 use jepsen_like::protection::Findings;
@@ -20,6 +22,7 @@ use replication::Replication;
 use runtime::side::Machine;
 use runtime::task::Task;
 use runtime::time::{Instant, now, sleep};
+use settings::SettingsChanges;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +40,7 @@ pub(crate) struct RunningChores {
     quota: Option<Task<QuotaClient>>,
     replication: Option<Task<Replication>>,
     rivals: Option<Task<Findings>>,
+    settings: Option<Task<SettingsChanges>>,
 }
 
 impl RunningChores {
@@ -75,6 +79,13 @@ impl RunningChores {
             let working = office.spawn(backups.work(every, now() + lasts));
             running.backups = Some((office, working));
         }
+        if let Some(every) = chores.settings_every {
+            let client = stage.clients[0].clone();
+            match stage.machine.spawn(async move { store_objects(&client, now() + WAIT).await }).await {
+                Ok(()) => running.settings = Some(stage.machine.spawn(SettingsChanges::work(stage.cluster.clone(), every, now() + lasts))),
+                Err(why) => violations.push(Violation::new("serves-at-start", format!("an object cannot be stored: {why}"))),
+            }
+        }
         running.rivals = chores.rivals.then(|| stage.machine.spawn(rivals::work(stage.cluster.clone(), now() + lasts)));
         running
     }
@@ -95,6 +106,9 @@ impl RunningChores {
             add(clients.spawn(working.await.end()).await);
         }
         if let Some(working) = self.replication {
+            add(clients.spawn(working.await.end()).await);
+        }
+        if let Some(working) = self.settings {
             add(clients.spawn(working.await.end()).await);
         }
         if let Some(working) = self.rivals {

@@ -9,7 +9,7 @@
 //! Always holds: a line is judged in the moment in which it is logged, and judging adds no event to the run.
 
 use crate::cluster::Cluster;
-use crate::plan::{DRIVE_BYTES, Plan, PlannedFault};
+use crate::plan::{Plan, PlannedFault};
 use crate::violation::Violation;
 use jepsen_like::scenario::Fault;
 use runtime::side::{self, Machine, SimDrive};
@@ -54,8 +54,6 @@ struct State {
     any_fault: bool,
     /// The plan edits configurations, and no operator undoes that.
     has_lasting_fault: bool,
-    /// The drives are so small that the workload fills them.
-    has_small_drives: bool,
     /// From this simulated time on, [`Causes::rollback`] holds.
     rollback_ns: Option<u64>,
     is_over: bool,
@@ -98,7 +96,6 @@ impl ErrorWatch {
         *self.state() = State {
             any_fault: plan.knobs.founding_cut || plan.knobs.first_clock_days != 0,
             has_lasting_fault: plan.faults.iter().any(|planned| planned.fault == Fault::ConfigurationEdited),
-            has_small_drives: plan.knobs.drive_bytes < DRIVE_BYTES,
             ..State::default()
         };
         let watch = Arc::downgrade(self);
@@ -165,13 +162,13 @@ impl ErrorWatch {
             Some(named) => vec![named.clone()],
             None => self.cluster.machines[node].drives().iter().cloned().chain(self.cluster.state_folder(node)).collect(),
         };
-        let is_touched = own.iter().any(|drive| drive.was_impaired() || is_damaged(drive));
+        let is_touched = own.iter().any(|drive| drive.was_impaired() || is_damaged(drive) || self.cluster.is_filled(drive));
         // A replica stops if its group uses commands that its program does not know.
         let is_behind = self.cluster.runs_older_program(node);
         let damage = all().any(is_damaged);
         let state = self.state();
         Causes {
-            own_drive: is_touched || is_behind || state.has_small_drives,
+            own_drive: is_touched || is_behind,
             damage,
             any_fault: state.any_fault,
             rollback: state.rollback_ns.is_some_and(|from| side::elapsed_ns() >= from),

@@ -20,7 +20,16 @@ pub(super) struct Expiry {
     /// Cluster time when they were begun, at least.
     uploads: BTreeMap<(BucketId, UploadId), u64>,
     /// Readings of cluster time that were brought since they were last taken.
-    readings: Vec<u64>,
+    readings: Vec<TimeReading>,
+}
+
+/// A time that a command has brought to a partition, in milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum TimeReading {
+    /// Rows count their age from it. If it is too late, they expire late.
+    OfAge(u64),
+    /// What is due by it ends. If it is too late, they expire early.
+    OfEnd(u64),
 }
 
 #[derive(Clone)]
@@ -94,11 +103,11 @@ impl Expiry {
             Command::SetLifecycle { bucket, lifecycle, .. } if accepted::<()>(reply).is_some() => {
                 self.lifecycles.insert(*bucket, lifecycle.clone());
             }
-            Command::MarkAge { now_ms, .. } if accepted::<()>(reply).is_some() => self.readings.push(*now_ms),
-            Command::EndOverdue { cutoff, .. } => self.readings.push(cutoff.now_ms),
+            Command::MarkAge { now_ms, .. } if accepted::<()>(reply).is_some() => self.readings.push(TimeReading::OfAge(*now_ms)),
+            Command::EndOverdue { cutoff, .. } => self.readings.push(TimeReading::OfEnd(cutoff.now_ms)),
             Command::Expire { bucket, now_ms, .. } | Command::LifecycleStep { bucket, now_ms, .. } => {
                 if let Some(ExpiryStep { gone, .. }) = accepted(reply) {
-                    self.readings.push(*now_ms);
+                    self.readings.push(TimeReading::OfEnd(*now_ms));
                     let wrong = gone.iter().filter_map(|gone| Some((gone, self.unfounded(*bucket, gone, *now_ms)?)));
                     let text = |(gone, why): (&ExpiredItem, String)| format!("{} of {} expired: {why}", named(gone.what), gone.key);
                     let found = wrong.map(|wrong| Violation::new("expiry-by-rules", text(wrong))).collect();
@@ -119,7 +128,7 @@ impl Expiry {
     }
 
     /// Readings of cluster time since the last call.
-    pub(super) fn take_readings(&mut self) -> Vec<u64> {
+    pub(super) fn take_readings(&mut self) -> Vec<TimeReading> {
         std::mem::take(&mut self.readings)
     }
 
@@ -298,7 +307,7 @@ mod tests {
         let gone = vec![ExpiredItem { key: "k".to_owned(), what, revision: Revision(9), marker: Some(VersionId::Numbered(Revision(9))) }];
         let command = Command::Expire { bucket: BUCKET, from: Cursor::default(), at: Vec::new(), now_ms };
         let found = expiry.judge(&command, &done(ExpiryStep { gone, cursor: Cursor::default() }), 0).len();
-        assert_eq!(expiry.take_readings(), [now_ms]);
+        assert_eq!(expiry.take_readings(), [TimeReading::OfEnd(now_ms)]);
         found
     }
 

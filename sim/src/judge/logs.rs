@@ -4,6 +4,7 @@
 //! applies, never whether an acknowledgement was sound. Membership is read from the log too.
 
 use super::drives::Drives;
+use super::expiry::TimeReading;
 use super::ranges;
 use super::refoundings::{PlannedRecovery, RecoveredGroup, Refoundings, Restart};
 use super::shadow::{ShadowReplica, ShadowWrite, Version};
@@ -258,8 +259,8 @@ impl Logs {
     }
 
     /// Readings of cluster time that commands brought since the last call, each with its group.
-    pub(super) fn take_readings(&mut self) -> Vec<(GroupId, u64)> {
-        let of = |shadow: &mut ShadowReplica| shadow.take_readings().into_iter().map(|now_ms| (shadow.group, now_ms)).collect::<Vec<_>>();
+    pub(super) fn take_readings(&mut self) -> Vec<(GroupId, TimeReading)> {
+        let of = |shadow: &mut ShadowReplica| shadow.take_readings().into_iter().map(|reading| (shadow.group, reading)).collect::<Vec<_>>();
         self.shadows.values_mut().flat_map(of).collect()
     }
 

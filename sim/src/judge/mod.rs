@@ -633,7 +633,7 @@ impl Judge {
         let most = || time::most_showed(&self.cluster, logs).min(bound_ms);
         found.extend(time.judge(node_server::inspect::cluster_time_ms(logs.root().rows()), most));
         if !readings.is_empty() {
-            found.extend(time::judge_readings(&readings, most()));
+            found.extend(time::judge_readings(&readings, most(), !self.scenario.chores.stopped_for().is_zero()));
         }
         guard
     }

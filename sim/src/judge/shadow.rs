@@ -4,7 +4,7 @@
 //!
 //! The shadow of a child partition begins as a copy of its parent's at the freeze. So it knows all writes of its keys.
 
-use super::expiry::Expiry;
+use super::expiry::{Expiry, TimeReading};
 use super::ranges;
 use super::replies::{accepted, opened};
 use super::root_log::RootLog;
@@ -203,7 +203,7 @@ impl ShadowReplica {
     }
 
     /// Readings of cluster time that commands brought since the last call.
-    pub(super) fn take_readings(&mut self) -> Vec<u64> {
+    pub(super) fn take_readings(&mut self) -> Vec<TimeReading> {
         self.expiry.take_readings()
     }
 

@@ -4,7 +4,7 @@ use super::Judge;
 use super::logs::Logs;
 use super::refoundings::RecoveredGroup;
 use super::shadow::ShadowReplica;
-use crate::plan::{DRIVE_BYTES, Plan, SPLIT_LIMIT};
+use crate::plan::{Plan, SPLIT_LIMIT, may_stay_full};
 use crate::violation::Violation;
 use consensus::{GroupSpec, ReplicaStatus};
 use control::PartitionTable;
@@ -62,7 +62,7 @@ impl Judge {
 
     /// All faults are healed, and no split begins any more. Waits until those that have begun are over.
     pub async fn splits_settle(&self, plan: &Plan) -> Vec<Violation> {
-        if plan.faults.iter().any(|planned| planned.beyond) || plan.knobs.drive_bytes < DRIVE_BYTES || !self.advanced().logs.sees_all() {
+        if plan.faults.iter().any(|planned| planned.beyond) || may_stay_full(plan) || !self.advanced().logs.sees_all() {
             return Vec::new();
         }
         let deadline = time::now() + SETTLED_WITHIN;

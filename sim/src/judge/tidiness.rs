@@ -3,7 +3,7 @@
 use super::Judge;
 use super::drives::Harm;
 use crate::fault_log::FaultLog;
-use crate::plan::{DRIVE_BYTES, Plan, restarts_groups};
+use crate::plan::{Plan, may_stay_full, restarts_groups};
 use crate::violation::Violation;
 use consensus::ReplicaPlace;
 use control::commands::{Query, Reply};
@@ -25,7 +25,7 @@ const OF_REPLICAS: [Fault; 2] = [Fault::LastBatchRot, Fault::ConfigurationEdited
 
 /// Whether groups can do all their work once the faults are healed.
 fn can_work(plan: &Plan) -> bool {
-    plan.faults.iter().all(|planned| !planned.beyond) && plan.knobs.drive_bytes >= DRIVE_BYTES
+    plan.faults.iter().all(|planned| !planned.beyond) && !may_stay_full(plan)
 }
 
 /// Whether no fault touches a drive or what it holds.

@@ -4,6 +4,7 @@
 //! Wrong first clocks excuse nothing once they are corrected: locks and expiry are then judged by the true ones. Cluster time from them
 //! may go back, and the model of the root group checks that an acceptance does that.
 
+use super::expiry::TimeReading;
 use super::logs::Logs;
 use crate::cluster::Cluster;
 use crate::violation::Violation;
@@ -23,6 +24,9 @@ pub(super) const STANDS_FOR: Duration = Duration::from_secs(35);
 
 /// How far readings may be from what the clocks show, in milliseconds: they are of a moment ago.
 const READING_MS: u64 = 20_000;
+
+/// While cluster time lags after a long stop, new objects are dated by the clocks, and so much later.
+const AGE_MARGIN_MS: u64 = 30 * 60_000;
 
 /// Cluster time as it was seen so far.
 #[derive(Default)]
@@ -86,11 +90,15 @@ impl ClusterTime {
 }
 
 /// What expires is judged by readings of cluster time, which is never later than what most root voters' clocks ever showed, `most`.
-pub(super) fn judge_readings(readings: &[(GroupId, u64)], most: u64) -> Vec<Violation> {
-    let text = |(group, now_ms): &(GroupId, u64)| {
-        format!("group {group} was told that cluster time is {now_ms} ms, and most root voters' clocks never showed more than {most} ms")
+pub(super) fn judge_readings(readings: &[(GroupId, TimeReading)], most: u64, has_stops: bool) -> Vec<Violation> {
+    let is_ahead = |reading: TimeReading| match reading {
+        TimeReading::OfAge(at_ms) if has_stops => at_ms > most + AGE_MARGIN_MS,
+        TimeReading::OfAge(at_ms) | TimeReading::OfEnd(at_ms) => at_ms > most,
     };
-    readings.iter().filter(|(_, now_ms)| *now_ms > most).map(|reading| Violation::new("expiry-by-cluster-time", text(reading))).collect()
+    let text = |(group, reading): &(GroupId, TimeReading)| {
+        format!("group {group} was told the time {reading:?}, and most root voters' clocks never showed more than {most} ms")
+    };
+    readings.iter().filter(|(_, reading)| is_ahead(*reading)).map(|one| Violation::new("expiry-by-cluster-time", text(one))).collect()
 }
 
 /// Whether a fault makes clocks wrong.
@@ -160,7 +168,13 @@ mod tests {
         assert_eq!(time.judge(300, || unreachable!("it does not move")), None);
         assert_eq!(time.judge(301, clocks).map(|found| found.check), Some("cluster-time-of-most".to_owned()));
         assert_eq!(time.judge(300, clocks).map(|found| found.check), Some("cluster-time-rises".to_owned()));
-        let found = judge_readings(&[(GroupId(1), 300), (GroupId(2), 301)], clocks());
-        assert_eq!(found.iter().map(|found| found.check.as_str()).collect::<Vec<_>>(), ["expiry-by-cluster-time"]);
+    }
+
+    #[test]
+    fn only_an_age_may_be_dated_ahead_of_the_clocks_and_only_after_a_stop() {
+        let is_found = |reading, has_stops| !judge_readings(&[(GroupId(1), reading)], 300, has_stops).is_empty();
+        assert!(!is_found(TimeReading::OfEnd(300), false) && is_found(TimeReading::OfEnd(301), true));
+        assert!(is_found(TimeReading::OfAge(301), false) && !is_found(TimeReading::OfAge(300 + AGE_MARGIN_MS), true));
+        assert!(is_found(TimeReading::OfAge(301 + AGE_MARGIN_MS), true));
     }
 }

@@ -5,7 +5,7 @@ use super::World;
 use super::replaced::{answer, id_of};
 use super::transient::TransientFaults;
 use crate::cluster::Outsider;
-use crate::plan::{DRIVE_BYTES, DriveAddress, budget, zone_name};
+use crate::plan::{DriveAddress, budget, zone_name};
 use crate::protection::{follows_standard, further_classes};
 use crate::violation::Violation;
 use control::policy::durability::Domain;
@@ -228,7 +228,7 @@ impl Administrator {
             }
             world.cluster.wipe_drive(place, row.id);
             if world.drive(place).has_failed() && world.is_attended {
-                world.drive(place).renew(DRIVE_BYTES);
+                world.drive(place).renew(world.cluster.drive_bytes());
             }
             world.standing().wiped.push(row.id);
         }

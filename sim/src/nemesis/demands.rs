@@ -6,17 +6,19 @@ use super::aim::FaultTarget;
 use super::hold;
 use crate::first_buckets::create_buckets;
 use crate::judge::OwedRequests;
-use crate::plan::{DriveAddress, PlannedFault};
+use crate::plan::{DRIVE_BYTES, DriveAddress, PlannedFault};
 use crate::shaped_reads::{RequestFailure, RequestShape, ShapedObjects};
 use control::policy::stand_in::StandIns;
 use jepsen_like::s3::{Client, Content};
 use jepsen_like::scenario::{Fault, Scenario, WorkloadKind};
+use protocol::limits::SMALL_OBJECT_BYTES_MAX;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;
 use runtime::time::{Instant, now, sleep, sleep_until, timeout};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -27,6 +29,8 @@ const SHAPES_SERVED: &str = "shaped requests served after damage";
 pub(super) const BUCKET: &str = "demanded";
 /// Each always has the same content, so no lost or late write changes an answer. The first is written only once.
 const OBJECTS: u64 = 5;
+/// The numbers of the objects that a full drive refuses first.
+pub(super) const LARGE_OBJECTS: Range<u64> = 1000..1200;
 /// The pauses before the three attempts of a request, and the time for each, as in the study of availability.
 const BACKOFF_S: [u64; 3] = [0, 1, 2];
 const ATTEMPT_MAX: Duration = Duration::from_secs(10);
@@ -36,7 +40,7 @@ const CATCH_UP: Duration = Duration::from_secs(15);
 const OFFLINE_AFTER: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_secs(1);
 /// The time for a request that is repeated until it succeeds, from the last fault.
-const INSIST_FOR: Duration = Duration::from_secs(120);
+pub(super) const INSIST_FOR: Duration = Duration::from_secs(120);
 /// Shaped requests after each damage, and the most damages of a run that get them.
 const SHAPES: usize = 12;
 const DAMAGES_MAX: usize = 8;
@@ -48,7 +52,7 @@ enum Part {
     Drive(DriveAddress),
     /// It answers, but late.
     Slow(DriveAddress),
-    /// All drives are full, so writes may fail.
+    /// Clients have filled drives, so writes may fail.
     Writes,
     /// A drive answers, but is slow, full or failing. No narrower scheme takes its place.
     StandIns,
@@ -121,8 +125,12 @@ impl Impairments {
 
 impl Call {
     pub(super) async fn send(self, client: &Client) -> Result<(), RequestFailure> {
-        // Those that fill drives are larger.
-        let content = |number| Content::new(number, if number >= OBJECTS { 200 << 10 } else { [20_000, 300][number as usize % 2] });
+        let content = |number: u64| match number {
+            ..OBJECTS => Content::new(number, [20_000, 300][number as usize % 2]),
+            // Simulated drives hold repeating contents in little memory.
+            _ if number >= LARGE_OBJECTS.start => Content::repeating(number, SMALL_OBJECT_BYTES_MAX + (1 << 20)),
+            _ => Content::new(number, 200 << 10),
+        };
         let key = |number| format!("demanded-{number}");
         match self {
             Call::Put(number) => drop(client.put(BUCKET, &key(number), content(number)).await?),
@@ -258,9 +266,9 @@ impl World {
         self.violated("served-within-promise", &text);
     }
 
-    /// Repeats `call` through one gateway after another, until it succeeds or the faults are long over.
-    pub(super) async fn insist(&self, call: Call) -> Result<(), String> {
-        let (deadline, mut turn) = (now().max(self.faults_end) + INSIST_FOR, 0);
+    /// Repeats `call` through one gateway after another, until it succeeds or the faults have been over for the time `within`.
+    pub(super) async fn insist(&self, call: Call, within: Duration) -> Result<(), String> {
+        let (deadline, mut turn) = (now().max(self.faults_end) + within, 0);
         while let Err(why) = self.attempt(turn % self.shape.nodes(), call).await {
             if now() >= deadline {
                 return Err(format!("{call:?} keeps failing: {why}"));
@@ -271,12 +279,20 @@ impl World {
         Ok(())
     }
 
+    pub(super) fn is_unimpaired_since(&self, since: Instant) -> bool {
+        self.impaired_since(since).is_empty()
+    }
+
     /// All that was impaired at some time from `since` on. Rot may never be met, so a damaged drive stays so.
     fn impaired_since(&self, since: Instant) -> BTreeSet<Part> {
         let is_down =
             |node: &usize| self.machine(*node).is_dead() || self.cluster.node(*node).is_none() || self.standing().processes[*node].down > 0;
         let mut present: Vec<Part> = (0..self.shape.nodes()).filter(is_down).map(Part::Node).collect();
         present.extend(self.judge.has_lost_a_group().then_some(Part::Everything));
+        // Small drives excuse no write while they have room.
+        let has_small_drives = self.cluster.drive_bytes() < DRIVE_BYTES;
+        let is_full = |place: DriveAddress| self.cluster.is_filled(self.drive(place));
+        present.extend((has_small_drives && self.shape.drives().into_iter().any(is_full)).then_some(Part::Writes));
         let (done, mut impaired) = (self.done.lock().expect("nothing panics under this lock"), self.impaired());
         present.extend(impaired.damaged.union(&done.rotten_states).map(|place| Part::Drive(*place)));
         present.extend(impaired.hung_by.filter(|by| now() < *by).map(|_| Part::WeakStandIns));

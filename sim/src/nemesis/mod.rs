@@ -28,6 +28,7 @@ mod seal;
 mod second;
 mod spared;
 mod standing;
+mod stops;
 mod stray;
 pub mod transient;
 mod trial;
@@ -140,7 +141,8 @@ pub(crate) async fn carry_out_with(stage: RunStage<'_>, plan: &Plan, shelf: Arc<
         world.reads_after_damage.then(|| task::spawn(demands::read_after_damage(world.clone(), scenario.clone(), shaped, plan.seed)));
     let procedures = procedures::make(world.clone(), plan.knobs.chores(&scenario), shelf, plan.seed, start + scenario.until());
     let others = async {
-        let (procedures, failed_change) = futures::join!(procedures, changes::make(world.clone(), scenario, plan.seed));
+        let stopping = stops::make(&world, plan.knobs.chores(&scenario), plan.seed);
+        let (procedures, failed_change, ()) = futures::join!(procedures, changes::make(world.clone(), scenario, plan.seed), stopping);
         for fault in strikes {
             fault.await;
         }

@@ -3,7 +3,7 @@
 
 use super::World;
 use super::commits::{CommitTimes, Entries};
-use super::demands::Call;
+use super::demands::{Call, INSIST_FOR};
 use super::spared::{HARMS_A_REPLICA, SparedFaults};
 use super::transient::{TransientFaults, progress};
 use crate::chores::{KeptBackup, Shelf};
@@ -210,7 +210,7 @@ impl Procedures {
                 let why = format!("the node does not go on without {place}; status: {:?}", world.standing().problems);
                 self.pause(deadline, why).await?;
             }
-            world.insist(Call::Get(0)).await?;
+            world.insist(Call::Get(0), INSIST_FOR).await?;
             // Otherwise the writes wait for the drive.
             if self.random.random() {
                 self.command("`drive failover`", fail_over).await?;

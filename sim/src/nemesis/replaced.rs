@@ -2,7 +2,7 @@
 //! while running or at its next start.
 
 use super::{FaultStrike, Stage, World};
-use crate::plan::{DRIVE_BYTES, DriveAddress};
+use crate::plan::DriveAddress;
 use ::drive::{Inspection, REQUEST};
 use node_local::drives::replacement::{REFUSED, print};
 use protocol::DriveId;
@@ -53,9 +53,9 @@ pub(super) async fn replace(world: &World, place: DriveAddress, mut former: Opti
     let say = |former| say(world.machine(place.node), drive, former);
     if world.is_attended {
         world.done.lock().expect("nothing panics under this lock").taken_out.extend(former);
-        drive.renew(DRIVE_BYTES);
+        drive.renew(world.cluster.drive_bytes());
     } else {
-        drive.bring_back(&SimDrive::new(drive.label(), DRIVE_BYTES));
+        drive.bring_back(&SimDrive::new(drive.label(), world.cluster.drive_bytes()));
         drive.set_gone(None);
     }
     if is_off {

@@ -432,6 +432,10 @@ fn first_clock_days(seed: u64, scenario: &Scenario) -> i64 {
     if (knobs.day.is_none() && !scenario.has_protection(Protection::Lock)) || !scenario.skipped_phases.contains(&Phase::Guarded) {
         return 0;
     }
+    // The manual's bounds for a stop hold only for clocks that were never in doubt.
+    if !chores.stopped_for().is_zero() {
+        return 0;
+    }
     // The judge needs steady clocks then, and new holds and restores would last for years.
     let spoils = |fault| matches!(fault, Fault::ClockSkew | Fault::ClockJump | Fault::GroupsRecovered);
     let is_spoiled = scenario.nemeses.iter().any(|nemesis| spoils(nemesis.fault))

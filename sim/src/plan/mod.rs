@@ -37,6 +37,11 @@ pub fn restarts_groups(plan: &Plan) -> bool {
         || plan.scenario().is_ok_and(|scenario| plan.knobs.chores(&scenario).restarts_groups())
 }
 
+/// Whether the drives may still be full after the faults of `plan`: they are small, and no client deletes what has filled them.
+pub fn may_stay_full(plan: &Plan) -> bool {
+    plan.knobs.drive_bytes < DRIVE_BYTES && plan.scenario().is_ok_and(|scenario| scenario.chores.fill_at.is_none())
+}
+
 impl WorldKnobs for Knobs {
     fn of_seed(seed: u64, shape: &Shape, scenario: &Scenario) -> Knobs {
         Knobs::draw(seed, shape, scenario)

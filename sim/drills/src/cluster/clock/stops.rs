@@ -40,7 +40,7 @@ impl Trial {
             sleep(if is_long { LONG_RUN } else { SHORT_RUN }).await;
             same("the doubt under right clocks", self.status().await?.doubt, None)?;
             self.send(with_body(Request::object("PUT", VAULT, "default"), "x")).await?;
-            let is_confirmed_by_running = is_long && stop_ms < if is_synchronised { 8 * DAY_MS } else { DAY_MS };
+            let is_confirmed_by_running = is_long && stop_ms < clocks::confirmed_gap_ms_max(is_synchronised);
             let due_ms = if is_confirmed_by_running { wall_ms() } else { stopped_ms } - HOUR_MS / 2;
             versions = self.try_deletions(versions, due_ms).await?;
         }

@@ -1,11 +1,11 @@
 //! [`Gateways`]: asks the S3 ports by which settings they answer, and judges each answer.
 //!
-//! A *question* is one GET under a domain, signed with a root key. A gateway that has the domain reads the bucket from the host, and any
-//! other reads it from the path. Both readings name an object, so the body tells which it was. A 403 tells that the key is not in force.
+//! A *question* asks [whether a gateway has a domain](sim::domain_question), and is signed with a root key. A 403 tells that the key is
+//! not in force.
 
 use super::history::History;
-use crate::cluster::backup::{repeated, soon};
-use crate::cluster::{BUCKET, PATIENCE};
+use crate::cluster::PATIENCE;
+use crate::cluster::backup::soon;
 use crate::{Verdict, demand};
 use jepsen_like::s3::{Client, Credentials, Error};
 use rand::RngExt;
@@ -14,15 +14,11 @@ use rand_chacha::ChaCha12Rng;
 use runtime::time::{now, sleep};
 use runtime::tls::Pem;
 use sim::cluster::Cluster;
-use sim::first_buckets::create_buckets;
+use sim::domain_question::{has_domain, store_objects};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-const PATH_BUCKET: &str = "by-path";
-const KEY: &str = "object";
-const BY_HOST: &str = "the host names the bucket";
-const BY_PATH: &str = "the path names the bucket";
 const CERTIFIED_NAME: &str = "s3.test";
 const ANSWER_WAIT: Duration = Duration::from_secs(3);
 /// So short that a question is among the first requests at a port that has just opened.
@@ -63,10 +59,6 @@ enum Answer {
     KeyRefused,
 }
 
-pub(super) fn domain_name(number: usize) -> String {
-    format!("domain-{number}.test")
-}
-
 /// In the form of the simulator's stand-in for TLS.
 pub(super) fn pem() -> Pem {
     Pem { chain: format!("7 0 {} {CERTIFIED_NAME}", u64::MAX), key: "7".to_owned() }
@@ -90,10 +82,7 @@ impl Gateways {
     pub(super) async fn store_objects(&self) -> Verdict {
         let (_, key) = self.newest(0);
         let client = self.client(&self.ledger(), 0, key);
-        create_buckets(client.clone(), vec![BUCKET.to_owned(), PATH_BUCKET.to_owned()], soon()).await?;
-        let whole_path = format!("{PATH_BUCKET}/{KEY}");
-        repeated("a write", || client.put(BUCKET, &whole_path, BY_HOST)).await?;
-        repeated("a write", || client.put(PATH_BUCKET, KEY, BY_PATH)).await.map(drop)
+        store_objects(&client, soon()).await
     }
 
     /// Runs `work` while all machines get drawn questions.
@@ -166,8 +155,7 @@ impl Gateways {
             let ledger = self.ledger();
             (self.client(&ledger, index, key), ledger.ports[index], ledger.domains.confirmation(index), ledger.keys.confirmation(index))
         };
-        let client = client.with_host(format!("{BUCKET}.{}", domain_name(domain)));
-        let outcome = client.get(PATH_BUCKET, KEY).await.map(|(_, body)| body);
+        let outcome = has_domain(&client, domain).await;
         let ledger = self.ledger();
         let node = index + 1;
         let answer = match outcome {
@@ -179,8 +167,8 @@ impl Gateways {
             }
             Err(Error::Refused { status: 500.., .. }) => return Ok(None),
             Err(error) if matches!(error.code(), Some("SignatureDoesNotMatch" | "InvalidAccessKeyId")) => Answer::KeyRefused,
-            Ok(body) if body == BY_HOST => Answer::ByHost,
-            Ok(body) if body == BY_PATH => Answer::ByPath,
+            Ok(true) => Answer::ByHost,
+            Ok(false) => Answer::ByPath,
             other => return Err(format!("node {node} answers domain {domain} and root key {key} with {other:?}, not with an object")),
         };
         let seen = format!("node {node} answers domain {domain} and root key {key} with {answer:?}");

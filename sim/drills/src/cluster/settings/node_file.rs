@@ -1,6 +1,6 @@
 //! [`NodeFile`]: what an operator has written into the files of one machine.
 
-use super::gateways::{Port, domain_name, pem};
+use super::gateways::{Port, pem};
 use jepsen_like::s3::Credentials;
 use node_local::settings::Settings;
 use runtime::disk::intercept::{self, Call, CallKind, Interceptor};
@@ -8,6 +8,7 @@ use runtime::disk::{self, Error};
 use runtime::rpc::Secret;
 use runtime::tls::{Acceptor, Certificate};
 use sim::cluster::Cluster;
+use sim::domain_question::domain_name;
 use std::sync::Arc;
 
 /// The domain and the root key are given by their numbers.
