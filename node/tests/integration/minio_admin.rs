@@ -103,8 +103,9 @@ fn the_root_key_sets_up_a_user_whose_service_account_follows_its_rights() {
 
     let photos = allowing(&["s3:GetObject", "s3:PutObject"], "photos/*");
     let attachment = || json!({ "policies": ["photos"], "user": "app" });
-    for _ in 0..2 {
-        root("PUT add-canned-policy name=photos", plain(&photos)).unwrap();
+    // The repeat has the byte order mark that Windows puts before a file.
+    for mark in ["", "\u{feff}"] {
+        root("PUT add-canned-policy name=photos", format!("{mark}{photos}").into_bytes()).unwrap();
         root("PUT add-user accessKey=app", sealed(ROOT, json!({ "secretKey": APP.1, "status": "enabled" }))).unwrap();
     }
     assert_eq!(root("GET info-canned-policy name=photos v=2", Vec::new()).unwrap()["Policy"], photos);

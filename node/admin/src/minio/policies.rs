@@ -21,8 +21,12 @@ struct PolicyRequest {
 
 impl AdmittedCall<'_> {
     pub(super) async fn add_policy(&self) -> Result<Value, MinioFault> {
-        let text = std::str::from_utf8(self.body).map_err(|_| of_error(MinioError::MalformedPolicy("it is not UTF-8".to_owned())))?;
-        self.state.operator.add_minio_policy(self.parameter("name"), text, deadline()).await.map_err(of_error)?;
+        // `mc` sends the file as an editor has saved it.
+        let decoded = runtime::text::decode(self.body);
+        if decoded.is_lossy {
+            return Err(of_error(MinioError::MalformedPolicy("it is not UTF-8".to_owned())));
+        }
+        self.state.operator.add_minio_policy(self.parameter("name"), &decoded.text, deadline()).await.map_err(of_error)?;
         Ok(Value::Null)
     }
 
