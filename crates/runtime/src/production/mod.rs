@@ -1,6 +1,7 @@
 //! The production side: tokio, the system's clocks and entropy, real files.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this side is what the banned names are replaced with")]
 
+mod burst_reads;
 mod cgroup;
 mod clock;
 mod disk;

@@ -18,7 +18,8 @@ use tokio_rustls::rustls::{
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::io::{BufReader, Duplex};
+use super::burst_reads::BurstReads;
+use crate::io::Duplex;
 
 /// The first byte that a dialling end sends: the type of a handshake record.
 pub(crate) const FIRST_BYTE: u8 = 0x16;
@@ -26,8 +27,9 @@ pub(crate) const FIRST_BYTE: u8 = 0x16;
 const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 /// The label of the value that identifies one connection (RFC 9266).
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
-/// Without a buffer, rustls would make a system call for every 4 KiB.
-pub(super) const READ_BUFFER_BYTES: usize = 32 << 10;
+/// How far rustls encrypts ahead of the socket, and so the size of a write. With its default of 64 KiB, each write would exceed the
+/// kernel's largest packet by a few bytes. A writer holds its frames until they are flushed, so what bounds those bounds this memory too.
+const WRITE_BYTES_MAX: usize = 320 << 10;
 
 /// The keys of one end, one for each cluster secret.
 pub(crate) struct PeerTls {
@@ -60,17 +62,19 @@ impl PeerTls {
     /// does not have it.
     pub(crate) async fn connect(&self, stream: impl Duplex + 'static, index: usize) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
         let (name, connector) = &self.connectors[index];
-        let stream = connector.connect(name.clone(), BufReader::with_capacity(READ_BUFFER_BYTES, stream)).await?;
+        let mut stream = connector.connect(name.clone(), BurstReads::new(stream)).await?;
+        stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES_MAX));
         let binding = stream.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None).map_err(io::Error::other)?;
         Ok((Box::new(stream), binding))
     }
 
     /// The listening side, after the caller has read [`FIRST_BYTE`]. Results as for [`PeerTls::connect`].
     pub(crate) async fn accept(&self, stream: impl Duplex + 'static) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
-        let accepting = self.acceptor.accept_with(BufReader::with_capacity(READ_BUFFER_BYTES, stream), |connection| {
+        let accepting = self.acceptor.accept_with(BurstReads::new(stream), |connection| {
             connection.read_tls(&mut [FIRST_BYTE].as_slice()).expect("an empty buffer takes a byte");
         });
-        let stream = accepting.await?;
+        let mut stream = accepting.await?;
+        stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES_MAX));
         let binding = stream.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None).map_err(io::Error::other)?;
         Ok((Box::new(stream), binding))
     }

@@ -13,8 +13,8 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{self, ClientConfig, NamedGroup, ServerConfig};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
+use super::burst_reads::READ_BUFFER_BYTES;
 use super::large_writes::LargeWrites;
-use super::peer_tls::READ_BUFFER_BYTES;
 use super::trusted::TrustedCertificates;
 use super::x509;
 use crate::io::{BufReader, Duplex};
