@@ -32,7 +32,8 @@ pub(super) struct BodyQueue<'a> {
     written: Result<u64, String>,
 }
 
-type Plain = Result<Vec<Bytes>, String>;
+/// Pieces of plain text and their checksum, or why they cannot be had.
+type Plain = Result<(Vec<Bytes>, u64), String>;
 
 enum Step {
     Read(Plain),
@@ -133,7 +134,8 @@ impl<'a> BodyQueue<'a> {
         let keys_for = |lengths: &[usize]| owner.key.as_ref().map(|key| key.of_blobs(number, &salt, lengths)).unwrap_or_default();
         if let Body::Inline(stored) = body {
             let bytes = stored.0.len();
-            return self.enqueue(Step::Read(decrypt(keys_for(&[bytes]).pop(), vec![stored.0])), bytes).await;
+            let checksum = erasure::checksum(&stored.0);
+            return self.enqueue(Step::Read(decrypt(keys_for(&[bytes]).pop(), vec![stored.0], checksum)), bytes).await;
         }
         let blobs = metadata::blobs_of(&body);
         let mut keys = keys_for(&Vec::from_iter(blobs.iter().map(|blob| blob.bytes as usize))).into_iter();
@@ -143,7 +145,7 @@ impl<'a> BodyQueue<'a> {
                 break;
             }
             let (shards, key, home, may_have_moved) = (self.shards.clone(), keys.next(), owner.home, owner.may_have_moved);
-            let reading = task::spawn(async move { decrypt(key, shards.read(home, blob, may_have_moved).await?) });
+            let reading = task::spawn(async move { decrypt(key, shards.read(home, blob, may_have_moved).await?, blob.checksum) });
             self.enqueue(Step::Reading(reading), blob.bytes as usize).await?;
         }
         Ok(())
@@ -167,9 +169,9 @@ impl<'a> BodyQueue<'a> {
             Step::End(version) => return self.end(*version),
         };
         match (&mut self.written, plain) {
-            (Ok(written), Ok(pieces)) => {
+            (Ok(written), Ok((pieces, checksum))) => {
                 let bytes: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
-                self.destination.append(&pieces)?;
+                self.destination.append(&pieces, checksum)?;
                 self.progress.count(|report| report.bytes += bytes);
                 *written += bytes;
             }
@@ -196,9 +198,10 @@ fn master_in_transit(envelope: &Envelope) -> Option<&MasterKey> {
     envelope.form.master().filter(|master| master.transit_key().is_some())
 }
 
-fn decrypt(key: Option<BlobKey>, stored: Vec<Bytes>) -> Plain {
-    match key {
-        Some(key) => key.decrypt(stored).ok_or_else(|| "its data does not decrypt with its key".to_owned()),
-        None => Ok(stored),
-    }
+/// Bytes that are not encrypted keep their `stored_checksum`, which saves a pass over them.
+fn decrypt(key: Option<BlobKey>, stored: Vec<Bytes>, stored_checksum: u64) -> Plain {
+    let Some(key) = key else { return Ok((stored, stored_checksum)) };
+    let plain = key.decrypt(stored).ok_or("its data does not decrypt with its key")?;
+    let checksum = erasure::checksum_of_pieces(&plain);
+    Ok((plain, checksum))
 }

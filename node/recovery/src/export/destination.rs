@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 pub trait Destination: Send {
     /// Whether an earlier run has stored the version, so that it need not be read. Asked once for each, ahead of its turn.
     fn has(&mut self, version: &ExportedVersion) -> Result<bool, String>;
-    /// More bytes of the version that [`finish`](Self::finish) will name next.
-    fn append(&mut self, pieces: &[Bytes]) -> Result<(), String>;
+    /// More bytes of the version that [`finish`](Self::finish) will name next, and their [`erasure::checksum`].
+    fn append(&mut self, pieces: &[Bytes], checksum: u64) -> Result<(), String>;
     /// The bytes since the last call are all of `version`, or else `outcome` says why they must be dropped.
     fn finish(&mut self, version: ExportedVersion, outcome: Result<(), String>) -> Result<(), String>;
 }
@@ -150,7 +150,8 @@ impl Destination for MemoryDestination {
         Ok(false)
     }
 
-    fn append(&mut self, pieces: &[Bytes]) -> Result<(), String> {
+    fn append(&mut self, pieces: &[Bytes], checksum: u64) -> Result<(), String> {
+        erasure::verify(pieces, checksum).map_err(|error| error.to_string())?;
         pieces.iter().for_each(|piece| self.body.extend_from_slice(piece));
         Ok(())
     }

@@ -295,9 +295,10 @@ impl Destination for FileTree {
         Ok(has)
     }
 
-    fn append(&mut self, pieces: &[Bytes]) -> Result<(), String> {
-        self.draft_checksum = pieces.iter().fold(self.draft_checksum, |before, piece| erasure::extend_checksum(before, piece));
-        self.draft_bytes += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
+    fn append(&mut self, pieces: &[Bytes], checksum: u64) -> Result<(), String> {
+        let bytes: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+        self.draft_checksum = erasure::Polynomial::CRC64_NVME.join(self.draft_checksum, checksum, bytes);
+        self.draft_bytes += bytes;
         if self.draft_error.is_none() {
             self.draft_error = self.take_draft().and_then(|draft| self.draft.insert(draft).append(pieces)).err();
         }
