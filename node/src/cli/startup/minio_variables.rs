@@ -43,12 +43,14 @@ pub(crate) fn master_secret() -> Result<Option<Secret>, String> {
 }
 
 fn master_key_text() -> Result<Option<&'static str>, String> {
-    static TEXT: LazyLock<Result<Option<String>, String>> = LazyLock::new(|| {
-        let found = all()?;
-        let text = read_named_file(found, MASTER_KEY_FILE)?.or_else(|| found.get(MASTER_KEY).cloned());
-        Ok(text.map(|text| text.trim_matches(is_blank).to_owned()))
-    });
+    static TEXT: LazyLock<Result<Option<String>, String>> = LazyLock::new(|| read_secret(all()?, MASTER_KEY));
     TEXT.as_ref().map(Option::as_deref).map_err(Clone::clone)
+}
+
+/// The secret in the file that the variable `NAME_FILE` names, or else in the variable `name`.
+pub(crate) fn read_secret(found: &BTreeMap<String, String>, name: &str) -> Result<Option<String>, String> {
+    let in_file = read_named_file(found, &format!("{name}_FILE"))?;
+    Ok(in_file.map(|text| text.trim_matches(is_blank).to_owned()).or_else(|| found.get(name).cloned()))
 }
 
 /// The text of the file that a variable names. Its mode is not checked: engines mount secrets for all users of the container.

@@ -99,7 +99,7 @@ async fn import_drives(flags: Flags) -> Result<(), Failure> {
     let paths = [PathBuf::from(&flags.url)].into_iter().chain(flags.drives);
     let folders = Vec::from_iter(paths.map(|path| Arc::new(RealFolder::new(&path)) as Arc<dyn DriveFolder>));
     let master_key = minio_variables::master_key()?;
-    let root_password = minio_variables::all()?.get("MINIO_ROOT_PASSWORD").cloned();
+    let root_password = minio_variables::read_secret(minio_variables::all()?, "MINIO_ROOT_PASSWORD")?;
     let opened = runtime::task::compute(move || Volume::open(folders, master_key)).await;
     let volume = opened.map_err(|finding| format!("cannot import {finding}"))?;
     // Before the survey, which may take long.
