@@ -271,17 +271,16 @@ mod slow {
     use super::*;
 
     #[test]
-    fn minios_files_are_freed_on_a_disk_that_is_too_full_for_uploads() {
+    fn minios_files_are_freed_on_a_disk_without_a_free_byte() {
         let Some(mount) = Mount::new("800m") else { return };
         let folder = mount.folder.path();
         let data = folder.join("drive");
         unpack_into("one-drive", folder);
         server(folder, "drive", &[]).unwrap().stop();
-        // One per cent stays free, which is less than the store's margin.
         let mut filler = fs::File::create(folder.join("filler")).unwrap();
-        let chunk = vec![1; 1 << 20];
-        while filler.write_all(&chunk).is_ok() {}
-        filler.set_len(filler.metadata().unwrap().len() - (8 << 20)).unwrap();
+        for bytes in [1 << 20, 4096] {
+            while filler.write_all(&vec![1; bytes]).is_ok() {}
+        }
 
         let up = server(folder, "drive --minio-files delete", &[]).unwrap();
         until_status_says(&data, "store-writable");

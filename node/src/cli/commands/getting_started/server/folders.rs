@@ -16,7 +16,7 @@ use std::time::Duration;
 const FIRST_BUCKETS: &str = "first-buckets.txt";
 /// What a store keeps in its folders, besides drives and drafts.
 const OWN: &str = "cluster.toml cluster-copy.toml credentials.toml drives.toml first-buckets.txt first-login.toml minio.toml \
-    rpc-address self-signed.crt self-signed.key state";
+    minio-reserve rpc-address self-signed.crt self-signed.key state";
 const SECRETS: [&str; 5] = [IDENTITY, layout::IDENTITY_COPY, "credentials.toml", "first-login.toml", "self-signed.key"];
 /// How long a first start waits for more folders, and how often it looks.
 const LATE_WAIT: Duration = Duration::from_secs(60);

@@ -12,6 +12,7 @@ mod conversion;
 mod mark;
 mod probes;
 mod process;
+mod reserve;
 mod space;
 mod watch;
 
@@ -141,6 +142,11 @@ impl MinioFolders {
         // Only now: root must not write into folders that another user controls.
         if let Err(why) = mark.write(&self.folders, has_run) {
             tracing::warn!("{why}");
+        }
+        if mark.is_freed || self.read_times().is_empty() {
+            reserve::release(&self.folders);
+        } else if !self.flags.deletes() {
+            reserve::keep(&self.folders);
         }
         Ok(ConvertedFolders::new(self, mark, is_moved))
     }

@@ -1,7 +1,7 @@
 //! Looks after MinIO's files while the converted store serves: it tells `status` about them, and frees them if that is asked for.
 
 use super::mark::ConversionMark;
-use super::{MinioFolders, UNKNOWN_TIME};
+use super::{MinioFolders, UNKNOWN_TIME, reserve};
 use crate::cli::Failure;
 use crate::cli::startup::data_folder::{self, THIS};
 use crate::cli::startup::minio_variables;
@@ -95,6 +95,9 @@ impl ConvertedFolders {
     }
 
     async fn free(&self, data: &Path, files: watch::Sender<Option<String>>) -> Result<(), Failure> {
+        // Only now that the node runs, or its start might take the space.
+        let folders = self.minio.folders.clone();
+        runtime::task::compute(move || reserve::release(&folders)).await;
         let progress = files.clone();
         let minio = self.minio.clone();
         let mark = self.mark.clone();
