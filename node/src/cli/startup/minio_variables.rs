@@ -6,7 +6,7 @@ use crate::cli::files;
 use crate::cli::flags::variables;
 use minio_volume::MasterKey;
 use runtime::rpc::Secret;
-use runtime::text::is_blank;
+use runtime::text::{is_blank, trim};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -70,7 +70,8 @@ pub(crate) fn find_file(name: &str) -> Option<PathBuf> {
 /// Lines of `[export] NAME=VALUE`. As at MinIO, one pair of quotes is removed, and nothing is expanded.
 pub(crate) fn parse_file(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mut found = BTreeMap::new();
-    for (index, line) in text.lines().map(|line| line.trim_matches(is_blank)).enumerate() {
+    // A lone carriage return ends a line too. Otherwise one comment would hide the keys and the master key.
+    for (index, line) in text.lines().flat_map(|line| line.split('\r')).map(trim).enumerate() {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }

@@ -192,6 +192,7 @@ mod tests {
     fn a_file_of_variables_is_read_literally_and_never_quoted() {
         let found = parse_file("# keys\r\n\r\nexport MINIO_A=\"a b=$c\"\r\nMINIO_B='#d'\nMINIO_C=\"\nPATH=/bin").unwrap();
         assert_eq!(Vec::from_iter(found.into_values()), ["a b=$c", "#d", "\""]);
+        assert_eq!(Vec::from_iter(parse_file("# keys\rMINIO_A=a\r\u{1a}MINIO_B=b").unwrap().into_values()), ["a", "b"]);
         assert_eq!(parse_file("\nhidden").unwrap_err(), "line 2 must have the form NAME=VALUE");
     }
 }
