@@ -4,7 +4,9 @@ It needs Linux, boto3, msgpack and xxhash.
 """
 
 import argparse
+import datetime
 import hashlib
+import json
 import os
 import re
 import shutil
@@ -39,6 +41,8 @@ BULK_BYTES = 64 << 20
 FOREIGN = ["files/notes.txt", "files/size/1/notes.txt"]
 # Only the stale drive has some files of these buckets. They are no version, so they may stay.
 STALE_BUCKETS = {"changed", "removed"}
+# Between them, they have delete markers, null versions and locks.
+DATED_BUCKETS = ("history", "vault")
 FREEING_END = "The freeing of MinIO's files has ended"
 
 
@@ -108,6 +112,11 @@ def fill_more(server: Any) -> None:
     server.s3.create_bucket(Bucket="bulk")
     for number in range(16):
         server.put("bulk", str(number), make.DICE.randbytes(BULK_BYTES // 16))
+    # A lock that lost its milliseconds would end earlier than at MinIO.
+    until_date = datetime.datetime(2099, 1, 2, 3, 4, 5, 678_000, datetime.UTC)
+    server.s3.meta.events.register("before-sign.s3.PutObjectRetention", make.add_md5)
+    server.put("vault", "exact", b"exact")
+    server.s3.put_object_retention(Bucket="vault", Key="exact", Retention={"Mode": "COMPLIANCE", "RetainUntilDate": until_date})
     server.mc("retention set --default GOVERNANCE 30d m/vault")
     for user in ("bob", "off"):
         server.mc(f"admin user add m {user} {SECRET}")
@@ -153,7 +162,7 @@ def flatten(buckets: Json, versioning: Json) -> Json:
     for bucket, versions in buckets.items():
         for version in versions:
             key = f"{bucket}/{version['key']}"
-            # Like S3, the store lists whole seconds.
+            # MinIO lists milliseconds, and the store whole seconds, as S3 does. `compare_exact_dates` sees the rest.
             facts.setdefault(f"versions of {key}", []).append((version["id"], version["modified_ms"] // 1000))
             described = dict(version["object"] or {})
             described |= described.pop("headers", {}) | described.pop("checksums", {})
@@ -222,6 +231,7 @@ class Volume:
         verdicts = [verdict for name, verdict in self.facts.items() if " may " in name]
         assert min(verdicts.count(True), verdicts.count(False)) >= 15, f"the probes tell too little: {self.facts}"
         answers = make.record_answers(self.site, True)
+        self.dates_ms = {(bucket, v["key"], v["id"]): v["modified_ms"] for bucket in DATED_BUCKETS for v in answers["buckets"][bucket]}
         self.facts |= flatten(answers["buckets"], answers["versioning"])
         if damage:
             damage(self.folder)
@@ -260,6 +270,18 @@ class Volume:
         changed = [str(file) for file, digest in self.digests.items() if self.digest(file) != digest]
         assert not changed, f"{len(changed)} of MinIO's files have changed: {changed[:5]}"
         return agreed
+
+    def compare_exact_dates(self) -> str:
+        """The index of an export shows the milliseconds that the store keeps."""
+        export = self.home / "export"
+        command = [self.options.keepstone, "export", *self.folder.glob("*/.keepstone"), "--to", export, "--versions"]
+        command += [f"--bucket={bucket}" for bucket in DATED_BUCKETS]
+        done = subprocess.run(command, env=self.site.variables, capture_output=True, text=True, timeout=300, check=False)
+        assert done.returncode == 0, f"the export fails: {done.stderr[-700:]}"
+        rows = map(json.loads, (export / "_index.jsonl").read_text().splitlines())
+        ours = {(row["bucket"], row["key"], row["version"]): row["modified_ms"] for row in rows}
+        assert ours == self.dates_ms, f"these dates differ: {sorted(ours.items() ^ self.dates_ms.items())[:8]}"
+        return f"{len(ours)} dates agree"
 
     def go_back(self) -> None:
         with self.serving(self.site.minio) as start:
@@ -324,7 +346,8 @@ def main() -> int:
     for name in options.only:
         with tempfile.TemporaryDirectory() as scratch:
             volume = Volume(options, name, Path(scratch))
-            for step in (volume.fill, volume.refuse, volume.kill, volume.convert, volume.go_back, volume.free, volume.remove_parent):
+            converting = (volume.fill, volume.refuse, volume.kill, volume.convert, volume.compare_exact_dates)
+            for step in (*converting, volume.go_back, volume.free, volume.remove_parent):
                 label = f"{step.__name__.replace('_', '-')} {name}"
                 try:
                     print(label, "ok", step() or "", sep="\t", flush=True)
