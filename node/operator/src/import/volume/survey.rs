@@ -22,8 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const STEP_VERSIONS: usize = 1024;
 /// Of a version in the store's metadata, without its key and headers.
 const RECORD_BYTES: u64 = 400;
-/// The metadata holds a record in its log and in its tables, and twice while it compacts them.
-const METADATA_FACTOR: u64 = 2;
+/// The tables round a large record up to a power of two, which can double it, and the log holds it once more.
+const METADATA_FACTOR: u64 = 3;
 
 /// What a survey has found. The counts are of what can be brought.
 #[derive(Clone, Default, Debug)]

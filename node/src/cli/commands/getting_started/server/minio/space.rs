@@ -35,7 +35,7 @@ pub(super) fn check(folders: &[PathBuf], survey: &VolumeSurvey, scheme: Scheme) 
     let need = SpaceNeed {
         shard_bytes: survey.shard_bytes(scheme.total() - scheme.parity(), scheme.parity()),
         width: scheme.total() as u64,
-        // Any drive may get a replica of all metadata, and the metadata copy beside it.
+        // Any drive may get a replica of all metadata, and beside it the metadata copy, twice while that is renewed.
         drive_bytes: DRIVE_BYTES + 2 * survey.metadata_bytes(),
     };
     let spaces = measure(folders)?;
