@@ -26,7 +26,8 @@ from minio.credentials.providers import StaticProvider
 from minio.crypto import encrypt
 from minio_pair import ACCESS_KEY, MANUAL, SECRET_KEY, Answer, Store, serving
 from minio_programs import parser_with_programs
-from permission_probes import PLAIN, Prober, send
+from permission_probes import Prober, send
+from stricter_requests import Denial, excuse
 
 ROOT = (ACCESS_KEY, SECRET_KEY)
 ADMIN = "minio/admin/v3"
@@ -34,8 +35,8 @@ BUCKETS = ["pay", "pay-log"]
 QUICK_PROBES = [("GET", "pay/a/k"), ("GET", "pay-log/a/k"), ("PUT", "pay/user1/new"), ("DELETE", "pay/a/gone"), ("GET", "pay?list-type=2")]
 # Clients branch on these codes.
 CODES = re.compile("XMinioAdmin(NoSuch.*|PolicyChangeAlreadyApplied)|XMinioIAMPolicyInUse|XMinioInvalidIAMCredentials")
-# Two more differences, by the manual's words. Only `PLAIN` requests must be allowed alike, and `Pair.remember` evens out the second.
-OTHER_WORDS = {"move-from-minio.md": "A few requests are judged otherwise", "from-minio.md": "An edit without a policy keeps the policy"}
+# The manual's words for a difference that `Pair.remember` evens out.
+KEPT_POLICY = "An edit without a policy keeps the policy"
 # A gateway may learn of a change a moment after it was acknowledged.
 SETTLING_SECONDS = 5
 RESIDENT_MIB_MAX = 256
@@ -100,13 +101,17 @@ class Pair:
         parents = {"account add": call.more.get("parent"), "account list": call.name}
         parents |= dict.fromkeys(["account info", "account remove"], self.parents.get(call.name))
         is_self_service = call.caller in USERS and parents.get(call.verb) == call.caller
-        statements: list[Json] = []
-        if is_self_service:
-            status, body, _ = send(self.theirs.address, (call.caller, self.secrets[call.caller]), "GET", f"{ADMIN}/accountinfo")
-            statements = status == 200 and json.loads(body)["Policy"]["Statement"] or []
+        statements = self.statements_of(call.caller) if is_self_service else []
         denied = [action for statement in statements if statement["Effect"] == "Deny" for action in statement["Action"]]
         refusal = Refusal(call, ours.error, is_self_service, any(not action.startswith("s3:") for action in denied))
         return next((words for words, covers in STRICTER.items() if covers(refusal)), None)
+
+    def statements_of(self, key: str) -> list[Json]:
+        """From all policies that apply to the key at MinIO."""
+        if key in self.parents:
+            return self.statements_of(self.parents[key]) + (self.account_policies[key] or {"Statement": []})["Statement"]
+        status, body, _ = send(self.theirs.address, (key, self.secrets.get(key, SECRETS[0])), "GET", f"{ADMIN}/accountinfo")
+        return status == 200 and json.loads(body)["Policy"]["Statement"] or []
 
     def remember(self, call: Call) -> None:
         if call.verb == "account add":
@@ -121,34 +126,43 @@ class Pair:
             assert restored.is_success, restored
 
     def compare_rights(self, is_thorough: bool) -> None:
-        theirs = rights(self.probers[0], is_thorough)
-        deadline = time.monotonic() + SETTLING_SECONDS
-        while True:
-            ours = rights(self.probers[1], is_thorough)
-            only_ours = [probe for probe in ours if ours[probe] and not theirs.get(probe)]
-            only_theirs = [probe for probe in theirs if theirs[probe] and not ours.get(probe) and PLAIN.fullmatch(probe[2])]
-            if not only_ours and not only_theirs:
-                break
-            if time.monotonic() > deadline:
-                raise Difference(f"only Keepstone allows {only_ours[:5]}; only MinIO allows {only_theirs[:5]}")
-            time.sleep(0.5)
-        for probe, is_allowed in theirs.items():
-            is_same = is_allowed == ours.get(probe, False)
-            self.counts[("requests allowed" if is_allowed else "requests denied") if is_same else "other requests that differ"] += 1
-            self.counts["requests allowed to service accounts"] += is_same and is_allowed and probe[0] in ACCOUNTS
+        for keys in [(key, secret) for key in USERS + ACCOUNTS for secret in SECRETS]:
+            theirs = rights(self.probers[0], keys, is_thorough)
+            deadline = time.monotonic() + SETTLING_SECONDS
+            while True:
+                try:
+                    self.counts.update(self.judge_rights(keys[0], theirs, rights(self.probers[1], keys, is_thorough)))
+                    break
+                except Difference:
+                    if time.monotonic() > deadline:
+                        raise
+                    time.sleep(0.5)
+
+    def judge_rights(self, key: str, theirs: dict[str, bool], ours: dict[str, bool]) -> list[str]:
+        """What the requests of one key count as."""
+        counted = []
+        for request in theirs | ours:
+            is_allowed = theirs.get(request, False)
+            if is_allowed == ours.get(request, False):
+                counted += ["requests allowed" if is_allowed else "requests denied"]
+                counted += ["requests allowed to service accounts"] * (is_allowed and key in ACCOUNTS)
+                continue
+            statements = self.statements_of(key)
+            words = is_allowed and ours and excuse(Denial(request, ours, statements))
+            if not words:
+                raise Difference(f"only {'MinIO' if is_allowed else 'Keepstone'} allows {key}: {request}, under {json.dumps(statements)}")
+            counted += [f'requests under "{words}"']
+        return counted
 
 
-def rights(prober: Prober, is_thorough: bool) -> dict[tuple[str, str, str], bool]:
-    """By key, secret and request. Every key tries both secrets, because a replaced one must end."""
-    found: dict[tuple[str, str, str], bool] = {}
-    for keys in [(key, secret) for key in USERS + ACCOUNTS for secret in SECRETS]:
-        if re.search(b"InvalidAccessKeyId|SignatureDoesNotMatch", send(prober.address, keys, "GET", "pay/a/k")[1]):
-            continue
-        answers = [(f"{method} {target}", prober.allows(keys, method, target)) for method, target in QUICK_PROBES]
-        if is_thorough:
-            answers += [*prober.of_object(keys, "pay/a/k"), *prober.of_bucket(keys, "pay", ["a/", "user1/"])]
-        found |= {(*keys, request): is_allowed for request, is_allowed in answers}
-    return found
+def rights(prober: Prober, keys: tuple[str, str], is_thorough: bool) -> dict[str, bool]:
+    """Whether each request is allowed. Empty if the store does not know these keys, as it must not know a replaced secret."""
+    if re.search(b"InvalidAccessKeyId|SignatureDoesNotMatch", send(prober.address, keys, "GET", "pay/a/k")[1]):
+        return {}
+    answers = [(f"{method} {target}", prober.allows(keys, method, target)) for method, target in QUICK_PROBES]
+    if is_thorough:
+        answers += [*prober.of_object(keys, "pay/a/k"), *prober.of_bucket(keys, "pay", ["a/", "user1/"])]
+    return dict(answers)
 
 
 def draw_policies(draw: random.Random, minio: Store) -> list[Json]:
@@ -234,10 +248,8 @@ def judge_counts(options: argparse.Namespace, counts: Counter[str]) -> str:
 
 
 def judge_manual() -> None:
-    for page, words in OTHER_WORDS.items():
-        assert words in " ".join(MANUAL.with_name(page).read_text().split()), f'{page} no longer says "{words}"'
     both = " ".join((MANUAL.read_text() + MANUAL.with_name("mc-admin.md").read_text()).split())
-    for words in STRICTER:
+    for words in [*STRICTER, KEPT_POLICY]:
         assert words in both, f'the manual no longer says "{words}"'
 
 

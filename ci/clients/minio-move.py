@@ -1,7 +1,6 @@
 """Moves a real MinIO with drawn users, groups, service accounts and policies, and sends both stores the same requests.
 
-Keepstone must allow nothing that MinIO denies. Unless the import has named a loss, it must also allow the plain reads, writes, deletions
-and listings that MinIO allows.
+Keepstone must allow nothing that MinIO denies. Unless the import has named a loss, it may deny more only where the manual says so.
 """
 
 import argparse
@@ -22,8 +21,9 @@ from typing import Any
 sys.path.append(sys.path.pop(0))
 
 from drawn_policies import RESOURCES, draw_statement
-from permission_probes import PLAIN, Keys, Prober, send
+from permission_probes import Keys, Prober, send
 from stores import ACCESS_KEY, SECRET_KEY, Keepstone, Minio, until
+from stricter_requests import Denial, excuse
 
 ADMIN, SECRET = "minio/admin/v3", "a-drawn-secret"
 BUCKETS = ["pay", "pay-log"]
@@ -94,10 +94,11 @@ class Move:
 
         theirs, here = answers(self.old), answers(self.new)
         documents = json.dumps({name: self.policies.get(name) for name in policies})
+        statements = [each for name in policies if name in self.policies for each in self.policies[name]["Statement"]]
         for request, allowed in theirs.items():
             if here[request] == allowed:
                 self.counts["allowed by both" if allowed else "denied by both"] += 1
-            elif allowed and not (is_whole and PLAIN.fullmatch(request)):
+            elif allowed and (not is_whole or excuse(Denial(request, here, statements))):
                 self.counts["allowed only by MinIO"] += 1
             else:
                 self.faults.append(f"only {'MinIO' if allowed else 'Keepstone'} allows {keys and keys[0]}: {request}, under {documents}")

@@ -10,8 +10,6 @@ from collections.abc import Iterator
 from urllib.parse import quote
 
 Keys = tuple[str, str] | None
-# The plain reads, writes, deletions and listings, among the requests as `Prober` names them.
-PLAIN = re.compile(r"(GET|PUT|DELETE)( +of a version)? +[\w-]+/.*|GET [\w-]+(\?list-type.*)?")
 TAGS = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
 VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 LIFECYCLE = "<LifecycleConfiguration><Rule><ID>a</ID><Status>Enabled</Status><Filter><Prefix>old/</Prefix></Filter>"
@@ -78,7 +76,7 @@ class Prober:
             yield f"{method} {bucket}{query}", self.allows(keys, method, bucket + query, body)
 
     def of_object(self, keys: Keys, path: str) -> Iterator[tuple[str, bool]]:
-        """The same for `BUCKET/KEY`. It writes and deletes `KEY-spare`."""
+        """The same for `BUCKET/KEY`. It writes and deletes `KEY-spare`, and `KEY` keeps its bytes and tags."""
         spare = f"{path}-spare"
         if path not in self.versions:
             self.versions[path] = self.must("PUT", path, "1", x_amz_tagging="a=b")[1]
@@ -96,8 +94,12 @@ class Prober:
         requests["GET with a referer"] = ("GET", path, "", {"referer": "http://site.test/a"})
         requests["GET parts"] = ("GET", f"{path}?uploadId={self.uploads[path]}", "", {})
         requests["PUT"] = ("PUT", spare, "1", {})
-        requests["PUT with tags"] = ("PUT", spare, "1", {"x_amz_tagging": "a=b"})
+        requests["PUT with tags"] = ("PUT", path, "1", {"x_amz_tagging": "a=b"})
+        requests["PUT if-match"] = ("PUT", path, "1", {"if_match": f'"{"0" * 32}"'})
         requests["PUT copy"] = ("PUT", spare, "", {"x_amz_copy_source": path})
         requests["PUT legal-hold"] = ("PUT", f"{path}?legal-hold", "<LegalHold><Status>OFF</Status></LegalHold>", {})
         for label, (method, target, body, headers) in requests.items():
             yield f"{label} {path}", self.allows(keys, method, target, body, **headers)
+        # The copy needs this right here. On a missing object, the stores would answer differently.
+        self.must("PUT", spare, "1")
+        yield f"PUT tagging of the spare {path}", self.allows(keys, "PUT", f"{spare}?tagging", TAGS)

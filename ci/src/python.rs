@@ -9,7 +9,7 @@ use crate::workspace::{self, Flavour};
 const FOLDERS: [&str; 6] =
     ["book", "features", "hardware", "platforms", "../node/tests/released/make", "../crates/minio-volume/tests/volumes"];
 /// The files of `ci/clients` that have types. They are checked apart, or mypy would take the driver `boto3.py` beside them for the library.
-const CLIENT_FILES: [&str; 8] = [
+const CLIENT_FILES: [&str; 9] = [
     "clients/admin_calls.py",
     "clients/drawn_policies.py",
     "clients/minio-admin.py",
@@ -18,6 +18,7 @@ const CLIENT_FILES: [&str; 8] = [
     "clients/late-failure.py",
     "clients/report.py",
     "clients/samtools.py",
+    "clients/stricter_requests.py",
 ];
 const LINTERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.9"];
 /// boto3 and PyYAML come without types.
