@@ -45,8 +45,6 @@ pub struct Freeing {
     pub node: NodeId,
     /// The values of `--minio-accept`.
     pub accepted: Vec<String>,
-    /// Whether it is known that MinIO has neither started nor stored an object since the conversion. It may block.
-    pub is_minio_idle: Arc<dyn Fn() -> bool + Send + Sync>,
     pub observer: Arc<dyn Fn(&FreeingProgress) + Send + Sync>,
 }
 
@@ -120,12 +118,6 @@ impl Freeing {
     async fn check_conversion(&self, operator: &Operator, remover: &Remover) -> Result<(), String> {
         let state = ConversionState::fetch(operator).await.map_err(|error| error.to_string())?;
         let state = state.filter(|state| state.is_finished).ok_or("the store's metadata knows of no finished conversion")?;
-        // The walk cannot go on after a restart, so a machine that is switched off each night might never get past it. It only keeps
-        // the way back open for MinIO's later writes. What may be deleted is decided by the comparison of each key.
-        let is_minio_idle = self.is_minio_idle.clone();
-        if compute(move || is_minio_idle()).await {
-            return Ok(());
-        }
         let silent: VolumeObserver = Arc::new(|_: VolumeEvent<'_>| ());
         let digest = VolumeSource { volume: remover.volume().clone(), root_user: None, root_password: None }.survey(&silent).await.digest;
         let mut change = LossList::default();

@@ -56,8 +56,6 @@ struct MinioTrial {
     foreign: Vec<Entries>,
     /// What the conversion has said that it leaves out, as `BUCKET/KEY`.
     left_out: Arc<Mutex<BTreeSet<String>>>,
-    /// What the freeing is told.
-    is_minio_idle: bool,
 }
 
 pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -91,8 +89,7 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
             cluster.enable_admin_service();
             let foreign = spoil(&drives, &mut random);
-            let mut trial =
-                MinioTrial { store: Store { cluster, random }, drives, objects, foreign, left_out: Arc::default(), is_minio_idle: false };
+            let mut trial = MinioTrial { store: Store { cluster, random }, drives, objects, foreign, left_out: Arc::default() };
             let verdict = Box::pin(trial.go_through(seed)).await;
             trial.store.end(trial.foreign.len(), verdict).await
         });
@@ -123,12 +120,6 @@ impl MinioTrial {
             served("a deletion", || client.delete("files", key)).await?;
         }
         self.swap_bytes()?;
-        if seed % 4 == 3 {
-            self.is_minio_idle = true;
-            let reads = self.drives.reads_in_buckets();
-            self.free_until_step(0).await?;
-            same("the reads of keys before the drives of an idle MinIO are closed", self.drives.reads_in_buckets() - reads, 0)?;
-        }
         let drive_count = self.foreign.len() as u64;
         for stop in 0..STOPS {
             // The first stop falls among the marks and the first note. The drives are closed by the second, as the restore needs.
@@ -281,10 +272,7 @@ impl MinioTrial {
         let seen = last.clone();
         let observer =
             Arc::new(move |progress: &FreeingProgress| seen.lock().expect("nothing panics under this lock").clone_from(progress));
-        let is_idle = self.is_minio_idle;
-        let is_minio_idle = Arc::new(move || is_idle);
-        let freeing =
-            Freeing { folders: self.drives.folders(), master_key: Some(master_key()), node: NodeId(1), accepted, is_minio_idle, observer };
+        let freeing = Freeing { folders: self.drives.folders(), master_key: Some(master_key()), node: NodeId(1), accepted, observer };
         let operator = self.store.cluster.following_operator();
         let outcome = timeout(FREEING_TIME_MAX, Box::pin(freeing.run(&operator))).await;
         outcome.map_err(|_| format!("the freeing does not end: {}", last.lock().expect("nothing panics under this lock")))

@@ -42,7 +42,6 @@ struct State {
     steps_left: Option<u64>,
     has_stopped: bool,
     reads: u64,
-    reads_in_buckets: u64,
     failing_reads: BTreeSet<u64>,
 }
 
@@ -118,10 +117,6 @@ impl MinioDrives {
         self.lock().has_stopped
     }
 
-    pub(super) fn reads_in_buckets(&self) -> u64 {
-        self.lock().reads_in_buckets
-    }
-
     /// Each number counts the reads from now on.
     pub(super) fn fail_reads(&self, numbers: &[u64]) {
         let mut state = self.lock();
@@ -163,7 +158,6 @@ impl State {
 
     fn read(&mut self, drive: usize, path: &str) -> io::Result<Option<Bytes>> {
         self.reads += 1;
-        self.reads_in_buckets += u64::from(!path.is_empty() && !path.starts_with('.'));
         if self.failing_reads.contains(&self.reads) { Err(io::Error::other("a read error")) } else { self.find(drive, path) }
     }
 

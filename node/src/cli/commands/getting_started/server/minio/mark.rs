@@ -42,12 +42,6 @@ impl ConversionMark {
         (marks, faults)
     }
 
-    /// Whether `times` are still those from before the conversion. Each start of MinIO and each upload renews them.
-    pub(super) fn shows_idle_minio(&self, times: &[i64]) -> bool {
-        // A later revision has later times, and a folder that is missing or unreadable has none.
-        self.revision == 0 && !times.is_empty() && times.iter().all(|time| *time > 0 && self.minio_times.contains(time))
-    }
-
     /// Writes the id file into each folder that has MinIO's files. Fails if none takes it.
     pub(super) fn write_id_files(&self, folders: &[PathBuf]) -> Result<(), String> {
         let systems = folders.iter().map(|folder| folder.join(SYSTEM)).filter(|system| files::exists(system));
@@ -82,17 +76,5 @@ mod tests {
             "store = \"ab\"\nrevision = 2\ndigest = \"cd\"\nminio_times = [1800000000123456789, 0]\nminio_bytes = 5\nis_freed = false\n";
         let mark: ConversionMark = toml::from_str(text).unwrap();
         assert_eq!(toml::to_string(&mark).unwrap(), text);
-    }
-
-    #[test]
-    fn only_the_readable_times_of_the_conversion_show_an_idle_minio() {
-        let minio_times = vec![5, 6, 0, -1];
-        let mark =
-            ConversionMark { store: String::new(), revision: 0, digest: String::new(), minio_times, minio_bytes: 0, is_freed: false };
-        assert!(mark.shows_idle_minio(&[6, 5]));
-        for times in [&[5, 7][..], &[5, 0], &[5, -1], &[]] {
-            assert!(!mark.shows_idle_minio(times), "{times:?}");
-        }
-        assert!(!ConversionMark { revision: 1, ..mark }.shows_idle_minio(&[6, 5]));
     }
 }

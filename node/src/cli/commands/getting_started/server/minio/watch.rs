@@ -99,14 +99,11 @@ impl ConvertedFolders {
         let folders = self.minio.folders.clone();
         runtime::task::compute(move || reserve::release(&folders)).await;
         let progress = files.clone();
-        let minio = self.minio.clone();
-        let mark = self.mark.clone();
         let freeing = Freeing {
             folders: self.minio.folders.iter().map(|folder| Arc::new(RealFolder::new(folder)) as Arc<dyn WritableFolder>).collect(),
             master_key: minio_variables::master_key()?,
             node: THIS,
             accepted: self.minio.flags.minio_accept.clone(),
-            is_minio_idle: Arc::new(move || mark.shows_idle_minio(&minio.read_times())),
             observer: Arc::new(move |now: &FreeingProgress| _ = progress.send_replace(Some(now.to_string()))),
         };
         let ended = Box::pin(freeing.run(&Operator::at(data_folder::contacts(data)?))).await;
