@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 /// Sectors behind an unreadable batch in which the next one is looked for.
 const AHEAD_SECTORS: u32 = 64;
+/// Sectors that are read at once where only their conditions matter: 256 KiB, which stay in the processor's cache.
+pub(super) const SCAN_SECTORS: u32 = 512;
 
 /// An entry of a replica's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -162,6 +164,7 @@ impl LogView {
     /// Whether there are batches or rotten sectors after the point where reading ended. They are lost, and it is unknown which terms, votes
     /// and entries they held. A torn last batch is no such loss: its sectors are intact or unwritten.
     pub fn is_cut_short(&self, disk: &dyn Disk) -> disk::Result<bool> {
+        let mut buffer = vec![0; SCAN_SECTORS as usize * SECTOR_BYTES];
         for entry in disk.list(FOLDER)? {
             let Some(generation) = generation_of(&entry.name) else { continue };
             if self.at.is_some_and(|at| generation < at.generation) {
@@ -173,14 +176,18 @@ impl LogView {
                 // The torn batch may be the first of a new segment.
                 _ => (0, whole_batch(&file, generation, 0, 0)?.is_none().then_some(0)),
             };
-            let (_, found) = sectors(&file, generation, from, u32::MAX)?;
             let lost = |found: &SectorCondition| match found {
                 SectorCondition::Good(header) => after.is_none_or(|after| header.batch > after),
                 SectorCondition::Rotten => true,
                 SectorCondition::Unwritten => false,
             };
-            if found.iter().any(lost) {
-                return Ok(true);
+            // Unwritten sectors do not end the search: a drive may have lost a stretch in the middle of the log.
+            let end = sector_count(&file)?;
+            for first in (from..end).step_by(SCAN_SECTORS as usize) {
+                let chunk = &mut buffer[..SCAN_SECTORS.min(end - first) as usize * SECTOR_BYTES];
+                if read_and_judge(&file, generation, first, chunk)?.iter().any(lost) {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)
@@ -261,18 +268,27 @@ impl LogView {
     }
 }
 
-/// Sectors `from..to` of a segment, fewer at its end; those that cannot be read are rotten.
+fn sector_count(file: &Arc<dyn DiskFile>) -> disk::Result<u32> {
+    Ok(u32::try_from(file.len()? / SECTOR_BYTES as u64).expect("segments are bounded"))
+}
+
+/// Sectors `from..to` of a segment, fewer at its end.
 fn sectors(file: &Arc<dyn DiskFile>, generation: u64, from: u32, to: u32) -> disk::Result<(Vec<u8>, Vec<SectorCondition>)> {
-    let end = u32::try_from(file.len()? / SECTOR_BYTES as u64).expect("segments are bounded").min(to);
-    let count = end.saturating_sub(from) as usize;
+    let count = sector_count(file)?.min(to).saturating_sub(from) as usize;
     if count == 0 {
         // A batch may end where its file does.
         return Ok((Vec::new(), Vec::new()));
     }
     let mut bytes = vec![0; count * SECTOR_BYTES];
-    let mut readable = vec![true; count];
+    let found = read_and_judge(file, generation, from, &mut bytes)?;
+    Ok((bytes, found))
+}
+
+/// Fill `bytes` with the sectors from `from` on, and judge them. Those that cannot be read are rotten.
+fn read_and_judge(file: &Arc<dyn DiskFile>, generation: u64, from: u32, bytes: &mut [u8]) -> disk::Result<Vec<SectorCondition>> {
+    let mut readable = vec![true; bytes.len() / SECTOR_BYTES];
     let start = u64::from(from) * SECTOR_BYTES as u64;
-    match file.read_at(start, &mut bytes) {
+    match file.read_at(start, bytes) {
         Ok(()) => {}
         Err(disk::Error::Io { .. }) => {
             for (nth, sector) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
@@ -281,11 +297,8 @@ fn sectors(file: &Arc<dyn DiskFile>, generation: u64, from: u32, to: u32) -> dis
         }
         Err(error) => return Err(error),
     }
-    let positions = from..end;
-    let judged = bytes.chunks(SECTOR_BYTES).zip(positions).zip(&readable);
-    let found =
-        judged.map(|((sector, at), readable)| if *readable { judge(sector, generation, at) } else { SectorCondition::Rotten }).collect();
-    Ok((bytes, found))
+    let judged = bytes.chunks(SECTOR_BYTES).zip(from..).zip(&readable);
+    Ok(judged.map(|((sector, at), readable)| if *readable { judge(sector, generation, at) } else { SectorCondition::Rotten }).collect())
 }
 
 /// The batch that begins at `sector`, if it is number `batch`, all of it was written, and its head can be read.

@@ -1,6 +1,7 @@
 //! What inspection shows of a rotten log, against what a start finds.
 
 use super::*;
+use crate::log::view::SCAN_SECTORS;
 
 /// A copy of `whole` in which these sectors of the only segment are rotten.
 fn rotten(whole: &MemoryDisk, sectors: &[usize]) -> Arc<MemoryDisk> {
@@ -56,4 +57,31 @@ fn the_first_batch_of_a_segment_cuts_the_log_short_if_it_rots_but_not_if_it_is_t
     };
     assert!(!is_cut_short(&|bytes| bytes[SECTOR_BYTES..].fill(0)));
     assert!(is_cut_short(&|bytes| bytes[..2 * SECTOR_BYTES].fill(0x55)));
+}
+
+/// Fails the test at a read of more than one chunk.
+struct ShortReads;
+
+impl Interceptor for ShortReads {
+    fn before(&self, call: Call<'_>) -> disk::Result<()> {
+        assert!(call.bytes.end - call.bytes.start <= u64::from(SCAN_SECTORS) * SECTOR_BYTES as u64, "{:?}", call.bytes);
+        Ok(())
+    }
+}
+
+#[test]
+fn rot_far_behind_the_last_batch_is_found_without_holding_the_whole_segment() {
+    let (whole, chunk) = (Arc::new(MemoryDisk::default()), SCAN_SECTORS as usize);
+    let (mut log, _) = Log::open(whole.clone(), DriveId(3), (3 * chunk * SECTOR_BYTES) as u64, true, &[A]).unwrap();
+    log.write(&[record(A, 1, vec![entry(1, 1, 100)])]).unwrap();
+    let is_cut_short = |sectors: &[usize]| {
+        let (disk, mut view) = (wrap(rotten(&whole, sectors), Arc::new(ShortReads)), LogView::default());
+        view.advance(disk.as_ref()).unwrap();
+        view.is_cut_short(disk.as_ref()).unwrap()
+    };
+    assert!(!is_cut_short(&[]));
+    let used = used_sectors(&whole);
+    for sector in [used + chunk - 1, used + chunk, 3 * chunk - 1] {
+        assert!(is_cut_short(&[sector]), "sector {sector}");
+    }
 }
