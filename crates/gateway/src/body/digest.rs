@@ -256,10 +256,14 @@ impl Digests {
 
     /// The next bytes of the body.
     pub(crate) fn update(&mut self, bytes: &[u8]) {
+        self.update_md5(bytes);
+        self.update_checksums(bytes);
+    }
+
+    pub(super) fn update_md5(&mut self, bytes: &[u8]) {
         if self.needs_md5() {
             self.md5.update(bytes);
         }
-        self.update_checksums(bytes);
     }
 
     pub(super) fn needs_md5(&self) -> bool {
@@ -273,9 +277,25 @@ impl Digests {
 
     /// As [`update`](Self::update), without the MD5.
     pub(super) fn update_checksums(&mut self, bytes: &[u8]) {
-        for checksum in self.checksum.iter_mut().chain(&mut self.beside) {
-            checksum.update(bytes);
+        self.hashers().for_each(|hasher| hasher.update(bytes));
+    }
+
+    /// As [`update_checksums`](Self::update_checksums), for bytes that [`join_crc64`](Self::join_crc64) will cover.
+    pub(super) fn update_checksums_except_crc64(&mut self, bytes: &[u8]) {
+        self.hashers().filter(|hasher| !matches!(hasher, Hasher::Crc64(_))).for_each(|hasher| hasher.update(bytes));
+    }
+
+    /// The next `bytes` of the body have this CRC-64.
+    pub(super) fn join_crc64(&mut self, checksum: u64, bytes: u64) {
+        for hasher in self.hashers() {
+            if let Hasher::Crc64(sum) = hasher {
+                *sum = Polynomial::CRC64_NVME.join(*sum, checksum, bytes);
+            }
         }
+    }
+
+    fn hashers(&mut self) -> impl Iterator<Item = &mut Hasher> {
+        self.checksum.iter_mut().chain(&mut self.beside)
     }
 
     /// The body has ended, `trailers` came after it: compare.

@@ -202,10 +202,14 @@ impl IncomingBody {
 
     fn note_taken(&mut self, bytes: &[u8]) {
         let digests = self.digests.as_mut().expect("no bytes are taken from a verified body");
-        if self.md5.is_some() {
-            digests.update_checksums(bytes)
+        if self.md5.is_none() {
+            digests.update_md5(bytes);
+        }
+        if self.encryptor.is_some() {
+            digests.update_checksums(bytes);
         } else {
-            digests.update(bytes)
+            // Each blob gets a CRC-64 of these same bytes, and `end_blob` joins those. That saves a pass over the body.
+            digests.update_checksums_except_crc64(bytes);
         }
         self.taken += bytes.len() as u64;
         if let Some(tenant) = &self.tenant {
@@ -229,7 +233,12 @@ impl IncomingBody {
         if let Some(md5) = &mut self.md5 {
             md5.flush().await;
         }
-        blob.finish()
+        let blob = blob.finish();
+        if self.encryptor.is_none() {
+            let digests = self.digests.as_mut().expect("a body is verified after its last blob");
+            digests.join_crc64(blob.checksums.blob(), blob.bytes as u64);
+        }
+        blob
     }
 
     /// The next bytes, at least one and at most `max`, while any remain. Can be cancelled without loss.
@@ -320,5 +329,36 @@ mod tests {
         let classified: StdError = Box::new(s3_error!(EntityTooLarge, "more than 5 GiB"));
         assert_eq!(to_s3_error(&classified).code(), &S3ErrorCode::EntityTooLarge);
         assert_eq!(to_s3_error(&"connection reset".into()).code(), &S3ErrorCode::IncompleteBody);
+    }
+
+    #[test]
+    #[cfg(not(madsim))]
+    fn the_crc64_that_is_joined_from_the_blobs_is_that_of_the_body() {
+        use protocol::ChecksumKind;
+        let all: Bytes = (0..400_000_u64).map(|at| ((at * at).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8).collect();
+        let digested = async |kind: ChecksumKind, blob_bytes: usize| {
+            let pieces: Vec<S3Result<Bytes>> = all.chunks(7001).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
+            let expected = ExpectedDigests::compute(kind).and_default();
+            let mut body = IncomingBody::of_copy(futures::stream::iter(pieces).boxed(), all.len() as u64, expected);
+            while body.remaining() > 0 {
+                let (mut blob, size) = (BlobBuffer::default(), blob_bytes.min(body.remaining() as usize));
+                while blob.bytes() < size {
+                    body.append_to(&mut blob, size).await.unwrap();
+                }
+                body.end_blob(blob).await;
+            }
+            body.end().await.unwrap();
+            body.verify().await.unwrap()
+        };
+        runtime::process::block_on(async {
+            let crc64 = erasure::checksum(&all).to_be_bytes();
+            let crc32 = (crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &all) as u32).to_be_bytes();
+            for blob_bytes in [30_000, 131_072, 150_001, 400_000] {
+                assert_eq!(digested(ChecksumKind::Crc64Nvme, blob_bytes).await.checksum.unwrap().value, crc64);
+                let both = digested(ChecksumKind::Crc32, blob_bytes).await;
+                assert_eq!(both.checksum.unwrap().value, crc32);
+                assert_eq!(both.beside.unwrap().value, crc64);
+            }
+        });
     }
 }
