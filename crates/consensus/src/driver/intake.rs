@@ -381,13 +381,14 @@ impl Driver {
     /// near, a tick runs up to half a period off that schedule, so that an idle node wakes once for all its drives.
     fn schedule_tick(&mut self, begun: Instant) {
         let settings = &self.shared.settings;
-        self.next_tick = tick_after(self.next_tick, begun, time::now(), settings.tick);
+        let ended = time::now();
+        self.next_tick = tick_after(self.next_tick, begun, ended, settings.tick);
         let is_led = |replica: &Replica| {
             // The leader's ticks move too, so a heartbeat may come a tick late.
             replica.leads() || (replica.leader().is_some() && replica.raw.raft.election_elapsed <= settings.heartbeat_ticks + 1)
         };
         self.wakes_at =
-            if self.replicas.values().all(is_led) { time::common_moment(self.next_tick, settings.tick) } else { self.next_tick };
+            if self.replicas.values().all(is_led) { aligned_tick(self.next_tick, begun, ended, settings.tick) } else { self.next_tick };
     }
 }
 
@@ -396,7 +397,17 @@ impl Driver {
 /// Ticks missed in a pause are skipped: replaying them would depose healthy leaders. And ticks go before all other work, so slow ones, as
 /// of thousands of replicas, must leave time for that.
 fn tick_after(due: Instant, begun: Instant, ended: Instant, period: Duration) -> Instant {
-    (due + period).max(ended + ended.saturating_duration_since(begun).min(period))
+    (due + period).max(rest_end(begun, ended, period))
+}
+
+/// When the tick that is due at `next` runs if it may join other work. That moment can be earlier, but never cuts the rest short.
+fn aligned_tick(next: Instant, begun: Instant, ended: Instant, period: Duration) -> Instant {
+    time::common_moment(next, period).max(rest_end(begun, ended, period))
+}
+
+/// Until when other work has the driver, after a tick that ran from `begun` until `ended`.
+fn rest_end(begun: Instant, ended: Instant, period: Duration) -> Instant {
+    ended + ended.saturating_duration_since(begun).min(period)
 }
 
 #[cfg(test)]
@@ -410,5 +421,14 @@ mod tests {
         let at = |millis: u64| due + Duration::from_millis(millis);
         let next = |(begun, ended)| tick_after(due, at(begun), at(ended), Duration::from_millis(100));
         assert_eq!([(5, 6), (900, 900), (0, 80), (0, 300)].map(next), [100, 900, 160, 400].map(at));
+    }
+
+    #[test]
+    fn a_tick_that_joins_other_work_still_leaves_time_after_a_slow_one() {
+        let (first, period, took) = (time::now() + Duration::from_secs(60), Duration::from_millis(100), Duration::from_millis(60));
+        for begun in (0..100).map(|millis| first + Duration::from_millis(millis)) {
+            let ended = begun + took;
+            assert!(aligned_tick(tick_after(begun, begun, ended, period), begun, ended, period) >= ended + took);
+        }
     }
 }
