@@ -55,6 +55,7 @@ pub struct CallTimer(Mutex<State>);
 pub(super) struct State {
     pub pending: PendingCalls,
     times: CallTimes,
+    ended_calls: u64,
     pub pace: Pace,
     /// The latest syncs, each without the time that the drive's load explains.
     pub idle_syncs: [Duration; AVERAGED_CALLS as usize],
@@ -74,6 +75,11 @@ impl CallTimer {
     pub fn times(&self) -> CallTimes {
         let state = self.state();
         CallTimes { pending_s: state.pending.oldest_s(), ..state.times }
+    }
+
+    /// How many calls have returned, with or without success. While it stays the same, this process has not used the drive.
+    pub fn ended_calls(&self) -> u64 {
+        self.state().ended_calls
     }
 
     /// The least that any of the last 16 syncs took beyond what its bytes and the drive's other calls explain. Zero before the 16th.
@@ -150,6 +156,7 @@ impl CallTimer {
         let outcome = call();
         let (took, mut state) = (since(begun), self.state());
         state.pending.end(id, took);
+        state.ended_calls += 1;
         match &outcome {
             Ok(_) => record(&mut state, took),
             Err(error) => state.times.errors += u64::from(matches!(error, Error::Io { .. })),
@@ -195,6 +202,7 @@ mod tests {
                 Err(Error::Io { drive: String::new(), name: String::new(), offset: 0, reason: String::new() })
             });
             assert!(failed.is_err() && !timer.times().is_hung() && timer.times().errors == 1);
+            assert_eq!(timer.ended_calls(), limit_s + 1);
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::notes::loss_note::{self, LossNotes};
 use crate::notes::text_notes;
 use futures::future::join3;
 use protocol::DriveId;
+use runtime::disk::timed::CallTimer;
 use runtime::disk::{self, Disk, Open, Space};
 use runtime::jobs::{Job, JobPace};
 use runtime::rpc::Rpc;
@@ -19,10 +20,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The tick of a [`disk::timed::CallTimer`].
+/// The tick of a [`CallTimer`].
 const TICK: Duration = Duration::from_secs(1);
-/// How often path and free space are checked. The root leader relies on the next heartbeat to say that a drive has filled up.
+/// How often path and free space of a drive in use are checked. The root leader relies on the next heartbeat to say that it has filled up.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// So many intervals pass between two checks of a drive that nothing uses. Other programs may still fill it or take its folder away.
+const IDLE_POLLS: u32 = 4;
 /// Ticks between two sums of the metadata's files.
 const SUM_TICKS: u64 = 10;
 /// Ticks between two attempts to take leadership from a hung drive.
@@ -138,7 +141,17 @@ impl DriveWatch {
                     self.update_loss_note(&mut has_loss_note).await;
                 }
             }
-            poll_pause(POLL_INTERVAL).await;
+            // A write of shards reads the free space itself. That call ends the pause even if the write is refused, so the figure that
+            // explains the refusal follows within one interval.
+            let ended_calls = || self.disk.timer().map(CallTimer::ended_calls);
+            let calls_before = ended_calls();
+            for _ in 0..IDLE_POLLS {
+                poll_pause(POLL_INTERVAL).await;
+                let is_note_due = self.loss_notes.are_wanted().is_some_and(|is_wanted| Some(is_wanted) != has_loss_note);
+                if is_note_due || calls_before.is_none() || ended_calls() != calls_before {
+                    break;
+                }
+            }
         }
     }
 
