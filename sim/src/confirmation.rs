@@ -1,5 +1,5 @@
 //! The operator's last step of a group recovery. A recovery of the root group may lose the withdrawal of a right. So until the operator
-//! confirms the permissions, only the nodes' own keys are served. Older data keeps its space until the recoveries are confirmed too.
+//! confirms the permissions, only the root key is served. Older data keeps its space until the recoveries are confirmed too.
 
 use crate::cluster::Cluster;
 use crate::judge::Judge;

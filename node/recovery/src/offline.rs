@@ -148,7 +148,7 @@ impl fmt::Display for Plan {
         }
         if *group == protocol::ROOT {
             writeln!(f, "PERMISSIONS: removed keys and former policies may return; new accounts and settings of buckets may be gone")?;
-            writeln!(f, "so only the keys in the nodes' own files are served, until you have run `keepstone policy confirm`")?;
+            writeln!(f, "so only the root key works, until you have run `keepstone policy confirm`")?;
             writeln!(f, "KEYS: {FORGETS_MOVE}")?;
             writeln!(f, "SPLITS: start this drive's node last, as the group waits only seconds for the others to tell it of splits")?;
             writeln!(f, "a recovered partition takes back the keys of a child that is unknown by then, and that child's writes are lost")?;

@@ -134,8 +134,8 @@ impl Overview {
 
     pub(super) fn unconfirmed_permissions(&self, root: &Root) -> Vec<Finding> {
         Finding::of_cluster(root.standing.unconfirmed.then_some(
-            "the root group was recovered, has lost a change of rights or has taken over a backup's settings, so only the keys in the \
-             nodes' credentials files work: run `keepstone recover --finish`",
+            "the root group was recovered, has lost a change of rights or has taken over a backup's settings, so only the root key \
+             works: run `keepstone recover --finish`",
         ))
     }
 

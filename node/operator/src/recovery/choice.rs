@@ -303,7 +303,7 @@ fn replace_or_give_up(found: &Findings, plan: &mut RecoveryPlan) {
 
 fn finish(found: &Findings, plan: &mut RecoveryPlan) {
     if found.fails("permissions-confirmed") {
-        plan.causes.push("the permissions are not confirmed, so only the access keys in the nodes' own files work".to_owned());
+        plan.causes.push("the permissions are not confirmed, so only the root key works".to_owned());
     } else if found.awaits_finish() {
         plan.causes.push("metadata may have been lost, so deleted data keeps its space until you confirm that".to_owned());
     }

@@ -51,7 +51,7 @@ impl Recovery<'_> {
             return Err(format!("the takeover of {source} is not complete: repeat `keepstone backup take-over`").into());
         }
         let recovered = self.operator.control().groups(now() + ANSWER_WAIT).await?.first().map(|root| root.era);
-        plan.causes.push("the permissions may be outdated, so only the access keys in the nodes' own files work".to_owned());
+        plan.causes.push("the permissions may be outdated, so only the root key works".to_owned());
         let (content, public) = self.hash_permissions().await?;
         plan.causes
             .extend((!public.is_empty()).then(|| format!("an ACL or policy grants PUBLIC access to {}", numbered("bucket", &public))));

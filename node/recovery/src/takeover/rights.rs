@@ -342,7 +342,7 @@ impl Planner<'_> {
         for table in saved.directory.tables().into_iter().filter(|table| !is_known(table)) {
             self.note(format!("not taken over: the entries of type `{table}`"));
         }
-        self.note("a backup lacks the keys in the nodes' own files: `keepstone access-key import` adds one that clients use".into());
+        self.note("the other cluster's root key is not copied: if clients use it, add it with `keepstone access-key import`".into());
     }
 }
 

@@ -13,7 +13,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 /// Copy the accounts, keys, policies and bucket settings from another cluster's backup. Changes nothing without --apply
 ///
-/// It brings no objects, and removes or replaces nothing. Afterwards only the keys in the nodes' own files work, until
+/// It brings no objects, and removes or replaces nothing. Afterwards only the root key works, until
 /// `keepstone policy confirm --apply`. It is safe to repeat
 #[derive(clap::Args)]
 #[command(mut_args = apply_help("Make the changes. Without this flag, only print them"))]
