@@ -112,7 +112,9 @@ impl CauseKind {
             }
             Self::DriveFull => "Raise its quota, or remove snapshots or other programs' files. Its node then uses it again by itself",
             Self::DriveDenied => "Mount the disk, give its folder and files to the node's user, and restart the node",
-            Self::DriveMissing => "Mount the disk there, or correct the path if that has changed, and restart its node",
+            Self::DriveMissing => {
+                "Mount the disk there, or correct the path if that has changed. Restart its node if the drive stays offline"
+            }
             Self::DriveFailed => "If the disk is intact, fix the cause and restart its node",
             Self::NodeSilent => {
                 "Start the node, and check the network. If it does not start, or has a new address, run `keepstone recover` on its machine"
@@ -130,7 +132,7 @@ impl CauseKind {
             (Some(disk::Reason::ReadOnly), _) => Self::DriveReadOnly,
             (Some(disk::Reason::PermissionDenied), _) => Self::DriveDenied,
             (_, Some(ClosedReason::NewerFormat)) => Self::OlderRelease,
-            (_, Some(ClosedReason::NoFolder | ClosedReason::NeedsRestart)) => Self::DriveMissing,
+            (_, Some(ClosedReason::NoFolder | ClosedReason::FolderGone | ClosedReason::NeedsRestart)) => Self::DriveMissing,
             _ if liveness::is_unreported(why) => Self::DriveMissing,
             _ => Self::DriveFailed,
         }
@@ -197,6 +199,7 @@ mod tests {
             ("no space left, so it waits for space", CauseKind::DriveFull),
             ("the folder is missing; bring it back, or mount its disk, and start again", CauseKind::DriveMissing),
             ("no folder holds it: mount its disk", CauseKind::DriveMissing),
+            ("its folder was removed, replaced or unmounted", CauseKind::DriveMissing),
             ("its node does not have it open", CauseKind::DriveMissing),
             ("The drive is not damaged: start a newer build", CauseKind::OlderRelease),
             ("The drive is not damaged: start a newer build.", CauseKind::OlderRelease),

@@ -27,7 +27,7 @@ use drive::{Identity, Inspection};
 use futures::future::join_all;
 use protocol::{ClusterId, DriveId, NodeId};
 use runtime::disk::timed::{self, CallTimes};
-use runtime::disk::{Disk, Space, limit};
+use runtime::disk::{Disk, FOLDER_IS_GONE, Space, limit};
 use runtime::note::{Note, Reading};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +60,8 @@ pub enum ClosedReason {
     NeedsRestart,
     /// None of the node's folders holds the drive.
     NoFolder,
+    /// Its folder went away while the node ran. The node looks for it, and needs no restart if the same one comes back.
+    FolderGone,
     /// A newer build wrote the drive, which is intact.
     NewerFormat,
 }
@@ -72,6 +74,7 @@ impl ClosedReason {
             _ if why.contains(REMOVED) => Some(ClosedReason::Removed),
             _ if drive::is_newer_format(why) => Some(ClosedReason::NewerFormat),
             _ if why.starts_with(NO_FOLDER) => Some(ClosedReason::NoFolder),
+            _ if why.contains(FOLDER_IS_GONE) => Some(ClosedReason::FolderGone),
             _ => why.contains(drive::START_AGAIN).then_some(ClosedReason::NeedsRestart),
         }
     }

@@ -84,8 +84,16 @@ impl DriveWatch {
             _ = join3(self.look(), self.probe(), self.scrub()) => {}
         }
         let (drive, reason) = (self.disk.label(), self.disk.closed());
-        if reason.as_deref().and_then(ClosedReason::decode) == Some(ClosedReason::Removed) {
-            return tracing::info!(drive, "the drive was removed from the cluster, and is no longer used");
+        match reason.as_deref().and_then(ClosedReason::decode) {
+            Some(ClosedReason::Removed) => return tracing::info!(drive, "the drive was removed from the cluster, and is no longer used"),
+            Some(ClosedReason::FolderGone) => {
+                return tracing::error!(
+                    drive,
+                    reason,
+                    "drive closed; put its folder back, or swap the disk and run `keepstone drive replace`"
+                );
+            }
+            _ => {}
         }
         if reason.as_deref().is_some_and(lacks_space) {
             // The job that opens it again says so.
