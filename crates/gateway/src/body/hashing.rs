@@ -172,7 +172,10 @@ impl Schedule {
 
     /// The next work of a thread. If there is none, the thread must end.
     fn begin_round(&mut self, piece_bytes: usize) -> Vec<Lane> {
-        if !self.has_round(self.threads - 1, piece_bytes) {
+        // The pieces of an encrypted body are far smaller than `piece_bytes`. A thread that stopped as soon as less than that is queued
+        // would be started again for each of them. Outside a crowd, waiting gains nothing for a thread that runs already.
+        let can_go_on = !self.is_crowded() && !self.ready.is_empty();
+        if !can_go_on && !self.has_round(self.threads - 1, piece_bytes) {
             self.threads -= 1;
             return Vec::new();
         }
@@ -295,6 +298,26 @@ mod tests {
                 assert_eq!(threads.room.available_permits(), QUEUED_PIECES * PIECE_BYTES_MIN);
             }
         });
+    }
+
+    #[test]
+    fn one_thread_hashes_all_small_pieces_that_it_was_started_for() {
+        const PIECES: usize = 16;
+        let mut schedule = Schedule { spare_cores: 1, ..Schedule::default() };
+        let (id, room) = (schedule.enter(), Arc::new(Semaphore::new(PIECES)));
+        for _ in 0..PIECES {
+            assert!(!schedule.has_round(0, PIECES), "fewer bytes are not worth a thread");
+            schedule.push(id, "x".into(), room.clone().try_acquire_owned().unwrap());
+        }
+        assert!(schedule.has_round(0, PIECES));
+        schedule.threads = 1;
+        for _ in 0..PIECES {
+            let lanes = schedule.begin_round(PIECES);
+            assert_eq!(lanes.len(), 1);
+            schedule.end_round(lanes, 1);
+        }
+        assert!(schedule.begin_round(PIECES).is_empty());
+        assert_eq!((schedule.threads, room.available_permits()), (0, PIECES));
     }
 
     #[test]
