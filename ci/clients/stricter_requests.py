@@ -78,6 +78,9 @@ STRICTER: dict[str, Callable[[Denial], bool]] = {
     "needs `s3:ListAllMyBuckets` on all resources": lambda denial: (
         denial.request.startswith("ListBuckets") and not denial.lists_all_buckets
     ),
+    "needs a signature, whatever a bucket policy allows": lambda denial: (
+        bool(re.fullmatch(r"PUT [\w-]+", denial.request)) and {"Principal" in each for each in denial.statements} == {True}
+    ),
     "a Deny of either `s3:ListBucket` or": lambda denial: (
         "?versions" in denial.request
         and (denial.has("Deny", "ListBucket", "ListBucketVersions") or denial.has("Deny", "ListBucketVersions", "ListBucket"))
