@@ -20,10 +20,13 @@ task("a deleted object's audit names the access key, and hostile texts stay text
   await tab.press("More");
   await tab.press("Audit");
   await tab.see("work/kept.txt");
-  await tab.fill({ Key: key });
+  await tab.fill({ Key: "/kept.txt" });
   await tab.field("Key").press("Enter");
-  await tab.row("kept.txt").first().waitFor({ state: "detached" });
+  await tab.see("begins with a slash");
+  await tab.fill({ Key: `s3://work/${key}` });
+  await tab.field("Key").press("Enter");
   for (const text of [shownKey, access_key, `Client: ${MARKUP}`]) await tab.see(text, tab.row("DeleteObject"));
+  assert.equal(await tab.row("kept.txt").count(), 0);
   await tab.see("CreateBucket");
   assert.equal(await tab.dialog.locator("img").count(), 0);
   assert.equal(await tab.dialog.getByText("Records may be missing").count(), 0);

@@ -49,6 +49,7 @@ task("Hardware follows re-encoding and a drain", link, async (tab) => {
   await keepstone("drive", "add", disk("c/disk-2"), "--config", "c/node.toml");
   await tab.region("Zone c").getByText("disk-1").click();
   await tab.press("Drain");
+  await tab.see("commands find this store by", tab.dialog);
   await tab.confirm("Start drain");
   await tab.see("Draining", tab.region("Zone c"));
   await tab.see("keepstone drive remove", tab.region("Drain"));
@@ -59,6 +60,8 @@ task("the screens of three nodes agree, and a command names only the files of it
   await tab.see("3 of 3", tab.region("Nodes up"));
   await tab.see("In 3 zones", tab.region("Nodes up"));
   await tab.follow("Copies");
+  await tab.see(`--config ${join(folder, "a/node.toml")}`);
+  await tab.follow("Access", "Operators");
   await tab.see(`--config ${join(folder, "a/node.toml")}`);
   // A change through another node shows here.
   await keepstone("bucket", "create", "from-b", "--config", "b/node.toml");

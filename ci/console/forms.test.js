@@ -90,6 +90,10 @@ task("rights name only a bucket that the user can reach, and no new user is name
   await tab.press("Open by name");
   await tab.confirm("Open", { Name: " s3://photos/2026" });
   await tab.see("2026", tab.page.getByRole("navigation", { name: "Folders" }));
+  await tab.follow("Buckets");
+  await tab.press("Open by name");
+  await tab.confirm("Open", { Name: "photos", Folder: "/2025 " });
+  assert.equal(new URLSearchParams(new URL(tab.page.url()).hash).get("prefix"), "2025/");
 });
 
 task("rights may name a bucket that another account shares only by an ACL", link, async (tab) => {
@@ -101,8 +105,8 @@ task("rights may name a bucket that another account shares only by an ACL", link
   await s3("PUT", "granted", { acl: "" }, undefined, { "x-amz-grant-read": `id="${canonical_id}"` });
   await tab.follow("Access");
   await tab.press("Create key");
-  await tab.confirm("Create", { Account: "friend", User: "reader", Policies: "bucket:granted:read-only" });
-  assert.deepEqual((await userOf("reader")).policies, ["bucket:granted:read-only"]);
+  await tab.confirm("Create", { Account: "friend", User: "visitor", Policies: "bucket:granted:read-only" });
+  assert.deepEqual((await userOf("visitor")).policies, ["bucket:granted:read-only"]);
 });
 
 task("the search of keys finds what a row shows, and a user named root does not pass for the root", link, async (tab) => {
@@ -123,6 +127,7 @@ task("a bucket's name, origins, pages, lifecycle rule and quota are taken as the
   await tab.press("Create bucket");
   await refused(tab, "Create", { Name: "192.168.1.1" }, "must not look like an IP address");
   await refused(tab, "Create", { Name: "site-" }, "end with a letter or a digit");
+  await refused(tab, "Create", { Name: "site-s3alias" }, "must not end with");
   await tab.confirm("Create", { Name: "site " });
   await tab.follow("Settings");
   await tab.press("Allow origins");
@@ -166,4 +171,57 @@ task("a folder gets no name that tools lose, says when it merges, and stays open
   await tab.confirm("Preview", { Path: "/archive" });
   await tab.confirm("Move");
   assert.deepEqual((await s3("GET", "files"))?.match(/(?<=<Key>)[^<]*/g), ["archive/a", "archive/b"]);
+});
+
+task("a rule takes no prefix that matches nothing by a slip, unless a key begins so", link, async (tab) => {
+  await s3("PUT", "rules");
+  await s3("PUT", "rules", { versioning: "" }, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>");
+  await tab.follow("Buckets", "rules", "Settings");
+  await tab.press("Replicate");
+  await refused(tab, "Add", { Remote: "second", Prefix: "/logs/" }, "Leave out the slash");
+  await tab.confirm("Cancel");
+  await tab.press("Add rule");
+  const slips = { "s3://rules/logs/": "after the bucket's name", "/": "the slash", "logs/*": "no wildcards", "logs ": "the spaces" };
+  for (const [Prefix, reason] of Object.entries(slips)) await refused(tab, "Add", { Name: "logs", Prefix }, reason);
+  await s3("PUT", "rules", { key: "logs of May" }, "1");
+  await tab.confirm("Add");
+  assert.match(`${await s3("GET", "rules", { lifecycle: "" })}`, /<Prefix>logs </);
+});
+
+task("a destination, a confirmation and a key pair are taken as they are pasted", link, async (tab) => {
+  for (const bucket of ["inbox", "shelf"]) await s3("PUT", bucket);
+  await s3("PUT", "inbox", { key: "letter" }, "text");
+  await tab.follow("Buckets", "inbox");
+  await tab.press("More actions", tab.row("letter"));
+  await tab.press("Move");
+  await refused(tab, "Preview", { Bucket: "s3://" }, "Give a bucket's name");
+  await tab.confirm("Preview", { Bucket: "s3://shelf/2026 " });
+  await tab.confirm("Move");
+  assert.equal(await s3("GET", "shelf", { key: "2026/letter" }), "text");
+  await tab.follow("Settings");
+  await tab.press("Delete bucket");
+  await tab.confirm("Delete", { "Type “inbox” to confirm": "inbox " });
+
+  // A sign-out would end the link for the other tests.
+  await tab.page.evaluate(() => import(`${location.origin}/api.js`).then((api) => api.setToken(null)));
+  await tab.page.reload();
+  await tab.press("Key pair");
+  await tab.fill({ "Access key": ` ${root.access_key}`, "Secret key": `${root.secret_key} ` });
+  await tab.press("Sign in");
+  await tab.follow("Buckets");
+  await tab.page.goto(`${origin}/#screen=buckets&bucket=inbox`);
+  await tab.press("A key for this bucket");
+  await refused(tab, "Create", {}, "There is no bucket “inbox”");
+});
+
+task("no policy keeps its template's bucket, and nothing gets a name that the console could not remove", link, async (tab) => {
+  await tab.follow("Access", "Policies");
+  await tab.press("Create policy");
+  await refused(tab, "Save", { Name: "draft" }, "in the place of BUCKET");
+  await tab.confirm("Cancel");
+  await tab.follow("Tokens");
+  await tab.press("Create token");
+  await tab.fill({ Name: ".." });
+  await tab.dialog.locator("input:invalid").waitFor();
+  await tab.confirm("Create", { Name: "a..b" });
 });

@@ -73,6 +73,36 @@ task("a dialog whose answer is lost says that the change may be made, and the sc
   await tab.see(/^Disable$/, tab.row(access_key));
 });
 
+task("work that ends without an answer does not pass for undone, and a lost question does not pass for a change", link, async (tab) => {
+  await s3("PUT", "silent");
+  await s3("PUT", "silent", { key: "old" }, "1");
+  await tab.follow("Buckets", "silent");
+  await tab.page.route(/v1\/tickets/, (route) => route.abort());
+  await tab.page.evaluate(() => addEventListener("unhandledrejection", (event) => event.preventDefault()));
+  await tab.press("Download", tab.row("old"));
+  await tab.see("The node does not answer", tab.dialog);
+  assert.doesNotMatch(await tab.dialog.innerText(), /may have been made/);
+  await tab.confirm("Close");
+
+  // The pauses between the attempts would take a minute.
+  await tab.page.evaluate(() => {
+    const later = setTimeout;
+    const hurried = (/** @type {() => void} */ act, ms = 0) => later(act, ms >= 1000 && ms < 60_000 ? 10 : ms);
+    Object.assign(window, { setTimeout: hurried });
+  });
+  await tab.page.route(/s3\/silent\?(delete|key)=/, (route) => (route.request().method() === "HEAD" ? route.continue() : route.abort()));
+  await tab.press("Delete", tab.row("old"));
+  await tab.confirm("Delete");
+  await tab.see("more may have been deleted", tab.dialog);
+  await tab.confirm("Close");
+  await tab.upload(file("new", "2"));
+  await tab.see("the file may be stored all the same");
+  await s3("PUT", "silent", { key: "new" }, "2");
+  await tab.page.unrouteAll();
+  await tab.press("Retry 1 file");
+  await tab.see("Uploaded 1 of 1 file");
+});
+
 task("a shared link stops working when its dialog says", link, async (tab) => {
   await s3("PUT", "lent");
   await s3("PUT", "lent", { key: "book" }, "text");
@@ -131,6 +161,9 @@ task("a deleted bucket has no settings, and a versioned one does not warn of a f
   await tab.follow("Buckets", "history");
   await tab.upload(file("plan", "2"));
   await tab.see("Exists already. The bucket keeps what you replace");
+  await tab.page.route(/versioning=/, (route) => route.fulfill({ status: 403 }));
+  await tab.upload(file("plan", "3"));
+  await tab.see("Exists already. Unless the bucket keeps versions");
 });
 
 task("a drop keeps empty folders, and the picker says that it cannot", link, async (tab) => {

@@ -75,7 +75,9 @@ export const tolerate =
     throw error;
   };
 
-/** Throws a `Refusal` unless the answer is a success. @param {string} url Relative. @param {RequestInit} request @returns {Promise<Response>} */
+/** @typedef {RequestInit & {changesNothing?: boolean}} Request Some requests only ask, although their method is POST. */
+
+/** Throws a `Refusal` unless the answer is a success. @param {string} url Relative. @param {Request} request @returns {Promise<Response>} */
 export async function send(url, request) {
   const isResumed = resumption();
   try {
@@ -86,19 +88,22 @@ export async function send(url, request) {
   }
 }
 
-/** @param {string | null} bearer @param {string} url @param {RequestInit} request */
+/** @param {string | null} bearer @param {string} url @param {Request} request */
 async function sendAs(bearer, url, request) {
   const headers = new Headers(request.headers);
   if (bearer) headers.set("authorization", `Bearer ${bearer}`);
   const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS), ...request, headers }).catch(() => null);
   if (response?.ok) return response;
   const refusal = new Refusal(response?.status ?? 0, await response?.text());
-  refusal.mayBeDone = isUnanswered(refusal) && !["GET", "HEAD"].includes(request.method ?? "GET");
+  refusal.mayBeDone = isUnanswered(refusal) && !request.changesNothing && !["GET", "HEAD"].includes(request.method ?? "GET");
   throw refusal;
 }
 
 /** Whether the node's answer was lost. A proxy reports that with 502 or 504. @param {unknown} error */
 export const isUnanswered = (error) => error instanceof Refusal && [0, 502, 504].includes(error.status);
+
+/** Whether a change may have been made although it failed. @param {unknown} error */
+export const mayBeDone = (error) => error instanceof Refusal && error.mayBeDone;
 
 /** Whether the node, and not the request, is at fault. @param {unknown} error */
 export const mayPass = (error) => error instanceof Refusal && [0, 429, 500, 502, 503, 504].includes(error.status);
@@ -130,6 +135,11 @@ export function path(parts, ...names) {
 
 /** @param {Method} method @param {string} route @param {object} [body] */
 export const call = async (method, route, body) => (await send(`admin/v1/${route}`, { method, ...json(body) })).json();
+
+/** A POST that changes nothing, so a lost answer leaves no doubt. @param {string} route @param {object} body */
+export async function inquire(route, body) {
+  return (await send(`admin/v1/${route}`, { method: "POST", changesNothing: true, ...json(body) })).json();
+}
 
 /**
  * A call that begins or ends a session. It goes on if the tab closes, and a 401 is only thrown.

@@ -30,9 +30,10 @@ export const auditButton = (name, filter, className = "") =>
 export function openAudit(bucket, key, isFolder) {
   const name = input({ value: key, onchange: () => found.restart() });
   const isPrefix = input({ checked: isFolder, onchange: () => found.restart() });
+  const root = `s3://${bucket}/`;
   const found = records(() => {
     // A field drops the line breaks of a key.
-    const text = name.value === key.replace(/[\r\n]/g, "") ? key : name.value;
+    const text = name.value === key.replace(/[\r\n]/g, "") ? key : name.value.slice(name.value.startsWith(root) ? root.length : 0);
     return isPrefix.checked ? { bucket, prefix: text } : { bucket, key: text };
   });
   const hint = "Also the key of a deleted object. Press Enter to search.";
@@ -42,13 +43,18 @@ export function openAudit(bucket, key, isFolder) {
 /** @param {() => Filter} filter */
 function records(filter) {
   return paged(async (after) => {
+    const wanted = filter();
     /** @type {AuditAnswer} */
-    const answer = await call("GET", `audit?${new URLSearchParams({ ...filter(), after, limit: `${PAGE_RECORDS}` })}`);
+    const answer = await call("GET", `audit?${new URLSearchParams({ ...wanted, after, limit: `${PAGE_RECORDS}` })}`);
     const gaps = answer.gaps.map((gap) => paragraph(`${capitalized(gap.text)}.`));
     const none = answer.next ? "No record was found so far. Next searches older records." : "No record matches.";
+    const name = "key" in wanted ? wanted.key : "prefix" in wanted ? wanted.prefix : "";
+    // The records of the bucket itself match any key, so a slip need not give an empty answer.
+    const isSlip = /^[\s/]|\s$/.test(name) && !answer.records.some((record) => record.key);
     const reaches = answer.reaches.map((reach) => div("", small(`${capitalized(reach.text)}.`)));
     const content = [
       gaps.length > 0 && notice("warn", element("strong", {}, "Records may be missing"), gaps),
+      isSlip && notice("warn", "The key has a space at one end or begins with a slash, and is compared exactly."),
       answer.records.length > 0 ? table(["What and by whom", "When"], answer.records.map(row)) : paragraph(none),
       div("", reaches),
     ];

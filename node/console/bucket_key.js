@@ -2,6 +2,7 @@
 
 /** @import { Bucket } from "./answers.js" */
 import { call, isUser, path } from "./api.js";
+import { requireBucketOf } from "./choices.js";
 import { ask } from "./dialogs.js";
 import { paragraph } from "./dom.js";
 import { expiryChoice } from "./expiry.js";
@@ -23,6 +24,7 @@ export function askForBucketKey(bucket) {
   async function submit() {
     const suffix = crypto.getRandomValues(new Uint32Array(1)).join("");
     const [user, policy] = [`${bucket.slice(0, STEM_MAX)}-key-${suffix}`, `bucket:${bucket}:${rights.value}`];
+    await requireBucketOf(policy);
     if (isUser()) return iam.createUserWithKey(user, policy, expiry.moment(), description.value);
     /** @type {Bucket} */
     const { account } = await call("GET", path`buckets/${bucket}`);

@@ -23,7 +23,8 @@ const NAME_RULES = [
   [/^\d{1,3}(\.\d{1,3}){3}$/, "A bucket's name must not look like an IP address."],
   [/^[.-]|[.-]$/, "A bucket's name must begin and end with a letter or a digit."],
   [/\.\./, "A bucket's name must not have two dots in a row."],
-  [/^xn--/, "A bucket's name must not begin with `xn--`."],
+  [/^(xn--|sthree-|amzn-s3-demo-)/, "A bucket's name must not begin with `xn--`, `sthree-` or `amzn-s3-demo-`."],
+  [/(-s3alias|--(ol|x|table)-s3|\.mrap)$/, "A bucket's name must not end with `-s3alias`, `--ol-s3`, `--x-s3`, `--table-s3` or `.mrap`."],
 ];
 
 export function buckets() {
@@ -101,14 +102,14 @@ async function requireFreeName(name, account) {
 }
 
 function openByName() {
-  const [name, folder] = [input({ required: true }), input()];
+  const [name, folder] = [nameInput(), input()];
   ask({
     title: "Open a bucket",
     content: [field("Name", name), field("Folder", folder, "Needed if your key may list only a part of the bucket.")],
     verb: "Open",
     async submit() {
       const [bucket = "", ...folders] = parsePlace(name.value).split("/");
-      return address("buckets", { bucket, prefix: (folder.value || folders.join("/")).replace(/[^/]$/, "$&/") });
+      return address("buckets", { bucket, prefix: (parsePlace(folder.value) || folders.join("/")).replace(/[^/]$/, "$&/") });
     },
     done: (target) => location.assign(target),
   });

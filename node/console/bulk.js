@@ -7,7 +7,7 @@
 
 /** @import { Content } from "./dom.js" */
 /** @import { Entry } from "./s3.js" */
-import { mayPass, Refusal } from "./api.js";
+import { mayBeDone, mayPass, Refusal } from "./api.js";
 import { ask, openDialog, toast } from "./dialogs.js";
 import { div, element, fill, literal, paragraph, small } from "./dom.js";
 import { Fingerprints } from "./fingerprints.js";
@@ -52,6 +52,8 @@ export class Run {
   failures = [];
   /** Why the work ended early. */
   obstacle = "";
+  /** The answer to a change was lost, so `done` may be too low. */
+  isInDoubt = false;
 
   /** @param {AbortSignal} signal */
   constructor(signal) {
@@ -61,6 +63,7 @@ export class Run {
   /** @param {Step} step @param {unknown} error */
   fail({ entry }, error) {
     this.failures.push({ entry, why: reason(error) });
+    this.isInDoubt ||= mayBeDone(error);
   }
 
   /**
@@ -176,6 +179,7 @@ async function perform(work, counted, total, progress, closed) {
     if (run.done < total.count) run.signal.throwIfAborted();
   } catch (error) {
     run.obstacle ||= run.signal.aborted ? "It was stopped." : reason(error);
+    run.isInDoubt ||= mayBeDone(error);
   }
   await work.end(run).catch((error) => {
     run.obstacle ||= reason(error);
@@ -197,7 +201,7 @@ function meter({ past, noun }, total, { done, bytes, failures }, elapsedMs) {
 }
 
 /** @param {Work} work @param {Tally} total @param {Run} run */
-function report({ past, noun }, total, { done, uncounted, failures, obstacle }) {
+function report({ past, noun }, total, { done, uncounted, failures, obstacle, isInDoubt }) {
   if (done === total.count && !uncounted && !obstacle) return toast(`${past} ${count(done, noun)}`, true);
   const changed = Math.max(uncounted, obstacle ? 0 : total.count - done - failures.length);
   const lines = failures.slice(0, FAILURES_SHOWN_MAX).map(({ entry, why }) => element("li", "tight", literal(entry.key), small(why)));
@@ -207,6 +211,7 @@ function report({ past, noun }, total, { done, uncounted, failures, obstacle }) 
       failures.length || obstacle ? "bad" : "warn",
       element("strong", {}, `${past} ${number(done)} of ${count(total.count, noun)}.`),
       obstacle && paragraph(prose(obstacle)),
+      isInDoubt && paragraph(`An answer was lost, so more may have been ${past.toLowerCase()}.`),
       changed > 0 && paragraph(`Left alone, because of changes since the preview: ${count(changed, noun)}.`),
       paragraph(`${failures.length ? "Resolve the causes below, then repeat" : "Repeat"} the action to do the rest.`),
     ),

@@ -157,9 +157,9 @@ export async function undelete(bucket, key, reload) {
   const newest = entries.findIndex(({ kind }) => kind === "object");
   if (newest < 0) throw new Error("This key has only delete markers: there is no version to bring back.");
   const markers = entries.slice(0, newest);
-  function done() {
+  async function done() {
+    await reload();
     toast("The object is back");
-    return reload();
   }
   if (markers.some(({ versionId }) => versionId === "null")) {
     // A write may take the place of a null marker, and no deletion can ask for a marker. A copy can ask that the key has no object.

@@ -1,6 +1,6 @@
 // Modal dialogs, forms and short confirmations.
 
-import { Refusal } from "./api.js";
+import { mayBeDone } from "./api.js";
 import { div, element, fill, paragraph } from "./dom.js";
 import { reason } from "./format.js";
 /** @import { Content } from "./dom.js" */
@@ -64,7 +64,7 @@ export function ask({ title, content, verb, danger, ifLost = "Close this dialog 
   const buttons = element("footer", "row", cancel, element("button", danger ? "danger" : "primary", verb));
   async function confirm() {
     const result = await submit(closed.signal).catch((error) => {
-      if (!(error instanceof Refusal && error.mayBeDone)) throw error;
+      if (!mayBeDone(error)) throw error;
       dialog.addEventListener("close", redraw);
       throw new Error(`${error.message} ${MAY_BE_DONE} ${ifLost}`);
     });
@@ -79,7 +79,7 @@ export function ask({ title, content, verb, danger, ifLost = "Close this dialog 
 
 /** For an action that has no form to show its failure. @param {unknown} error */
 export function showFailure(error) {
-  const isLost = error instanceof Refusal && error.mayBeDone;
+  const isLost = mayBeDone(error);
   const content = notice("bad", paragraph(prose(reason(error))), isLost && paragraph(MAY_BE_DONE));
   const dialog = openDialog(isLost ? "No answer" : "The action failed", content);
   if (isLost) dialog.addEventListener("close", redraw);
@@ -88,7 +88,7 @@ export function showFailure(error) {
 /** A field that blocks its form until `word` is typed. @param {string} word */
 export function typedConfirmation(word) {
   const typed = input({ required: true });
-  typed.oninput = () => typed.setCustomValidity(typed.value === word ? "" : `Type ${word}`);
+  typed.oninput = () => typed.setCustomValidity(typed.value.trim() === word ? "" : `Type ${word}`);
   return field(`Type “${word}” to confirm`, typed);
 }
 

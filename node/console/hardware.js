@@ -2,7 +2,7 @@
 
 /** @import { ClusterNode, Drive, Maybe, Status } from "./answers.js" */
 import { activity } from "./activity.js";
-import { call, get, isAdmin, login } from "./api.js";
+import { call, get, inquire, isAdmin, login } from "./api.js";
 import { ask, copyable, openDialog, toast } from "./dialogs.js";
 import { div, element, literal, paragraph, small } from "./dom.js";
 import { capitalized, count, date, duration, number, size } from "./format.js";
@@ -108,7 +108,7 @@ function replacement({ folder, state }, node) {
         "If it is still offline after a minute, restart the node.",
     ["hung", "failing"].includes(state) && "If it does not recover, stop the node, unless the drive is offline by then.",
     [
-      "Unmount the old disk, and mount an empty one at ",
+      "To replace the disk, unmount it, and mount an empty one at ",
       element("code", {}, literal(place)),
       ", owned by the node's user. If drives are plain folders, an empty folder will do.",
     ],
@@ -150,11 +150,14 @@ async function scrub(drive) {
 
 /** @param {number} drive */
 async function drain(drive) {
-  const { moving_bytes, side_effects } = await call("POST", "drains", { drive, dry_run: true });
+  const { moving_bytes, side_effects } = await inquire("drains", { drive, dry_run: true });
   const effect = `About ${size(moving_bytes)} move to other drives. Keep the drive in place until \`keepstone drive remove\` says it is safe to wipe.`;
   ask({
     title: `Drain drive ${drive}?`,
-    content: paragraph(prose([...side_effects.map((/** @type {string} */ line) => `${capitalized(line)}.`), effect].join(" "))),
+    content: [
+      paragraph(prose([...side_effects.map((/** @type {string} */ line) => `${capitalized(line)}.`), effect].join(" "))),
+      storeFlagNote(),
+    ],
     verb: "Start drain",
     submit: () => call("POST", "drains", { drive }),
     done: redraw,

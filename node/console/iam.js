@@ -10,7 +10,8 @@ import * as xml from "./xml.js";
 export async function call(action, parameters = {}) {
   const given = Object.entries({ Action: action, Version: "2010-05-08", ...parameters });
   const pairs = given.flatMap(([name, value]) => (value === undefined ? [] : [`${name}=${encodeURIComponent(value)}`]));
-  return xml.parse(await (await send(`iam?${pairs.join("&")}`, { method: "POST" })).text());
+  const request = { method: "POST", changesNothing: /^(List|Get)/.test(action) };
+  return xml.parse(await (await send(`iam?${pairs.join("&")}`, request)).text());
 }
 
 /**

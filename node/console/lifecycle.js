@@ -11,6 +11,13 @@ import { all, tag, text } from "./xml.js";
 
 const SIZE_HEADER = "x-amz-transition-default-minimum-object-size";
 const CLASSES = ["STANDARD_IA", "INTELLIGENT_TIERING", "ONEZONE_IA", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"];
+/** @type {[slip: RegExp, advice: string][]} */
+const PREFIX_SLIPS = [
+  [/^\s*(s3:\/\/|arn:)/i, "Give only the part after the bucket's name."],
+  [/^\s*\//, "Leave out the slash at its start."],
+  [/^\s|\s$/, "Leave out the spaces around it."],
+  [/\*/, "A prefix has no wildcards: it covers all keys that begin with it."],
+];
 /** By their XML names. @type {Record<string, {label: string, days: string}>} */
 const ACTIONS = {
   NoncurrentVersionExpiration: { label: "Delete old versions", days: "NoncurrentDays" },
@@ -52,6 +59,17 @@ export function scope(rule) {
     ...all(rule, "ObjectSizeLessThan").map((bound) => `under ${size(Number(bound.textContent))}`),
   ];
   return conditions.filter(Boolean).join(", ") || "the whole bucket";
+}
+
+/**
+ * Throws if a rule's prefix looks like a slip, and no key proves that it is meant. The rule would do nothing, and nobody would notice.
+ * It is not corrected in silence, because a rule that deletes would then reach objects that the user did not name.
+ * @param {string} bucket @param {string} prefix
+ */
+export async function requireUsablePrefix(bucket, prefix) {
+  const advice = PREFIX_SLIPS.find(([slip]) => slip.test(prefix))?.[1];
+  const found = advice ? await s3.list(bucket, { prefix, versions: true, limit: 1 }).catch(tolerate(403)) : null;
+  if (found?.entries.length === 0) throw new Error(`No key begins with “${prefix}”. ${advice}`);
 }
 
 /** @param {Element} rule */
@@ -115,7 +133,11 @@ function addRule(bucket, hasNoVersions) {
     fill(targetField, moves() && field("Storage class", target, "GLACIER and DEEP_ARCHIVE need a restore before each read."));
   content.oninput = describe;
   describe();
-  ask({ title: "Add lifecycle rule", content, verb: "Add", submit: () => change(bucket, (rules) => [...rules, rule()]), done: redraw });
+  async function submit() {
+    await requireUsablePrefix(bucket, prefix.value);
+    await change(bucket, (rules) => [...rules, rule()]);
+  }
+  ask({ title: "Add lifecycle rule", content, verb: "Add", submit, done: redraw });
 }
 
 /** @param {string} bucket @param {Element} rule */

@@ -1,7 +1,7 @@
 // Downloads and shared links. Always holds: no URL carries the session's token.
 
 /** @import { Target } from "./s3.js" */
-import { call } from "./api.js";
+import { inquire } from "./api.js";
 import { ask, copyable, openDialog } from "./dialogs.js";
 import { element, literal, paragraph, small } from "./dom.js";
 import { date } from "./format.js";
@@ -9,7 +9,7 @@ import { field, notice, prose, select } from "./widgets.js";
 
 /** The browser streams it to disk. @param {string} bucket @param {Target} target */
 export async function download(bucket, { key, versionId }) {
-  const { url } = await call("POST", "tickets", { bucket, key, version: versionId });
+  const { url } = await inquire("tickets", { bucket, key, version: versionId });
   element("a", { href: url, download: "" }).click();
 }
 
@@ -27,7 +27,7 @@ export function share(bucket, { key, versionId }) {
       field("Valid for", lifetime, "A single link cannot be withdrawn."),
     ],
     verb: "Create link",
-    submit: () => call("POST", "shares", { bucket, key, version: versionId, expires_s: Number(lifetime.value) }),
+    submit: () => inquire("shares", { bucket, key, version: versionId, expires_s: Number(lifetime.value) }),
     done: ({ url, expires_ms }) =>
       openDialog("Shared link", [loopbackWarning(url), copyable("Link", url), small(`It expires on ${date(expires_ms)}.`)]),
   });

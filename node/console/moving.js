@@ -40,7 +40,10 @@ export function askToMove(verb, from, reload) {
     return !key || key.endsWith("/") ? key + whole.slice(whole.lastIndexOf("/") + 1) : key;
   }
   async function submit() {
-    const to = { ...from, bucket: parsePlace(bucket.value).replace(/\/$/, ""), key: destination() };
+    // A pasted address may go on with a folder.
+    const [, target = "", folder = ""] = /^([^/]*)\/?(.*)/s.exec(parsePlace(bucket.value)) ?? [];
+    if (!target) throw new Error("Give a bucket's name.");
+    const to = { ...from, bucket: target, key: parsePath(folder).replace(/[^/]$/, "$&/") + destination() };
     const overlap = from.isFolder ? to.key.startsWith(from.key) || from.key.startsWith(to.key) : to.key === from.key;
     if (to.bucket === from.bucket && overlap)
       throw new Error(to.key === from.key ? "Choose another name." : "Neither folder may lie within the other. Choose one beside it.");

@@ -2,15 +2,16 @@
 
 import { path } from "./api.js";
 import { actions, directory, removeButton } from "./directory.js";
-import { small } from "./dom.js";
+import { div, small } from "./dom.js";
 import { date } from "./format.js";
+import { storeFlagNote } from "./verdict.js";
 import { badge, figure, prose } from "./widgets.js";
 
 const ADVICE = "Run `keepstone operator create` on a node to add one.";
 const EFFECT = "Its sessions and shared links end within 30 seconds. Keys and tokens that it created stay.";
 
 export function operators() {
-  return directory({
+  const list = directory({
     route: "operators",
     advice: ADVICE,
     create: small(prose(ADVICE)),
@@ -22,4 +23,5 @@ export function operators() {
       actions(removeButton(`operator ${name}`, EFFECT, () => path`operators/${name}`)),
     ],
   });
+  return div("stack", list, storeFlagNote());
 }

@@ -28,7 +28,7 @@ export function overview() {
 
 /** @param {string} title @param {string} value @param {Content[]} notes */
 function tile(title, value, ...notes) {
-  return element("section", { className: "card tight", ariaLabel: title }, small(title), element("strong", {}, value), ...notes);
+  return element("section", { className: "card tight", ariaLabel: title }, small(title), element("strong", "large", value), ...notes);
 }
 
 /** @param {Status} status */
@@ -48,7 +48,7 @@ function otherSpace({ space, metadata_bytes }) {
   const least = space.all_counted ? "" : "at least ";
   return card(
     "Other used space",
-    paragraph(`Returning: ${least}${size(space.returning_bytes)}. Held: ${least}${size(space.held_bytes)}.`),
+    paragraph(`In all, ${least}${size(space.returning_bytes)} is returning, and ${least}${size(space.held_bytes)} is held.`),
     ...space.returning.map((part) => paragraph(prose(`Returning: ${part.text}.`))),
     ...space.held.map((part) => paragraph(prose(`Held: ${part.text}.`))),
     small(

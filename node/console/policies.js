@@ -35,6 +35,7 @@ async function editPolicy(stored) {
   async function submit() {
     if (!stored && (await listAll("policies")).some((other) => other.name === name.value))
       throw new Error("A policy has this name. Choose another.");
+    if (text.value.includes(":::BUCKET/")) throw new Error("Put a bucket's name in the place of `BUCKET`.");
     await call("PUT", path`policies/${name.value}`, { document: text.value });
   }
   const content = [

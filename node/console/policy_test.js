@@ -1,6 +1,6 @@
 // Asks the cluster how it would decide a request, and why.
 
-import { call } from "./api.js";
+import { inquire } from "./api.js";
 import { form } from "./dialogs.js";
 import { div, element, fill, literal, paragraph, small } from "./dom.js";
 import { capitalized, parsePlace } from "./format.js";
@@ -20,7 +20,7 @@ export function policyTest() {
     fill(answer);
     const typed = resource.value.trim();
     const arn = /^(arn:|\*$)/.test(typed) ? typed : `arn:aws:s3:::${parsePlace(typed)}`;
-    const { allowed, reason, bucket_is_missing, depends_on_object } = await call("POST", "policy-tests", {
+    const { allowed, reason, bucket_is_missing, depends_on_object } = await inquire("policy-tests", {
       access_key: key.value.trim() || undefined,
       action: action.value.trim(),
       resource: arn,

@@ -2,7 +2,7 @@
 
 import { ask } from "./dialogs.js";
 import { div, literal, paragraph } from "./dom.js";
-import { scope } from "./lifecycle.js";
+import { requireUsablePrefix, scope } from "./lifecycle.js";
 import { redraw } from "./route.js";
 import * as s3 from "./s3.js";
 import { badge, button, checkbox, field, iconButton, input, notice, table } from "./widgets.js";
@@ -76,13 +76,11 @@ function addRule(bucket) {
     checkbox("Also send existing versions", existing),
     checkbox("Send delete markers", markers),
   ];
-  ask({
-    title: "Add replication rule",
-    content,
-    verb: "Add",
-    submit: () => change(bucket, (rules) => [...rules, rule(rules)]),
-    done: redraw,
-  });
+  async function submit() {
+    await requireUsablePrefix(bucket, prefix.value);
+    await change(bucket, (rules) => [...rules, rule(rules)]);
+  }
+  ask({ title: "Add replication rule", content, verb: "Add", submit, done: redraw });
 }
 
 /** @param {string} bucket @param {Element} rule */

@@ -55,7 +55,7 @@ function byPassword(enter) {
   const name = input({ required: true, autocomplete: "username", autofocus: true });
   const password = input({ required: true, type: "password", autocomplete: "current-password" });
   const hint = "For operators. If it is lost, run `keepstone operator reset NAME` on a node.";
-  const submit = () => callAs(null, "POST", "session/password", { name: name.value, password: password.value });
+  const submit = () => callAs(null, "POST", "session/password", { name: name.value.trim(), password: password.value });
   return method([field("Name", name), field("Password", password, hint)], submit, enter);
 }
 
@@ -63,7 +63,7 @@ function byPassword(enter) {
 function byKeyPair(enter) {
   const accessKey = input({ required: true, autocomplete: "username", autofocus: true });
   const secretKey = input({ required: true, type: "password", autocomplete: "current-password" });
-  const submit = () => callAs(null, "POST", "session", { access_key: accessKey.value.trim(), secret_key: secretKey.value });
+  const submit = () => callAs(null, "POST", "session", { access_key: accessKey.value.trim(), secret_key: secretKey.value.trim() });
   return method([field("Access key", accessKey), field("Secret key", secretKey, "You get the rights of this key.")], submit, enter);
 }
 

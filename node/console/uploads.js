@@ -14,6 +14,7 @@ import { bar, button, iconButton } from "./widgets.js";
 /** With their parts, they leave two of a browser's six connections to the screens. */
 const FILES_AT_ONCE = 2;
 const LISTED_MAX = 50;
+const MAY_BE_STORED = "An answer was lost, so the file may be stored all the same. A retry finds that out.";
 
 /**
  * `prefix` is the folder that it was chosen for. `found` names the object that was in its way.
@@ -127,14 +128,15 @@ async function send(upload, signal) {
     const isDone = !found || upload.key.endsWith("/");
     Object.assign(upload, isDone ? { state: "done" } : { found, problem: await conflictOf(upload), state: "exists" });
   } catch (error) {
-    Object.assign(upload, { state: "failed", problem: reason(error) });
+    Object.assign(upload, { state: "failed", problem: reason(error) + (upload.mayBeStored ? ` ${MAY_BE_STORED}` : "") });
   }
 }
 
 /** @param {Upload} upload */
 async function conflictOf({ bucket, replaces, mayBeStored }) {
-  const isKept = (await s3.versioning(bucket).catch(() => null)) === "Enabled";
-  const effect = isKept ? "The bucket keeps what you replace as an old version." : "Without versioning, replacing it cannot be undone.";
+  const versioning = await s3.versioning(bucket).catch(() => null);
+  const loss = `${versioning === null ? "Unless the bucket keeps versions" : "Without versioning"}, replacing it cannot be undone.`;
+  const effect = versioning === "Enabled" ? "The bucket keeps what you replace as an old version." : loss;
   if (mayBeStored) return `An answer was lost, and the object of this name could not be confirmed to be your file. ${effect}`;
   return `${replaces ? "The object has changed since you were asked." : "Exists already."} ${effect}`;
 }

@@ -98,6 +98,8 @@ export function nameInput(value = "") {
   box.onchange = () => {
     box.value = box.value.trim();
   };
+  // A browser resolves such a segment of an address, so the console could create the thing, but never remove it.
+  box.oninput = () => box.setCustomValidity(/^\s*\.\.?\s*$/.test(box.value) ? "A name cannot be “.” or “..”." : "");
   return box;
 }
 
