@@ -141,6 +141,9 @@ impl<'a> Pass<'a> {
         let lacking = if key.versions.is_empty() { Vec::new() } else { stored.lacks(&key).await.map_err(|error| error.to_string())? };
         let fingerprint = fingerprint_of(&files, &lacking);
         if lacking.is_empty() || self.accepted.binary_search(&fingerprint).is_ok() {
+            for finding in &lacking {
+                tracing::warn!("because of --minio-accept, this is deleted from MinIO's files for good: {finding}");
+            }
             self.batch_bytes += files.bytes();
             self.batch.push(files);
         } else if self.remover.volume().read_error_count() != read_errors {

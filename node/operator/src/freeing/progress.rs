@@ -34,7 +34,7 @@ impl FreeingProgress {
     }
 
     pub(super) fn name(&mut self, line: String) {
-        tracing::warn!("this stays of MinIO's files: {line}");
+        tracing::warn!("this is not freed of MinIO's files so far: {line}");
         if self.examples.len() < EXAMPLES_MAX {
             self.examples.push(line);
         }
