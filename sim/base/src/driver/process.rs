@@ -11,9 +11,9 @@ use runtime::side;
 
 use crate::driver::defects::Defects;
 use crate::driver::drill::{Drill, DrillCode};
+use crate::driver::heap;
 use crate::driver::outcome::Outcome;
 use crate::driver::source::{Run, Source, drill_title};
-use crate::driver::heap;
 use crate::subject::Subject;
 use crate::violation::Violation;
 use crate::{armed, counters, fail_fast, panics, passages, violation};
