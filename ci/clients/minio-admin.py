@@ -109,7 +109,8 @@ class Pair:
     def statements_of(self, key: str) -> list[Json]:
         """From all policies that apply to the key at MinIO."""
         if key in self.parents:
-            return self.statements_of(self.parents[key]) + (self.account_policies[key] or {"Statement": []})["Statement"]
+            own: list[Json] = (self.account_policies[key] or {"Statement": []})["Statement"]
+            return self.statements_of(self.parents[key]) + own
         status, body, _ = send(self.theirs.address, (key, self.secrets.get(key, SECRETS[0])), "GET", f"{ADMIN}/accountinfo")
         return status == 200 and json.loads(body)["Policy"]["Statement"] or []
 
