@@ -184,7 +184,8 @@ async fn object_cells(server: &Server, plan: &Plan, size: u64, concurrencies: &[
         let syncs_before = server.syncs_as_of(last_write).await;
         let (mut put, keys) = put_cell(server, plan, &prefix, size, concurrency).await?;
         last_write = SystemTime::now();
-        let first = if size > 1 << 20 { Some(first_get_cell(server, &prefix, size, keys, concurrency).await?) } else { None };
+        // The smallest objects lie in their records, so the cache of blobs makes no difference to them.
+        let first = if size > 4 << 10 { Some(first_get_cell(server, &prefix, size, keys, concurrency).await?) } else { None };
         let get = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtOnce(concurrency)).await?;
         // GETs make no syncs, and the count is fresh after them without a wait.
         put.syncs = syncs_before.zip(server.syncs_as_of(last_write).await).map(|(before, after)| (after - before) as f64 / keys as f64);
