@@ -108,7 +108,10 @@ class Move:
         export.touch(0o600)
         export.write_bytes(self.old.must("GET", f"{ADMIN}/export-iam")[0])
         code, printed = self.ours.run("access-key", "import", export, "--minio-root", ACCESS_KEY)
-        assert code == ("but narrowed" in printed) and " is left out" not in printed, printed
+        # The first service account is the root's, and the manual says that its policy cannot use the root's name.
+        must_stay_out = ["service0"] if "aws:username" in json.dumps(self.policies.get("service0")) else []
+        assert re.findall(r"(\S+) is left out", printed) == must_stay_out, printed
+        assert code == bool("but narrowed" in printed or must_stay_out), printed
         assert self.ours.run("access-key", "import", export, "--minio-root", ACCESS_KEY) == (code, printed), "a repeat differs"
         return printed
 
@@ -124,7 +127,7 @@ class Move:
             self.old.must("PUT", bucket, x_amz_bucket_object_lock_enabled="true")
         for bucket in sites:
             self.put_policy(bucket, is_of_bucket=True)
-        narrowed = set(re.findall(r"(\S+) is imported.*but narrowed", self.import_identities()))
+        narrowed = set(re.findall(r"(\S+) is (?:imported.*but narrowed|left out)", self.import_identities()))
         narrowed |= set(re.findall(r"left out: (\S+):", self.import_buckets(BUCKETS + sites)))
         for key, (user, policies) in keys.items():
             self.compare((key, SECRET), user, BUCKETS, policies, narrowed.isdisjoint(policies))
