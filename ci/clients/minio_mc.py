@@ -62,7 +62,7 @@ STORIES = {
         "ready --cluster-read s",
         ("ready --maintenance s", BothFail()),
         "ping --count 1 s",
-        ("ping --count 1 --distributed s", Differs("`mc ping --distributed`")),
+        "ping --count 1 --distributed s",
         ("ping --count 1 --node absent s", BothFail()),
         "alias set old {url} {keys} --api S3v2",
         ("ls old/service", Refused("AWS4-HMAC-SHA256")),
@@ -341,7 +341,7 @@ def ask(mc: str, store: Store, bucket: str, line: str) -> Answer:
     # With `--json`, `mc sql` would ask for two formats at once.
     form = "--quiet" if "--csv-output" in line else "--json"
     # These wait for ever.
-    command = ["timeout", "5" if re.search("watch|--maintenance|--distributed|--node ", line) else "60", mc, form, *shlex.split(line)]
+    command = ["timeout", "5" if re.search("watch|--maintenance|--node ", line) else "60", mc, form, *shlex.split(line)]
     environment = variables(mc, store.folder) | {"MC_HOST_s": f"http://{ACCESS_KEY}:{SECRET_KEY}@{store.address}"}
     done = subprocess.run(command, cwd=store.folder, env=environment, input=FILES.get(source, b""), check=False, capture_output=True)
     text = (done.stdout + done.stderr).decode().replace(store.address, "ADDRESS").replace(str(store.folder), "")
