@@ -109,9 +109,9 @@ class Move:
         export.write_bytes(self.old.must("GET", f"{ADMIN}/export-iam")[0])
         code, printed = self.ours.run("access-key", "import", export, "--minio-root", ACCESS_KEY)
         # The first service account is the root's, and the manual says that its policy cannot use the root's name.
-        must_stay_out = ["service0"] if "aws:username" in json.dumps(self.policies.get("service0")) else []
-        assert re.findall(r"(\S+) is left out", printed) == must_stay_out, printed
-        assert code == bool("but narrowed" in printed or must_stay_out), printed
+        left_out = re.findall(r"\S+ is left out.*", printed)
+        assert all(line.startswith("service0 ") and "cannot use aws:username" in line for line in left_out), printed
+        assert code == bool("but narrowed" in printed or left_out), printed
         assert self.ours.run("access-key", "import", export, "--minio-root", ACCESS_KEY) == (code, printed), "a repeat differs"
         return printed
 

@@ -64,7 +64,8 @@ class Prober:
         status, answer, _ = send(self.address, keys, method, target, body, **headers)
         if status >= 500 and status != 501 or b"SignatureDoesNotMatch" in answer:
             raise RuntimeError(f"{method} {target}: {status} {answer[:300]!r}")
-        return status != 403 and b"<Code>AccessDenied" not in answer
+        # DeleteObjects answers 200 with an error for each key, at MinIO even if the access key is disabled.
+        return status != 403 and not re.search(rb"<Code>(AccessDenied|InvalidAccessKeyId)", answer)
 
     def of_bucket(self, keys: Keys, bucket: str, prefixes: list[str]) -> Iterator[tuple[str, bool]]:
         """Each request, and whether it is allowed. The bucket must not be empty."""

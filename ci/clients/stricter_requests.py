@@ -66,6 +66,12 @@ def is_of_whole_buckets(statement: Statement) -> bool:
     return all(re.fullmatch(r"[\w-]*(\*|\*?/\*)", resource) or f"{resource}/*" in resources for resource in resources)
 
 
+def denies_acl_on_keys(statement: Statement, kind: str) -> bool:
+    """MinIO asks for a right on the bucket in place of an object's ACL, so a Deny that names only keys misses it."""
+    is_of_keys = all("/" in arn for arn in statement.get("Resource", [""]))
+    return kind.startswith("GET acl") and statement["Effect"] == "Deny" and names(statement, ASKED[kind][0]) and is_of_keys
+
+
 # By the words with which the manual says so.
 STRICTER: dict[str, Callable[[Denial], bool]] = {
     "also needs `s3:PutObjectTagging`": lambda denial: denial.kind == "PUT with tags" and denial.also_denies("PUT tagging"),
@@ -85,7 +91,10 @@ STRICTER: dict[str, Callable[[Denial], bool]] = {
         "?versions" in denial.request
         and (denial.has("Deny", "ListBucket", "ListBucketVersions") or denial.has("Deny", "ListBucketVersions", "ListBucket"))
     ),
-    "a Deny that covers S3's action": lambda denial: denial.kind in ASKED and denial.has("Deny", *ASKED[denial.kind]),
+    "a Deny that covers S3's action": lambda denial: (
+        denial.kind in ASKED
+        and (denial.has("Deny", *ASKED[denial.kind]) or any(denies_acl_on_keys(each, denial.kind) for each in denial.statements))
+    ),
     "also needs the right to read that version": lambda denial: (
         denial.kind == "GET attributes of a version"
         and (denial.also_denies("GET  of a version") or denial.has("Allow", "GetObjectVersionAttributes", "GetObjectVersion"))
