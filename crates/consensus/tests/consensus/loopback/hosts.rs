@@ -268,8 +268,9 @@ fn entries_that_rot_at_different_places_in_two_of_three_logs_are_there_again() {
         let client = cluster.client();
         for number in 1..=12 {
             client.propose(GROUP, session(number, number), append(1, number, 900), within(60)).await.unwrap();
+            // A follower that lags writes several entries as one record, and none of those could then rot by itself.
+            cluster.agree().await;
         }
-        cluster.agree().await;
         for node in 1..=3 {
             cluster.kill(node).await;
         }
