@@ -10,7 +10,7 @@ write_files:
     content: |
       #!/bin/sh
       set -eu
-      package=https://example.com/keepstone_0.5.0_amd64.deb
+      package=https://example.com/keepstone_0.6.0_amd64.deb
       package_sha256=SHA256
       disks="/dev/disk/by-id/FIRST /dev/disk/by-id/SECOND"
       zone=b

@@ -124,7 +124,7 @@ spec:
             - {name: ZONE, value: "a"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: S3_SETTINGS, value: ""}
-          image: "registry.example.com/keepstone:0.5.0"
+          image: "registry.example.com/keepstone:0.6.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -144,7 +144,7 @@ spec:
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, timeoutSeconds: 5}
-          image: "registry.example.com/keepstone:0.5.0"
+          image: "registry.example.com/keepstone:0.6.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -203,7 +203,7 @@ spec:
             - {name: ZONE, value: "b"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: S3_SETTINGS, value: ""}
-          image: "registry.example.com/keepstone:0.5.0"
+          image: "registry.example.com/keepstone:0.6.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -223,7 +223,7 @@ spec:
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, timeoutSeconds: 5}
-          image: "registry.example.com/keepstone:0.5.0"
+          image: "registry.example.com/keepstone:0.6.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -282,7 +282,7 @@ spec:
             - {name: ZONE, value: "c"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: S3_SETTINGS, value: ""}
-          image: "registry.example.com/keepstone:0.5.0"
+          image: "registry.example.com/keepstone:0.6.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -302,7 +302,7 @@ spec:
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, timeoutSeconds: 5}
-          image: "registry.example.com/keepstone:0.5.0"
+          image: "registry.example.com/keepstone:0.6.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11};
 
-/// The highest level that this build knows. Level 10 is released and closed, so a change of a format or command belongs to level 11.
+/// The highest level that this build knows. It is released and closed, so a change of a format or command needs level 12.
 pub const LEVEL: u32 = ANNOUNCED_LEVEL as u32;
 /// A node that the root leader has not heard for this long is not waited for.
 pub const AWAY: Duration = Duration::from_hours(1);

@@ -7,7 +7,7 @@
 mode: cluster
 
 # The default target of node/packaging/Containerfile, not `server`.
-image: registry.example.com/keepstone:0.5.0
+image: registry.example.com/keepstone:0.6.0
 # Names of Secrets.
 imagePullSecrets: []
 
