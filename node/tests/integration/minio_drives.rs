@@ -69,6 +69,15 @@ fn command(data: &Path, line: &str) -> CommandOutput {
     said(&Vec::from_iter(line.split(' ').chain(["--data", data.to_str().unwrap()])))
 }
 
+/// Runs `keepstone import LINE --users --dry-run` in `folder`, which must succeed. Returns its remarks.
+fn dry_run(folder: &Path, line: &str, variables: &[(&str, &str)]) -> String {
+    let mut import = keepstone();
+    import.current_dir(folder).envs(variables.iter().copied()).arg("import").args(line.split(' ')).args(["--users", "--dry-run"]);
+    let output = import.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
 fn until_status_says(data: &Path, words: &str) {
     eventually(|| {
         let status = command(data, "status").stdout;
@@ -205,7 +214,24 @@ fn too_little_space_stops_the_start_before_it_writes() {
     unpack_into("one-drive", folder);
     let printed = server(folder, "drive", &[]).err().unwrap();
     assert!(printed.contains("does not fit") && printed.contains("keepstone import FOLDER"), "{printed}");
+    // The objects alone would fit.
+    let forecast = dry_run(folder, "drive", &[]);
+    assert!(forecast.contains("would not start") && forecast.contains("does not fit"), "{forecast}");
     assert!(!folder.join("drive/.keepstone").exists());
+}
+
+#[test]
+fn a_dry_run_counts_the_users_and_plans_the_store_as_the_first_start_does() {
+    let folder = unpack("four-drives");
+    let drives = "drive1 drive2 drive3 drive4";
+    let printed = dry_run(folder.path(), drives, &[MASTER_KEY]);
+    for words in ["would have room on these folders: with rs(2,2)", "would bring 1 of 1 user, 1 of 1 service account"] {
+        assert!(printed.contains(words), "{words}: {printed}");
+    }
+    let printed = dry_run(folder.path(), drives, &[MASTER_KEY, ("MINIO_STORAGE_CLASS_STANDARD", "EC:1")]);
+    assert!(printed.contains("with rs(3,1)"), "{printed}");
+    let printed = dry_run(folder.path(), &format!("{drives} --bucket files"), &[MASTER_KEY]);
+    assert!(!printed.contains("would have room"), "{printed}");
 }
 
 #[test]

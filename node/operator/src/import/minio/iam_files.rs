@@ -8,6 +8,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use hmac::{Hmac, KeyInit, Mac};
 use keys::imported_keys;
 use minio_volume::{IamFile, IamKind};
+use node_local::plural::count;
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::Sha512;
@@ -86,6 +87,21 @@ impl IamExport {
         };
         let judge = |name: String| of_user(&name).or_else(|| of_service_account(&name)).map(|why| (name, why));
         self.access_keys().into_iter().filter_map(judge).collect()
+    }
+
+    /// The most that an import can bring, in words. A service account needs a parent: a user, or `root_user`.
+    pub(in crate::import) fn describe_counts(&self, root_user: Option<&str>) -> String {
+        let unfit = self.unfit_keys();
+        let users = self.users.keys().filter(|name| !unfit.contains_key(*name)).count();
+        let has_parent = |account: &ServiceAccount| self.users.contains_key(&account.parent) || root_user == Some(account.parent.as_str());
+        let is_fit = |name: &String, account: &ServiceAccount| !account.is_external() && !unfit.contains_key(name) && has_parent(account);
+        let accounts = self.service_accounts.iter().filter(|&(name, account)| is_fit(name, account)).count();
+        format!(
+            "{users} of {}, {accounts} of {} and {}",
+            count(self.users.len() as u64, "user"),
+            count(self.service_accounts.len() as u64, "service account"),
+            count(self.groups.len() as u64, "group")
+        )
     }
 }
 
@@ -171,5 +187,12 @@ mod tests {
         of_ann.secret_key = "a-long-secret".into();
         export.service_accounts.insert("annsown".into(), of_ann);
         assert_eq!(Vec::from_iter(export.unfit_keys().into_keys()), ["ann", "annsown", "c d"]);
+
+        let mut of_root = account(&json!({})).unwrap();
+        of_root.secret_key = "a-long-secret".into();
+        of_root.parent = "root".into();
+        export.service_accounts.insert("rootsown".into(), of_root);
+        assert_eq!(export.describe_counts(None), "1 of 3 users, 0 of 2 service accounts and 0 groups");
+        assert_eq!(export.describe_counts(Some("root")), "1 of 3 users, 1 of 2 service accounts and 0 groups");
     }
 }

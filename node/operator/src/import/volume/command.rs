@@ -61,6 +61,9 @@ impl VolumeImport {
             size(survey.shard_bytes(1, 0)),
             size(survey.metadata_bytes())
         ));
+        if let Some(counts) = survey.user_counts.as_ref().filter(|_| !VolumeImport::needs_store(self.options)) {
+            self.remarks.remark(&format!("It would bring {counts}, unless the store refuses one of their names or policies."));
+        }
         for bucket in survey.surveyed.iter().filter(|_| !VolumeImport::needs_store(self.options)) {
             let report =
                 BucketReport { copied: bucket.versions, copied_bytes: bucket.bytes, left_out: bucket.losses, ..BucketReport::default() };

@@ -9,9 +9,11 @@ use super::settings::{TranslatedSettings, server_findings};
 use super::source::{VolumeSource, take};
 use super::users::VolumeUsers;
 use crate::import::PROGRESS_EVERY;
+use metadata::inline_footprint_bytes;
 use minio_volume::{Content, DriveState, Key};
 use node_local::plural::count;
-use protocol::limits::{BLOB_BYTES, INLINE_BYTES_MAX, SHARD_OVERHEAD_BYTES_MAX};
+use protocol::encryption::encrypted_bytes;
+use protocol::limits::{BLOB_BYTES, INLINE_BYTES_MAX};
 use remote::format_time;
 use remote::replica::REPLICA_LEAD_MS_MAX;
 use runtime::task::compute;
@@ -20,10 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One blocking step reads about this many versions.
 const STEP_VERSIONS: usize = 1024;
-/// Of a version in the store's metadata, without its key and headers.
+/// Of a version in the store's metadata, without its key, headers and body.
 const RECORD_BYTES: u64 = 400;
-/// The tables round a large record up to a power of two, which can double it, and the log holds it once more.
-const METADATA_FACTOR: u64 = 3;
+/// What a record needs to name one blob.
+const BLOB_REFERENCE_BYTES: u64 = 80;
+/// A shard has a header of at most two sectors of 512 bytes, padding of less than one, and 32 bytes in the index of its slot.
+const SHARD_OVERHEAD_BYTES: u64 = 2 << 10;
+/// A busy Raft log has up to four segments of 16 MiB more than an empty one.
+const LOG_GROWTH_BYTES_MAX: u64 = 64 << 20;
 
 /// What a survey has found. The counts are of what can be brought.
 #[derive(Clone, Default, Debug)]
@@ -46,9 +52,14 @@ pub struct VolumeSurvey {
     /// By name.
     pub(super) surveyed: Vec<SurveyedBucket>,
     pub(super) users: VolumeDigest,
+    /// How many users, groups and service accounts can be brought, in words. `None` if they were not read, or cannot be trusted.
+    pub(super) user_counts: Option<String>,
     blobs: u64,
     blob_bytes: u64,
-    record_bytes: u64,
+    /// Of all records and inline bodies, as the log and the metadata copy hold them.
+    row_bytes: u64,
+    /// Of the database pages that hold the same.
+    page_bytes: u64,
     /// The time of the newest version, and its bucket and key.
     newest: Option<(u64, String)>,
 }
@@ -129,13 +140,39 @@ impl VolumeSurvey {
 
     /// What the shards need on all drives together, under a code of `data` and `parity` shards. It includes no reserves.
     pub fn shard_bytes(&self, data: usize, parity: usize) -> u64 {
-        let on_each = self.blob_bytes.div_ceil(data.max(1) as u64).saturating_add(self.blobs.saturating_mul(SHARD_OVERHEAD_BYTES_MAX));
+        let on_each = self.blob_bytes.div_ceil(data.max(1) as u64).saturating_add(self.blobs.saturating_mul(SHARD_OVERHEAD_BYTES));
         on_each.saturating_mul((data + parity) as u64)
     }
 
     /// What one replica of all metadata needs, with the small objects that are stored in it.
     pub fn metadata_bytes(&self) -> u64 {
-        self.record_bytes.saturating_mul(METADATA_FACTOR)
+        // A database is compacted only once a quarter of its file is free.
+        self.page_bytes + self.page_bytes / 3 + self.row_bytes.min(LOG_GROWTH_BYTES_MAX)
+    }
+
+    /// What one metadata copy needs.
+    pub fn metadata_copy_bytes(&self) -> u64 {
+        self.row_bytes
+    }
+
+    /// Counts the space of one version. `text_bytes` are those of its key, headers and tags. `parts` is 0 if it was put whole.
+    fn count_space(&mut self, text_bytes: u64, body_bytes: u64, parts: u64) {
+        self.row_bytes += RECORD_BYTES + text_bytes;
+        // The tables round a large record up to a power of two, which can double it.
+        self.page_bytes += RECORD_BYTES + 2 * text_bytes;
+        if parts == 0 && body_bytes <= INLINE_BYTES_MAX as u64 {
+            // The few bytes that encryption adds can decide whether two bodies share a page.
+            let sealed_bytes = encrypted_bytes(body_bytes);
+            self.row_bytes += sealed_bytes;
+            self.page_bytes += inline_footprint_bytes(body_bytes as usize).max(inline_footprint_bytes(sealed_bytes as usize)) as u64;
+        } else {
+            // Each part ends with a blob that is not full.
+            let blobs = body_bytes / BLOB_BYTES as u64 + parts.max(1);
+            self.blobs += blobs;
+            self.blob_bytes = self.blob_bytes.saturating_add(body_bytes);
+            self.row_bytes += blobs * BLOB_REFERENCE_BYTES;
+            self.page_bytes += blobs * BLOB_REFERENCE_BYTES;
+        }
     }
 }
 
@@ -249,15 +286,8 @@ impl Surveyor<'_> {
             }
             let headers = file.headers.iter().map(|(name, value)| name.as_str().len() + value.len());
             let tags = file.tags.iter().map(|(name, value)| name.len() + value.len());
-            survey.record_bytes += RECORD_BYTES + (entry.key.len() + headers.chain(tags).sum::<usize>()) as u64;
-            let parts = file.part_bytes().len() as u64;
-            if parts == 0 && entry.size <= INLINE_BYTES_MAX as u64 {
-                survey.record_bytes += entry.size;
-            } else {
-                // Each part ends with a blob that is not full.
-                survey.blobs += entry.size / BLOB_BYTES as u64 + parts.max(1);
-                survey.blob_bytes = survey.blob_bytes.saturating_add(entry.size);
-            }
+            let text_bytes = entry.key.len() + headers.chain(tags).sum::<usize>();
+            survey.count_space(text_bytes as u64, entry.size, file.part_bytes().len() as u64);
         }
     }
 
@@ -266,6 +296,7 @@ impl Surveyor<'_> {
         let users = VolumeUsers::read(self.source).await;
         users.findings.iter().for_each(|finding| self.note(finding));
         self.survey.users = users.digest;
+        self.survey.user_counts = users.describe_counts(self.source.root_user.as_deref());
         self.survey.digest.add(users.digest.0);
         let volume = self.source.volume.clone();
         match compute(move || volume.server_settings()).await {
@@ -302,5 +333,39 @@ impl Surveyor<'_> {
             let progress = VolumeProgress { stage: VolumeStage::Survey, versions, bytes, versions_total: 0, bytes_total: 0, left: None };
             (self.observer)(VolumeEvent::Progress(&progress));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The MiB of one replica and one copy.
+    fn estimate_mib(objects: u64, body_bytes: u64) -> u64 {
+        let mut survey = VolumeSurvey::default();
+        (0..objects).for_each(|_| survey.count_space(60, body_bytes, 0));
+        (survey.metadata_bytes() + survey.metadata_copy_bytes()) >> 20
+    }
+
+    #[test]
+    fn the_estimate_for_small_objects_is_a_little_above_what_real_conversions_took() {
+        // Without the 48 MiB of an empty drive.
+        for (objects, body_bytes, measured_mib) in [(100_000, 4096, 976), (6000, 8192, 147)] {
+            let mib = estimate_mib(objects, body_bytes);
+            assert!((measured_mib..measured_mib * 5 / 4).contains(&mib), "{mib} MiB for {objects} objects");
+        }
+    }
+
+    #[test]
+    fn the_estimate_for_small_shards_is_a_little_above_what_a_real_conversion_took() {
+        let mut survey = VolumeSurvey::default();
+        (0..3000).for_each(|_| survey.count_space(60, 10_000, 0));
+        let mib = survey.shard_bytes(1, 0) >> 20;
+        assert!((31..38).contains(&mib), "{mib} MiB");
+    }
+
+    #[test]
+    fn a_body_that_shares_no_page_counts_with_the_whole_page() {
+        assert!(estimate_mib(100_000, 2280) > estimate_mib(100_000, 2048) * 4 / 3);
     }
 }

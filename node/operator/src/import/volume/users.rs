@@ -72,6 +72,11 @@ impl VolumeUsers {
         VolumeUsers { export: (!is_in_doubt).then_some(export), digest, findings }
     }
 
+    /// How many of them can be brought, in words. `None` if the files cannot be trusted.
+    pub(super) fn describe_counts(&self, root_user: Option<&str>) -> Option<String> {
+        self.export.as_ref().map(|export| export.describe_counts(root_user))
+    }
+
     /// Creates them in `account`. `surveyed` is their digest at the survey, which has named the files that cannot be read.
     /// Returns a loss for each further key that does not exist afterwards, and warnings that say why, or which rights are narrowed.
     pub(super) async fn import(

@@ -1,5 +1,6 @@
 //! `keepstone import`: one pass of an import from another S3 store, from an export, or from the drives of a stopped MinIO.
 
+use crate::cli::commands::getting_started::server::forecast_space;
 use crate::cli::flags::remote_flags::RemoteFlags;
 use crate::cli::flags::store_flags::StoreFlags;
 use crate::cli::startup::minio_variables;
@@ -96,12 +97,14 @@ async fn import_drives(flags: Flags) -> Result<(), Failure> {
     if options.delete || flags.count_later || flags.replace_older || !flags.accept.is_empty() {
         return Err("--delete, --count-later, --replace-older and --accept are not for MinIO's drives: leave them out".into());
     }
-    let paths = [PathBuf::from(&flags.url)].into_iter().chain(flags.drives);
-    let folders = Vec::from_iter(paths.map(|path| Arc::new(RealFolder::new(&path)) as Arc<dyn DriveFolder>));
+    let paths = Vec::from_iter([PathBuf::from(&flags.url)].into_iter().chain(flags.drives));
+    let folders = Vec::from_iter(paths.iter().map(|path| Arc::new(RealFolder::new(path)) as Arc<dyn DriveFolder>));
     let master_key = minio_variables::master_key()?;
     let root_password = minio_variables::read_secret(minio_variables::all()?, "MINIO_ROOT_PASSWORD")?;
     let opened = runtime::task::compute(move || Volume::open(folders, master_key)).await;
     let volume = opened.map_err(|finding| format!("cannot import {finding}"))?;
+    // A conversion takes all buckets, and starts only on exactly MinIO's folders.
+    let is_whole = flags.bucket.is_empty() && volume.sets().iter().map(|set| set.width).sum::<usize>() == paths.len();
     // Before the survey, which may take long.
     let store = if VolumeImport::needs_store(options) {
         let operator = flags.store.connect()?;
@@ -124,7 +127,14 @@ async fn import_drives(flags: Flags) -> Result<(), Failure> {
         (Ok(survey), Some((operator, node, root_key))) => {
             import.run(operator, *node, root_key.as_deref(), &survey, async { _ = runtime::process::stop_requested().await }).await
         }
-        (surveyed, _) => surveyed.map(drop),
+        (Ok(survey), None) => {
+            // Only a remark, because an import into a store on other disks needs no room on these.
+            if is_whole && let Some(line) = forecast_space(&paths, &survey) {
+                errln!("{line}");
+            }
+            Ok(())
+        }
+        (Err(error), _) => Err(error),
     };
     let mut printer = printer.lock().expect("printing does not panic");
     let reports = printer.end(outcome)?;

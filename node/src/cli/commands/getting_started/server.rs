@@ -9,6 +9,8 @@ mod parity;
 mod volumes;
 mod webhooks;
 
+pub(crate) use minio::forecast_space;
+
 use crate::cli::commands::getting_started::up::{self, ServeFlags, Store};
 use crate::cli::flags::variables;
 use crate::cli::startup::{data_folder, run_as};

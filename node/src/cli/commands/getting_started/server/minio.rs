@@ -18,6 +18,7 @@ mod watch;
 
 pub(super) use probes::Probes;
 pub(super) use process::EarlyStop;
+pub(crate) use space::forecast_space;
 
 use super::{WELL_KNOWN_KEY, folders};
 use crate::cli::commands::getting_started::up::Store;

@@ -3,16 +3,14 @@
 //! Always holds: a refusal of the survey, and a lack of space, stop it before it has written anything.
 
 use super::mark::ConversionMark;
-use super::{MinioFolders, homes, process, source, space};
+use super::{MinioFolders, process, source, space};
 use crate::cli::Failure;
 use crate::cli::commands::getting_started::server::parity;
 use crate::cli::commands::getting_started::up::Store;
 use crate::cli::startup::data_folder::{self, THIS};
-use crate::cli::startup::default_scheme;
 use minio_volume::Volume;
 use node_local::facts::MinioReport;
 use node_local::plural::count;
-use node_local::store_folders::layout::has_identity;
 use node_local::units::size;
 use node_operator::import::volume::{Conversion, VolumeEvent, VolumeObserver};
 use node_operator::operator::Operator;
@@ -40,12 +38,10 @@ impl MinioFolders {
             size(survey.bytes)
         );
         survey.verdict(&self.flags.minio_accept)?;
-        let parity = asked_parity.or_else(|| survey.parity.and_then(|parity| u8::try_from(parity).ok()));
-        let scheme = parity.map_or(Ok(default_scheme(self.named_count)), |parity| parity::scheme(parity, self.named_count))?;
-        // A conversion that goes on was checked when it began, and has taken a part of the space since.
-        if !homes(&self.folders).iter().any(|home| has_identity(home)) {
-            let needed = space::check(&self.folders, &survey, scheme)?;
-            errln!("keepstone: with {scheme}, the store needs about {} beside MinIO's files", size(needed));
+        let space::StorePlan { parity, scheme, space_line } =
+            space::plan(&self.folders, &survey, asked_parity).map_err(|why| format!("not started, and nothing was written: {why}"))?;
+        if let Some(line) = space_line {
+            errln!("keepstone: {line}");
         }
 
         store.scheme = Some(scheme);

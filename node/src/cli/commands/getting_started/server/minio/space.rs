@@ -1,6 +1,11 @@
-//! Tells before the first write whether the store fits beside MinIO's files.
+//! Tells before the first write whether the store fits beside MinIO's files. The first start and `import --dry-run` both ask here.
 
+use super::homes;
+use crate::cli::commands::getting_started::server::environment::Environment;
+use crate::cli::commands::getting_started::server::parity;
 use crate::cli::files;
+use crate::cli::startup::default_scheme;
+use node_local::store_folders::layout::has_identity;
 use node_local::units::size;
 use node_operator::import::volume::VolumeSurvey;
 use protocol::Scheme;
@@ -30,26 +35,57 @@ struct SpaceNeed {
     drive_bytes: u64,
 }
 
-/// Returns the bytes that the store will need in `folders`. Fails if they do not fit, or if the free space cannot be read.
-pub(super) fn check(folders: &[PathBuf], survey: &VolumeSurvey, scheme: Scheme) -> Result<u64, String> {
+/// The store that a conversion founds.
+pub(super) struct StorePlan {
+    /// The one that is asked for, or else MinIO's.
+    pub parity: Option<u8>,
+    pub scheme: Scheme,
+    /// What it needs, and how much room there is. `None` if its conversion has begun.
+    pub space_line: Option<String>,
+}
+
+/// Plans the store in all of MinIO's `folders`. Fails if they allow no such parity, if it does not fit, or if the free space is unknown.
+pub(super) fn plan(folders: &[PathBuf], survey: &VolumeSurvey, asked_parity: Option<u8>) -> Result<StorePlan, String> {
+    let parity = asked_parity.or_else(|| survey.parity.and_then(|parity| u8::try_from(parity).ok()));
+    let scheme = parity.map_or(Ok(default_scheme(folders.len())), |parity| parity::scheme(parity, folders.len()))?;
+    // A conversion that goes on was checked when it began, and has taken a part of the space since.
+    let has_begun = homes(folders).iter().any(|home| has_identity(home));
+    let space_line = if has_begun { None } else { Some(check(folders, survey, scheme)?) };
+    Ok(StorePlan { parity, scheme, space_line })
+}
+
+/// What the first start on `folders` would say about their space now, with the variables of this process. It only reads.
+pub(crate) fn forecast_space(folders: &[PathBuf], survey: &VolumeSurvey) -> Option<String> {
+    let asked_parity = Environment::of_process().and_then(|mut environment| environment.take(&[parity::VARIABLE], parity::parse));
+    match asked_parity.and_then(|asked| plan(folders, survey, asked)) {
+        Ok(planned) => planned.space_line.map(|line| format!("`keepstone server` would have room on these folders: {line}.")),
+        Err(why) => Some(format!("`keepstone server` would not start on these folders: {why}.")),
+    }
+}
+
+/// Says what the store will need in `folders`, and how much room they have.
+fn check(folders: &[PathBuf], survey: &VolumeSurvey, scheme: Scheme) -> Result<String, String> {
     let need = SpaceNeed {
         shard_bytes: survey.shard_bytes(scheme.total() - scheme.parity(), scheme.parity()),
         width: scheme.total() as u64,
-        // Any drive may get a replica of all metadata, and beside it the metadata copy, twice while that is renewed.
-        drive_bytes: DRIVE_BYTES + 2 * survey.metadata_bytes(),
+        // Any drive may get a replica of all metadata, and beside it the metadata copy. That is there twice while it is renewed, but
+        // a drive gets no new copy that would make it short of space.
+        drive_bytes: DRIVE_BYTES + survey.metadata_bytes() + survey.metadata_copy_bytes(),
     };
     let spaces = measure(folders)?;
-    let total_bytes = need.shard_bytes + need.drive_bytes * folders.len() as u64;
-    if need.fits(&spaces) {
-        return Ok(total_bytes);
-    }
     let rooms = Vec::from_iter(spaces.iter().map(|space| format!("{} in {}", size(space.room_bytes), space.first.display())));
-    Err(format!(
-        "not started, and nothing was written: the store does not fit beside MinIO's files. With {scheme} it needs about {}, spread \
-         evenly over the folders. Beyond the reserves there is room for {}. Make room, or start a store on other disks, and copy the \
-         stopped drives into it with `keepstone import FOLDER...`",
-        size(total_bytes),
+    let line = format!(
+        "with {scheme}, the store needs about {} beside MinIO's files, spread evenly over the folders. Beyond the reserves there is room \
+         for {}",
+        size(need.shard_bytes + need.drive_bytes * folders.len() as u64),
         rooms.join(", ")
+    );
+    if need.fits(&spaces) {
+        return Ok(line);
+    }
+    Err(format!(
+        "a second copy does not fit: {line}. Make room, or start a store on other disks, and copy the stopped drives into it with \
+         `keepstone import FOLDER...`"
     ))
 }
 
