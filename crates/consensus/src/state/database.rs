@@ -47,7 +47,8 @@ impl Database {
         let read_timer = Arc::new(ReadTimer::default());
         let storage = TimedStorage { inner: storage, timer: read_timer.clone() };
         let instance = RwLock::new(Ok(Instance::open(storage, cache_bytes)?));
-        Ok(Database { instance, cache_bytes: AtomicUsize::new(cache_bytes), pins: Arc::default(), read_timer })
+        let pins = runtime::counter::token("snapshots that keep a state from being reopened");
+        Ok(Database { instance, cache_bytes: AtomicUsize::new(cache_bytes), pins, read_timer })
     }
 
     pub(super) fn begin_read(&self) -> Result<ShortRead<'_>, Error> {
