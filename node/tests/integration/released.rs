@@ -5,6 +5,7 @@ pub(crate) mod archive;
 mod features;
 mod help;
 mod level_10;
+mod level_11;
 mod people;
 mod raft_logs;
 mod rights;
@@ -182,6 +183,7 @@ fn stores_of_earlier_levels_rise_and_give_the_same_answers() {
 
 fn check_access(folders: Vec<PathBuf>) {
     for release in folders {
+        features::hold_remote(&release);
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join(STORE), folder.path());
         let want = ExpectedAnswers::read(&release.join("want-access.json"));

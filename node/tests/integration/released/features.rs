@@ -11,14 +11,15 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Once;
 
-/// The remotes of the stored links.
-const REMOTES: [&str; 5] = ["127.0.0.1:59893", "127.0.0.1:59917", "127.0.0.1:36233", "127.0.0.1:50467", "127.0.0.1:38675"];
+/// The remotes of the stored links, and the receiver of the stored audit webhook.
+const REMOTES: [&str; 7] =
+    ["127.0.0.1:59411", "127.0.0.1:59412", "127.0.0.1:59893", "127.0.0.1:59917", "127.0.0.1:36233", "127.0.0.1:50467", "127.0.0.1:38675"];
 
 /// A store verifies even a paused link. Until this process ends, that reaches a silent port of the tests, and no other program.
 /// Of several test processes, the one with the lock listens, and the others wait in the background to take over.
 pub(super) fn hold_remote(release: &Path) {
     static HELD: Once = Once::new();
-    if !release.join("features.json").exists() {
+    if !release.join("features.json").exists() && !release.ends_with("level-11") {
         return;
     }
     HELD.call_once(|| {
