@@ -121,7 +121,10 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("drive-online", Problem, Whole(Overview::offline_drives))
         .needs(&[RootGroup, Drives])
         .counts("offline drive")
-        .says("no drive is closed or hangs", "fix the cause and restart the node, or swap the disk and run `keepstone recover`")
+        .says(
+            "no drive is closed or hangs",
+            "fix the cause, and restart the node only if the drive stays offline. If the disk is dead, swap it and run `keepstone recover`",
+        )
         .see("recover.md#a-drive-is-dead"),
     Check::new("replica-runs", Problem, Whole(Overview::stopped_replicas))
         .needs(&[Nodes])
