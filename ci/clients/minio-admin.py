@@ -149,7 +149,7 @@ class Pair:
                 counted += ["requests allowed to service accounts"] * (is_allowed and key in ACCOUNTS)
                 continue
             statements = self.statements_of(key)
-            words = is_allowed and ours and excuse(Denial(request, ours, statements))
+            words = is_allowed and ours and excuse(Denial(request, ours, statements, self.parents.get(key, key)))
             if not words:
                 raise Difference(f"only {'MinIO' if is_allowed else 'Keepstone'} allows {key}: {request}, under {json.dumps(statements)}")
             counted += [f'requests under "{words}"']

@@ -95,10 +95,12 @@ class Move:
         theirs, here = answers(self.old), answers(self.new)
         documents = json.dumps({name: self.policies.get(name) for name in policies})
         statements = [each for name in policies if name in self.policies for each in self.policies[name]["Statement"]]
+        # A bucket policy applies only to unsigned requests, so it excuses no denial of a signed one.
+        statements = [each for each in statements if not (keys and "Principal" in each)]
         for request, allowed in theirs.items():
             if here[request] == allowed:
                 self.counts["allowed by both" if allowed else "denied by both"] += 1
-            elif allowed and (not is_whole or excuse(Denial(request, here, statements))):
+            elif allowed and (not is_whole or excuse(Denial(request, here, statements, user))):
                 self.counts["allowed only by MinIO"] += 1
             else:
                 self.faults.append(f"only {'MinIO' if allowed else 'Keepstone'} allows {keys and keys[0]}: {request}, under {documents}")
@@ -111,6 +113,8 @@ class Move:
         # The first service account is the root's, and the manual says that its policy cannot use the root's name.
         left_out = re.findall(r"\S+ is left out.*", printed)
         assert all(line.startswith("service0 ") and "cannot use aws:username" in line for line in left_out), printed
+        policy = json.dumps(self.policies["service0"])
+        assert not left_out or re.search("aws:user(name|id)", policy), f"service0 is left out, but {policy} does not use the root's name"
         assert code == bool("but narrowed" in printed or left_out), printed
         assert self.ours.run("access-key", "import", export, "--minio-root", ACCESS_KEY) == (code, printed), "a repeat differs"
         return printed

@@ -10,6 +10,8 @@ from typing import Any
 Statement = dict[str, Any]
 
 MANUAL = Path(__file__).parents[2] / "docs/operating/move-from-minio.md"
+# At MinIO, a user's id is its name.
+USER_VARIABLE = re.compile(r"\$\{aws:user(?:name|id)\}")
 # The action that S3 asks for, and the one that MinIO asks for in its place.
 ASKED = {
     "GET  of a version": ("GetObjectVersion", "GetObject"),
@@ -30,19 +32,54 @@ class Denial:
     ours: dict[str, bool]
     # The originals from all policies that apply to the key.
     statements: list[Statement]
+    # The key's user, which is the parent of a service account.
+    user: str
 
     @property
     def kind(self) -> str:
         """A request on an object, without the object."""
         return self.request.rpartition(" ")[0]
 
+    @property
+    def path(self) -> str:
+        """The object, as `BUCKET/KEY`."""
+        return self.request.rpartition(" ")[2]
+
     def also_denies(self, kind: str) -> bool:
         """Whether Keepstone denies this other request on the same object. That answer is compared with MinIO's too."""
-        return not self.ours[f"{kind} {self.request.rpartition(' ')[2]}"]
+        return not self.ours[f"{kind} {self.path}"]
 
     def has(self, effect: str, action: str, without: str) -> bool:
         """Whether a statement names `action`, and not `without`."""
         return any(each["Effect"] == effect and names(each, action) and not names(each, without) for each in self.statements)
+
+    def is_covered(self, statement: Statement, *spellings: str) -> bool:
+        """Whether the statement's resources include the one with these spellings."""
+        patterns = [USER_VARIABLE.sub(self.user, pattern) for pattern in resources(statement)]
+        return any(fnmatchcase(each, pattern) for each in spellings for pattern in patterns) != is_negated(statement)
+
+    def is_denied_only_here(self, statement: Statement) -> bool:
+        """Whether the statement denies S3's action on this object, and misses what MinIO asks for in its place."""
+        action, at_minio = ASKED[self.kind]
+        # In place of an object's ACL, MinIO asks for a right on the bucket.
+        is_missed = not names(statement, at_minio) or (at_minio == "GetBucketPolicy" and not self.covers_bucket(statement))
+        return statement["Effect"] == "Deny" and names(statement, action) and self.is_covered(statement, self.path) and is_missed
+
+    def covers_bucket(self, statement: Statement) -> bool:
+        """In a user's policy, MinIO also matches a bucket as `BUCKET/`."""
+        bucket = self.path.partition("/")[0]
+        return self.is_covered(statement, bucket, bucket if "Principal" in statement else f"{bucket}/")
+
+    def loses_acl_by(self, statement: Statement) -> bool:
+        """Whether the statement is about a part of a bucket, and so allows this object's ACL only at MinIO, or denies it only here."""
+        action, at_minio = ASKED[self.kind]
+        if is_of_whole_buckets(statement):
+            return False
+        if statement["Effect"] == "Allow":
+            return names(statement, at_minio) and self.covers_bucket(statement)
+        # Such a Deny grows to all objects of the buckets that it names. With NotResource, it grows to all objects.
+        is_reached = self.is_covered(statement, self.path) or self.covers_bucket(statement) or is_negated(statement)
+        return (names(statement, action) or names(statement, at_minio)) and is_reached
 
     @property
     def reads_by_tag(self) -> bool:
@@ -61,15 +98,20 @@ def names(statement: Statement, action: str) -> bool:
     return any(fnmatchcase(f"s3:{action}", pattern) for pattern in statement["Action"])
 
 
+def is_negated(statement: Statement) -> bool:
+    return bool(statement.get("NotResource"))
+
+
+def resources(statement: Statement) -> list[str]:
+    """The patterns of its Resource or NotResource."""
+    return [arn.removeprefix("arn:aws:s3:::") for arn in statement.get("Resource") or statement.get("NotResource", [])]
+
+
 def is_of_whole_buckets(statement: Statement) -> bool:
-    resources = [arn.removeprefix("arn:aws:s3:::") for arn in statement.get("Resource") or statement.get("NotResource", [])]
-    return all(re.fullmatch(r"[\w-]*(\*|\*?/\*)", resource) or f"{resource}/*" in resources for resource in resources)
-
-
-def denies_acl_on_keys(statement: Statement, kind: str) -> bool:
-    """MinIO asks for a right on the bucket in place of an object's ACL, so a Deny that names only keys misses it."""
-    is_of_keys = all("/" in arn for arn in statement.get("Resource", [""]))
-    return kind.startswith("GET acl") and statement["Effect"] == "Deny" and names(statement, ASKED[kind][0]) and is_of_keys
+    listed = resources(statement)
+    # In a bucket policy, `BUCKET/*` leaves the bucket itself out.
+    lacks_bucket = "Principal" in statement and any(each.endswith("/*") and each[:-2] not in listed for each in listed)
+    return not lacks_bucket and all(re.fullmatch(r"[\w-]*(\*|\*?/\*)", each) or f"{each}/*" in listed for each in listed)
 
 
 # By the words with which the manual says so.
@@ -91,10 +133,7 @@ STRICTER: dict[str, Callable[[Denial], bool]] = {
         "?versions" in denial.request
         and (denial.has("Deny", "ListBucket", "ListBucketVersions") or denial.has("Deny", "ListBucketVersions", "ListBucket"))
     ),
-    "a Deny that covers S3's action": lambda denial: (
-        denial.kind in ASKED
-        and (denial.has("Deny", *ASKED[denial.kind]) or any(denies_acl_on_keys(each, denial.kind) for each in denial.statements))
-    ),
+    "a Deny that covers S3's action": lambda denial: denial.kind in ASKED and any(map(denial.is_denied_only_here, denial.statements)),
     "also needs the right to read that version": lambda denial: (
         denial.kind == "GET attributes of a version"
         and (denial.also_denies("GET  of a version") or denial.has("Allow", "GetObjectVersionAttributes", "GetObjectVersion"))
@@ -103,8 +142,7 @@ STRICTER: dict[str, Callable[[Denial], bool]] = {
         denial.kind in ("PUT copy", "GET attributes", "GET attributes of a version") and denial.reads_by_tag
     ),
     "only from a statement about whole buckets": lambda denial: (
-        denial.kind.startswith("GET acl")
-        and any(names(each, "GetBucketPolicy") and not is_of_whole_buckets(each) for each in denial.statements)
+        denial.kind.startswith("GET acl") and any(map(denial.loses_acl_by, denial.statements))
     ),
 }
 
