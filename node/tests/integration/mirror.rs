@@ -118,6 +118,28 @@ mod slow {
     use super::*;
 
     #[test]
+    fn a_new_store_on_two_drives_serves_only_when_both_hold_all_metadata() {
+        let up = "keepstone up --folders 2 --admin 0 --data /data";
+        for signal in [None, Some("KILL"), Some("TERM")] {
+            let mut machines = Machines::new();
+            if let Some(signal) = signal {
+                machines.start("a1", up);
+                machines.logs("a1", "waiting until both drives hold the metadata");
+                machines.stop("a1", signal);
+            }
+            machines.serve("a1", up);
+            let printed = machines.run("a1", "keepstone metadata-group status --json --data /data");
+            let status: serde_json::Value = serde_json::from_str(printed.lines().next().unwrap()).unwrap();
+            let groups = status["groups"].as_array().unwrap();
+            assert!(groups.len() > 1 && groups.iter().all(|group| group["voters"].as_array().unwrap().len() == 2), "{signal:?}: {printed}");
+
+            machines.stop("a1", "TERM");
+            machines.serve("a1", up);
+            assert!(!fs::read_to_string(machines.path("a1", "log")).unwrap().contains("waiting until both drives"));
+        }
+    }
+
+    #[test]
     fn one_command_serves_everything_after_either_drive_dies_and_a_new_drive_restores_the_mirror() {
         let (mut mirror, printed) = Mirror::on("/disks/1 /disks/2");
         assert!(printed.contains(FAILOVER) && printed.contains("`single_copy_writes = true`"), "{printed}");

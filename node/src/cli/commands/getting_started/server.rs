@@ -9,14 +9,14 @@ mod parity;
 mod volumes;
 mod webhooks;
 
-pub(crate) use minio::forecast_space;
+pub(crate) use minio::{EarlyStop, forecast_space};
 
 use crate::cli::commands::getting_started::up::{self, ServeFlags, Store};
 use crate::cli::flags::variables;
 use crate::cli::startup::{data_folder, run_as};
 use crate::cli::{Failure, files};
 use environment::Environment;
-use minio::{EarlyStop, MinioFlags, MinioFolders, Probes};
+use minio::{MinioFlags, MinioFolders, Probes};
 use node_local::config::{self, AdminSection, MetricsAddress};
 use node_local::store_folders::layout::{Layout, has_identity};
 use std::io::IsTerminal;

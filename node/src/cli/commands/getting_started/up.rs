@@ -3,6 +3,7 @@
 mod banner;
 mod folder_watch;
 mod key_flags;
+mod new_mirror;
 mod serve_flags;
 mod store;
 mod tls_flags;

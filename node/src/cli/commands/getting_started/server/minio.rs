@@ -17,7 +17,7 @@ mod space;
 mod watch;
 
 pub(super) use probes::Probes;
-pub(super) use process::EarlyStop;
+pub(crate) use process::EarlyStop;
 pub(crate) use space::forecast_space;
 
 use super::{WELL_KNOWN_KEY, folders};

@@ -71,7 +71,7 @@ pub(super) fn banner(
         None if bootstrap.map.nodes[0].drives.len() == 1 => {
             "NO REDUNDANCY: one copy on one drive. `keepstone drive add` and `keepstone class set` add more".to_owned()
         }
-        // A mirror is founded with one voter, and gets its second by itself.
+        // A mirror is founded with one voter, and has got its second by now.
         None if bootstrap.map.nodes[0].drives.len() == 2 => {
             let place = if is_on_one_disk { " on one disk" } else { "" };
             format!("{} over two folders{place}: {}", bootstrap.scheme, node_health::survival::Survival::at_bootstrap(bootstrap))

@@ -3,10 +3,12 @@
 use super::banner::{Circumstances, Endpoint, banner};
 use super::folder_watch::FolderWatch;
 use super::key_flags::{self, HiddenSecret};
+use super::new_mirror;
 use super::serve_flags::ServeFlags;
 use super::tls_flags::{SELF_SIGNED, SELF_SIGNED_KEY, TlsFlags};
 use super::website_flags::WebsiteFlags;
 use crate::cli::commands::getting_started::apply::{self, Declaration};
+use crate::cli::commands::getting_started::server::EarlyStop;
 use crate::cli::endpoint::served;
 use crate::cli::flags::admin_flags::NEEDS_TLS;
 use crate::cli::startup::certificate::CertificateFiles;
@@ -95,6 +97,8 @@ pub(crate) struct RunningCluster {
     /// The file that the root key was read from, if any.
     credentials_file: Option<PathBuf>,
     folders: FolderWatch,
+    /// Listens for signals until [`serve`] does, if the start had to wait.
+    early_stop: Option<EarlyStop>,
 }
 
 impl Store {
@@ -250,6 +254,7 @@ impl Store {
                 None => None,
             },
         };
+        let early_stop = if paths.len() == 2 { Box::pin(new_mirror::await_second_voters(&node)).await? } else { None };
         let (credentials, placeholder) = key_flags::in_force(&node.root_key(), credentials, placeholder);
         let differences = apply::at_start(&self.data, self.declaration, &credentials.access_key, first_start, &node).await?;
         // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.
@@ -284,6 +289,7 @@ impl Store {
             certificate,
             credentials_file,
             folders: watch,
+            early_stop,
         })
     }
 
@@ -372,6 +378,7 @@ pub(crate) async fn serve(running: RunningCluster) -> Result<(), Failure> {
     let credentials = Box::pin(credentials_watch::follow(running.credentials_file, running.node.root_key(), report));
     // Polled second, when signals are listened for: a script may answer the banner with one at once.
     let announced = async {
+        drop(running.early_stop);
         out!("{}", running.banner);
         running.folders.watch().await
     };

@@ -1,4 +1,4 @@
-//! The two ways in which a process that reads MinIO's drives ends without an error.
+//! The two ways in which a process ends without an error before it serves.
 
 use crate::cli::Failure;
 use runtime::task::{Task, spawn};
@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 /// Until it is dropped, SIGTERM and SIGINT end the process at once. The first process of a container would otherwise ignore them.
-/// Nothing needs an orderly stop yet: no client is served, and each step of a conversion survives a kill.
+/// Nothing needs an orderly stop yet: no client is served, and each step of a start or a conversion survives a kill.
 pub(crate) struct EarlyStop {
     _task: Task<()>,
 }
