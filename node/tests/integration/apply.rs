@@ -160,7 +160,7 @@ fn the_first_client_of_a_start_finds_all_that_is_declared() {
     let folder = examples();
     let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()));
     let mut command = keepstone();
-    command.args(["up", "--folders", "2", "--metrics", "0", "--apply", "store.toml", "--listen", &address.to_string()]);
+    command.args(["up", "--folders", "3", "--metrics", "0", "--apply", "store.toml", "--listen", &address.to_string()]);
     let mut process = Process::start(command.current_dir(folder.path()).env("APP_SECRET", SECRET).stdout(std::process::Stdio::null()));
     while TcpStream::connect(address).is_err() {
         assert!(!process.has_ended());
