@@ -167,7 +167,7 @@ struct State {
     is_hastened: bool,
     /// How many shards of each blob were made to rot beyond the budget.
     aimed_at: BTreeMap<BlobId, usize>,
-    /// When an old copy last took an entry from its only majority, in the time of the clients' history.
+    /// When an old or an empty disk last took an entry from its only majority, in the time of the clients' history.
     forgot_us: Option<u64>,
     /// A doubt was raised that a fault explains.
     has_doubts: bool,

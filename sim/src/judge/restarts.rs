@@ -83,10 +83,15 @@ impl Judge {
         self.advanced().logs.may_forget(drives, siblings_run)
     }
 
-    /// The voters on `drives` forget their logs. If an entry loses its majority by that, only the history judges the answers on their way.
+    /// Old copies take the places of `drives`.
     pub fn forgets(&self, drives: &BTreeSet<DriveId>, at_us: u64) {
+        self.advanced().with_old_copies.extend(drives.iter().filter_map(|drive| Some(self.drives().get(*drive)?.node)));
+        self.loses_logs(drives, at_us);
+    }
+
+    /// The voters on `drives` lose their logs. If an entry loses its majority by that, only the history judges the answers on their way.
+    pub fn loses_logs(&self, drives: &BTreeSet<DriveId>, at_us: u64) {
         let mut state = self.advanced();
-        state.with_old_copies.extend(drives.iter().filter_map(|drive| Some(self.drives().get(*drive)?.node)));
         if !state.logs.may_forget(drives, false) {
             state.forgot_us = Some(at_us);
         }

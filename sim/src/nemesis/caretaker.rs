@@ -114,6 +114,10 @@ async fn tend(world: &World, random: &mut ChaCha12Rng) {
             tracing::info!(%place, %former, "the operator replaces a drive");
             world.damaged(&[place]);
             world.count("drives replaced");
+            // An old copy of a replaced drive may stand here and vote, and the operator wipes it all the same.
+            if let Some(working) = id_of(world.drive(place)).filter(|_| !world.drive(place).has_failed()) {
+                world.judge.loses_logs(&BTreeSet::from([working]), world.elapsed_us());
+            }
             // A node lets go only of a drive that has failed.
             let is_off = !world.drive(place).has_failed() || random.random();
             replacements.push(replace(world, place, Some(former), is_off, world.faults_end));
