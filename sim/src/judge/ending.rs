@@ -8,6 +8,7 @@
 
 use super::drives::Harm;
 use super::safety::OF_CLOCKS;
+use super::shadow::Version;
 use super::{Judge, StatusAudit, redundancy};
 use crate::cluster::Cluster;
 use crate::violation::Violation;
@@ -46,16 +47,22 @@ impl Judge {
     /// The first part of the ending beyond the budget, while the lost objects exist. The answers must be the same after a power cut.
     pub async fn bears_losses(&self, machine: &Machine, random: &mut ChaCha12Rng) -> Vec<Violation> {
         self.shorten_delays().await;
-        let mut found = self.tells_losses_and_rebuilds(machine, WITHIN).await;
+        let mut found = self.tells_losses_and_rebuilds(machine, WITHIN, &[]).await;
         if found.is_empty() {
             self.cluster.members().for_each(|node| self.cluster.cut_power(node, random));
             self.start_with_short_delays();
             sleep(LOOK).await;
-            found = self.tells_losses_and_rebuilds(machine, WITHIN).await;
+            found = self.tells_losses_and_rebuilds(machine, WITHIN, &[]).await;
+            // The ledger counts only the slots of a layout, so repair may still save a lost version with the last copies in a stray slot.
+            // That version was not whole when the rest began. It gets the usual time for its other shards afterwards.
+            let were_lost: Vec<Version> = self.ledger().lost().map(|line| line.version.clone()).collect();
             let rested = now() + self.short_rest();
             while found.is_empty() && now() < rested {
                 sleep(LOOK).await;
-                found = self.tells_losses_and_rebuilds(machine, Duration::ZERO).await;
+                found = self.tells_losses_and_rebuilds(machine, Duration::ZERO, &were_lost).await;
+            }
+            if found.is_empty() {
+                found = self.rebuilds_all_but_the_lost(WITHIN, &[]).await;
             }
             found.iter_mut().for_each(|violation| violation.text.insert_str(0, "it was right before one more power cut: "));
         }
@@ -134,16 +141,21 @@ impl Judge {
     }
 
     /// Each of the two may take the time `within`.
-    async fn tells_losses_and_rebuilds(&self, machine: &Machine, within: Duration) -> Vec<Violation> {
-        let others = || {
-            let mut ledger = self.ledger();
-            ledger.0.retain(|line| !line.is_lost());
-            ledger
-        };
+    async fn tells_losses_and_rebuilds(&self, machine: &Machine, within: Duration, were_lost: &[Version]) -> Vec<Violation> {
         match self.names_the_lost(machine, now() + within).await.or_else(|| self.lost_for_no_reason()) {
             Some(violation) => vec![violation],
-            None => redundancy::judge(others, ProgressDeadline::new(now() + within)).await,
+            None => self.rebuilds_all_but_the_lost(within, were_lost).await,
         }
+    }
+
+    /// Every version comes to be whole, except those that are lost now or `were_lost`.
+    async fn rebuilds_all_but_the_lost(&self, within: Duration, were_lost: &[Version]) -> Vec<Violation> {
+        let others = || {
+            let mut ledger = self.ledger();
+            ledger.0.retain(|line| !line.is_lost() && !were_lost.contains(&line.version));
+            ledger
+        };
+        redundancy::judge(others, ProgressDeadline::new(now() + within)).await
     }
 
     async fn shorten_delays(&self) {
