@@ -292,7 +292,7 @@ impl World {
     }
 
     /// The time of the clients' history.
-    fn elapsed_us(&self) -> u64 {
+    pub(super) fn elapsed_us(&self) -> u64 {
         u64::try_from(time::now().saturating_duration_since(self.start).as_micros()).expect("a run ends within centuries")
     }
 
