@@ -61,3 +61,32 @@ fn a_receiver_that_was_down_gets_the_records_from_before_a_restart_and_no_bucket
     let records = run(&["audit", "--json"]).stdout;
     assert!(records.contains("webhook add") && !(records + &listed.to_string()).contains("hidden"));
 }
+
+mod slow {
+    use super::*;
+    use runtime::process::block_on;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn a_receiver_that_is_more_than_a_page_behind_gets_every_record() {
+        let folder = tempfile::tempdir().unwrap();
+        let receiver = Webhook::start(503);
+        let variables = [("MINIO_AUDIT_WEBHOOK_ENABLE_siem", "on"), ("MINIO_AUDIT_WEBHOOK_ENDPOINT_siem", receiver.url.as_str())];
+        let up = server(folder.path(), "data --bucket work", &variables).unwrap();
+        // Each key has a record of its own, and a page holds 1000.
+        let keys = Vec::from_iter((0..1010).map(|number| number.to_string()));
+        for batch in keys.chunks(505) {
+            assert!(block_on(async { up.client().delete_objects("work", batch).await.unwrap() }).is_empty());
+        }
+        // The stop writes all records, so the first page after it is a full one.
+        up.stop();
+
+        receiver.answer(200);
+        let up = server(folder.path(), "data", &variables).unwrap();
+        assert_eq!(ask(&up, "us-east-1", Request::object("DELETE", "work", "last")).0, 204);
+        let objects = std::iter::repeat_with(|| receiver.next().body["api"]["object"].as_str().unwrap_or_default().to_owned());
+        let posted = BTreeSet::from_iter(objects.take_while(|key| key != "last"));
+        let missing = Vec::from_iter(keys.iter().filter(|key| !posted.contains(*key)));
+        assert!(missing.is_empty(), "{missing:?}");
+    }
+}

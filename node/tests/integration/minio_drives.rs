@@ -8,6 +8,8 @@ use crate::process::{Process, keepstone};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
 use crate::three_zones::{CommandOutput, said};
 use jepsen_like::s3::{Auth, Client, Credentials, Request};
+use minio_volume::{RealFolder, WritableFolder};
+use node_operator::freeing::Remover;
 use runtime::process::block_on;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -18,6 +20,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -291,6 +294,24 @@ fn only_the_store_changes_hands_until_minios_files_are_to_be_freed() {
     let up = server(folder.path(), "drive", &[run_as]).unwrap();
     assert!(!up.printed.contains("MinIO's files") && anonymous(&up, "GET", "/nothing").0 == 200, "{}", up.printed);
     assert_serves_all(&up, folder.path());
+}
+
+#[test]
+fn what_is_whole_of_a_key_whose_removal_was_cut_short_is_compared_again() {
+    let folder = unpack("one-drive");
+    let data = folder.path().join("drive");
+    let open = || Remover::open(vec![Arc::new(RealFolder::new(&data)) as Arc<dyn WritableFolder>], None).unwrap();
+    let files = open().volume().key_files("history", "doc").unwrap();
+    let to_compare = || open().read_versions(&files).unwrap().versions.len();
+    let all = to_compare();
+    assert!(all > 1 && files.drives[0].parts.len() == 1, "one version has a part, and the others are inline");
+
+    let note = serde_json::json!({ "format_version": 1, "begun": { "history": { "doc": [hex::encode(files.drives[0].digest)] } } });
+    fs::write(data.join(".minio.sys/keepstone-freeing.json"), note.to_string()).unwrap();
+    assert!(open().is_begun(&files));
+    assert_eq!(to_compare(), all);
+    fs::remove_file(data.join(&files.drives[0].parts[0])).unwrap();
+    assert_eq!(to_compare(), all - 1);
 }
 
 mod slow {

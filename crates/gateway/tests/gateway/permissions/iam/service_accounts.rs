@@ -87,3 +87,19 @@ fn a_service_account_never_exceeds_its_parent_or_its_own_policy() {
         follows(403).await;
     });
 }
+
+#[test]
+fn one_update_changes_both_the_secret_and_the_status() {
+    block_on(async {
+        let site = Site::start().await;
+        site.bucket("bucket", "BucketOwnerEnforced").await;
+        site.service_account("of-root", Holder::Root(site.ann.account), None).await;
+        for (secret_key, enabled) in [("the-second-secret", false), ("the-third-secret", true)] {
+            let secret = keys::imported_keys::encrypt(&secret_keys(), "of-root", secret_key);
+            site.control.update_key("of-root", Some(&secret), Some(enabled), later(), |_, _| Ok(())).await.unwrap();
+            let identities = site.control.identities(later()).await.unwrap();
+            assert_eq!(identities.iter().find(|identity| identity.access_key == "of-root").unwrap().enabled, enabled);
+        }
+        site.signing_with("of-root", "the-third-secret").comes_to(ask(GET), 200, "the bytes").await;
+    });
+}
