@@ -350,7 +350,11 @@ fn may_fail_over_alone(follower: &MapFollower, note: &MapNote, replicas: &[Repli
 }
 
 fn is_whole(replicas: &[ReplicaStatus], voters: u8) -> bool {
-    replicas.iter().filter_map(|replica| replica.members.as_ref()).all(|members| is_mirrored(members, voters))
+    // An empty learner has its group's founding configuration, and keeps it for good if a failover has stopped its leader.
+    let is_outdated = |replica: &ReplicaStatus, own: &Members| {
+        replica.applied == 0 && running(replicas, replica.group).any(|members| members.recovery_number() > own.recovery_number())
+    };
+    replicas.iter().all(|replica| replica.members.as_ref().is_none_or(|own| is_mirrored(own, voters) || is_outdated(replica, own)))
 }
 
 /// Whether the group has two voters, or all that the map wants.
@@ -452,6 +456,19 @@ mod tests {
         let former = vec![ReplicaId(1), ReplicaId(2)];
         let interrupted = Failover { number: 9, source_number: 0, former_fence: 0, former, is_checked: true };
         assert_eq!(advice_for(&stopped, &neither, &Failovers::from([(GROUP, interrupted)])), STOPPED);
+    }
+
+    #[test]
+    fn an_empty_learner_from_before_a_failover_does_not_keep_a_mirror_from_being_whole() {
+        let mirrored = replica(1, true).members.unwrap();
+        let founded = Members { voters: mirrored.voters[..1].to_vec(), ..mirrored.clone() };
+        let alone = founded.recovered(NodeId(1), DriveId(1), 5, 5).unwrap();
+        let regrown = Members { voters: mirrored.voters, ..alone.clone() };
+        let with = |id: u64, applied: u64, own: &Members| ReplicaStatus { applied, members: Some(own.clone()), ..replica(id, false) };
+        assert!(is_whole(&[with(3, 0, &founded), with(1, 9, &regrown)], 2));
+        assert!(!is_whole(&[with(3, 0, &founded), with(1, 9, &alone)], 2));
+        assert!(!is_whole(&[with(3, 0, &founded)], 2), "nothing shows a second voter");
+        assert!(!is_whole(&[with(3, 9, &founded), with(1, 9, &regrown)], 2), "the fence has yet to stop it");
     }
 
     #[test]

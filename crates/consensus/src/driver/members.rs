@@ -261,9 +261,10 @@ impl Driver {
         }
     }
 
-    /// A failover has carried over all that the stopped replica had.
+    /// A failover has carried over all that the replica had.
     pub(super) fn remove_former(&mut self, key: Key, waiter: Waiter) {
-        if self.replicas.contains_key(&key) {
+        // No fence stops an empty learner, because it looks like a new one.
+        if self.replicas.contains_key(&key) && !self.is_blank(key) {
             return failed(waiter, "it runs");
         }
         self.remove(key, Some(waiter));

@@ -194,7 +194,7 @@ impl Host {
         Err("it does not stop".into())
     }
 
-    /// Deletes a stopped replica for good. The caller must know that its group went on from a
+    /// Deletes a stopped or empty replica for good. The caller must know that its group went on from a
     /// [complete survivor](Self::complete_survivors) of the same voters.
     #[runtime::boxed]
     pub async fn remove_former(&self, drive: DriveId, group: GroupId, replica: ReplicaId) -> Result<(), String> {

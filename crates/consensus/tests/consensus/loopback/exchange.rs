@@ -109,6 +109,21 @@ fn what_does_not_prove_that_a_replica_left_does_not_remove_it() {
 }
 
 #[test]
+fn a_former_replica_that_still_runs_is_removed_only_if_it_is_empty() {
+    runtime::process::block_on(async {
+        let mut cluster = Cluster::start(1, 1, quick()).await;
+        let new = add_node(&mut cluster).await;
+        let client = cluster.client();
+        client.propose(GROUP, session(1, 1), append(1, 5, 0), within(60)).await.unwrap();
+        client.create_replica(GROUP, place(new), within(60)).await.unwrap();
+        assert_eq!(cluster.nodes[&1].host.remove_former(DriveId(1), GROUP, ReplicaId(1)).await, Err("it runs".to_owned()));
+        assert_eq!(cluster.nodes[&new].host.remove_former(DriveId(new), GROUP, ReplicaId(new)).await, Ok(()));
+        removed(&cluster, new).await;
+        assert_eq!(list(&client).await, [5]);
+    });
+}
+
+#[test]
 fn a_learner_that_never_answered_does_not_become_a_voter() {
     runtime::process::block_on(async {
         let mut cluster = Cluster::start(3, 1, quick()).await;
