@@ -70,7 +70,8 @@ pub(crate) async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
 
 impl BackupTrial {
     async fn go_through(&mut self, losses: [Option<GroupId>; 2], seed: u64) -> Verdict {
-        let client = self.store.client();
+        let gateway = self.store.random.random_range(0..self.store.cluster.machines.len());
+        let client = self.store.cluster.client(gateway);
         create_buckets(client.clone(), vec![BUCKET.to_owned(), VERSIONED.to_owned()], soon()).await?;
         self.store.await_level().await?;
         // A metadata copy that is newer than the backup would rightly keep its objects after the restore.
@@ -86,6 +87,8 @@ impl BackupTrial {
         let folder = node_backup::Store::folder(medium.mount());
         same("the backups that are kept", done("listing", folder.backups().await)?.len(), 1)?;
         let backup = done("opening", Backup::open(&folder, None, &Site::Drill.secrets().store.0).await)?;
+        // If the gateway lost power during a backup, the first client still keeps a dead connection, and its next request would be reset.
+        let client = self.store.cluster.client(gateway);
         // The blobs of the backup now belong to rows that it lacks, and must be held all the same when those are replaced.
         for key in self.latest.keys() {
             served("a copy onto itself", || client.copy_onto_itself(BUCKET, key, "after the backup")).await?;
