@@ -13,7 +13,7 @@ mod node_file;
 use super::backup::{confirm, repeated, soon, wipe};
 use super::{PATIENCE, Store, on_own_machine};
 use crate::{Verdict, demand, done};
-use control::level::{AWAY, LEVEL_10, LEVEL_11};
+use control::level::{LEVEL_10, LEVEL_11};
 use control::settings::{SettingKey, SettingValue};
 use gateways::{Gateways, Ledger, Port};
 use history::History;
@@ -41,6 +41,8 @@ const JOINER: usize = 3;
 const COMMAND_WAIT: Duration = Duration::from_secs(10);
 /// Longer than a node takes to start and to store its statement.
 const SETTLE: Duration = Duration::from_secs(10);
+/// How long the manual lets the level wait for an absent metadata replica, as each founder has. Other nodes count for only an hour.
+const REPLICA_WAIT: Duration = Duration::from_mins(70);
 /// Only its machines count. Its change says that the last one is no founder.
 const SCENARIO: &str = r#"# Claim: all gateways answer by the same settings.
 invariants = ["I1"]
@@ -63,7 +65,7 @@ enum Beginning {
     NodeIsAbsent,
 }
 
-/// By seed. The absence is the rarest, since it lasts an hour.
+/// By seed. The absence is the rarest, since it lasts over an hour.
 const BEGINNINGS: [Beginning; 8] = {
     use Beginning::*;
     [Founding, FilesDiffer, FilesAgree, Founding, FilesDiffer, FilesAgree, Founding, NodeIsAbsent]
@@ -168,7 +170,7 @@ impl SettingsTrial<'_> {
         done("opening the backup", Backup::open(&folder, None, &Site::Drill.secrets().store.0).await)
     }
 
-    /// It asks no gateway meanwhile, which keeps the hour cheap.
+    /// It asks no gateway meanwhile, which keeps the wait cheap.
     async fn rise_without_a_node(&mut self) -> Verdict {
         let cluster = &self.store.cluster;
         cluster.cut_power(FOUNDERS - 1, &mut self.random);
@@ -177,7 +179,7 @@ impl SettingsTrial<'_> {
             self.stop(index);
             cluster.machines[index].restart();
         }
-        sleep(AWAY).await;
+        sleep(REPLICA_WAIT).await;
         let operator = cluster.operator();
         repeated("the rise without a node", || operator.control().require_level_of(LEVEL_11, soon())).await?;
         sleep(SETTLE).await;
