@@ -35,6 +35,8 @@ const COLLECTED: Duration = Duration::from_secs(30);
 const OBJECTS: usize = 200;
 const RUNS_MAX: usize = 20;
 const BYTES: usize = 20_000;
+/// A write waits only for space that could hold it, and a filled drive is 16 MiB short of taking small objects.
+const GARBAGE_BYTES: usize = 20 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Trial {
@@ -149,9 +151,9 @@ async fn stays_well_after_a_start(store: &Store) -> Result<Overview, String> {
 }
 
 async fn short_runs_find_the_loss(store: &mut Store) -> Verdict {
-    let deleted = fill(store).await?;
+    let deleted = fill(store, BYTES).await?;
     // Its record is the last of its partition.
-    let former = put_blob(store, "z").await?;
+    let former = put_blob(store, "z", BYTES).await?;
     let machine = store.cluster.machines[0].clone();
     let image = machine.drives()[0].copy("a snapshot");
     store.put("z", BYTES).await?;
@@ -165,7 +167,7 @@ async fn short_runs_find_the_loss(store: &mut Store) -> Verdict {
         demand(runs <= RUNS_MAX, || format!("{RUNS_MAX} short runs have not found an object without shards"))?;
         let _slowness = start_slowly(&machine, Duration::from_secs(4));
         sleep(LOOKED).await;
-        let later = put_blob(store, "later").await?;
+        let later = put_blob(store, "later", BYTES).await?;
         delete(store, "later").await?;
         sleep(COLLECTED).await;
         let blobs = store.blobs();
@@ -186,20 +188,20 @@ async fn short_runs_find_the_loss(store: &mut Store) -> Verdict {
 }
 
 async fn old_garbage_yields(store: &mut Store) -> Verdict {
-    let deleted = fill(store).await?;
+    let deleted = fill(store, GARBAGE_BYTES).await?;
     delete(store, "deleted").await?;
     let _slowness = start_slowly(&store.cluster.machines[0], Duration::from_secs(25));
     sleep(LOOKED).await;
     sim::snapshots::fill_drives(&store.cluster)?;
     sleep(COLLECTED).await;
     demand(store.blobs().contains(&deleted), || "old garbage goes before its check, although no write was refused".to_owned())?;
-    // The drive stays full whatever is freed, so the outcome of the write says nothing.
+    // The space may return just before or just after the write gives up, so its outcome says nothing.
     let _ = store.cluster.client(0).put(BUCKET, "refused", image::content_of(BYTES as u64)).await;
     await_gone(store, deleted, COLLECTED, "old garbage stays although writes are refused").await
 }
 
-/// Stores the objects that make the check long. Only the check and the grace period keep garbage then. Returns the blob of `deleted`.
-async fn fill(store: &mut Store) -> Result<BlobId, String> {
+/// Stores the objects that make the check long. Only the check and the grace period keep garbage then. Returns a blob of `deleted`.
+async fn fill(store: &mut Store, deleted_bytes: usize) -> Result<BlobId, String> {
     done("turning copies off", store.cluster.operator().set_metadata_copy(false).await)?;
     store.cluster.retune(|settings| {
         settings.stated.values.collect_after = Duration::from_secs(4);
@@ -210,7 +212,7 @@ async fn fill(store: &mut Store) -> Result<BlobId, String> {
     for nth in 0..OBJECTS {
         store.put(&format!("a-{nth}"), BYTES).await?;
     }
-    put_blob(store, "deleted").await
+    put_blob(store, "deleted", deleted_bytes).await
 }
 
 /// Until the result is dropped, slots take `delay` to say which blobs they have.
@@ -227,9 +229,9 @@ fn replace_slots(target: &SimDrive, source: &SimDrive) -> disk::Result<()> {
     files.iter().filter(|file| file.name.starts_with("slots/")).try_for_each(|file| copy_file(&*source.inspect(), &*disk, &file.name))
 }
 
-async fn put_blob(store: &mut Store, key: &str) -> Result<BlobId, String> {
+async fn put_blob(store: &mut Store, key: &str, bytes: usize) -> Result<BlobId, String> {
     let before = store.blobs();
-    store.put(key, BYTES).await?;
+    store.put(key, bytes).await?;
     store.blobs_since(&before).pop().ok_or_else(|| format!("{key} has no blob"))
 }
 
