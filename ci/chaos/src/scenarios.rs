@@ -104,6 +104,6 @@ mod tests {
 
     #[test]
     fn a_scenario_of_the_simulator_is_refused() {
-        assert!(draw("lifecycle-rules", 1).unwrap_err().to_string().contains("runs_on"));
+        assert!(draw("idle", 1).unwrap_err().to_string().contains("runs_on"));
     }
 }
