@@ -13,6 +13,7 @@ use super::rotation::{OPEN_MIN, Rotation, WriteLoads, is_large};
 use super::suspects::{SUSPICION, Suspects};
 use crate::Cluster;
 use control::messages::relocation::Relocation;
+use control::{LiveMap, Membership};
 use erasure::Code;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -516,10 +517,10 @@ pub(crate) fn slot_index(index: usize) -> SlotIndex {
 }
 
 /// Drives by label and node, for error messages.
-pub(crate) fn drive_names(map: Option<&protocol::ClusterMap>, places: &[SlotPlace]) -> String {
-    let name = |place: &SlotPlace| match map.and_then(|map| map.drive(place.drive)) {
+pub(crate) fn drive_names(map: Option<&LiveMap>, places: &[SlotPlace]) -> String {
+    let name = |place: &SlotPlace| match map.and_then(|map| map.nodes.get(&place.node).zip(map.drives.get(&place.drive))) {
         // Its label now means another disk.
-        Some((node, drive)) if drive.state == protocol::DriveState::Out => format!("the former drive {} of node {}", drive.id, node.id),
+        Some((node, drive)) if drive.state == Membership::Removed => format!("the former drive {} of node {}", drive.id, node.id),
         Some((node, drive)) => format!("{} (node {}, zone {})", drive.label, node.id, node.zone),
         None => format!("drive {} of node {}", place.drive, place.node),
     };

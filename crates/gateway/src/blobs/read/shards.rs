@@ -494,14 +494,15 @@ impl BlobFetch<'_> {
             self.failed.iter().chain(self.pending.iter().map(|pending| &pending.slot)).map(|slot| self.layout.slots[*slot]).collect();
         // The map only adds detail to the error, so it is not worth a long wait.
         let map_deadline = now() + Duration::from_millis(50);
-        let map = timeout_at(map_deadline, self.path.cluster.control.map(map_deadline)).await.ok().and_then(Result::ok);
+        let map = timeout_at(map_deadline, self.path.cluster.control.live_map(map_deadline)).await.ok().and_then(Result::ok);
         let need = self.layout.scheme.data();
-        // The blob is not lost if the unreachable shards would be enough. A drive that was replaced is not expected back.
-        let is_replaced = |slot: &usize| {
-            let known = map.as_ref().and_then(|map| map.drive(self.layout.slots[*slot].drive));
-            known.is_some_and(|(_, drive)| drive.state == protocol::DriveState::Out)
+        // The blob is not lost if the unreachable shards would be enough. A lost drive that was replaced or removed is not expected back.
+        // A draining drive still has its shards, and those of an emptied one are in a newer layout.
+        let is_given_up = |slot: &usize| {
+            let known = map.as_ref().and_then(|map| map.drives.get(&self.layout.slots[*slot].drive));
+            known.is_some_and(|drive| drive.lost && drive.state == control::Membership::Removed)
         };
-        let gone = self.failed.iter().filter(|slot| self.lost.contains(slot) || is_replaced(slot)).count();
+        let gone = self.failed.iter().filter(|slot| self.lost.contains(slot) || is_given_up(slot)).count();
         let lost = self.layout.slots.len() - gone < need;
         Error::TooFew { have, need, missing: drive_names(map.as_deref(), &missing), lost, met_rot: self.met_rot }
     }

@@ -114,7 +114,7 @@ impl WritePath {
     async fn names(&self, places: &[SlotPlace]) -> String {
         // The write has failed already. Better names are not worth a long wait for the cluster map.
         let deadline = now() + Duration::from_millis(50);
-        let map = timeout_at(deadline, self.cluster.control.map(deadline)).await.ok().and_then(Result::ok);
+        let map = timeout_at(deadline, self.cluster.control.live_map(deadline)).await.ok().and_then(Result::ok);
         drive_names(map.as_deref(), places)
     }
 }
