@@ -12,6 +12,7 @@ use crate::cluster::Cluster;
 use crate::plan::{Plan, PlannedFault};
 use crate::violation::Violation;
 use jepsen_like::scenario::Fault;
+use protocol::layout::SlotAddress;
 use runtime::side::{self, Machine, SimDrive};
 use sim_base::log::LoggedError;
 use std::collections::BTreeSet;
@@ -33,7 +34,7 @@ enum Scope {
 /// What could explain an error at the moment when it is logged.
 #[derive(Clone, Copy, Default, Debug)]
 struct Causes {
-    /// A fault has touched the drives of [`Scope::OwnDrive`].
+    /// A fault has touched the drives of [`Scope::OwnDrive`], or the line is about a slot that is expected to lack shards.
     own_drive: bool,
     /// Some drive is damaged.
     damage: bool,
@@ -56,6 +57,8 @@ struct State {
     has_lasting_fault: bool,
     /// From this simulated time on, [`Causes::rollback`] holds.
     rollback_ns: Option<u64>,
+    /// Slots that were rebuilt without some queued garbage.
+    lacking_slots: BTreeSet<SlotAddress>,
     is_over: bool,
     /// Each message is reported once.
     reported: BTreeSet<String>,
@@ -122,6 +125,12 @@ impl ErrorWatch {
         self.state().rollback_ns = Some(side::elapsed_ns());
     }
 
+    /// A rebuild leaves queued garbage out of this slot, because too few of its shards are within reach. If a drive returns with more,
+    /// the comparison rightly finds that the slot lacks them, although its own drive is intact.
+    pub(super) fn expect_lacking_slot(&self, at: SlotAddress) {
+        self.state().lacking_slots.insert(at);
+    }
+
     /// The store is whole and calls itself well. So only the faults that still show can explain a later error.
     pub(super) fn forget_past_faults(&self) {
         self.cluster.machines.iter().flat_map(Machine::drives).for_each(SimDrive::forget_mended_damage);
@@ -168,7 +177,7 @@ impl ErrorWatch {
         let damage = all().any(is_damaged);
         let state = self.state();
         Causes {
-            own_drive: is_touched || is_behind,
+            own_drive: is_touched || is_behind || state.lacking_slots.iter().any(|at| is_from_comparison_of(error, *at)),
             damage,
             any_fault: state.any_fault,
             rollback: state.rollback_ns.is_some_and(|from| side::elapsed_ns() >= from),
@@ -178,6 +187,10 @@ impl ErrorWatch {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
     }
+}
+
+fn is_from_comparison_of(error: &LoggedError, at: SlotAddress) -> bool {
+    error.module == "repair::slot_repairer::comparing" && error.fields.contains(&format!(" slot={at} blobs="))
 }
 
 /// An index is only a cache, so its damage explains nothing.
@@ -207,6 +220,20 @@ mod tests {
         assert_eq!(by_cause("consensus::replica::marks", None), [false, false, false, true, true]);
         assert_eq!(by_cause("repair::slot_repairer::comparing", Some("node 1 drive 1")), [false, false, false, true, true]);
         assert_eq!(by_cause("runtime::jobs", None), [false; 5]);
+    }
+
+    #[test]
+    fn garbage_that_a_rebuild_left_out_explains_only_missing_shards_of_that_slot() {
+        use protocol::{Generation, SlotIndex, VolumeId};
+        let at = |volume, slot| SlotAddress { volume: VolumeId(volume), generation: Generation(0), slot: SlotIndex(slot) };
+        let is_excused =
+            |module, fields| is_from_comparison_of(&LoggedError { module, drive: None, message: String::new(), fields }, at(7, 0));
+        let comparing = "repair::slot_repairer::comparing";
+        assert!(is_excused(comparing, format!(" slot={} blobs=1", at(7, 0))));
+        assert!(!is_excused(comparing, format!(" slot={} blobs=1", at(7, 1))));
+        assert!(!is_excused(comparing, format!(" slot={} blobs=1", at(70, 0))));
+        assert!(!is_excused(comparing, format!(" slot={}", at(7, 0))), "the whole file is missing");
+        assert!(!is_excused("drive::slot_file", format!(" slot={} blobs=1", at(7, 0))));
     }
 
     #[test]

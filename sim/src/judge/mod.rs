@@ -667,8 +667,8 @@ impl Judge {
     /// Code tells of a step, at this very moment.
     pub fn told(&self, kind: &str, numbers: &[u64]) {
         let is_ignored = self.ignored.get().is_some_and(|machine| machine.wall_ms().0 == runtime::time::wall_ms());
-        // That one only excuses, so it is heard even if a clock of this cluster shows the same by chance.
-        if is_ignored && kind != "repair-wants-a-vacuum" {
+        // These only excuse, so they are heard even if a clock of this cluster shows the same by chance.
+        if is_ignored && !matches!(kind, "repair-wants-a-vacuum" | "repair-leaves-garbage-out") {
             return;
         }
         let now = side::elapsed_ns();
@@ -709,6 +709,13 @@ impl Judge {
         }
         if let ("failover-root-numbers-skipped", [number]) = (kind, numbers) {
             self.state.lock().expect("nothing panics under this lock").logs.changes_of_sides.insert(*number);
+        }
+        if let ("repair-leaves-garbage-out", [volume, generation, slot]) = (kind, numbers) {
+            self.errors.expect_lacking_slot(protocol::layout::SlotAddress {
+                volume: protocol::VolumeId(*volume),
+                generation: protocol::Generation((*generation).try_into().expect("it was a generation")),
+                slot: protocol::SlotIndex((*slot).try_into().expect("it was a slot index")),
+            });
         }
         if let ("repair-fills-a-drive", [drive]) = (kind, numbers) {
             let found = drives::filled_up(DriveId(*drive), &self.drives());

@@ -227,6 +227,9 @@ impl SlotRepairer {
         let mut named = self.named(gaps.iter().copied()).await?;
         if !named.is_empty() && is_away && !loses_nothing && !may_lack {
             let garbage = self.certain_garbage(volume.id).await;
+            if !named.is_disjoint(&garbage) {
+                runtime::probe::tell("repair-leaves-garbage-out", &[volume.id.0, u64::from(volume.generation.0), u64::from(slot.0)]);
+            }
             named.retain(|blob| !garbage.contains(blob));
         }
         if named.is_empty() {
