@@ -37,7 +37,7 @@ const FAILOVER_AFTER_S: u64 = 60;
 const FAILOVER_AFTER_CLOSING_S: u64 = 1;
 
 const STOPPED: &str = "the metadata is on two drives, and one is out of service, so the store has stopped: bring that drive back, or go \
-                       on without it, losing no metadata, by `keepstone recover --apply`";
+                       on without it by `keepstone recover --apply`, which asks first if that may lose writes";
 const FAILS_OVER: &str = "one of two drives is out of service, so the store has stopped: bring that drive back, wait a minute for reads to \
                           resume, or go on now, losing no metadata, by `keepstone recover --apply`";
 /// What the log and the status say after an automatic failover.

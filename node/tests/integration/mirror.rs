@@ -107,7 +107,7 @@ impl Mirror {
     }
 
     fn fail_over(&mut self) {
-        self.machines.logs("a1", "losing no metadata, by `keepstone recover --apply`");
+        self.machines.logs("a1", "out of service, so the store has stopped");
         let printed = self.machines.run("a1", FAILOVER);
         assert!(printed.contains("no metadata was lost"), "{printed}");
         self.reads_all();
