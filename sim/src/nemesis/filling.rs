@@ -7,6 +7,7 @@
 use super::World;
 use super::demands::{Call, INSIST_FOR, LARGE_OBJECTS};
 use crate::plan::DRIVE_BYTES;
+use futures::future::{Either, select};
 use protocol::limits::{is_short, takes_small_shard};
 use rand::RngExt;
 use rand_chacha::ChaCha12Rng;
@@ -24,6 +25,7 @@ const OBJECTS: Range<u64> = 100..220;
 const FILLS_FOR: Duration = Duration::from_secs(40);
 const FILLS_SMALL_DRIVES_FOR: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(200);
+const RESTART_PAUSE: Duration = Duration::from_secs(10);
 /// The large objects that are read back. The checks of the raw drives see the others.
 const LARGE_READS: usize = 3;
 /// Deleted objects keep their space for up to two minutes, and a write waits for up to three. Before that, the operator may have to
@@ -57,9 +59,19 @@ async fn fill_by_objects(world: &World, random: &mut ChaCha12Rng) -> Result<(), 
     for number in LARGE_OBJECTS.start..next {
         world.insist(Call::Delete(number), INSIST_FOR).await?;
     }
-    let resumed = world.insist(Call::Put(next), SPACE_RETURNS_WITHIN).await;
+    // The store keeps deleted data while a node is absent, and the caretaker starts nodes that have ended only after this client is done.
+    let writing = Box::pin(world.insist(Call::Put(next), SPACE_RETURNS_WITHIN));
+    let (Either::Left((resumed, _)) | Either::Right((resumed, _))) = select(writing, Box::pin(keep_starting_nodes(world))).await;
     resumed.map_err(|why| format!("the objects that filled the store are deleted, but {why}"))?;
     world.insist(Call::Delete(next), INSIST_FOR).await
+}
+
+/// Starts each node that has ended by itself, as a service manager would. Never returns.
+async fn keep_starting_nodes(world: &World) -> Result<(), String> {
+    loop {
+        sleep(RESTART_PAUSE).await;
+        (0..world.shape.nodes()).for_each(|node| world.revive(node));
+    }
 }
 
 async fn fill_beside_other_files(world: &World, random: &mut ChaCha12Rng) -> Result<(), String> {
