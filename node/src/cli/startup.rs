@@ -9,6 +9,7 @@ pub(crate) mod first_login;
 pub(crate) mod level_hold;
 pub(crate) mod minio_drives;
 pub(crate) mod minio_variables;
+pub(crate) mod new_mirror;
 pub(crate) mod node_folders;
 pub(crate) mod run_as;
 pub(crate) mod running;

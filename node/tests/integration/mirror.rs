@@ -117,6 +117,22 @@ impl Mirror {
 mod slow {
     use super::*;
 
+    fn assert_two_voters(machines: &Machines, store_flag: &str) {
+        let printed = machines.run("a1", &format!("keepstone metadata-group status --json {store_flag}"));
+        let status: serde_json::Value = serde_json::from_str(printed.lines().next().unwrap()).unwrap();
+        let groups = status["groups"].as_array().unwrap();
+        assert!(groups.len() > 1 && groups.iter().all(|group| group["voters"].as_array().unwrap().len() == 2), "{printed}");
+    }
+
+    #[test]
+    fn a_new_node_on_two_drives_answers_a_client_only_when_both_hold_all_metadata() {
+        let mut machines = Machines::new();
+        machines.run("a1", "keepstone init --address a1.example.com:7100 /disks/1 /disks/2");
+        machines.start("a1", "keepstone node");
+        eventually(|| block_on(machines.client("a1").create_bucket("mirror")).map_err(|error| error.to_string()));
+        assert_two_voters(&machines, "--config /etc/keepstone/node.toml");
+    }
+
     #[test]
     fn a_new_store_on_two_drives_serves_only_when_both_hold_all_metadata() {
         let up = "keepstone up --folders 2 --admin 0 --data /data";
@@ -128,10 +144,7 @@ mod slow {
                 machines.stop("a1", signal);
             }
             machines.serve("a1", up);
-            let printed = machines.run("a1", "keepstone metadata-group status --json --data /data");
-            let status: serde_json::Value = serde_json::from_str(printed.lines().next().unwrap()).unwrap();
-            let groups = status["groups"].as_array().unwrap();
-            assert!(groups.len() > 1 && groups.iter().all(|group| group["voters"].as_array().unwrap().len() == 2), "{signal:?}: {printed}");
+            assert_two_voters(&machines, "--data /data");
 
             machines.stop("a1", "TERM");
             machines.serve("a1", up);

@@ -36,6 +36,7 @@ pub(crate) async fn run(
     let (Contacts { configured: cluster, addresses, .. }, faults) = config.contacts()?;
     let node = NodeId(config.file.node);
     let configured = cluster.region.clone();
+    let has_two_drives = cluster.map.nodes.iter().flat_map(|node| &node.drives).count() == 2;
     let certificate = config.tls.as_ref().map(|(chain, key)| CertificateFiles::open(chain, key)).transpose()?;
     if certificate.is_none() {
         certificate::warn_if_exposed(config.file.s3.listen, "set `tls_certificate` and `tls_key` under `[s3]`");
@@ -45,6 +46,7 @@ pub(crate) async fn run(
     let mut settings = node_settings(&config, &folders, cluster, faults, certificate.as_ref())?;
     settings.addresses = addresses;
     settings.hold_level = hold_level;
+    settings.gateway.starts_closed = has_two_drives;
     settings.lifecycle_every = lifecycle_every.unwrap_or(settings.lifecycle_every);
     let website = config.file.website.as_ref().map(|website| website.listen);
     let admin = node_admin::Settings::new(&config.file.admin, &settings.gateway, config.file.s3.public_url.clone(), website)
@@ -83,6 +85,10 @@ pub(crate) async fn run(
     let mut credentials = Box::pin(startup::credentials_watch::follow(Some(credentials_file), running.root_key(), report));
     let waiting = async {
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
+        if has_two_drives {
+            Box::pin(startup::new_mirror::await_second_voters(&running, || ())).await?;
+            running.open();
+        }
         if let Some(website) = &config.file.website {
             let address = running.serve_websites(website).await.map_err(|error| format!("{error}; see `[website]` in the node's file"))?;
             outln!("node {node} serves websites at {scheme}://{address}");
@@ -95,7 +101,7 @@ pub(crate) async fn run(
                 format!("the cluster's file says region {configured}: the cluster keeps its original region, {founded}"),
             );
         }
-        Ok::<(), String>(())
+        Ok::<(), Failure>(())
     };
     runtime::select! {
         stopped = &mut stop => { stopped?; return shut_down(running, stop_flags).await; }

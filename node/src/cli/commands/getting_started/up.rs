@@ -3,7 +3,6 @@
 mod banner;
 mod folder_watch;
 mod key_flags;
-mod new_mirror;
 mod serve_flags;
 mod store;
 mod tls_flags;

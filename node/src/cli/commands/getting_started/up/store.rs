@@ -3,7 +3,6 @@
 use super::banner::{Circumstances, Endpoint, banner};
 use super::folder_watch::FolderWatch;
 use super::key_flags::{self, HiddenSecret};
-use super::new_mirror;
 use super::serve_flags::ServeFlags;
 use super::tls_flags::{SELF_SIGNED, SELF_SIGNED_KEY, TlsFlags};
 use super::website_flags::WebsiteFlags;
@@ -17,7 +16,7 @@ use crate::cli::startup::node_folders::NodeFolders;
 use crate::cli::startup::open_folders;
 use crate::cli::startup::running::{StopFlags, run_until};
 use crate::cli::startup::setup::CREDENTIALS;
-use crate::cli::startup::{credentials_watch, first_login, wide_scheme};
+use crate::cli::startup::{credentials_watch, first_login, new_mirror, wide_scheme};
 use crate::cli::{Failure, author, files, output};
 use control::settings::Behaviour;
 use keys::admin_token::AdminScope;
@@ -254,7 +253,10 @@ impl Store {
                 None => None,
             },
         };
-        let early_stop = if paths.len() == 2 { Box::pin(new_mirror::await_second_voters(&node)).await? } else { None };
+        let mut early_stop = None;
+        if paths.len() == 2 {
+            Box::pin(new_mirror::await_second_voters(&node, || early_stop = Some(EarlyStop::begin()))).await?;
+        }
         let (credentials, placeholder) = key_flags::in_force(&node.root_key(), credentials, placeholder);
         let differences = apply::at_start(&self.data, self.declaration, &credentials.access_key, first_start, &node).await?;
         // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.

@@ -7,7 +7,7 @@
 //! has failed over, lost a drive or changed its drives, does not wait.
 
 use crate::cli::Failure;
-use crate::cli::commands::getting_started::server::EarlyStop;
+use control::live_map::LiveMap;
 use node::Node;
 use runtime::time::{now, since, sleep};
 use std::time::Duration;
@@ -19,13 +19,16 @@ const PAUSE: Duration = Duration::from_millis(100);
 const ROOT_WAIT: Duration = Duration::from_secs(5);
 
 /// For a ready `node` that was founded on two drives. Call it before anything creates a bucket. After an error the store must not serve.
-/// Keep the result until something else listens for signals.
-pub(super) async fn await_second_voters(node: &Node) -> Result<Option<EarlyStop>, Failure> {
-    let (begun, mut early_stop) = (now(), None);
+/// Calls `before_waiting` if it has to wait.
+pub(crate) async fn await_second_voters(node: &Node, before_waiting: impl FnOnce()) -> Result<(), Failure> {
+    let (begun, mut before_waiting, mut is_known_new) = (now(), Some(before_waiting), false);
     loop {
-        let why = match groups_to_await(node).await {
-            Ok(0) => return Ok(early_stop),
-            Ok(groups) => format!("{groups} of its metadata groups are still on one drive"),
+        let why = match groups_to_await(node, is_known_new).await {
+            Ok(0) => return Ok(()),
+            Ok(groups) => {
+                is_known_new = true;
+                format!("{groups} of its metadata groups are still on one drive")
+            }
             Err(error) => format!("its root group does not answer: {error}"),
         };
         if since(begun) >= WAIT_MAX {
@@ -38,8 +41,8 @@ pub(super) async fn await_second_voters(node: &Node) -> Result<Option<EarlyStop>
             )
             .into());
         }
-        if early_stop.is_none() {
-            early_stop = Some(EarlyStop::begin());
+        if let Some(before_waiting) = before_waiting.take() {
+            before_waiting();
             errln!("keepstone: waiting until both drives hold the metadata, which takes a few seconds");
         }
         sleep(PAUSE).await;
@@ -47,13 +50,14 @@ pub(super) async fn await_second_voters(node: &Node) -> Result<Option<EarlyStop>
 }
 
 /// How many groups of a new mirror lack their second voter; 0 for any other store.
-async fn groups_to_await(node: &Node) -> Result<usize, control::Error> {
-    let has_changed = node
-        .map_note()
-        .is_some_and(|note| note.map.drives.len() != 2 || note.map.drives.values().any(|drive| drive.lost || !drive.takes_replicas()));
+async fn groups_to_await(node: &Node, is_known_new: bool) -> Result<usize, control::Error> {
+    if node.map_note().is_some_and(|note| !is_whole_mirror(&note.map)) {
+        return Ok(0);
+    }
     let deadline = now() + ROOT_WAIT;
-    // A bucket shows that the store has served. It may be one of an old release, which gets its second voters only now.
-    if has_changed || !node.control().list_buckets("", 1, deadline).await?.is_empty() {
+    // A bucket shows that the store has served. It may be one of an old release, which gets its second voters only now. A bucket that
+    // an operator's command creates during the wait shows nothing.
+    if !is_known_new && !node.control().list_buckets("", 1, deadline).await?.is_empty() {
         return Ok(0);
     }
     let groups = node.control().groups(deadline).await?;
@@ -63,4 +67,10 @@ async fn groups_to_await(node: &Node) -> Result<usize, control::Error> {
     }
     // A row names a new voter only after its group has committed the change.
     Ok(groups.iter().filter(|group| group.voters.len() < 2).count())
+}
+
+/// Whether the map has two working drives, and two voters or their prospect. Two machines with a drive each may keep one voter.
+fn is_whole_mirror(map: &LiveMap) -> bool {
+    let voters = map.due_rise().map_or(map.head.voters, |rise| rise.voters);
+    voters == 2 && map.drives.len() == 2 && map.drives.values().all(|drive| !drive.lost && drive.takes_replicas())
 }
