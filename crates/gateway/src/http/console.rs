@@ -167,6 +167,10 @@ impl ConsoleEntry {
         request: Request<Incoming>,
         client: AdminClient,
     ) -> S3Result<HttpResponse> {
+        // A gateway that keeps clients out must not acknowledge an upload from the console either.
+        if let Some(health) = &self.0.health {
+            health.opened().await;
+        }
         let (mut head, body) = request.into_parts();
         self.signer(caller, REQUEST_S).await?.sign(&mut head, at)?;
         let (figures, length) = (self.0.figures.clone(), http_body::Body::size_hint(&body).lower());

@@ -3,11 +3,11 @@
 //! Such a store is founded with one voter in each group, and placement adds the second some seconds later. A write that was
 //! acknowledged in between would be lost with one drive.
 //!
-//! Always holds: only what the store has stored decides, so a first start that was cut short waits again. A store that has a bucket, or
-//! has failed over, lost a drive or changed its drives, does not wait.
+//! Always holds: only what the store has stored decides, so a first start that was cut short waits again. A store that starts with a
+//! bucket, or has failed over, lost a drive or drained one, does not wait.
 
 use crate::cli::Failure;
-use control::live_map::LiveMap;
+use control::live_map::{LiveMap, Membership};
 use node::Node;
 use runtime::time::{now, since, sleep};
 use std::time::Duration;
@@ -21,17 +21,18 @@ const ROOT_WAIT: Duration = Duration::from_secs(5);
 /// For a ready `node` that was founded on two drives. Call it before anything creates a bucket. After an error the store must not serve.
 /// Calls `before_waiting` if it has to wait.
 pub(crate) async fn await_second_voters(node: &Node, before_waiting: impl FnOnce()) -> Result<(), Failure> {
-    let (begun, mut before_waiting, mut is_known_new) = (now(), Some(before_waiting), false);
+    // Only a store that is known to be new gives up. Any other waits for its root group without a limit, as at every start.
+    let (mut known_new_since, mut before_waiting) = (None, Some(before_waiting));
     loop {
-        let why = match groups_to_await(node, is_known_new).await {
+        let why = match groups_to_await(node, known_new_since.is_some()).await {
             Ok(0) => return Ok(()),
             Ok(groups) => {
-                is_known_new = true;
+                known_new_since.get_or_insert_with(now);
                 format!("{groups} of its metadata groups are still on one drive")
             }
             Err(error) => format!("its root group does not answer: {error}"),
         };
-        if since(begun) >= WAIT_MAX {
+        if known_new_since.is_some_and(|begun| since(begun) >= WAIT_MAX) {
             let refused = node.refused().iter().chain(node.without_replicas());
             let drives = String::from_iter(refused.map(|drive| format!("\n  {}: {}", drive.label, drive.reason)));
             return Err(format!(
@@ -51,7 +52,7 @@ pub(crate) async fn await_second_voters(node: &Node, before_waiting: impl FnOnce
 
 /// How many groups of a new mirror lack their second voter; 0 for any other store.
 async fn groups_to_await(node: &Node, is_known_new: bool) -> Result<usize, control::Error> {
-    if node.map_note().is_some_and(|note| !is_whole_mirror(&note.map)) {
+    if node.map_note().is_some_and(|note| !is_whole(&note.map)) {
         return Ok(0);
     }
     let deadline = now() + ROOT_WAIT;
@@ -69,8 +70,8 @@ async fn groups_to_await(node: &Node, is_known_new: bool) -> Result<usize, contr
     Ok(groups.iter().filter(|group| group.voters.len() < 2).count())
 }
 
-/// Whether the map has two working drives, and two voters or their prospect. Two machines with a drive each may keep one voter.
-fn is_whole_mirror(map: &LiveMap) -> bool {
+/// Whether all drives in use work, and the groups have or will get a second voter. A drive that has only joined changes nothing.
+fn is_whole(map: &LiveMap) -> bool {
     let voters = map.due_rise().map_or(map.head.voters, |rise| rise.voters);
-    voters == 2 && map.drives.len() == 2 && map.drives.values().all(|drive| !drive.lost && drive.takes_replicas())
+    voters >= 2 && map.drives.values().all(|drive| drive.state == Membership::Waiting || (!drive.lost && drive.takes_replicas()))
 }

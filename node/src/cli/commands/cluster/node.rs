@@ -36,7 +36,7 @@ pub(crate) async fn run(
     let (Contacts { configured: cluster, addresses, .. }, faults) = config.contacts()?;
     let node = NodeId(config.file.node);
     let configured = cluster.region.clone();
-    let has_two_drives = cluster.map.nodes.iter().flat_map(|node| &node.drives).count() == 2;
+    let listed_drives = count_drives(&cluster);
     let certificate = config.tls.as_ref().map(|(chain, key)| CertificateFiles::open(chain, key)).transpose()?;
     if certificate.is_none() {
         certificate::warn_if_exposed(config.file.s3.listen, "set `tls_certificate` and `tls_key` under `[s3]`");
@@ -46,7 +46,6 @@ pub(crate) async fn run(
     let mut settings = node_settings(&config, &folders, cluster, faults, certificate.as_ref())?;
     settings.addresses = addresses;
     settings.hold_level = hold_level;
-    settings.gateway.starts_closed = has_two_drives;
     settings.lifecycle_every = lifecycle_every.unwrap_or(settings.lifecycle_every);
     let website = config.file.website.as_ref().map(|website| website.listen);
     let admin = node_admin::Settings::new(&config.file.admin, &settings.gateway, config.file.s3.public_url.clone(), website)
@@ -85,10 +84,11 @@ pub(crate) async fn run(
     let mut credentials = Box::pin(startup::credentials_watch::follow(Some(credentials_file), running.root_key(), report));
     let waiting = async {
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
-        if has_two_drives {
+        // The cluster file of a joined node lists no drives, and a founder may not have the map yet.
+        if running.map_note().map_or(listed_drives, |note| count_drives(&note.founding)) == 2 {
             Box::pin(startup::new_mirror::await_second_voters(&running, || ())).await?;
-            running.open();
         }
+        running.open();
         if let Some(website) = &config.file.website {
             let address = running.serve_websites(website).await.map_err(|error| format!("{error}; see `[website]` in the node's file"))?;
             outln!("node {node} serves websites at {scheme}://{address}");
@@ -119,6 +119,10 @@ pub(crate) async fn run(
     }
 }
 
+fn count_drives(cluster: &Bootstrap) -> usize {
+    cluster.map.nodes.iter().map(|node| node.drives.len()).sum()
+}
+
 fn node_settings(
     config: &NodeConfig,
     folders: &NodeFolders,
@@ -132,6 +136,7 @@ fn node_settings(
         bytes_max: s3.bytes_max,
         cache_bytes: s3.cache_bytes,
         connections_max: s3.connections_max,
+        starts_closed: true,
         ..gateway::Settings::new(s3.listen, &cluster.region, &config.credentials.access_key, &config.credentials.secret_key)
     };
     if config.file.repair.scrub_days == 0 {
