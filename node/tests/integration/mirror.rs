@@ -1,5 +1,6 @@
 //! One machine with two drives, of which each holds all metadata.
 
+use crate::admin::port::Port;
 use crate::machines::{Machines, eventually};
 use jepsen_like::s3::Content;
 use runtime::process::block_on;
@@ -121,7 +122,7 @@ mod slow {
         let printed = machines.run("a1", &format!("keepstone metadata-group status --json {store_flag}"));
         let status: serde_json::Value = serde_json::from_str(printed.lines().next().unwrap()).unwrap();
         let groups = status["groups"].as_array().unwrap();
-        assert!(groups.len() > 1 && groups.iter().all(|group| group["voters"].as_array().unwrap().len() == 2), "{printed}");
+        assert!(groups.len() > 1 && groups.iter().all(|group| group["voters"].as_array().unwrap().len() >= 2), "{printed}");
     }
 
     #[test]
@@ -130,6 +131,37 @@ mod slow {
         machines.run("a1", "keepstone init --address a1.example.com:7100 /disks/1 /disks/2");
         machines.start("a1", "keepstone node");
         eventually(|| block_on(machines.client("a1").create_bucket("mirror")).map_err(|error| error.to_string()));
+        assert_two_voters(&machines, "--config /etc/keepstone/node.toml");
+    }
+
+    #[test]
+    fn after_an_early_join_neither_node_answers_a_client_before_two_drives_hold_all_metadata() {
+        let mut machines = Machines::new();
+        machines.run("a1", "keepstone init --zone a --address a1.example.com:7100 /disks/1 /disks/2");
+        machines.start("a1", "keepstone node");
+        machines.until("a1", "keepstone node invite > invitation", "Keep this secret");
+        machines.start("b1", "keepstone node join --token-file invitation --zone b --address b1.example.com:7100 /disks/1 /disks/2");
+        machines.logs("b1", "waiting for a quorum");
+        // Both are asked at once, because a node that holds its client back would hide one that answers early.
+        std::thread::scope(|scope| {
+            for machine in ["a1", "b1"] {
+                let machines = &machines;
+                scope.spawn(move || {
+                    let bucket = format!("mirror-{machine}");
+                    eventually(|| block_on(machines.client(machine).create_bucket(&bucket)).map_err(|error| error.to_string()));
+                    assert_two_voters(machines, "--config /etc/keepstone/node.toml");
+                });
+            }
+        });
+    }
+
+    #[test]
+    fn a_new_node_on_two_drives_answers_the_console_only_when_both_hold_all_metadata() {
+        let mut machines = Machines::new();
+        machines.run("a1", "keepstone init --admin 0 --address a1.example.com:7100 /disks/1 /disks/2");
+        machines.start("a1", "keepstone node");
+        machines.until("a1", "keepstone console", "#token=");
+        assert_eq!(Port::of(&machines.run("a1", "keepstone console")).status("PUT /s3/mirror"), 200);
         assert_two_voters(&machines, "--config /etc/keepstone/node.toml");
     }
 
