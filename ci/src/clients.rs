@@ -14,6 +14,8 @@ use crate::workspace;
 
 /// What a server may have resident, whatever is asked of it. Each core beyond six adds 32 MiB for bodies.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
+/// A read cache of 64 MiB. The default grows with the machine, and could hide a whole object that a request keeps in memory.
+const SMALL_CACHE: [&str; 2] = ["--cache-bytes", "67108864"];
 /// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
 pub const CLIENTS: [&str; 34] = [
     "snippets",
@@ -111,7 +113,8 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let mut all = Vec::new();
     for (client, scheme, venv) in runs {
         // A fresh server for each: its memory is this client's doing, and its disk space is given back.
-        let mut server = Server::start(&binary, &folder.join("server"), scheme == "https", server_flags(client))?;
+        let flags = [&SMALL_CACHE, server_flags(client)].concat();
+        let mut server = Server::start(&binary, &folder.join("server"), scheme == "https", &flags)?;
         println!("{client}, {scheme}:");
         let begun = Instant::now();
         let mut results = run_client(client, &venv, &binary, &server, &folder, &files)?;
