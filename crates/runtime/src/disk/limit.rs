@@ -68,7 +68,7 @@ struct State {
     credit_bytes: u64,
     /// `None` if a search for room is due at once.
     next_search: Option<Instant>,
-    /// Whether this process has looked for the limit at all.
+    /// Whether this process has looked for the limit. It looks at its start, and again when the slots are counted.
     has_searched: bool,
 }
 
@@ -120,12 +120,21 @@ impl HiddenLimit {
         if !self.may_grow_ballast(shown) {
             return Ok(());
         }
+        if std::mem::replace(&mut self.state().has_searched, true) {
+            return self.grow_ballast(shown);
+        }
         // An earlier process may have reached the limit. The status should say so before an upload fails.
-        let is_first = !std::mem::replace(&mut self.state().has_searched, true);
-        if is_first && !self.ballast.fits(TEST_ROOM_BYTES)? {
+        self.require_test_room()?;
+        // That room may be pieces which the ballast has released, and now takes back.
+        self.grow_ballast(shown)?;
+        self.require_test_room()
+    }
+
+    fn require_test_room(&self) -> Result<()> {
+        if !self.is_reached() && !self.ballast.fits(TEST_ROOM_BYTES)? {
             self.reach(LimitCause::Refusal, false);
         }
-        self.grow_ballast(shown)
+        Ok(())
     }
 
     fn grow_ballast(&self, shown: Space) -> Result<()> {
@@ -225,6 +234,10 @@ impl HiddenLimit {
     pub fn note_stored(&self, bytes: u64, is_counted: bool) {
         let mut state = self.state();
         state.stored_bytes = if is_counted { bytes } else { state.stored_bytes.max(bytes) };
+        if is_counted && !state.is_counted {
+            // Only now is it known how large the ballast must be, and so how much room is left beside it.
+            state.has_searched = false;
+        }
         state.is_counted = is_counted;
     }
 

@@ -9,4 +9,5 @@ mod clocks;
 mod counters;
 mod drive_habits;
 mod drive_jobs;
+mod hidden_limit;
 mod starvation;
