@@ -269,7 +269,7 @@ mod slow {
         let cat = Request::object("GET", "photos", "cat");
         assert!(all.take_one_step());
         all.0.refuses("b1", "keepstone policy confirm --apply", "is not complete");
-        all.0.refuses("b1", "keepstone status", "files work: run `keepstone recover --finish`");
+        all.0.refuses("b1", "keepstone status", "only the root key works: run `keepstone recover --finish`");
         all.0.refuses("b1", &TAKE_OVER.replace("/backups", "/other"), "is not complete");
         assert!((0..60).take_while(|_| all.take_one_step()).count() > 5);
         becomes(&all.client("b1", &dan), &cat, 503);
