@@ -3,15 +3,17 @@
 //! It fetches each change of the map, but keeps no map: a thousand copies in one process would starve the voters.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
+use consensus::Host;
 use control::changes::Change;
 use control::commands::{Answer, Query, Reply};
 use control::messages::movement::{DriveInventory, Inventory};
 use control::{Client, DriveHealth, DriveRoom, Heartbeat, Plan, RoomySlot};
 use futures::FutureExt;
 use futures::future::{join_all, ready};
+use node_local::facts::NodeFacts;
 use node_local::report::{DriveReport, NodeReport};
 use protocol::layout::SlotAddress;
 use protocol::limits::large_slot_bytes;
@@ -54,17 +56,27 @@ pub(super) struct State {
 }
 
 impl MadeUpNode {
-    /// Answers requests for its inventory, its report and its note.
-    pub(super) async fn listen(rpc: Rpc, groups: consensus::Client, slots: BTreeMap<DriveId, Vec<VolumeId>>) -> Outcome<MadeUpNode> {
+    /// Answers requests for its inventory, its report and its note. Only a voter has a `host`.
+    pub(super) async fn listen(
+        rpc: Rpc,
+        groups: consensus::Client,
+        host: Weak<Host>,
+        slots: BTreeMap<DriveId, Vec<VolumeId>>,
+    ) -> Outcome<MadeUpNode> {
         let (control, state) = (Client::new(rpc.clone(), groups.clone()), Mutex::new(State { slots, ..State::default() }));
         let inner = Arc::new(NodeLoops { id: rpc.node(), control, groups, state });
         let (listed, reported) = (inner.clone(), inner.clone());
         inner.control.serve_inventory(move || ready(listed.state().inventory()).boxed());
         let report = move |_| {
-            let mut report = serde_json::to_value(reported.state().report()).expect("text and numbers");
-            // A node that does not name its level counts as one of an older release.
-            report["facts"] = serde_json::json!({ "known_level": control::level::LEVEL });
-            ready(rpc::Reply { meta: report.to_string().into(), body: Vec::new() }).boxed()
+            let facts = NodeFacts {
+                // A node that does not name its level counts as one of an older release.
+                known_level: Some(control::level::LEVEL),
+                // The status is not well until each group's leader has said which voters follow it.
+                lagging_voters: Some(host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
+                ..NodeFacts::default()
+            };
+            let report = serde_json::to_string(&NodeReport { facts, ..reported.state().report() }).expect("text and numbers");
+            ready(rpc::Reply { meta: report.into(), body: Vec::new() }).boxed()
         };
         rpc.register(REPORTS, Arc::new(report));
         let no_newer_note = |_| ready(rpc::Reply { body: vec![wire::encode(&[None::<()>; 2]).into()], ..Default::default() }).boxed();

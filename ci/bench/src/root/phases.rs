@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use consensus::StateMachine;
@@ -262,7 +262,7 @@ async fn connect(shape: &ClusterShape, rows: &mut RootRows) -> Outcome<Vec<MadeU
         let dial = |voter| rpc.call(NodeId(voter), Class::Control, report, 0, Default::default(), Vec::new(), soon());
         until(async || Ok(try_join_all((1..=VOTERS).map(dial)).await?)).await?;
         let slots = node.drives.iter().map(|drive| (drive.id, rows.slots.remove(&drive.id).unwrap_or_default())).collect();
-        nodes.push(MadeUpNode::listen(rpc.clone(), shape.groups(&rpc), slots).await?);
+        nodes.push(MadeUpNode::listen(rpc.clone(), shape.groups(&rpc), Weak::new(), slots).await?);
     }
     Ok(nodes)
 }

@@ -77,10 +77,11 @@ pub(crate) async fn serve(arguments: &[String]) -> Outcome<()> {
         Host::open(consensus::Settings::default(), rpc.clone(), drives, raft_groups::groups(&founding), HostMemory::default(), machine)
             .await;
     require(failed.is_empty(), format!("{failed:?}"))?;
+    let host = Arc::new(host);
     let slots = own.drives.iter().map(|drive| (drive.id, Vec::new())).collect();
-    let mut node = MadeUpNode::listen(rpc.clone(), host.client(), slots).await?;
+    let mut node = MadeUpNode::listen(rpc.clone(), host.client(), Arc::downgrade(&host), slots).await?;
     next_line()?;
-    let _service = Service::start(rpc, Arc::new(host), founding, changes, ServiceOptions::new(DELAYS));
+    let _service = Service::start(rpc, host, founding, changes, ServiceOptions::new(DELAYS));
     node.start();
     let _ = next_line();
     Ok(())
